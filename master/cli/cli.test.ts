@@ -309,6 +309,11 @@ describe("drumline: a deployment of processes", () => {
     const [toRaft, toHost] = await Promise.all(wrongPorts.map(command));
     assertFails(toRaft as Ended, 3, /a Raft port \(the API is one port above\)/);
     assertFails(toHost as Ended, 1, /does not offer the call.*\ntry: .*masters and NodeHosts offer different calls/);
+    for (const words of ["wait 1", "wait 2", "show 1"]) {
+      const { kind, state } = await say("op", ...words.split(" "));
+      assert.deepEqual([kind, state], ["create", "done"]);
+    }
+    // Both memberships are confirmed at this point. Paused masters would still plan to record them.
     assert.deepEqual(await say("scheduler", "pause", "--reason", "look"), { paused: true });
     const { mode, reason } = await say("status");
     assert.match(`${mode} ${reason}`, /^paused paused: look \(by .*@.*\)$/);
@@ -316,10 +321,6 @@ describe("drumline: a deployment of processes", () => {
     assert.deepEqual(idle.actions, []);
     assert.match(idle.notDone[0].text, /paused: look/);
     assert.deepEqual(await say("scheduler", "resume"), { paused: false });
-    for (const words of ["wait 1", "wait 2", "show 1"]) {
-      const { kind, state } = await say("op", ...words.split(" "));
-      assert.deepEqual([kind, state], ["create", "done"]);
-    }
     await eventually("the log of the leading master tells what it does", () => {
       return running.some((process) => /"shard:2".*"operation\.done"/.test(process.log()));
     });
