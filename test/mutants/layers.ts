@@ -38,6 +38,8 @@ export interface Catch {
 export interface Limits {
   readonly seeds: number;
   readonly steps: number;
+  /** Begins with the tests that a bug names, which take seconds where a simulation that misses it takes minutes. */
+  readonly testsFirst?: boolean;
   /** Aborting ends the running hunt; its result is then meaningless. */
   readonly signal?: AbortSignal;
 }
@@ -65,8 +67,8 @@ export class Layers {
     const names: LayerName[] = [];
     if (this.#reach.simulation.has(file)) names.push("simulation");
     if (this.#reach.hosts.has(file) && !CORE.test(file)) names.push("hosts");
-    if ((mutant.tests ?? []).length > 0) names.push("tests");
-    return names;
+    if ((mutant.tests ?? []).length === 0) return names;
+    return this.#limits.testsFirst === true ? ["tests", ...names] : [...names, "tests"];
   }
 
   /** `folder` contains the changed tree. */

@@ -2,7 +2,7 @@
  * Hunts planted bugs: builds each one into a copy of the tree and runs one layer of tests after the other until one
  * catches it.
  *   npm run mutants -- [--quick] [--only id,id] [--from 57] [--minutes 10] [--seeds 2000] [--steps 5000]
- *                      [--parallel 2]
+ *                      [--parallel 2] [--tests-first]
  * Prints each result at once and a summary with the missed bugs at the end, also when it is stopped early. Exit code 1
  * if a bug is missed, could not be hunted or was not reached, or if simulation alone catches less than 95 % of the bugs
  * that it can reach.
@@ -23,6 +23,7 @@ interface Flags {
   readonly seeds: number;
   readonly steps: number;
   readonly parallel: number;
+  readonly testsFirst: boolean;
 }
 
 async function main(): Promise<number> {
@@ -34,6 +35,7 @@ async function main(): Promise<number> {
       .option("--minutes <n>", "begin no other after this time", positive)
       .option("--seeds <n>", "seeds of the simulator for each", positive, 2_000)
       .option("--steps <n>", "steps of a seed", positive, 5_000)
+      .option("--tests-first", "begin with the tests that a bug names; does not judge the simulators", false)
       .option("--parallel <n>", "bugs hunted at a time", positive, WORKERS),
   );
   const chosen = choose(flags);
@@ -61,12 +63,12 @@ function choose({ quick, only, from }: Flags): readonly Mutant[] {
  * process.
  */
 async function huntAll(chosen: readonly Mutant[], flags: Flags): Promise<readonly Hunt[]> {
-  const { seeds, steps, minutes = Number.POSITIVE_INFINITY } = flags;
+  const { seeds, steps, testsFirst, minutes = Number.POSITIVE_INFINITY } = flags;
   const endMs = performance.now() + minutes * 60_000;
   const stop = new AbortController();
   for (const name of ["SIGINT", "SIGTERM"] as const) process.once(name, () => stop.abort());
   const trees = findTrees();
-  const layers = new Layers(trees, { seeds, steps, signal: stop.signal });
+  const layers = new Layers(trees, { seeds, steps, testsFirst, signal: stop.signal });
   const width = Math.max(...chosen.map(({ id }) => id.length));
   const hunts: Hunt[] = [];
   const waiting = [...chosen];
@@ -91,7 +93,8 @@ async function huntAll(chosen: readonly Mutant[], flags: Flags): Promise<readonl
 
 async function hunt(mutant: Mutant, layers: Layers, trees: Trees): Promise<Hunt> {
   const started = performance.now();
-  const reachable = layers.of(mutant).some((layer) => layer === "simulation" || layer === "hosts");
+  const [first] = layers.of(mutant);
+  const reachable = first === "simulation" || first === "hosts";
   const seconds = (): number => (performance.now() - started) / 1000;
   try {
     const folder = await buildMutant(mutant, trees);
