@@ -25,3 +25,10 @@ test("silent hosts are forgotten", () => {
   clock.observe("b", NOON + HOUR, 100_000);
   assert.equal(clock.time(100_000), NOON + HOUR);
 });
+
+test("the first host that a new master hears does not set the time, unless it stays alone", () => {
+  const clock = new DeploymentClock();
+  clock.observe("a", NOON + HOUR, 0);
+  assert.equal(clock.time(100), 0);
+  assert.equal(clock.time(5_000), NOON + HOUR + 5_000);
+});

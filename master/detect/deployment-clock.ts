@@ -7,6 +7,9 @@ import type { HostId, TimeMs } from "../../shared/types/ids.js";
 /** The median of many hosts costs too much for each report. */
 const MEDIAN_EVERY_MS = 1_000;
 const FORGET_MS = 60_000;
+/** A master that has just started names no time until it has this many clocks, or has waited for them. */
+const CLOCKS_MIN = 3;
+const PATIENCE_MS = 4_000;
 
 interface Clock {
   /** Clock of the host minus steady time of this master. */
@@ -18,14 +21,18 @@ export class DeploymentClock {
   readonly #clocks = new Map<HostId, Clock>();
   #medianMs: number | undefined;
   #dueMs: TimeMs = 0;
+  #firstHeardMs: TimeMs = Number.POSITIVE_INFINITY;
 
   /** `clockMs` is the host's clock in milliseconds since 1970; 0 = it did not report it. */
   observe(hostId: HostId, clockMs: number, nowMs: TimeMs): void {
-    if (clockMs > 0) this.#clocks.set(hostId, { offsetMs: clockMs - nowMs, heardMs: nowMs });
+    if (clockMs <= 0) return;
+    this.#firstHeardMs = Math.min(this.#firstHeardMs, nowMs);
+    this.#clocks.set(hostId, { offsetMs: clockMs - nowMs, heardMs: nowMs });
   }
 
-  /** Milliseconds since 1970; 0 while no host has reported its clock. */
+  /** Milliseconds since 1970; 0 while too few hosts have reported their clocks. */
   time(nowMs: TimeMs): number {
+    if (this.#clocks.size < CLOCKS_MIN && nowMs < this.#firstHeardMs + PATIENCE_MS) return 0;
     if (this.#medianMs === undefined || nowMs >= this.#dueMs) {
       this.#medianMs = this.#median(nowMs);
       this.#dueMs = nowMs + MEDIAN_EVERY_MS;
