@@ -186,7 +186,7 @@ function summarize(verb, results) {
  * Path of a Node with this major version: the newest one on npm at first use, afterwards the one in .build, without
  * network. The npm package contains only the binary.
  */
-async function otherNode(major) {
+export async function otherNode(major) {
   if (!/^\d+$/.test(major)) throw new Failure(`test:node needs a major version such as 24, got ${major}`);
   const folder = join(root, ".build", `node-${major}`);
   const name = `node-${process.platform}-${process.arch}`;

@@ -12,6 +12,7 @@ import { createInterface } from "node:readline";
 import { setTimeout } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { connect, type ObjectClient } from "drumline/objects";
 
 const PROGRAM = fileURLToPath(new URL("deploy/drumline.cjs", import.meta.resolve("drumline/package.json")));
 
@@ -91,6 +92,21 @@ export async function openDeployment(appModule: string): Promise<Deployment> {
   } catch (error) {
     await close();
     throw error;
+  }
+}
+
+/** Runs `use` with a deployment that has a keyspace for the objects of this module in examples/. */
+export async function withObjects(
+  app: string,
+  use: (drumline: ObjectClient, deployment: Deployment) => Promise<void>,
+): Promise<void> {
+  const deployment = await openDeployment(fileURLToPath(new URL(`./${app}.js`, import.meta.url)));
+  try {
+    await deployment.run("keyspace", "create", "main", "--app", app, "--shards", "4");
+    const drumline = await connect(deployment.addresses, { timeoutMs: 60_000 });
+    await use(drumline, deployment).finally(() => drumline.close());
+  } finally {
+    await deployment.close();
   }
 }
 

@@ -9,9 +9,9 @@ test("five calls at once are allowed, then one a minute", async () => {
   const objects = new TestObjects([Limiter]);
   const alice = objects.object(Limiter, "alice");
   for (const left of [4, 3, 2, 1, 0]) assert.equal(await alice.take(), left);
-  objects.advance(20_000);
+  await objects.advance(20_000);
   await assert.rejects(alice.take(), (error) => isRefusal(error, "limited") && error.data["retryAfterMs"] === 40_000);
   assert.equal(await objects.object(Limiter, "bob").take(), 4, "bob has calls of his own");
-  objects.advance(40_000);
+  await objects.advance(40_000);
   assert.equal(await alice.take(), 0);
 });

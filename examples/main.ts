@@ -12,6 +12,7 @@ const EXAMPLES = [
   "find-shards",
   "manage-shards",
   "rate-limiter",
+  "job-queue",
 ];
 
 const name = process.argv[2] ?? "";

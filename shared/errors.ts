@@ -119,6 +119,10 @@ export const ERROR_CODES = {
     "the object's command or query threw an error, and changed nothing",
     "correct the object's module; the host's log has the stack under the id named in the message",
   ),
+  DL_ERR_NOT_AUTHORIZED: rejected(
+    "the object does not allow this caller",
+    "use a certificate or a token whose name the object's authorize accepts",
+  ),
   DL_ERR_CALL_EXPIRED: rejected(
     "the call arrived after its latest time",
     "call again; read first if an earlier attempt of this call ended unknown",

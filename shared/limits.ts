@@ -107,6 +107,10 @@ export const LIMITS = {
   objectCallsMax: 16_384,
   /** Answers that a shard keeps for repeated calls. Above it, commands are refused until clients confirm answers. */
   objectAnswersBytesMax: 64 * 1024 * 1024,
+  /** Messages that one command sends; each counts 300 bytes besides its key and arguments. */
+  objectSentBytesMax: 512 * 1024,
+  /** Messages that wait in a shard to be delivered, and as much again that waits to be run. */
+  objectMessagesBytesMax: 64 * 1024 * 1024,
   /** How far ahead a client may set the latest time of a call, with twice that for clocks that differ. */
   objectCallLatestMs: 300_000,
   /** If a command or query of an object runs longer, the host ends, because its event loop is blocked. */

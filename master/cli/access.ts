@@ -3,13 +3,17 @@
  * or the configuration file), or the token in DRUMLINE_TOKEN. There is no option for the token, because other users can
  * see command lines.
  */
-import { Access } from "../../shared/access/index.js";
+import { Access, type ClientAccess } from "../../shared/access/index.js";
 import type { MasterConfig, NodeHostConfig } from "../../shared/config/index.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { configFileKeys } from "./config-file.js";
 
 /** Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
 export function accessOf(configPath: string | undefined): Access {
+  return new Access(credentialsOf(configPath));
+}
+
+export function credentialsOf(configPath: string | undefined): ClientAccess {
   const settings = configFileKeys(configPath);
   const text = (key: string, env: string): string | undefined => {
     const value = process.env[env]?.trim() ?? settings.get(key)?.value;
@@ -22,7 +26,7 @@ export function accessOf(configPath: string | undefined): Access {
   const own = { ...(certFile === undefined ? {} : { certFile }), ...(keyFile === undefined ? {} : { keyFile }) };
   const tls = caFile === undefined ? undefined : { caFile, ...own, checkHostName };
   const token = process.env["DRUMLINE_TOKEN"]?.trim();
-  return new Access({ tls, token: token === "" ? undefined : token });
+  return { tls, token: token === "" ? undefined : token };
 }
 
 /** Security settings of a master or host process. */

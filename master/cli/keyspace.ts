@@ -1,10 +1,11 @@
-/** `keyspace create`, `keyspace list`, `keyspace show` and `keyspace delete`. */
+/** `keyspace create`, `keyspace list`, `keyspace show` and `keyspace delete`; the verbs of `object`. */
 import type { Command } from "commander";
 import { keyspaceFromWire, type ManagedKeyspace } from "../../shared/masters/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { AdminClient } from "./admin-client.js";
 import type { Call, Run } from "./call.js";
 import { EXIT } from "./failure.js";
+import type { ObjectFlags } from "./objects.js";
 import { audit, type OrderFlags, tell } from "./orders.js";
 import { type Output, stateCell } from "./output.js";
 import { count, shardIdOf } from "./words.js";
@@ -54,6 +55,31 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .option("--dry-run", "only show the effect (also without --yes)")
     .option("--yes", "execute it")
     .action((name: string, flags: DeleteFlags) => run((call) => deleteKeyspace(call, name, flags))());
+  addObjectVerbs(program, run);
+}
+
+function addObjectVerbs(program: Command, run: Run): void {
+  const object = program.command("object").description("the objects of a keyspace");
+  const load = (): Promise<typeof import("./objects.js")> => import("./objects.js");
+  object
+    .command("status <keyspace>")
+    .description("objects, alarms, messages and versions of each shard, and the alarms and messages that fail")
+    .action((name: string) => run(async (call) => (await load()).showObjects(call, name))());
+  object
+    .command("export <keyspace> [file]")
+    .description("write all objects with their alarms as lines of JSON, to a new file or to stdout")
+    .option("--type <name>", "only the objects of this type")
+    .option("--force", "also while messages between objects wait, which are not exported")
+    .action((name: string, file: string | undefined, flags: ObjectFlags) =>
+      run(async (call) => (await load()).exportObjects(call, name, file, flags))(),
+    );
+  object
+    .command("import <keyspace> <file>")
+    .description("create the objects of an export; existing ones stay as they are, so it can be repeated")
+    .option("--replace", "overwrite objects that exist")
+    .action((name: string, file: string, flags: ObjectFlags) =>
+      run(async (call) => (await load()).importObjects(call, name, file, flags))(),
+    );
 }
 
 async function createKeyspace({ output, admin }: Call, name: string, flags: CreateFlags): Promise<void> {

@@ -87,7 +87,7 @@ export abstract class HostCalls {
     this.parts = parts;
     this.#options = options;
     this.#health = new Health(parts);
-    this.clock = new HostClock(parts.env);
+    this.clock = new HostClock(parts.env, options.master !== undefined);
     this.calls = new Calls(parts.engine, parts.env, exporterOf(parts));
     this.#watches = new StateWatches(this.calls, parts.env);
   }
@@ -658,6 +658,11 @@ export abstract class HostCalls {
   /** @internal Applied index of the local replica. DL_ERR_SHARD_NOT_FOUND. */
   appliedIndex(shardId: ShardId): Index {
     return this.calls.found(shardId).rsm.applied;
+  }
+
+  /** The state machine of the local replica, if there is one. It may be restoring a snapshot. @internal */
+  machineOf(shardId: ShardId): object | undefined {
+    return this.parts.engine.replica(shardId)?.rsm.machine;
   }
 
   /** Identity of the host, its running replicas, and every replica that has data here. */

@@ -10,6 +10,8 @@ import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
 const SAMPLES = 8;
 /** Larger differences are logged. */
 const DIFFERENCE_MS = 1_000;
+/** A host with masters waits this long for their time before it trusts its own clock. */
+const PATIENCE_MS = 5_000;
 
 interface Sample {
   readonly offsetMs: number;
@@ -21,8 +23,10 @@ export class HostClock {
   readonly #warnings: LogRateLimit;
   #samples: readonly Sample[] = [];
   #offsetMs: number;
+  readonly #settlesMs: number;
 
-  constructor(env: Pick<Env, "now" | "wallClockMs" | "logger">) {
+  constructor(env: Pick<Env, "now" | "wallClockMs" | "logger">, hasMasters = false) {
+    this.#settlesMs = env.now() + (hasMasters ? PATIENCE_MS : 0);
     this.#env = env;
     this.#warnings = new LogRateLimit(env.now);
     this.#offsetMs = env.wallClockMs() - env.now();
@@ -31,6 +35,11 @@ export class HostClock {
   /** Clock of the machine. */
   get machineMs(): number {
     return Math.max(0, Math.floor(this.#env.wallClockMs()));
+  }
+
+  /** False in the first moments of a host, while the masters may still correct its time. */
+  get isSettled(): boolean {
+    return this.#samples.length > 0 || this.#env.now() >= this.#settlesMs;
   }
 
   /** The time of the host. */

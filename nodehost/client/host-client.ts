@@ -173,8 +173,8 @@ export class HostClient {
     options?: ClientCallOptions,
   ): Promise<ObjectAnswer & Pick<ProposeAnswer, "leader">> {
     const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
-    const { shardId, id, ...call } = request;
-    const question = { objectCall: { ...call, shardId, timeoutMs, ...(id === undefined ? {} : { callId: id }) } };
+    const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = request;
+    const question = { objectCall: { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs } };
     const { objectCall: reply } = await this.#link.ask(shardId, question, limitOf(timeoutMs, options?.signal));
     const { value, refusal, index, leaderReplicaId: replicaId, leaderTerm: term } = reply ?? {};
     const answer = { value: ownBytes(value), index: index ?? 0, ...(refusal ? { refusal } : {}) };

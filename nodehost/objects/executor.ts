@@ -1,22 +1,24 @@
 /**
- * Runs the commands and queries of objects on one host.
+ * Runs the commands, alarms and messages of one shard.
  *
  * Commands that arrive together run one after the other, each on the state that the one before it left, and their
  * outcomes are proposed as one log entry. While an object has outcomes that are not applied yet, its next commands
  * wait. So no answer leaves before everything it rests on is committed: answers, refusals and failures alike are part
  * of the entry. If an outcome does not fit any more, because another leader was faster, its commands run again.
  */
-import type { Env } from "../../shared/env/env.js";
-import { isOpError, OpError } from "../../shared/errors.js";
+import { type ErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint } from "../../shared/types/ids.js";
-import type { CallOptions, Index, RequestResult, ShardId } from "../index.js";
-import type { ObjectDefinition } from "./define.js";
-import { type ObjectMachine, OUTCOMES_MAX } from "./machine.js";
-import { type Answer, AnswerKind, answerOfCall, encodeEntry, type Outcome } from "./outcome.js";
-import type { CallId, ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing } from "./port.js";
-import { initialState, type Method, ObjectRun, type Ran, runMethod } from "./run.js";
-import { type Tree, ValueWriter } from "./value.js";
+import type { CallOptions, RequestResult } from "../index.js";
+import { invalid } from "./define.js";
+import { OUTCOMES_MAX } from "./machine.js";
+import { ObjectRun } from "./object-run.js";
+import { type Answer, AnswerKind, answerOfCall, encodeEntry, type Outcome, resultOf } from "./outcome.js";
+import type { CallId, ObjectAnswer, ObjectCall } from "./port.js";
+import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
+import { type Application, failure, type Method, tooNew } from "./run.js";
+import type { RunnerRole } from "./runner-role.js";
+import { ALARM, type Task } from "./tasks.js";
 
 /** Time for commands between two turns of the event loop. */
 const TURN_MS = 5;
@@ -26,54 +28,40 @@ const ENTRY_BYTES = 256 * 1024;
 const CALLS_MAX = 512;
 /** An outcome that never fits points to an error; normally the second attempt does. */
 const RUNS_MAX = 20;
-const KEY_CHARS_MAX = 1024;
 const CLIENT_CHARS_MAX = 64;
-/** Length of the text of an exception for callers. */
-const ERROR_CHARS_MAX = 1000;
 const SWEEP_MS = 100;
 const TIMEOUT_MS = 10_000;
+const IDLE_QUEUES = 1024;
+/** The result of a task, which nobody reads. */
+const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
 
-/** The functions of a host that the executor uses. */
-export interface ObjectHost {
-  readonly env: Pick<Env, "now" | "timers" | "random" | "logger">;
-  /** Milliseconds since 1970, whole. */
-  time(): number;
-  /** The machine of the local replica. Throws an OpError. */
-  machine(shardId: ShardId): ObjectMachine;
-  /** Throws DL_ERR_NOT_LEADER. */
-  checkLeader(shardId: ShardId, replicaId: number): void;
-  propose(shardId: ShardId, entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void): void;
-  /** Resolves when the local machine has everything that was acknowledged before the call. */
-  readPoint(shardId: ShardId, options: CallOptions): Promise<void>;
-}
-
-export interface ExecutorOptions {
-  /** Tells callers the text of the application's exceptions. For development. Default false. */
-  readonly showErrors?: boolean;
-  /** Called around each command and query; see watchdog.ts. */
-  readonly watch?: { begin(method: Method): void; end(): void; close(): void };
-}
-
-/** A command that waits, or whose outcome is proposed. */
-interface Pending {
+interface Command {
   readonly call: ObjectCall;
   readonly id: CallId;
   readonly method: Method;
-  readonly definition: ObjectDefinition;
-  readonly deadlineMs: number;
-  readonly settle: (result: ObjectAnswer | OpError) => void;
-  /** False from its answer on, or when its caller has given up. */
-  open: boolean;
-  proposed: boolean;
-  runs: number;
-  /** Stops listening to the caller's signal. */
-  unlisten?: () => void;
 }
 
-/** The commands of one object, in the order of their arrival. */
+/** A command or task that waits, or whose outcome is proposed. */
+interface Pending {
+  readonly work: Command | Task;
+  readonly deadlineMs: number;
+  readonly resolve: (answer: ObjectAnswer) => void;
+  readonly reject: (error: OpError) => void;
+  /** False from its answer on, or when its caller has given up. */
+  open: boolean;
+  /** Set while its outcome is proposed. */
+  answer: Answer | undefined;
+  runs: number;
+  /** Stops listening to the caller's signal. */
+  unlisten: (() => void) | undefined;
+}
+
+/** The work of one object, in the order of its arrival. */
 interface Queue {
-  readonly waiting: Pending[];
-  /** It has outcomes that are not applied yet, or is in `ready`. */
+  readonly type: string;
+  readonly key: string;
+  waiting: Pending[];
+  /** It has outcomes that are not applied yet, or is in `#ready`. */
   busy: boolean;
 }
 
@@ -84,165 +72,112 @@ interface Group {
   readonly bytes: number;
 }
 
-interface Shard {
-  readonly id: ShardId;
+export class Executor {
+  readonly #replica: ReplicaPort;
+  readonly #role: RunnerRole;
+  readonly #application: Application;
   /** By type and key. Idle ones stay for a while: removing each at once costs more memory management than it saves. */
-  queues: Map<string, Queue>;
-  queuesMax: number;
+  #queues = new Map<string, Queue>();
+  #queuesMax = IDLE_QUEUES;
   /** Queues whose commands run in the next turn. */
-  ready: Queue[];
-  readonly proposed: Set<readonly Group[]>;
-  calls: number;
-}
-
-const IDLE_QUEUES = 1024;
-
-export class Executor implements ObjectCalls {
-  readonly #host: ObjectHost;
-  readonly #options: ExecutorOptions;
-  readonly #shards = new Map<ShardId, Shard>();
-  readonly #writer = new ValueWriter();
+  #ready: Queue[] = [];
+  readonly #proposed = new Set<readonly Group[]>();
+  #openCount = 0;
   #sweeping = false;
-  #closed = false;
 
-  constructor(host: ObjectHost, options: ExecutorOptions = {}) {
-    this.#host = host;
-    this.#options = options;
+  constructor(replica: ReplicaPort, role: RunnerRole, application: Application) {
+    this.#replica = replica;
+    this.#role = role;
+    this.#application = application;
   }
 
-  async call(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
-    const machine = this.#machine(call.shardId);
-    const { type, key, name, args } = call;
-    if (typeof key !== "string" || key.length > KEY_CHARS_MAX || !key.isWellFormed()) {
-      throw invalid(`the key of an object is a text of up to ${KEY_CHARS_MAX} characters`);
+  /** Throws an OpError if the command is not accepted. */
+  command(call: ObjectCall, method: Method, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Promise<ObjectAnswer> {
+    const { id, shardId } = call;
+    if (id === undefined) throw invalid(`${method.what} is a command: it needs a call id, and POST over HTTP`);
+    checkId(id);
+    const now = shardTime(this.#replica);
+    if (id.latestMs - now > 2 * LIMITS.objectCallLatestMs) {
+      throw invalid(`the latest time of the call is ${Math.round((id.latestMs - now) / 1000)} s away, at most 300 s`);
     }
-    const definition = machine.definitions.get(type);
-    if (definition === undefined) {
-      throw invalid(`there is no object "${type}", expected ${[...machine.definitions.keys()].join(" or ")}`);
+    if (this.#openCount >= LIMITS.objectCallsMax) {
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId}`);
     }
-    if (args.length > LIMITS.objectCallBytesMax) {
-      const what = `${args.length} bytes of arguments of ${type}.${name}, at most ${LIMITS.objectCallBytesMax}`;
-      throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
+    if (this.#replica.machine.answers.bytes > LIMITS.objectAnswersBytesMax) {
+      // Answers expire by the time of the entries, and commands bring no more of these.
+      if (this.#proposed.size === 0) this.#propose([], now);
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `clients have not confirmed enough answers of shard ${shardId}`);
     }
-    const method = methodOf(definition, name);
-    return method.isQuery
-      ? this.#query(call, method, definition, options)
-      : this.#command(call, method, definition, options);
+    return this.#enqueue(this.#queueOf(call), { call, id, method }, this.#replica.env.now() + timeoutMs, signal);
   }
 
-  async list({ shardId, type, after, limit }: ObjectListing, options: CallOptions = {}): Promise<readonly string[]> {
-    this.#machine(shardId);
-    await this.#host.readPoint(shardId, options);
-    return this.#machine(shardId).keys(type, after, Math.min(limit, LIMITS.objectListMax));
+  /** Settles when none of the tasks waits here any more. Rejects if the outcome of one may not be applied. */
+  async runTasks(tasks: readonly Task[]): Promise<void> {
+    // With one deadline for all, no message outlives one that was before it.
+    const deadlineMs = this.#replica.env.now() + OWN_REQUEST.timeoutMs;
+    const results = await Promise.allSettled(tasks.map((task) => this.#enqueue(this.#queueOf(task), task, deadlineMs)));
+    for (const result of results) if (result.status === "rejected") throw result.reason;
   }
 
   /** Ends all open calls. */
-  close(): void {
-    this.#closed = true;
-    this.#options.watch?.close();
-    for (const pending of this.#open()) this.#giveUp(pending, new OpError("DL_ERR_CLOSED"));
+  close(code: ErrorCode): void {
+    for (const pending of this.#open()) this.#giveUp(pending, code);
   }
 
-  #machine(shardId: ShardId): ObjectMachine {
-    if (this.#closed) throw new OpError("DL_ERR_CLOSED", undefined, { outcome: "rejected" });
-    return this.#host.machine(shardId);
+  #queueOf({ type, key }: Pick<Queue, "type" | "key">): Queue {
+    const name = `${type} ${key}`;
+    let queue = this.#queues.get(name);
+    if (queue === undefined) {
+      if (this.#queues.size >= this.#queuesMax) {
+        this.#queues = new Map([...this.#queues].filter(([, { busy }]) => busy));
+        this.#queuesMax = 2 * this.#queues.size + IDLE_QUEUES;
+      }
+      queue = { type, key, waiting: [], busy: false };
+      this.#queues.set(name, queue);
+    }
+    return queue;
   }
 
-  async #query(
-    call: ObjectCall,
-    method: Method,
-    definition: ObjectDefinition,
-    options: CallOptions,
-  ): Promise<ObjectAnswer> {
-    await this.#host.readPoint(call.shardId, options);
-    const machine = this.#machine(call.shardId);
-    const state = (): Tree => machine.find(call.type, call.key)?.state ?? initialState(definition);
-    const now = Math.max(this.#host.time(), machine.answers.timeMs);
-    return answerOf(this.#run({ call, method }, state, now).answer, machine.index);
-  }
-
-  #command(
-    call: ObjectCall,
-    method: Method,
-    definition: ObjectDefinition,
-    { timeoutMs = TIMEOUT_MS, signal }: CallOptions,
-  ): Promise<ObjectAnswer> {
-    const { id, shardId } = call;
-    if (id === undefined) throw invalid(`${method.what} is a command, and needs a call id`);
-    checkId(id);
-    const machine = this.#machine(shardId);
-    this.#host.checkLeader(shardId, machine.replicaId);
-    const aheadMs = id.latestMs - Math.max(this.#host.time(), machine.answers.timeMs);
-    if (aheadMs > 2 * LIMITS.objectCallLatestMs) {
-      throw invalid(`the latest time of the call is ${Math.round(aheadMs / 1000)} s away, at most 300 s`);
-    }
-    const shard = this.#shard(shardId);
-    if (shard.calls >= LIMITS.objectCallsMax) {
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId}`);
-    }
-    if (machine.answers.bytes > LIMITS.objectAnswersBytesMax) {
-      // Answers expire by the time of the entries, and commands bring no more of these.
-      if (shard.proposed.size === 0) this.#propose(shard, [], Math.max(this.#host.time(), machine.answers.timeMs));
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `clients have not confirmed enough answers of shard ${shardId}`);
-    }
+  #enqueue(queue: Queue, work: Command | Task, deadlineMs: number, signal?: AbortSignal): Promise<ObjectAnswer> {
     return new Promise((resolve, reject) => {
-      const deadlineMs = this.#host.env.now() + timeoutMs;
-      const settle = (result: ObjectAnswer | OpError): void => (isOpError(result) ? reject(result) : resolve(result));
-      const state = { open: true, proposed: false, runs: 0 };
-      const pending: Pending = { call, id, method, definition, deadlineMs, settle, ...state };
-      shard.calls += 1;
-      this.#enqueue(shard, pending);
+      const pending = {
+        work,
+        deadlineMs,
+        resolve,
+        reject,
+        open: true,
+        answer: undefined,
+        runs: 0,
+        unlisten: undefined,
+      };
+      this.#openCount += 1;
+      queue.waiting.push(pending);
+      if (!queue.busy) this.#runSoon(queue);
       if (signal !== undefined) this.#cancelWith(signal, pending);
       this.#sweepLater();
     });
   }
 
   #cancelWith(signal: AbortSignal, pending: Pending): void {
-    const abort = (): void => this.#giveUp(pending, new OpError("DL_ERR_CANCELED"));
-    if (signal.aborted) {
-      abort();
-      return;
-    }
+    const abort = (): void => this.#giveUp(pending, "DL_ERR_CANCELED");
     signal.addEventListener("abort", abort);
     pending.unlisten = () => signal.removeEventListener("abort", abort);
+    if (signal.aborted) abort();
   }
 
-  #shard(id: ShardId): Shard {
-    let shard = this.#shards.get(id);
-    if (shard === undefined) {
-      shard = { id, queues: new Map(), queuesMax: IDLE_QUEUES, ready: [], proposed: new Set(), calls: 0 };
-      this.#shards.set(id, shard);
-    }
-    return shard;
-  }
-
-  #enqueue(shard: Shard, pending: Pending): void {
-    const { type, key } = pending.call;
-    const name = `${type} ${key}`;
-    let queue = shard.queues.get(name);
-    if (queue === undefined) {
-      if (shard.queues.size >= shard.queuesMax) removeIdle(shard);
-      queue = { waiting: [], busy: false };
-      shard.queues.set(name, queue);
-    }
-    queue.waiting.push(pending);
-    if (!queue.busy) this.#runSoon(shard, queue);
-  }
-
-  #runSoon(shard: Shard, queue: Queue): void {
+  #runSoon(queue: Queue): void {
     queue.busy = true;
-    shard.ready.push(queue);
-    if (shard.ready.length === 1) this.#host.env.timers.soon(() => this.#turn(shard));
+    this.#ready.push(queue);
+    if (this.#ready.length === 1) this.#replica.env.timers.soon(() => this.#turn());
   }
 
   /** Runs the waiting commands of all objects that have no outcome under way, and proposes the outcomes. */
-  #turn(shard: Shard): void {
-    const { ready } = shard;
-    shard.ready = [];
-    let machine: ObjectMachine;
+  #turn(): void {
+    const ready = this.#ready;
+    this.#ready = [];
     try {
-      machine = this.#machine(shard.id);
-      this.#host.checkLeader(shard.id, machine.replicaId);
+      this.#replica.checkReadable();
+      if (!this.#role.check()) throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun");
     } catch (error) {
       const refusal = isOpError(error) ? error : new OpError("DL_ERR_INTERNAL", undefined, { cause: error });
       for (const queue of ready) {
@@ -251,17 +186,17 @@ export class Executor implements ObjectCalls {
       }
       return;
     }
-    const { env } = this.#host;
-    const now = Math.max(this.#host.time(), machine.answers.timeMs);
+    const { env } = this.#replica;
+    const now = shardTime(this.#replica);
     const endMs = env.now() + TURN_MS;
     let groups: Group[] = [];
     let bytes = 0;
     for (const queue of ready) {
       if (env.now() > endMs) {
-        this.#runSoon(shard, queue);
+        this.#runSoon(queue);
         continue;
       }
-      const group = this.#runQueue(queue, machine, now);
+      const group = this.#runQueue(queue, now, endMs);
       if (group === undefined) {
         queue.busy = false;
         continue;
@@ -269,192 +204,170 @@ export class Executor implements ObjectCalls {
       groups.push(group);
       bytes += group.bytes;
       if (bytes < ENTRY_BYTES && groups.length < OUTCOMES_MAX) continue;
-      this.#propose(shard, groups, now);
+      this.#propose(groups, now);
       groups = [];
       bytes = 0;
     }
-    if (groups.length > 0) this.#propose(shard, groups, now);
+    if (groups.length > 0) this.#propose(groups, now);
   }
 
-  /** Runs commands of one object until their outcomes fill an entry. Returns undefined if none had to run. */
-  #runQueue(queue: Queue, machine: ObjectMachine, now: number): Group | undefined {
-    const { waiting } = queue;
-    const [first] = waiting;
-    if (first === undefined) return undefined;
-    const { type, key } = first.call;
-    const run = new ObjectRun(machine.find(type, key), first.definition);
+  /** Runs commands of one object until their outcomes fill an entry, or `endMs`. Undefined if none had to run. */
+  #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
+    const { machine, env } = this.#replica;
+    const run = new ObjectRun(machine, queue, now);
     const calls: Pending[] = [];
     let taken = 0;
-    for (const pending of waiting) {
-      if (run.bytes >= ENTRY_BYTES || calls.length === CALLS_MAX || isRepeated(pending, calls)) break;
+    for (const pending of queue.waiting) {
+      const { work } = pending;
+      const isFull = run.bytes >= ENTRY_BYTES || calls.length === CALLS_MAX;
+      if (calls.length > 0 && (isFull || env.now() > endMs || isRepeated(work, calls))) break;
       taken += 1;
-      if (!pending.open || this.#answerKnown(pending, machine, now)) continue;
+      if (!pending.open) continue;
+      const known = "call" in work ? this.#knownResult(work, run) : this.#isGone(work, run) ? DONE : undefined;
+      if (known !== undefined) {
+        this.#settle(pending, known);
+        continue;
+      }
       pending.runs += 1;
-      pending.proposed = true;
-      run.add(pending.id, (state) => this.#run(pending, state, now));
+      pending.answer = "call" in work ? this.#runCommand(work, run) : this.#runTask(work, run);
       calls.push(pending);
     }
-    waiting.splice(0, taken);
-    return calls.length === 0 ? undefined : { queue, outcome: run.outcome(type, key), calls, bytes: run.bytes };
+    queue.waiting = queue.waiting.slice(taken);
+    return calls.length === 0 ? undefined : { queue, outcome: run.outcome(), calls, bytes: run.bytes };
   }
 
-  /** Answers a call that has run already, or must not run any more. */
-  #answerKnown(pending: Pending, machine: ObjectMachine, now: number): boolean {
-    const { id, method } = pending;
+  /** The result of a call that has run already, or must not run. */
+  #knownResult({ id, method }: Command, { machine, now, stored }: ObjectRun): ObjectAnswer | OpError | undefined {
     const known = machine.answers.find(id);
-    if (known === undefined && id.latestMs >= now) return false;
-    if (known === undefined || known === "late") {
-      const late = id.latestMs < now ? `${now - id.latestMs} ms late` : "its answer was confirmed";
-      this.#settle(pending, new OpError("DL_ERR_CALL_EXPIRED", `${method.what}, call ${id.number}: ${late}`));
-    } else this.#settleWith(pending, answerOfCall(known), known.index);
-    return true;
+    if (known !== undefined && known !== "late") return resultOf(answerOfCall(known), known.index);
+    if (known === undefined && id.latestMs >= now) {
+      const refusal = tooNew(stored, method.definition);
+      return refusal === undefined ? undefined : new OpError("DL_ERR_INVALID_OPERATION", refusal);
+    }
+    const late = id.latestMs < now ? `${now - id.latestMs} ms late` : "its answer was confirmed";
+    return new OpError("DL_ERR_CALL_EXPIRED", `${method.what}, call ${id.number}: ${late}`);
   }
 
-  #run({ call, method }: Pick<Pending, "call" | "method">, state: () => Tree, now: number): Ran {
-    const { watch, showErrors = false } = this.#options;
-    watch?.begin(method);
-    const { key, caller } = call;
-    const ran = runMethod(method, state, call.args, { key, now, caller, writer: this.#writer });
-    watch?.end();
-    // An application may also throw `undefined`.
-    if (!("thrown" in ran)) return ran;
-    const errorId = this.#host.env.random.hex(4);
-    const { logger } = this.#host.env;
-    logger.error({ errorId, method: method.what, key: call.key, err: ran.thrown }, "a command or query failed");
-    const text = showErrors ? `${textOf(ran.thrown)} (${errorId})` : errorId;
-    return { ...ran, answer: { ...ran.answer, code: `${method.what}, ${text}` } };
+  #isGone({ id, name }: Task, run: ObjectRun): boolean {
+    return !run.machine.tasks.all.has(id) || (name === ALARM && run.replacesAlarm);
   }
 
-  #propose(shard: Shard, groups: readonly Group[], timeMs: number): void {
-    shard.proposed.add(groups);
-    const entry = encodeEntry(
-      timeMs,
-      groups.map(({ outcome }) => outcome),
-    );
-    let endMs = this.#host.env.now() + TIMEOUT_MS;
+  #runCommand({ call, id, method }: Command, run: ObjectRun): Answer {
+    const answer = run.keep(this.#application.run(method, call, run));
+    run.addCall(id, answer);
+    return answer;
+  }
+
+  #runTask(task: Task, run: ObjectRun): Answer {
+    const answer = this.#answerOfTask(task, run);
+    run.addTask(task, answer);
+    return answer;
+  }
+
+  #answerOfTask(task: Task, run: ObjectRun): Answer {
+    const definition = run.machine.definitions.get(task.type);
+    const method = definition && this.#application.methods(definition).get(task.name);
+    if (method === undefined) return failure(`the module has no ${task.type}.${task.name || "alarm"}`);
+    // Unlike a call, a task is in the log, and would end the host after each restart.
+    if (this.#application.hasHung(method)) {
+      return failure(`${method.what} did not return and ended this host: correct it and restart the host`);
+    }
+    const refusal = tooNew(run.stored, method.definition);
+    return refusal === undefined ? run.keep(this.#application.run(method, task, run)) : failure(refusal);
+  }
+
+  #propose(groups: readonly Group[], timeMs: number): void {
+    this.#proposed.add(groups);
+    const outcomes = groups.map(({ outcome }) => outcome);
+    const nowMs = this.#replica.env.now();
+    let endMs = nowMs + OWN_REQUEST.timeoutMs;
     for (const { calls } of groups) for (const { deadlineMs } of calls) endMs = Math.max(endMs, deadlineMs);
-    const timeoutMs = endMs - this.#host.env.now();
-    this.#host.propose(shard.id, entry, timeoutMs, (result) => {
-      shard.proposed.delete(groups);
+    this.#replica.propose(encodeEntry(timeMs, outcomes), endMs - nowMs, (result) => {
+      this.#proposed.delete(groups);
       this.#applied(groups, result);
       for (const { queue } of groups) {
         if (queue.waiting.length === 0) queue.busy = false;
-        else this.#runSoon(shard, queue);
+        else this.#runSoon(queue);
       }
     });
   }
 
-  #applied(groups: readonly Group[], { result, index, error }: RequestResult): void {
-    if (result === undefined || result.value > OUTCOMES_MAX) {
-      const failure = error ?? new OpError("DL_ERR_INTERNAL", "a proposal without a result", { outcome: "unknown" });
-      for (const { calls } of groups) for (const pending of calls) this.#settle(pending, failure);
-      return;
+  #applied(groups: readonly Group[], settled: RequestResult): void {
+    const result = appliedOf(settled);
+    for (const [position, group] of groups.entries()) {
+      if (result instanceof OpError) this.#fail(group, result);
+      else if (result.value > 0 && result.data?.includes(position) === true) this.#again(group);
+      else for (const pending of group.calls) this.#answer(pending, settled.index);
     }
-    const unfit = result.value === 0 ? undefined : new Set(result.data);
-    for (const [position, { calls, outcome, queue }] of groups.entries()) {
-      if (unfit?.has(position) === true) {
-        this.#again(queue, calls);
-        continue;
-      }
-      for (const [i, pending] of calls.entries()) {
-        const answer = outcome.calls[i]?.answer;
-        if (answer !== undefined) this.#settleWith(pending, answer, index);
-      }
-    }
+  }
+
+  #answer(pending: Pending, index: number): void {
+    const { work, answer } = pending;
+    if (answer === undefined) return;
+    this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
+    if ("call" in work || answer.kind === AnswerKind.Returned) return;
+    const what = answer.kind === AnswerKind.Refused ? "was refused, and is done" : "failed, and runs again later";
+    const fields = { type: work.type, key: work.key, command: work.name || "alarm", reason: answer.code };
+    this.#replica.env.logger.warn(fields, `an alarm or message ${what}`);
   }
 
   /** The commands run again, before those that came later. */
-  #again(queue: Queue, calls: readonly Pending[]): void {
-    for (const pending of calls) {
-      pending.proposed = false;
-      if (pending.runs < RUNS_MAX) continue;
-      this.#settle(pending, new OpError("DL_ERR_DROPPED", `the outcome did not fit ${RUNS_MAX} times`));
-    }
-    queue.waiting.unshift(...calls);
+  #again(group: Group): void {
+    const { calls, queue } = group;
+    for (const pending of calls) pending.answer = undefined;
+    if (calls.every(({ runs }) => runs < RUNS_MAX)) queue.waiting.unshift(...calls);
+    else this.#fail(group, new OpError("DL_ERR_DROPPED", `the outcome did not fit ${RUNS_MAX} times`));
   }
 
-  #settleWith(pending: Pending, answer: Answer, index: Index): void {
-    try {
-      this.#settle(pending, answerOf(answer, index));
-    } catch (error) {
-      this.#settle(pending, error as OpError);
-    }
+  /** The waiting tasks of the object fail too, or a message would overtake one of this group. */
+  #fail({ calls, queue }: Group, error: OpError): void {
+    for (const pending of calls) this.#settle(pending, error);
+    for (const pending of queue.waiting) if (!("call" in pending.work)) this.#settle(pending, error);
   }
 
   #settle(pending: Pending, result: ObjectAnswer | OpError): void {
     if (!pending.open) return;
     pending.open = false;
     pending.unlisten?.();
-    this.#shard(pending.call.shardId).calls -= 1;
-    pending.settle(result);
+    this.#openCount -= 1;
+    if (result instanceof OpError) pending.reject(result);
+    else pending.resolve(result);
   }
 
   /** Ends a call before its answer. A command that has not been proposed never will be. */
-  #giveUp(pending: Pending, { code }: OpError): void {
-    const outcome = pending.proposed ? "unknown" : "rejected";
-    this.#settle(pending, new OpError(code, pending.method.what, { outcome }));
+  #giveUp(pending: Pending, code: ErrorCode): void {
+    const { work, answer, open } = pending;
+    const outcome = answer === undefined ? "rejected" : "unknown";
+    if (open) this.#settle(pending, new OpError(code, "call" in work ? work.method.what : work.type, { outcome }));
   }
 
   /** Commands without an answer. */
   *#open(): Iterable<Pending> {
-    for (const { queues, proposed } of this.#shards.values()) {
-      for (const { waiting } of queues.values()) yield* waiting;
-      for (const groups of proposed) for (const { calls } of groups) yield* calls;
-    }
+    for (const { waiting } of this.#ready) yield* waiting;
+    for (const groups of this.#proposed) for (const { calls, queue } of groups) yield* [...calls, ...queue.waiting];
   }
 
   #sweepLater(): void {
     if (this.#sweeping) return;
     this.#sweeping = true;
-    this.#host.env.timers.after(SWEEP_MS, () => {
+    this.#replica.env.timers.after(SWEEP_MS, () => {
       this.#sweeping = false;
-      const nowMs = this.#host.env.now();
-      for (const pending of this.#open()) {
-        if (pending.deadlineMs <= nowMs) this.#giveUp(pending, new OpError("DL_ERR_TIMEOUT"));
-      }
-      if ([...this.#shards.values()].some(({ calls }) => calls > 0)) this.#sweepLater();
+      const nowMs = this.#replica.env.now();
+      for (const pending of this.#open()) if (pending.deadlineMs <= nowMs) this.#giveUp(pending, "DL_ERR_TIMEOUT");
+      if (this.#openCount > 0) this.#sweepLater();
     });
   }
 }
 
-function removeIdle(shard: Shard): void {
-  shard.queues = new Map([...shard.queues].filter(([, { busy, waiting }]) => busy || waiting.length > 0));
-  shard.queuesMax = 2 * shard.queues.size + IDLE_QUEUES;
-}
-
 /** A second attempt of a call waits until the first one is applied, and gets its answer. */
-function isRepeated({ id }: Pending, calls: readonly Pending[]): boolean {
-  return calls.some((call) => call.id.number === id.number && call.id.client === id.client);
-}
-
-function answerOf({ kind, code, value }: Answer, index: Index): ObjectAnswer {
-  if (kind === AnswerKind.Failed) throw new OpError("DL_ERR_COMMAND_FAILED", code);
-  return kind === AnswerKind.Refused ? { value, refusal: code, index } : { value, index };
-}
-
-function methodOf({ name: type, commands, queries }: ObjectDefinition, name: string): Method {
-  const isQuery = Object.hasOwn(queries, name);
-  const run = isQuery ? queries[name] : Object.hasOwn(commands, name) ? commands[name] : undefined;
-  if (run !== undefined) return { what: `${type}.${name}`, run, isQuery };
-  const names = [...Object.keys(commands), ...Object.keys(queries)].join(", ");
-  throw invalid(`"${type}" has no command or query "${name}", expected one of ${names}`);
-}
-
-/** An application may throw values that have no text. */
-function textOf(thrown: unknown): string {
-  try {
-    return String(thrown).slice(0, ERROR_CHARS_MAX);
-  } catch {
-    return "an exception without a text";
-  }
+function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
+  if (!("call" in next)) return false;
+  const { number, client } = next.id;
+  return calls.some(({ work }) => "call" in work && work.id.number === number && work.id.client === client);
 }
 
 function checkId({ client, number, latestMs, confirmed }: CallId): void {
   const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
-  if (isNamed && number > 0 && [number, latestMs, confirmed].every(isSafeUint)) return;
+  if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;
   throw invalid(`call id ${JSON.stringify({ client, number, latestMs, confirmed })}`);
-}
-
-function invalid(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

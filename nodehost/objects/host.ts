@@ -1,13 +1,19 @@
 /** Connects objects to a NodeHost: the app that its object shards run, and the calls of its objects. */
 import { url as inspectorUrl } from "node:inspector";
+import { join } from "node:path";
+import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { App, NodeHost, ShardId } from "../index.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
+import type { App, CallOptions, NodeHost, ShardId } from "../index.js";
+import { HostPeers } from "./client/host-peers.js";
 import type { ObjectDefinition } from "./define.js";
-import { Executor, type ObjectHost } from "./executor.js";
-import { ObjectMachine, SELF } from "./machine.js";
-import type { ObjectCalls } from "./port.js";
+import { ObjectMachine } from "./machine.js";
+import { ObjectReplica } from "./object-replica.js";
+import type { ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, ObjectWatchOptions } from "./port.js";
+import type { ObjectPeers, ReplicaPort } from "./replica-port.js";
+import { Application } from "./run.js";
 import { Watchdog } from "./watchdog.js";
 
 /** Options of `objectApp`. */
@@ -25,6 +31,8 @@ export interface ObjectCallsOptions {
    * turns this off. Default 10,000, and 0 if the process was started with a debugger.
    */
   readonly commandLimitMs?: number;
+  /** Routes the messages of `send`. Default: by the keyspaces of the masters; without masters, within each shard. */
+  readonly peers?: ObjectPeers;
 }
 
 function nextTurn(): Promise<void> {
@@ -52,41 +60,106 @@ export function objectApp(name: string, definitions: readonly ObjectDefinition[]
  * gRPC. Call it once per host.
  */
 export function objectCalls(host: NodeHost, options: ObjectCallsOptions = {}): ObjectCalls {
-  const defaultMs = inspectorUrl() === undefined ? LIMITS.objectCommandMs : 0;
-  const { showErrors = false, commandLimitMs = defaultMs } = options;
-  const watch = commandLimitMs > 0 ? { watch: new Watchdog(commandLimitMs) } : {};
-  const calls = new Executor(portOf(host), { showErrors, ...watch });
+  const calls = new HostObjects(host, options);
   host.objects = calls;
-  const closing = host.observe({ types: ["hostShuttingDown"] });
-  void closing.next().then(() => {
-    calls.close();
-    closing.close();
-  });
   return calls;
 }
 
-function portOf(host: NodeHost): ObjectHost {
-  const { logger } = host.options;
-  const env = host.options.env ?? createRealEnv(logger === undefined ? {} : { logger });
-  return {
-    env,
-    time: () => host.time(),
-    machine(shardId: ShardId): ObjectMachine {
-      const machine = host.staleRead(shardId, SELF);
-      if (machine instanceof ObjectMachine) return machine;
-      throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds no objects`);
-    },
-    checkLeader(shardId, replicaId) {
-      const leader = host.getLeaderId(shardId);
-      if (leader?.leaderId === replicaId) return;
-      const who = leader === undefined ? "no leader is known" : `replica ${leader.leaderId} leads`;
-      throw new OpError("DL_ERR_NOT_LEADER", who);
-    },
-    propose(shardId, entry, timeoutMs, settled) {
-      host.propose(host.getNoOPSession(shardId), entry, { timeoutMs }).onSettled(settled);
-    },
-    async readPoint(shardId, options) {
-      await host.syncRead(shardId, SELF, options);
-    },
-  };
+export function envOf({ options: { env, logger } }: NodeHost): Env {
+  return env ?? createRealEnv(logger === undefined ? {} : { logger });
+}
+
+class HostObjects implements ObjectCalls {
+  readonly #host: NodeHost;
+  readonly #env: Env;
+  readonly #application: Application;
+  readonly #peers: ObjectPeers;
+  /** By state machine, because a replica that is started again gets a new one. */
+  readonly #replicas = new Map<unknown, ObjectReplica>();
+  #isClosed = false;
+
+  constructor(host: NodeHost, options: ObjectCallsOptions) {
+    const defaultMs = inspectorUrl() === undefined ? LIMITS.objectCommandMs : 0;
+    const { showErrors = false, commandLimitMs = defaultMs } = options;
+    const { dataDir } = host.options;
+    const watchdog = commandLimitMs > 0 ? new Watchdog(commandLimitMs, join(dataDir, "hung-commands")) : undefined;
+    const peers = new HostPeers(host);
+    this.#host = host;
+    this.#env = envOf(host);
+    this.#application = new Application(this.#env, { showErrors, watchdog });
+    this.#peers = options.peers ?? peers;
+    const closing = host.observe({ types: ["hostShuttingDown"] });
+    void closing.next().then(() => {
+      this.#isClosed = true;
+      for (const replica of this.#replicas.values()) replica.close("DL_ERR_CLOSED");
+      watchdog?.close();
+      peers.close();
+      closing.close();
+    });
+    void this.#followLeaders();
+  }
+
+  call(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
+    try {
+      return this.#replica(call.shardId).call(call, options);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  async list(listing: ObjectListing, options: CallOptions = {}): Promise<readonly string[]> {
+    return await this.#replica(listing.shardId).list(listing, options);
+  }
+
+  watch(shardId: ShardId, query: Uint8Array, options: ObjectWatchOptions = {}): AsyncIterable<WatchedValue<unknown>> {
+    return this.#replica(shardId).watch(query, options);
+  }
+
+  /** Alarms and messages must run without any call, so each replica is found when it learns of a leader. */
+  async #followLeaders(): Promise<void> {
+    for await (const { shardId } of this.#host.leaderUpdates()) {
+      if (!this.#isClosed && this.#host.machineOf(shardId) instanceof ObjectMachine) this.#replica(shardId).review();
+    }
+  }
+
+  #replica(shardId: ShardId): ObjectReplica {
+    if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", undefined, { outcome: "rejected" });
+    const machine = this.#host.machineOf(shardId);
+    const known = this.#replicas.get(machine);
+    if (known !== undefined) return known;
+    if (!(machine instanceof ObjectMachine)) {
+      // Throws if the host has no replica.
+      const { role } = this.#host.getShardInfo(shardId, { skipStateHash: true });
+      throw new OpError(
+        role === "witness" ? "DL_ERR_WITNESS" : "DL_ERR_INVALID_OPERATION",
+        `shard ${shardId} holds no objects here`,
+      );
+    }
+    const replica = new ObjectReplica(this.#portOf(shardId, machine), this.#application, () =>
+      this.#replicas.delete(machine),
+    );
+    this.#replicas.set(machine, replica);
+    return replica;
+  }
+
+  #portOf(shardId: ShardId, machine: ObjectMachine): ReplicaPort {
+    const host = this.#host;
+    const session = host.getNoOPSession(shardId);
+    const isThis = (running: ObjectMachine): void => {
+      if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");
+    };
+    return {
+      env: this.#env,
+      shardId,
+      machine,
+      peers: this.#peers,
+      time: () => host.time(),
+      knowsTime: () => host.clock.isSettled,
+      checkReadable: () => void host.staleRead(shardId, isThis),
+      leader: () => host.getLeaderId(shardId),
+      propose: (entry, timeoutMs, settled) => host.propose(session, entry, { timeoutMs }).onSettled(settled),
+      readPoint: async (options) => void (await host.syncRead(shardId, isThis, options)),
+      watch: (query, options) => host.watch(shardId, query, options),
+    };
+  }
 }

@@ -3,6 +3,7 @@
  * load the parts of a host.
  */
 export { type ConnectOptions, connect, type ObjectClient } from "./client/index.js";
+export type { ImportCounts } from "./client/transfer.js";
 export {
   type CommandContext,
   defineObject,
@@ -10,9 +11,15 @@ export {
   isRefusal,
   type ObjectDefinition,
   type ObjectHandle,
+  type ObjectWatch,
   type QueryContext,
   Refusal,
 } from "./define.js";
 export { type ObjectAppOptions, type ObjectCallsOptions, objectApp, objectCalls } from "./host.js";
-export type { CallId, ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing } from "./port.js";
+export { type ServeObjectsOptions, serveObjects } from "./http/gateway.js";
+export { valueFromJson, valueToJson } from "./json.js";
+export type { CallId, ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, ObjectWatchOptions } from "./port.js";
+export type { ObjectPeers } from "./replica-port.js";
+export type { ArgumentSchema } from "./schemas.js";
+export type { FailingTask, ObjectRecord, ObjectShardStatus } from "./shard-operations.js";
 export { decodeValue, encodeValue } from "./value.js";

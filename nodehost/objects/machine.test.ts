@@ -1,8 +1,10 @@
 /** The rules by which replicas accept outcomes, and the snapshots of object shards. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { checkStateMachine } from "../testing.js";
 import { Draft } from "./draft.js";
+import { deliveredEntry, messagesEntry, versionsEntry } from "./entry.js";
 import { objectApp } from "./host.js";
 import { ObjectMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
@@ -10,14 +12,24 @@ import type { CallId } from "./port.js";
 import { encodeValue, type Tree, ValueWriter } from "./value.js";
 
 const LATEST_MS = 10_000;
-/** Two entries and a snapshot. What is stored must stay readable: change these only with a new version. */
+/** Entries of each kind, and a snapshot. What is stored must stay readable: change these only with a new version. */
 const GOLDEN = [
-  "010101017401610001016301904e000000020501020a2d0d06016e0601016604000000000000e03f01730702c3bc016c0c05010302" +
-    "0005ac0201620901ff01690b023130",
-  "010201017401610101016302904e010000020502010a050100050700",
-  "0500000001020201013300000001740161020a0d06016e0507016604000000000000e03f01730702c3bc016c0c050103020005ac02" +
-    "01620901ff01690b0231300f000000016301904e0102904e020000020502",
+  "0100010101740161000101016301904e000000020501000000020a2d0d06016e0601016604000000000000e03f01730702c3bc016c0c" +
+    "050103020005ac0201620901ff01690b023130",
+  "0100020101740161010101016302904e010000020502000000010a050100050700",
+  "0100010101740161020101016364904e0000000205640002017401620163040c010501017401620163040c01050134000a00",
+  "01010701d00f017401620163040c010501",
+  "010201d00f",
+  "01030201017403",
+  "0100010101740161020101016365904e00000002056501013c01650000000a00",
+  "1900000001070203d10f0107d00f010174010102060101740301010201340000000174016102010a0d06016e05070166040000000000" +
+    "00e03f01730702c3bc016c0c050103020005ac0201620901ff01690b02313021000000016301904e0302904e02000002050264904e03" +
+    "000002056465904e0700000205650f000000017401620163040c010501020200000b000000017401610000033c0101650d000000d10f" +
+    "017401620163040c010501",
 ];
+
+const PLAIN = { effect: EffectKind.None, version: 1, tasks: [], sent: [], alarmMs: undefined };
+const MESSAGE = { type: "t", key: "b", name: "c", args: encodeValue([1], "arguments") };
 
 const id = (number: number, confirmed = 0): CallId => ({ client: "c", number, latestMs: LATEST_MS, confirmed });
 
@@ -31,7 +43,11 @@ class Replica {
     const answer = { kind: AnswerKind.Returned, code: "", value: encodeValue(call.number, "answer") };
     const revision = this.revision();
     const outcome = { type: "t", key: "a", revision, calls: [{ id: call, answer }], size: 10, bytes: [], ...effect };
-    const cmd = encodeEntry(timeMs, [{ effect: EffectKind.None, ...outcome }]);
+    const cmd = encodeEntry(timeMs, [{ ...PLAIN, ...outcome }]);
+    return this.entry(cmd);
+  }
+
+  entry(cmd: Uint8Array): boolean {
     this.commands.push(cmd);
     const [result] = this.machine.update([{ index: this.commands.length, cmd }]);
     return result?.value === 0;
@@ -77,6 +93,48 @@ test("a call has one outcome until it cannot arrive any more", () => {
   assert.deepEqual(replica.machine.find("t", "a")?.state, { n: 2 });
 });
 
+/** Adds entries of all kinds, with alarms and messages. */
+function addTasks(replica: Replica): void {
+  assert.ok(replica.apply(id(100), { alarmMs: 50, sent: [MESSAGE, MESSAGE] }));
+  const sent = [...replica.machine.outbox.all.values()].slice(0, 1);
+  assert.ok(replica.entry(messagesEntry(7, sent)));
+  assert.ok(replica.entry(deliveredEntry(sent)));
+  assert.ok(replica.entry(versionsEntry(2, new Map([["t", 3]]))));
+  assert.ok(replica.apply(id(101), { tasks: [{ id: 1, retryMs: 60, error: "e" }] }));
+}
+
+test("an alarm counts once, also if it changes nothing but sends a message", () => {
+  const replica = new Replica();
+  replica.apply(id(1), { ...whole({ n: 1 }), alarmMs: 5 });
+  const rung = { calls: [], tasks: [{ id: 1, retryMs: 0, error: "" }], sent: [MESSAGE] };
+  assert.deepEqual([replica.apply(id(2), rung), replica.apply(id(2), rung)], [true, false]);
+  assert.equal(replica.machine.outbox.all.size, 1);
+});
+
+test("a message is accepted once, and a sender that was restored from a backup uses new numbers", () => {
+  const target = new Replica();
+  for (const timeMs of [5, 5, 6]) {
+    const sender = new Replica();
+    sender.apply(id(1), { sent: [MESSAGE, MESSAGE] }, timeMs);
+    target.entry(messagesEntry(7, [...sender.machine.outbox.all.values()]));
+  }
+  assert.equal(target.machine.tasks.all.size, 4);
+});
+
+test("damaged entries never stop a replica, and leave a state that snapshots hold", async () => {
+  const good = new Replica();
+  good.apply(id(1), whole({ n: 1 }));
+  good.apply(id(2), setting({ n: 1 }, 2));
+  addTasks(good);
+  const random = seededRandom(1);
+  for (let round = 0; round < 100; round++) {
+    const damaged = good.commands.map((cmd) =>
+      Uint8Array.from(cmd, (byte) => (random.int(40) === 0 ? random.int(256) : byte)),
+    );
+    assert.deepEqual(await checkStateMachine(objectApp("t", []), damaged), [], `round ${round}`);
+  }
+});
+
 test("bytes that are no entry change nothing", () => {
   const replica = new Replica();
   replica.apply(id(1), whole({ n: 1 }));
@@ -92,6 +150,7 @@ test("replicas agree, and snapshots hold objects, answers and time", async () =>
   const replica = new Replica();
   replica.apply(id(1), whole({ n: 1 }));
   for (let n = 2; n < 20; n++) replica.apply(id(n), setting({ n: n - 1 }, n), n);
+  addTasks(replica);
   replica.apply(id(20), removed);
   replica.apply(id(21, 5), whole({ n: 1, list: [1, { a: new Map([["x", 1n]]) }], bytes: new Uint8Array(3) }));
   replica.apply(id(7), whole({ n: 0 }));
@@ -104,6 +163,7 @@ test("entries and snapshots of version 1 have these bytes", async () => {
   const state = { n: -1, f: 0.5, s: "ü", l: [null, true, false, undefined, 300], b: new Uint8Array([255]), i: -16n };
   replica.apply(id(1), whole(state));
   replica.apply(id(2, 1), setting(state, 7), 2);
+  addTasks(replica);
   const { machine, commands } = replica;
   const chunks: Uint8Array[] = [];
   const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };

@@ -1,10 +1,10 @@
 /**
- * The state machine of an object shard: all its objects, and the answers of recent calls. It applies outcomes of
- * commands (outcome.ts) and never runs code of the application.
+ * The state machine of an object shard: its objects, the answers of recent calls, alarms and messages. It applies
+ * entries (entry.ts) and never runs code of the application.
  *
- * Invariants: an outcome changes something only if its object still has the revision on which the commands ran, and
- * none of its calls has an answer already. A revision is the log index of an object's last change, so an object that
- * was removed and made again never has an old one. States are never changed in place.
+ * Invariants: an outcome changes something only if its object still has the revision on which the commands ran, none
+ * of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last change,
+ * so an object that was removed and made again never has an old one. States are never changed in place.
  */
 import { crc32 } from "node:zlib";
 import { MalformedError } from "../../shared/codec/bytes.js";
@@ -14,9 +14,23 @@ import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSou
 import { Answers } from "./answers.js";
 import type { ObjectDefinition } from "./define.js";
 import { readChanges } from "./draft.js";
+import { EntryKind, readKind, readVersions, type Versions } from "./entry.js";
+import { Outbox, readSent, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EffectKind, EntryReader } from "./outcome.js";
-import { type MachineOptions, type MachineView, readSnapshot, type Stored, writeSnapshot } from "./snapshot.js";
-import { readTree, type Tree, type ValueReader, ValueWriter } from "./value.js";
+import { HOLDS_OBJECTS } from "./port.js";
+import {
+  type Announcement,
+  type MachineOptions,
+  type MachineView,
+  readObject,
+  readSnapshot,
+  type Stored,
+  writeHead,
+  writeObject,
+  writeSnapshot,
+} from "./snapshot.js";
+import { type Task, Tasks, writeTask } from "./tasks.js";
+import { readTree, type Tree, ValueReader, ValueWriter } from "./value.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
@@ -24,18 +38,33 @@ const ALL_APPLIED: Result = { value: 0 };
 export const OUTCOMES_MAX = 255;
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
-/** The query with which the executor of the same process gets the machine itself. */
-export const SELF = Symbol("the machine of an object shard");
+/** Follows a machine from its own host. The calls come while an entry is applied, so they only take note. */
+export interface MachineListener {
+  onTask(task: Task): void;
+  onSent(message: SentMessage): void;
+  /** `announced` or `written` has changed. */
+  onVersions(): void;
+  /** A snapshot has replaced the whole state. */
+  onRestored(): void;
+  onClosed(): void;
+}
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SLICE_BYTES = 256 * 1024;
 
 export class ObjectMachine implements ConcurrentStateMachine {
+  readonly [HOLDS_OBJECTS] = true;
   readonly replicaId: number;
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
+  listener: MachineListener | undefined;
   readonly #options: MachineOptions;
   #types = new Map<string, Map<string, Stored>>();
   #answers = new Answers();
+  #tasks = this.#newTasks();
+  #outbox = new Outbox();
+  #received = new Map<number, number>();
+  #written = new Map<string, number>();
+  #announced = new Map<number, Announcement>();
   #index = 0;
   /** Keys in order, by type. Made when a listing needs them. */
   #sorted = new Map<string, readonly string[]>();
@@ -53,6 +82,29 @@ export class ObjectMachine implements ConcurrentStateMachine {
 
   get answers(): Pick<Answers, "find" | "timeMs" | "bytes"> {
     return this.#answers;
+  }
+
+  get tasks(): Pick<Tasks, "all" | "alarms" | "alarmOf" | "messageBytes"> {
+    return this.#tasks;
+  }
+
+  get outbox(): Pick<Outbox, "all" | "bytes"> {
+    return this.#outbox;
+  }
+
+  /** The highest versions that have written a state. */
+  get written(): Versions {
+    return this.#written;
+  }
+
+  /** The versions that the code of each replica has. */
+  get announced(): ReadonlyMap<number, Announcement> {
+    return this.#announced;
+  }
+
+  /** Number of objects, by type. */
+  counts(): Map<string, number> {
+    return new Map([...this.#types].map(([type, { size }]) => [type, size]));
   }
 
   find(type: string, key: string): Stored | undefined {
@@ -75,42 +127,84 @@ export class ObjectMachine implements ConcurrentStateMachine {
   }
 
   #apply({ index, cmd }: SmEntry): Result {
-    const refused: number[] = [];
+    this.#index = index;
     try {
-      const entry = new EntryReader(cmd, index);
-      this.#index = index;
-      this.#answers.advance(entry.timeMs);
-      for (let position = 0; position < entry.count; position++) {
-        if (!entry.next(this.#perform)) refused.push(position);
-      }
+      const r = new ValueReader(cmd);
+      const kind = readKind(r);
+      if (kind === EntryKind.Outcomes) return this.#applyOutcomes(new EntryReader(r, index));
+      if (kind === EntryKind.Messages) this.#receive(r.varint(), r.items(readSent));
+      else if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
+      else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
+      else return MALFORMED;
+      return ALL_APPLIED;
     } catch (error) {
       if (error instanceof MalformedError) return MALFORMED;
       throw error;
     }
+  }
+
+  #applyOutcomes(entry: EntryReader): Result {
+    const refused: number[] = [];
+    this.#answers.advance(entry.timeMs);
+    for (let position = 0; position < entry.count; position++) {
+      if (!entry.next(this.#perform)) refused.push(position);
+    }
     return refused.length === 0 ? ALL_APPLIED : { value: refused.length, data: Uint8Array.from(refused) };
+  }
+
+  #receive(fromShardId: number, messages: readonly SentMessage[]): void {
+    for (const message of messages) {
+      if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
+      this.#received.set(fromShardId, message.number);
+      this.#tasks.add(message, this.#answers.timeMs);
+    }
+  }
+
+  #announce(replicaId: number, versions: Versions): void {
+    if (versions.size === 0) this.#announced.delete(replicaId);
+    else this.#announced.set(replicaId, { index: this.#index, versions });
+    this.listener?.onVersions();
   }
 
   /** Returns false, and changes nothing, if the outcome does not fit. */
   readonly #perform: ApplyOutcome = (outcome, reader, end) => {
-    const { type, key, revision, calls } = outcome;
+    const { type, key, revision, calls, tasks, sent, alarmMs } = outcome;
     const before = this.find(type, key);
     if ((before?.revision ?? 0) !== revision) return false;
     for (const call of calls) if (this.#answers.find(call) !== undefined) return false;
+    for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;
     if (outcome.effect !== EffectKind.None) this.#replace(outcome, before, this.#after(outcome, before, reader, end));
     for (const call of calls) this.#answers.store(call);
+    for (const { id, retryMs, error } of tasks) {
+      const task = this.#tasks.remove(id);
+      if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
+    }
+    if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs);
+    for (const message of sent) {
+      const numbered = this.#outbox.add(message, this.#answers.timeMs);
+      this.listener?.onSent(numbered);
+    }
     return true;
   };
 
   #after(
-    { type, key, effect, size }: AppliedOutcome,
+    { type, key, version, effect, size }: AppliedOutcome,
     before: Stored | undefined,
     reader: ValueReader,
     end: number,
   ): Stored | undefined {
     if (effect === EffectKind.Removed) return undefined;
     const state = readState(effect, before, reader, end);
-    return { type, key, state, revision: this.#index, size, hash: undefined };
+    if (version !== before?.version && version > (this.#written.get(type) ?? 0)) {
+      this.#written.set(type, version);
+      this.listener?.onVersions();
+    }
+    // Texts that are in memory already are used again.
+    const names = before ?? { type: this.#shared(type), key };
+    return { type: names.type, key: names.key, state, revision: this.#index, version, size, hash: undefined };
   }
+
+  readonly #shared = (type: string): string => this.definitions.get(type)?.name ?? type;
 
   #replace({ type, key }: Pick<Stored, "type" | "key">, before: Stored | undefined, after: Stored | undefined): void {
     let objects = this.#types.get(type);
@@ -126,8 +220,9 @@ export class ObjectMachine implements ConcurrentStateMachine {
     } else objects.set(key, after);
   }
 
-  lookup(query: unknown): ObjectMachine {
-    if (query === SELF) return this;
+  /** A query is a function of the same process, which runs while the state may be read. */
+  lookup(query: unknown): unknown {
+    if (typeof query === "function") return query(this);
     throw new OpError("DL_ERR_INVALID_OPERATION", "this shard holds objects: call their queries");
   }
 
@@ -137,6 +232,13 @@ export class ObjectMachine implements ConcurrentStateMachine {
       timeMs: this.#answers.timeMs,
       objects: this.#objects(),
       answers: this.#answers.view(),
+      tasks: [...this.#tasks.all.values()],
+      lastTaskId: this.#tasks.lastId,
+      sent: [...this.#outbox.all.values()],
+      lastNumber: this.#outbox.lastNumber,
+      received: new Map(this.#received),
+      written: new Map(this.#written),
+      announced: new Map(this.#announced),
     };
   }
 
@@ -145,46 +247,72 @@ export class ObjectMachine implements ConcurrentStateMachine {
   }
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
-    const answers = new Answers();
-    this.#clear(answers);
-    const { index, timeMs } = await readSnapshot(source, signal, {
-      object: (stored) => this.#replace(stored, undefined, stored),
-      client: (r) => answers.restore(r),
+    this.#clear();
+    const head = await readSnapshot(source, signal, {
+      object: (r) => {
+        const stored = readObject(r, this.#shared);
+        this.#replace(stored, undefined, stored);
+      },
+      client: (r) => this.#answers.restore(r),
+      task: (r) => this.#tasks.restore(r),
+      sent: (r) => this.#outbox.put(readSent(r)),
     });
-    this.#index = index;
-    answers.startAt(timeMs);
+    this.#index = head.index;
+    this.#answers.startAt(head.timeMs);
+    this.#tasks.lastId = head.lastTaskId;
+    this.#outbox.lastNumber = head.lastNumber;
+    this.#received = new Map(head.received);
+    this.#written = new Map(head.written);
+    this.#announced = new Map(head.announced);
+    this.listener?.onRestored();
   }
 
-  #clear(answers: Answers): void {
+  #clear(): void {
     this.#types = new Map();
     this.#sorted = new Map();
-    this.#answers = answers;
+    this.#answers = new Answers();
+    this.#tasks = this.#newTasks();
+    this.#outbox = new Outbox();
+  }
+
+  #newTasks(): Tasks {
+    return new Tasks((task) => this.listener?.onTask(task));
   }
 
   close(): void {
-    this.#clear(new Answers());
+    this.#clear();
+    this.listener?.onClosed();
   }
 
   #objects(): readonly Stored[] {
-    return [...this.#types.values()].flatMap((objects) => [...objects.values()]);
+    const all: Stored[] = [];
+    for (const objects of this.#types.values()) for (const stored of objects.values()) all.push(stored);
+    return all;
   }
 
-  /** The sum of the hashes of all objects, each of which is calculated once for each revision that is asked for. */
+  /** The sum of the hashes of all parts. That of an object is calculated once for each revision that is asked for. */
   async getHash(): Promise<string> {
-    const objects = this.#objects();
+    const view = this.prepareSnapshot();
+    const w = new ValueWriter();
     let sum = 0;
     let bytes = 0;
-    for (const stored of objects) {
-      if (stored.hash === undefined) {
-        stored.hash = hashOf(stored);
-        bytes += stored.size;
+    const hashOf = <T>(write: (w: ValueWriter, item: T) => ValueWriter, item: T): number => {
+      bytes += write(w.begin("state"), item).length;
+      return mix32(crc32(w.since(0)));
+    };
+    const add = async <T>(items: readonly T[], hash: (item: T) => number): Promise<void> => {
+      for (const item of items) {
+        sum = (sum + hash(item)) | 0;
+        if (bytes < SLICE_BYTES) continue;
+        await this.#options.giveWay();
+        bytes = 0;
       }
-      sum = (sum + stored.hash) | 0;
-      if (bytes < SLICE_BYTES) continue;
-      await this.#options.giveWay();
-      bytes = 0;
-    }
-    return `${objects.length}:${hex32(sum)}`;
+    };
+    sum = hashOf(writeHead, view);
+    await add(view.objects, (stored) => (stored.hash ??= hashOf(writeObject, stored)));
+    await add(view.tasks, (task) => hashOf(writeTask, task));
+    await add(view.sent, (message) => hashOf(writeSent, message));
+    return `${view.objects.length}:${hex32(sum)}`;
   }
 }
 
@@ -194,10 +322,6 @@ function readState(effect: number, before: Stored | undefined, reader: ValueRead
   let { state } = before;
   while (reader.offset < end) state = readChanges(state, reader);
   return state;
-}
-
-function hashOf({ type, key, revision, state }: Stored): number {
-  return mix32(crc32(new ValueWriter().text(type).text(key).varint(revision).value(state).finish()));
 }
 
 function firstAfter(sorted: readonly string[], key: string): number {

@@ -65,7 +65,7 @@ test("commands see the test's time, and a refusal leaves the state as it was", a
   const until = await job.take(1000);
   assert.equal(until, objects.now + 1000);
   await assert.rejects(job.take(1), (error) => isRefusal(error, "taken") && error.data["until"] === until);
-  objects.advance(1000);
+  await objects.advance(1000);
   assert.equal(await job.take(5), until + 5);
 });
 
@@ -136,7 +136,7 @@ test("a shard with too many unconfirmed answers is busy until they expire", asyn
     await job.stored();
   };
   await assert.rejects(fill(), busy);
-  objects.advance(120_000);
+  await objects.advance(120_000);
   await assert.rejects(job.stored(), busy);
   assert.equal(await job.same(), "open");
 });
@@ -163,10 +163,20 @@ test("commands that arrive together run one after the other", async () => {
 
 test("a command that never returns ends its host and is named", async () => {
   const script = fileURLToPath(new URL("./testing/endless.js", import.meta.url));
-  const { code, errors } = await runProgram([script, join(await tempDir(), "host")], {
+  const { code, errors } = await runProgram([script, join(await tempDir(), "host"), "forever"], {
     cwd: process.cwd(),
     stallMs: HANG_MS,
   });
   assert.equal(code, "SIGKILL", errors);
   assert.match(errors, /drumline: loop\.forever has not returned for 300 ms/);
+});
+
+test("an alarm that never returns ends its host once, and is listed as failing after the restart", async () => {
+  const script = fileURLToPath(new URL("./testing/endless.js", import.meta.url));
+  const directory = join(await tempDir(), "host");
+  const run = (command: string) => runProgram([script, directory, command], { cwd: process.cwd(), stallMs: HANG_MS });
+  assert.match((await run("wake")).errors, /drumline: loop\.alarm has not returned/);
+  const { code, lines, errors } = await run("once");
+  assert.equal(code, 0, errors);
+  assert.match(lines.join(), /loop\.alarm did not return and ended this host/);
 });

@@ -1,20 +1,21 @@
 /**
- * The log entries of an object shard. An entry holds the outcomes of commands that have run: answers, and the changes
- * of the states. Replicas apply them without the application.
+ * The log entry with the outcomes of commands that have run: answers, changes of the states, alarms and messages.
  *
- *   entry    u8 version (1), varint time, varint count, outcomes
- *   outcome  text type, text key, varint revision; varint count, calls; effect
+ *   outcomes varint time, varint count, each an outcome
+ *   outcome  text type, text key, varint revision, varint version; varint count, calls; varint count, tasks; varint
+ *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); effect
+ *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
  *   answer   u8 kind, text code, bytes of the value
  *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
  */
-import { MalformedError } from "../../shared/codec/bytes.js";
-import type { CallId } from "./port.js";
-import { ValueReader, ValueWriter } from "./value.js";
+import { OpError } from "../../shared/errors.js";
+import { beginEntry, EntryKind } from "./entry.js";
+import type { CallId, ObjectAnswer } from "./port.js";
+import { type Message, readMessage, writeMessage } from "./tasks.js";
+import type { ValueReader } from "./value.js";
 
-const VERSION = 1;
-
-export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2 } as const;
+export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
 export const EffectKind = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
 
 export interface Answer {
@@ -24,13 +25,27 @@ export interface Answer {
   readonly value: Uint8Array;
 }
 
+/** An alarm or message that has run. */
+export interface TaskResult {
+  readonly id: number;
+  /** Time of the next run after a failure; 0 if the task is done. */
+  readonly retryMs: number;
+  readonly error: string;
+}
+
 /** The outcomes of consecutive commands on one object. They apply together or not at all. */
 export interface Outcome {
   readonly type: string;
   readonly key: string;
   /** The revision on which the first command ran; 0 if the object did not exist. */
   readonly revision: number;
+  /** Version of the definition that ran. */
+  readonly version: number;
   readonly calls: readonly { readonly id: CallId; readonly answer: Answer }[];
+  readonly tasks: readonly TaskResult[];
+  readonly sent: readonly Message[];
+  /** The new alarm. `null` clears it, `undefined` leaves it. */
+  readonly alarmMs: number | null | undefined;
   readonly effect: number;
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
@@ -47,16 +62,21 @@ export interface AnsweredCall extends CallId {
 }
 
 export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
-  const w = new ValueWriter().u8(VERSION).varint(timeMs).varint(outcomes.length);
+  const w = beginEntry(EntryKind.Outcomes).varint(timeMs).varint(outcomes.length);
   let last = "";
-  for (const { type, key, revision, calls, effect, size, bytes } of outcomes) {
-    w.text(type).text(key).varint(revision).varint(calls.length);
+  for (const { type, key, revision, version, calls, tasks, sent, alarmMs, effect, size, bytes } of outcomes) {
+    w.text(type).text(key).varint(revision).varint(version).varint(calls.length);
     for (const { id, answer } of calls) {
       w.text(id.client === last ? "" : id.client);
       last = id.client;
       w.varint(id.number).varint(id.latestMs).varint(id.confirmed);
       w.u8(answer.kind).text(answer.code).blob(answer.value);
     }
+    w.varint(tasks.length);
+    for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
+    w.varint(sent.length);
+    for (const message of sent) writeMessage(w, message);
+    w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
     w.u8(effect).varint(size).blobs(bytes);
   }
   return w.finish();
@@ -70,10 +90,7 @@ export class EntryReader {
   readonly timeMs: number;
   readonly count: number;
 
-  constructor(bytes: Uint8Array, index: number) {
-    const r = new ValueReader(bytes);
-    const version = r.u8();
-    if (version !== VERSION) throw new MalformedError(`an entry of version ${version}, expected ${VERSION}`);
+  constructor(r: ValueReader, index: number) {
     this.#reader = r;
     this.#index = index;
     this.timeMs = r.varint();
@@ -85,17 +102,21 @@ export class EntryReader {
     const type = r.text();
     const key = r.text();
     const revision = r.varint();
-    const calls = r.items(() => this.#call());
+    const version = r.varint();
+    const calls = r.items(this.#call);
+    const tasks = r.items(readTaskResult);
+    const sent = r.items(readMessage);
+    const alarm = r.varint();
+    const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
     const effect = r.u8();
     const size = r.varint();
     const end = r.varint() + r.offset;
-    const applied = apply({ type, key, revision, calls, effect, size }, r, end);
+    const applied = apply({ type, key, revision, version, calls, tasks, sent, alarmMs, effect, size }, r, end);
     r.seek(end);
     return applied;
   }
 
-  #call(): AnsweredCall {
-    const r = this.#reader;
+  readonly #call = (r: ValueReader): AnsweredCall => {
     const client = r.text();
     if (client !== "") this.#client = client;
     return {
@@ -108,7 +129,11 @@ export class EntryReader {
       value: r.latin1(),
       index: this.#index,
     };
-  }
+  };
+}
+
+function readTaskResult(r: ValueReader): TaskResult {
+  return { id: r.varint(), retryMs: r.varint(), error: r.text() };
 }
 
 export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
@@ -119,4 +144,11 @@ export type ApplyOutcome = (outcome: AppliedOutcome, reader: ValueReader, end: n
 /** An answer as the executor passes it on. */
 export function answerOfCall({ kind, code, value }: AnsweredCall): Answer {
   return { kind, code, value: Buffer.from(value, "latin1") };
+}
+
+/** Turns an answer into the result of its call. */
+export function resultOf({ kind, code, value }: Answer, index: number): ObjectAnswer | OpError {
+  if (kind === AnswerKind.Returned) return { value, index };
+  if (kind === AnswerKind.Refused) return { value, refusal: code, index };
+  return new OpError(kind === AnswerKind.Failed ? "DL_ERR_COMMAND_FAILED" : "DL_ERR_INVALID_ARGUMENT", code);
 }

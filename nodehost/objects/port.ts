@@ -4,6 +4,7 @@
  * them on without knowing the objects.
  */
 import type { Index, ShardId } from "../../shared/types/ids.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
 
 /** Time limit and cancellation of a call. */
 interface CallOptions {
@@ -29,7 +30,7 @@ export interface CallId {
 /** One attempt of a command or query of an object, as it reaches a host that has a replica of the object's shard. */
 export interface ObjectCall {
   readonly shardId: ShardId;
-  /** Name given to `defineObject`. */
+  /** Name given to `defineObject`. Empty for operations on the whole shard, which need role admin. */
   readonly type: string;
   readonly key: string;
   /** Name of the command or query. */
@@ -37,9 +38,11 @@ export interface ObjectCall {
   /** The encoded list of arguments. */
   readonly args: Uint8Array;
   /** Required for commands, ignored for queries. */
-  readonly id?: CallId;
+  readonly id?: CallId | undefined;
   /** Name of the authenticated caller. */
-  readonly caller?: string;
+  readonly caller?: string | undefined;
+  /** Refuses commands, and queries with arguments, that have no schemas. */
+  readonly needsSchema?: boolean | undefined;
 }
 
 /** The answer to a call. Everything it depends on is committed. */
@@ -60,18 +63,34 @@ export interface ObjectListing {
   readonly after?: string;
   /** Maximum number of keys, at most 1,000. */
   readonly limit: number;
+  /** Name of the authenticated caller. */
+  readonly caller?: string | undefined;
+}
+
+/** Marks the state machine of an object shard, for code that does not load objects. */
+export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
+
+/** Options of a watch that arrives as bytes. */
+export interface ObjectWatchOptions extends CallOptions {
+  /** Index of the last answer that the reader has seen. */
+  readonly after?: Index;
+  /** Returns the caller, given the one that the query names. Default: the one that it names. */
+  readonly callerOf?: (named: string | undefined) => string | undefined;
 }
 
 /**
- * Calls of the objects whose shards have a replica on one host. Both methods reject with an OpError.
+ * Calls of the objects whose shards have a replica on one host. The methods reject with an OpError.
  *
- * A command must reach the host that leads the shard, and is refused with DL_ERR_NOT_LEADER elsewhere. Every host with
- * a replica answers queries and listings. An exception of the application, other than a `Refusal`, is
- * DL_ERR_COMMAND_FAILED. After an outcome `unknown`, repeat the call with the same id.
+ * A command must reach the host that runs the commands of the shard, usually its leader, and is refused with
+ * DL_ERR_NOT_LEADER elsewhere. Every host with a replica answers queries and listings. An exception of the
+ * application, other than a `Refusal`, is DL_ERR_COMMAND_FAILED. After an outcome `unknown`, repeat the call with
+ * the same id.
  */
 export interface ObjectCalls {
   /** Runs a command or query. Resolves also if the application refused it (`refusal`). */
   call(call: ObjectCall, options?: CallOptions): Promise<ObjectAnswer>;
   /** Resolves to a page of keys; an empty one is the last. */
   list(listing: ObjectListing, options?: CallOptions): Promise<readonly string[]>;
+  /** Watches a query of an object. watch-codec.ts has the form of the query and of the values. */
+  watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
 }

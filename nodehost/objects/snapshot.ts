@@ -1,11 +1,18 @@
 /**
- * The snapshot of an object shard: frames of u32 length and content. The first one is u8 version (1), varint log index,
- * varint time, varint number of objects, varint number of clients. Then follow the objects (text type, text key, varint
- * revision, varint size, state) and the clients with their answers (answers.ts), one per frame.
+ * The snapshot of an object shard: frames of u32 length and content. The first frame is the head; each further one
+ * holds one object, client (answers.ts), task (tasks.ts) or sent message (outbox.ts), in this order.
+ *
+ *   head    u8 version (1); varints: log index, time, last task id, last message number; varint count, each a varint
+ *           sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
+ *           varint log index and its versions; varints: numbers of objects, clients, tasks and sent messages
+ *   object  text type, text key, varint revision, varint version, varint size, state
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { SnapshotSink, SnapshotSource } from "../index.js";
 import { type ClientView, writeClient } from "./answers.js";
+import { readVersions, type Versions, writeVersions } from "./entry.js";
+import { type SentMessage, writeSent } from "./outbox.js";
+import { type Task, writeTask } from "./tasks.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "./value.js";
 
 const VERSION = 1;
@@ -18,17 +25,40 @@ export interface Stored {
   readonly key: string;
   readonly state: Tree;
   readonly revision: number;
+  /** Version of the definition that wrote the state. */
+  readonly version: number;
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
   hash: number | undefined;
 }
 
-/** Everything in a snapshot. */
-export interface MachineView {
+/** The versions that one replica's code has. */
+export interface Announcement {
+  /** Log index of the entry that announced them last. */
+  readonly index: number;
+  readonly versions: Versions;
+}
+
+/** The small parts of a shard's state. */
+export interface SnapshotHead {
   readonly index: number;
   readonly timeMs: number;
+  readonly lastTaskId: number;
+  readonly lastNumber: number;
+  /** Number of the last accepted message, by sending shard. */
+  readonly received: ReadonlyMap<number, number>;
+  /** The highest versions that have written a state. */
+  readonly written: Versions;
+  /** By replica. */
+  readonly announced: ReadonlyMap<number, Announcement>;
+}
+
+/** Everything in a snapshot. */
+export interface MachineView extends SnapshotHead {
   readonly objects: readonly Stored[];
   readonly answers: readonly ClientView[];
+  readonly tasks: readonly Task[];
+  readonly sent: readonly SentMessage[];
 }
 
 export interface MachineOptions {
@@ -37,88 +67,97 @@ export interface MachineOptions {
 }
 
 export async function writeSnapshot(
-  { index, timeMs, objects, answers }: MachineView,
+  view: MachineView,
   sink: SnapshotSink,
   { signal, giveWay }: MachineOptions & { readonly signal: AbortSignal },
 ): Promise<void> {
-  const chunks = new Chunks();
-  chunks.frame((w) => w.u8(VERSION).varint(index).varint(timeMs).varint(objects.length).varint(answers.length));
+  const w = new ValueWriter();
   const flush = async (): Promise<void> => {
     signal.throwIfAborted();
-    await sink.write(chunks.take());
+    await sink.write(w.take());
+    w.cut(0);
     await giveWay();
   };
-  for (const { type, key, revision, size, state } of objects) {
-    chunks.frame((w) => w.text(type).text(key).varint(revision).varint(size).value(state));
-    if (chunks.full) await flush();
-  }
-  for (const client of answers) {
-    chunks.frame((w) => writeClient(w, client));
-    if (chunks.full) await flush();
-  }
+  const frames = async <T>(items: readonly T[], write: (w: ValueWriter, item: T) => unknown): Promise<void> => {
+    for (const item of items) {
+      const start = w.beginFrame();
+      write(w, item);
+      w.endFrame(start);
+      if (w.length >= CHUNK_BYTES) await flush();
+    }
+  };
+  await frames([view], writeHead);
+  await frames(view.objects, writeObject);
+  await frames(view.answers, writeClient);
+  await frames(view.tasks, writeTask);
+  await frames(view.sent, writeSent);
   await flush();
 }
 
-class Chunks {
-  #frames: Uint8Array[] = [];
-  #length = 0;
-
-  get full(): boolean {
-    return this.#length >= CHUNK_BYTES;
+export function writeHead(w: ValueWriter, view: MachineView): ValueWriter {
+  w.u8(VERSION).varint(view.index).varint(view.timeMs).varint(view.lastTaskId).varint(view.lastNumber);
+  w.varint(view.received.size);
+  for (const [shardId, number] of view.received) w.varint(shardId).varint(number);
+  writeVersions(w, view.written).varint(view.announced.size);
+  for (const [replicaId, { index, versions }] of view.announced) {
+    writeVersions(w.varint(replicaId).varint(index), versions);
   }
-
-  frame(write: (w: ValueWriter) => unknown): void {
-    const w = new ValueWriter();
-    write(w);
-    const content = w.finish();
-    const head = Buffer.allocUnsafe(HEAD_BYTES);
-    head.writeUInt32LE(content.length);
-    this.#frames.push(head, content);
-    this.#length += HEAD_BYTES + content.length;
-  }
-
-  take(): Uint8Array {
-    const bytes = Buffer.concat(this.#frames);
-    this.#frames = [];
-    this.#length = 0;
-    return bytes;
-  }
+  for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
+  return w;
 }
 
-export interface SnapshotParts {
-  object(stored: Stored): void;
-  client(reader: ValueReader): void;
+function readHead(r: ValueReader): SnapshotHead {
+  const version = r.u8();
+  if (version !== VERSION) throw new MalformedError(`a snapshot of objects of version ${version}`);
+  return {
+    index: r.varint(),
+    timeMs: r.varint(),
+    lastTaskId: r.varint(),
+    lastNumber: r.varint(),
+    received: new Map(r.items(() => [r.varint(), r.varint()])),
+    written: readVersions(r),
+    announced: new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readVersions(r) }])),
+  };
 }
+
+export function writeObject(w: ValueWriter, { type, key, revision, version, size, state }: Stored): ValueWriter {
+  return w.text(type).text(key).varint(revision).varint(version).varint(size).value(state);
+}
+
+/** `shared` returns one copy of a type's name for all its objects. */
+export function readObject(r: ValueReader, shared: (type: string) => string): Stored {
+  const [type, key, revision, version, size] = [shared(r.text()), r.text(), r.varint(), r.varint(), r.varint()];
+  return { type, key, state: readTree(r), revision, version, size, hash: undefined };
+}
+
+export type SnapshotParts = Readonly<Record<"object" | "client" | "task" | "sent", (reader: ValueReader) => void>>;
 
 /** Throws MalformedError if the stream is not a complete snapshot. */
 export async function readSnapshot(
   source: SnapshotSource,
   signal: AbortSignal,
-  parts: SnapshotParts,
-): Promise<Pick<MachineView, "index" | "timeMs">> {
-  let head: { index: number; timeMs: number; objects: number; clients: number } | undefined;
-  for await (const frame of framesOf(source)) {
+  { object, client, task, sent }: SnapshotParts,
+): Promise<SnapshotHead> {
+  let head: SnapshotHead | undefined;
+  const sections = [object, client, task, sent].map((read) => ({ read, left: 0 }));
+  await readFrames(source, (r) => {
     signal.throwIfAborted();
-    const r = new ValueReader(frame);
     if (head === undefined) {
-      const version = r.u8();
-      if (version !== VERSION) throw new MalformedError(`a snapshot of objects of version ${version}`);
-      head = { index: r.varint(), timeMs: r.varint(), objects: r.varint(), clients: r.varint() };
-    } else if (head.objects > 0) {
-      head.objects -= 1;
-      const name = { type: r.text(), key: r.text() };
-      parts.object({ ...name, revision: r.varint(), size: r.varint(), state: readTree(r), hash: undefined });
+      head = readHead(r);
+      for (const section of sections) section.left = r.varint();
     } else {
-      head.clients -= 1;
-      parts.client(r);
+      const section = sections.find(({ left }) => left > 0);
+      if (section === undefined) throw new MalformedError("a snapshot of objects goes on after its end");
+      section.left -= 1;
+      section.read(r);
     }
     r.end();
-  }
-  if (head?.objects !== 0 || head.clients !== 0) throw new MalformedError("a snapshot of objects is not complete");
-  return head;
+  });
+  if (head !== undefined && sections.every(({ left }) => left === 0)) return head;
+  throw new MalformedError("a snapshot of objects is not complete");
 }
 
-async function* framesOf(source: SnapshotSource): AsyncGenerator<Uint8Array> {
+async function readFrames(source: SnapshotSource, read: (frame: ValueReader) => void): Promise<void> {
   let pieces: Uint8Array[] = [];
   let have = 0;
   let need = HEAD_BYTES;
@@ -133,7 +172,7 @@ async function* framesOf(source: SnapshotSource): AsyncGenerator<Uint8Array> {
       const left = bytes.length - at;
       need = left < HEAD_BYTES ? HEAD_BYTES : HEAD_BYTES + bytes.readUInt32LE(at);
       if (left < need) break;
-      yield bytes.subarray(at + HEAD_BYTES, at + need);
+      read(new ValueReader(bytes.subarray(at + HEAD_BYTES, at + need)));
       at += need;
     }
     pieces = [bytes.subarray(at)];

@@ -30,7 +30,7 @@ const Tag = {
 } as const;
 
 /** Also ends the search in a value that contains itself. */
-const DEPTH_MAX = 100;
+export const DEPTH_MAX = 100;
 /** Up to these lengths a loop is faster than a call into the runtime. */
 const SHORT_TEXT = 24;
 const SHORT_READ = 8;
@@ -105,6 +105,17 @@ export class ValueWriter {
     const bytes = Buffer.allocUnsafe(this.#length);
     this.#bytes.copy(bytes, 0, 0, this.#length);
     return bytes;
+  }
+
+  /** Leaves room for a u32 length, and returns the start for `endFrame`. */
+  beginFrame(): number {
+    this.#room(4);
+    this.#length += 4;
+    return this.#length;
+  }
+
+  endFrame(start: number): void {
+    this.#bytes.writeUInt32LE(this.#length - start, start - 4);
   }
 
   /** Begins with the parts of an object or array. */
@@ -279,7 +290,7 @@ export class ValueReader {
   #depth = 0;
 
   constructor(bytes: Uint8Array) {
-    this.#bytes = Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.#bytes = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
   }
 
   get offset(): number {
@@ -324,9 +335,9 @@ export class ValueReader {
   }
 
   /** A count, then this number of items. */
-  items<T>(read: () => T): T[] {
+  items<T>(read: (reader: this) => T): T[] {
     const list: T[] = [];
-    for (let left = this.#count(); left > 0; left--) list.push(read());
+    for (let left = this.#count(); left > 0; left--) list.push(read(this));
     return list;
   }
 

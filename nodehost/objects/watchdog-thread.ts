@@ -1,13 +1,13 @@
 /** The thread of watchdog.ts. It needs no event loop: it sleeps, and looks whether the same command still runs. */
-import { writeSync } from "node:fs";
+import { writeFileSync, writeSync } from "node:fs";
 import { workerData } from "node:worker_threads";
-import { Shared } from "./watchdog.js";
+import { Shared, type WatchdogData } from "./watchdog.js";
 
 /** Looks per time limit. A process that was suspended for long has missed looks, and is not taken to hang. */
 const LOOKS = 10;
 const STDERR = 2;
 
-function watch({ memory, limitMs }: { readonly memory: SharedArrayBuffer; readonly limitMs: number }): void {
+function watch({ memory, limitMs, file, hung }: WatchdogData): void {
   const fields = new Int32Array(memory, 0, 3);
   let seen = 0;
   let runs = 0;
@@ -19,8 +19,15 @@ function watch({ memory, limitMs }: { readonly memory: SharedArrayBuffer; readon
     if (seen < LOOKS) continue;
     const names = new Uint8Array(memory);
     const name = Buffer.from(names.slice(at + 1, at + 1 + (names[at] ?? 0))).toString();
-    writeSync(STDERR, `drumline: ${name} has not returned for ${limitMs} ms. This host ends, and others take over.\n`);
-    process.kill(process.pid, "SIGKILL");
+    try {
+      writeSync(
+        STDERR,
+        `drumline: ${name} has not returned for ${limitMs} ms. This host ends, and others take over.\n`,
+      );
+      writeFileSync(file, [...new Set([...hung, name])].join("\n"), { mode: 0o600 });
+    } finally {
+      process.kill(process.pid, "SIGKILL");
+    }
   }
 }
 

@@ -1,31 +1,52 @@
 /**
  * Ends the process if a command or query does not return. It blocks the event loop, so the host could not even say that
  * it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to stderr and kills
- * the process, so that other hosts take over. The command is in no log, so it does not come back with a restart.
+ * the process, so that other hosts take over. A call is in no log, so it does not come back with a restart. Alarms
+ * and messages do, so the thread also leaves the name in a file, and the next process does not run them.
  */
+
+import { existsSync, readFileSync, rmSync } from "node:fs";
 import { Worker } from "node:worker_threads";
-import type { Method } from "./run.js";
 
 /** Positions in the shared memory, as int32. The names follow: each a byte for its length, then UTF-8. */
 export const Shared = { Closed: 0, Running: 1, Runs: 2, NamesAt: 12 } as const;
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 
+export interface WatchdogData {
+  readonly memory: SharedArrayBuffer;
+  readonly limitMs: number;
+  readonly file: string;
+  /** Names that the file had at the start. They are written again, or two commands would take turns. */
+  readonly hung: readonly string[];
+}
+
 export class Watchdog {
+  readonly #file: string;
+  readonly #hung: readonly string[];
   readonly #limitMs: number;
   readonly #memory = new SharedArrayBuffer(MEMORY_BYTES);
   readonly #fields = new Int32Array(this.#memory, 0, 3);
-  /** Where the name of each command is, by its function. */
-  readonly #names = new Map<unknown, number>();
+  /** Where the name of each command is. */
+  readonly #names = new Map<string, number>();
   #end: number = Shared.NamesAt;
   #worker: Worker | undefined;
 
-  constructor(limitMs: number) {
+  /** Reads and removes the file, so that a restart with corrected code runs everything again. */
+  constructor(limitMs: number, file: string) {
     this.#limitMs = limitMs;
+    this.#file = file;
+    this.#hung = existsSync(file) ? readFileSync(file, "utf8").split("\n") : [];
+    if (this.#hung.length > 0) rmSync(file);
   }
 
-  begin(method: Method): void {
-    const name = this.#names.get(method.run) ?? this.#add(method);
+  /** True if this command ended the previous process. */
+  hasHung(what: string): boolean {
+    return this.#hung.includes(what);
+  }
+
+  begin(what: string): void {
+    const name = this.#names.get(what) ?? this.#add(what);
     this.#fields[Shared.Runs] = ((this.#fields[Shared.Runs] ?? 0) + 1) | 0;
     Atomics.store(this.#fields, Shared.Running, name);
   }
@@ -39,7 +60,7 @@ export class Watchdog {
     Atomics.notify(this.#fields, Shared.Closed);
   }
 
-  #add({ what, run }: Method): number {
+  #add(what: string): number {
     this.#worker ??= this.#start();
     const bytes = Buffer.from(what).subarray(0, NAME_BYTES_MAX);
     const at = this.#end;
@@ -49,12 +70,17 @@ export class Watchdog {
     memory[at] = bytes.length;
     memory.set(bytes, at + 1);
     this.#end = at + 1 + bytes.length;
-    this.#names.set(run, at);
+    this.#names.set(what, at);
     return at;
   }
 
   #start(): Worker {
-    const workerData = { memory: this.#memory, limitMs: this.#limitMs };
+    const workerData: WatchdogData = {
+      memory: this.#memory,
+      limitMs: this.#limitMs,
+      file: this.#file,
+      hung: this.#hung,
+    };
     const worker = new Worker(new URL("./watchdog-thread.js", import.meta.url), { workerData, execArgv: [] });
     worker.unref();
     return worker;

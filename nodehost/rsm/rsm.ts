@@ -62,6 +62,10 @@ export class Rsm implements ReplicaStateMachine {
     if (owned.kind === "onDisk" && disk !== undefined) this.#disk = new DiskMachine(owned.machine, disk, store);
   }
 
+  get machine(): object {
+    return this.#options.machine.machine;
+  }
+
   get onDisk(): boolean {
     return this.#disk !== undefined;
   }

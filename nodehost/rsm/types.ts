@@ -139,6 +139,8 @@ export interface ReplicaStateMachine {
   run(budgetMs: number): "idle" | "more" | Promise<void>;
   /** Queries the local state. Returns a promise if the machine does, or if a memory machine is being updated. */
   lookup(query: unknown): unknown;
+  /** The application's machine, to tell its class; a witness has none. Read its state with `lookup`. */
+  readonly machine?: object;
   /** True for an on-disk machine. Its snapshot files contain no state; full snapshots are streamed. */
   readonly onDisk: boolean;
   /**

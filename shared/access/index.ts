@@ -1,4 +1,5 @@
 /** Exports of this folder: TLS, roles and memory limits for gRPC servers and clients. */
 export { CallLimits } from "./call-limits.js";
 export { Access, type ClientAccess, type ClientTls } from "./client.js";
+export { type HttpServer, isOwnName, listen } from "./http.js";
 export { CALLER_KEY, demandRole, Guard, type RoleTable } from "./server.js";

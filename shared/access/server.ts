@@ -1,5 +1,5 @@
 /**
- * Access control of gRPC servers. A server with a certificate only accepts TLS. It identifies each caller by
+ * Access control of gRPC and HTTP. A server with a certificate only accepts TLS. It identifies each caller by
  * certificate or token (`authorization: Bearer …`), and refuses calls for which the caller lacks the role in the
  * service's table, before it reads the message. The handshake requests certificates without requiring them, because a
  * failed handshake would not tell the caller what is missing.
@@ -8,7 +8,9 @@
  * Callers are checked at each call, open streams are checked regularly, and connections are closed when their
  * certificates need a new handshake. Clients with valid certificates reconnect automatically.
  */
-import type { PeerCertificate } from "node:tls";
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { createServer, type Server as HttpsServer } from "node:https";
+import { type PeerCertificate, TLSSocket } from "node:tls";
 import {
   experimental,
   type Metadata,
@@ -90,7 +92,7 @@ export class Guard {
   readonly #certificates: Certificates;
   readonly #tokens: Tokens | undefined;
   readonly #env: GuardOptions["env"];
-  readonly #unfollow: readonly (() => void)[];
+  readonly #unfollow: (() => void)[];
   readonly #timer: TimerHandle;
   readonly #streams = new Set<Review>();
   readonly #refusals: LogRateLimit;
@@ -129,6 +131,36 @@ export class Guard {
   /** Must be called when the server is bound. `address` is its bound address. */
   serves(server: Pick<Server, "drain">, address: string): void {
     this.#renewConnections = () => server.drain(address, OLD_CONNECTION_MS);
+  }
+
+  /** Returns a server that follows the certificate files. Each of its requests must pass `admit`. */
+  httpsServer(): HttpsServer {
+    const server = createServer({ ...this.#material.pem, requestCert: true, rejectUnauthorized: false });
+    let before = this.#material;
+    const unfollow = this.#certificates.follow((material) => {
+      server.setSecureContext(material.pem);
+      if (trustsLess(material, before)) server.closeAllConnections();
+      before = material;
+    });
+    this.#unfollow.push(unfollow);
+    this.#renewConnections = () => server.closeIdleConnections();
+    return server;
+  }
+
+  /** Returns the caller, and ends the response when it loses the role. Throws DL_ERR_PERMISSION_DENIED. */
+  admit({ headers: { authorization }, socket }: IncomingMessage, response: ServerResponse, role: Role): Caller {
+    const certificate = socket instanceof TLSSocket && socket.authorized ? socket.getPeerCertificate() : undefined;
+    // A resumed session without a certificate counts as authorized, and has an empty one.
+    const shown = shownOf(authorization, certificate?.raw === undefined ? undefined : certificate);
+    const caller = this.#callerOf(shown);
+    if (caller === undefined || !covers(caller.role, role)) throw refusalOf("this request", role, caller);
+    const review: Review = (changed) => {
+      const current = this.#callerOf(shown, changed);
+      if (current === undefined || !covers(current.role, role)) response.destroy();
+    };
+    this.#streams.add(review);
+    response.once("close", () => this.#streams.delete(review));
+    return caller;
   }
 
   close(): void {
@@ -172,7 +204,7 @@ export class Guard {
         if (review !== undefined) this.#streams.delete(review);
       };
       const onReceiveMetadata = (metadata: Metadata, pass: (metadata: Metadata) => void): void => {
-        const shown = shownWith(call, metadata);
+        const shown = shownOf(metadata.get(AUTHORIZATION)[0], call.getAuthContext().sslPeerCertificate);
         const caller = this.#callerOf(shown);
         if (!mayCall(caller)) {
           refuse(caller);
@@ -210,10 +242,8 @@ export class Guard {
 }
 
 /** A token takes precedence, because the certificate may belong to the machine on which the caller works. */
-function shownWith(call: Pick<ServerInterceptingCall, "getAuthContext">, metadata: Metadata): Shown {
-  const [authorization] = metadata.get(AUTHORIZATION);
+function shownOf(authorization: unknown, certificate: PeerCertificate | undefined): Shown {
   if (authorization !== undefined) return { token: BEARER.exec(String(authorization))?.[1] ?? "" };
-  const { sslPeerCertificate: certificate } = call.getAuthContext();
   return certificate === undefined ? undefined : { certificate };
 }
 

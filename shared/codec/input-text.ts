@@ -9,14 +9,19 @@ const UTF_16: ReadonlyMap<string, string> = new Map([
   ["feff", "utf-16be"],
 ]);
 
+/** The decoder for a file that begins with these bytes. It throws a TypeError for bytes of another encoding. */
+export function decoderFor(bytes: Uint8Array): InstanceType<typeof TextDecoder> {
+  const mark = [...bytes.subarray(0, 2)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+  return new TextDecoder(UTF_16.get(mark) ?? "utf-8", { fatal: true });
+}
+
 /**
  * Returns the text with "\n" as line end and without byte-order mark. `name` is the file's name in the message.
  * DL_ERR_INVALID_CONFIG.
  */
 export function decodeText(bytes: Uint8Array, name: string): string {
-  const mark = [...bytes.subarray(0, 2)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
   try {
-    const text = new TextDecoder(UTF_16.get(mark) ?? "utf-8", { fatal: true }).decode(bytes);
+    const text = decoderFor(bytes).decode(bytes);
     return text.replace(/\r\n?/g, "\n");
   } catch {
     throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is not UTF-8: save it as UTF-8`);

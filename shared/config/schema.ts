@@ -125,6 +125,7 @@ const nodehost = {
     .default(1)
     .describe("hosts that run here, each in a process of its own; auto = one for each core, less one from three on"),
   labels: labels.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
+  objectsPort: integer(0, 65_535).optional().describe("port on which objects are called over HTTP with JSON; 0 = any"),
   region: text("expected a name").optional().describe("region that the host reports"),
   apps: listOf("expected names or paths of app modules")
     .default([...DEFAULT_APPS])

@@ -24,16 +24,14 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
   multigroup: [/^shards led by each host: 10, 10, 10$/, /^30 shards, sum of each: 200$/],
   "on-disk-kv": [/^500 puts; key 42 is value 442$/, /^after a restart host three reads value 442$/],
   "optimistic-locking": [/^counter is 60 at version 60/, /^\d+ changes were refused/],
-  "lock-service": [
-    /^alice has the lock; printed her page$/,
-    /^bob gets it: false$/,
-    /^alice renews: true$/,
-    /^bob has the lock, with a greater token: true; printed his page$/,
-    /^alice renews: false$/,
-    /^alice's late page is refused$/,
-    /^bob releases: true$/,
+  "lock-service": [/her page is printed$/, /^bob must wait: true$/, /bob's page is printed, her late page is refused$/],
+  "job-queue": [
+    /^easy, attempt 1: done$/,
+    /^flaky, attempt 2: done$/,
+    /^hopeless, attempt 3: failed$/,
+    /^set aside: hopeless$/,
   ],
-  "replicated-cron": [/on host [123]: true$/, /none on it: true$/, /^no second was run twice: true$/],
+  "replicated-cron": [/^each second had one run: true$/],
   "worker-threads": [
     /^78498 primes up to a million$/,
     /^[1-9]\d* writes to another shard meanwhile$/,
@@ -73,7 +71,7 @@ test("every file of examples/ that runs is in the list of examples and in its RE
   const readme = readFileSync(join(folder, "README.md"), "utf8");
   const files = readdirSync(folder).filter((file) => file.endsWith(".ts"));
   const runnable = files.filter((file) =>
-    /await open(Cluster|Deployment)\(/.test(readFileSync(join(folder, file), "utf8")),
+    /^\S.*await open(Cluster|Deployment)\(|^await withObjects\(/m.test(readFileSync(join(folder, file), "utf8")),
   );
   assert.deepEqual(runnable.map((file) => file.slice(0, -".ts".length)).sort(), Object.keys(SHOWS).sort());
   for (const file of files) assert.ok(readme.includes(`\`${file}\``), `${file} is not in examples/README.md`);

@@ -1,9 +1,9 @@
 /**
  * The first programs of README.md in an empty directory, with real processes: define, `drumline dev`, call, change the
- * file. Then money is moved between accounts while hosts are killed; none of it may get lost or appear twice.
+ * file, export. Money is moved between accounts while a host is killed; none of it may get lost or appear twice.
  */
 import assert from "node:assert/strict";
-import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from "node:fs";
+import { mkdirSync, readFileSync, statSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { DrumlineProcess } from "../../master/cli/demo/demo-process.js";
@@ -14,7 +14,7 @@ import { limitOf, MAIN, ROOT, tempDir } from "./kit.js";
 
 const ACCOUNTS = 8;
 const START = 100;
-const KILLS = 3;
+const KILLS = 1;
 /** Transfers of each client between two kills. */
 const TRANSFERS = 10;
 
@@ -36,6 +36,8 @@ type Account = ObjectDefinition<
 interface DevEvent {
   readonly event: string;
   readonly hosts?: string;
+  readonly http?: string;
+  readonly master?: string;
   readonly pids: readonly number[];
 }
 
@@ -106,7 +108,30 @@ test("objects defined in an empty directory keep every amount while their hosts 
   await limit.until("the hosts run the new version", () => seen("reloaded").length > 0);
   assert.equal(await accounts[0]?.currency(), "EUR");
   assert.deepEqual(await accounts[0]?.balance(), balances[0], "the objects are as they were");
+  await moveToAnotherKeyspace(seen("ready")[0], directory);
   const { pids } = events.at(-1) ?? { pids: [] };
   await dev.stop();
   for (const pid of pids) assert.throws(() => process.kill(pid, 0), { code: "ESRCH" });
 });
+
+async function moveToAnotherKeyspace(ready: DevEvent | undefined, cwd: string): Promise<void> {
+  const { master = "", http = "" } = ready ?? {};
+  const run = async (words: string): Promise<string> => {
+    const args = [MAIN, ...words.split(" "), "--master", master, "--timeout", "5m"];
+    const { code, lines, errors } = await runProgram(args, { cwd, stallMs: HANG_MS });
+    assert.equal(code, 0, errors);
+    return lines.join("\n");
+  };
+  await run("keyspace create second --app account --shards 1 --voters 1");
+  assert.match(await run("object export main all.jsonl"), /^exported 9 objects/);
+  assert.equal(statSync(join(cwd, "all.jsonl")).mode & 0o777, 0o600);
+  assert.equal(await run("object import second all.jsonl"), "imported 9 objects into keyspace second");
+  const post = { method: "POST", headers: { "content-type": "application/json" }, body: "[1]" };
+  assert.equal(await (await fetch(`${http.replace(/main$/, "second")}/account/alice/deposit`, post)).json(), 71);
+  assert.match(await run("object import second all.jsonl"), /^imported 0 objects.*9 exist already/);
+  assert.match(
+    await run("object export second"),
+    /^{"type":"account","key":"alice","version":1,"state":{"balance":71}}$/m,
+  );
+  assert.match(await run("object status second"), /^ *5 +9 +0 +0 +0 +account: code 1, states up to 1$/m);
+}

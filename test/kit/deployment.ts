@@ -13,7 +13,7 @@ import { deriveTiming } from "../../master/detect/index.js";
 import { Master, type MasterMember } from "../../master/loop/index.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../../nodehost/apps/index.js";
 import { ShardClient } from "../../nodehost/client/index.js";
-import { type App, NodeHost } from "../../nodehost/index.js";
+import { type App, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { type Bus, SimBroker } from "../../shared/bus/index.js";
 import { portAbove } from "../../shared/codec/host-port.js";
 import { isOpError } from "../../shared/errors.js";
@@ -135,7 +135,7 @@ export class Deployment {
     await running?.master.options.bus.close();
   }
 
-  async openHost(i: number, app = kvApp()): Promise<NodeHost> {
+  async openHost(i: number, app = kvApp(), options: Partial<NodeHostOptions> = {}): Promise<NodeHost> {
     const bus = this.broker.createBus(`host-${i}`);
     this.#hostBuses.set(i, bus);
     const host = await NodeHost.open({
@@ -148,6 +148,7 @@ export class Deployment {
       apps: [app],
       master: { nats: bus, reportIntervalMs: TIMING.reportIntervalMs, peerSilenceMs: TIMING.peerEvidenceMs },
       env: this.#env,
+      ...options,
     });
     this.hosts.set(i, host);
     return host;

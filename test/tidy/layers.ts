@@ -110,8 +110,17 @@ export const LAYERS: readonly Layer[] = [
   {
     folder: "nodehost/objects/",
     may: [...PURE, ...PORTS, "shared/env/real-env.ts", "nodehost/index.ts", "nodehost/objects/"],
-    packages: ["node:zlib", "node:worker_threads", "node:inspector", "node:fs"],
+    packages: [
+      "node:zlib",
+      "node:worker_threads",
+      "node:inspector",
+      "node:fs",
+      "node:path",
+      "node:events",
+      "node:timers",
+    ],
   },
+  { folder: "nodehost/objects/http/", may: ["shared/", "nodehost/index.ts", "nodehost/objects/"], packages: NODE },
   {
     folder: "nodehost/client/",
     // Of the engine, only the type of the settings of a replica.

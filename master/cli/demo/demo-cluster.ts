@@ -19,8 +19,8 @@ export interface ClusterOptions {
   readonly downAfterMs: number;
   /** Path of the CLI. Default: the one next to this file. */
   readonly program?: string;
-  /** Additional flags of every host. */
-  readonly hostFlags?: readonly string[];
+  /** Additional flags of the host with this number, from 1. */
+  readonly hostFlags?: (host: number) => readonly string[];
   /** Hosts keep their ports over restarts. Default false: they use free ports. */
   readonly fixedHostPorts?: boolean;
   /** URL of a running NATS server. Default: start `drumline broker`. */
@@ -227,7 +227,7 @@ export class DemoCluster {
 
   #spawnHost(host: Pick<Member, "name" | "dataDir" | "ports">, flags: readonly string[] = []): DrumlineProcess {
     const { name, dataDir, ports } = host;
-    const own = [...(this.#options.hostFlags ?? []), ...flags];
+    const own = [...(this.#options.hostFlags?.(Number(name.slice("host-".length))) ?? []), ...flags];
     const args = ["nodehost", "--config", this.configPath, "--data", dataDir, "--ports", String(ports), ...own];
     return this.#spawn(name, [
       ...args,

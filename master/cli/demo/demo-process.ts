@@ -13,6 +13,8 @@ export interface ProcessOptions {
   readonly name: string;
   /** Arguments for Node: [<path of main.js or drumline.cjs>, command, …]. */
   readonly args: readonly string[];
+  /** Default: the Node that runs this process. */
+  readonly execPath?: string;
   readonly logPath: string;
   readonly cwd?: string;
   /** False: no IPC channel, as if started in a terminal. */
@@ -56,7 +58,7 @@ export class DrumlineProcess {
     const log = openSync(options.logPath, "a");
     const ipc = options.ipc === false ? ([] as const) : (["ipc"] as const);
     const cwd = options.cwd === undefined ? {} : { cwd: options.cwd };
-    this.#child = spawn(process.execPath, [...options.args], {
+    this.#child = spawn(options.execPath ?? process.execPath, [...options.args], {
       stdio: ["ignore", "pipe", log, ...ipc],
       env: { ...childEnvironment(), ...options.env },
       detached: true,

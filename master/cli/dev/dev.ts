@@ -7,6 +7,7 @@ import { MasterClient } from "../../../nodehost/client/index.js";
 import { errorText } from "../../../shared/errors.js";
 import { exitCodeOf, withCluster } from "../demo/cluster-life.js";
 import type { DemoCluster, Member } from "../demo/demo-cluster.js";
+import { freePortTriples } from "../demo/demo-ports.js";
 import { pause } from "../demo/demo-wait.js";
 import type { Output } from "../output.js";
 import { checkModule } from "./check-module.js";
@@ -28,7 +29,8 @@ export async function runDev(output: Output, file: string): Promise<number> {
   let files = sourceFiles(path);
   let seen = versionOf(files);
   const app = await checkModule(path);
-  const hostFlags = ["--app-module", path];
+  const ports = await freePortTriples(HOSTS);
+  const hostFlags = (host: number): string[] => ["--app-module", path, "--objects-port", `${ports[host - 1]}`];
   const options = { name: "dev", downAfterMs: DOWN_AFTER_MS, hostFlags, fixedHostPorts: true };
   const view = { phase: (text: string) => output.note(text), note: (text: string) => output.note(text), end: () => {} };
   // Callers then also get the text of exceptions in commands.
@@ -36,7 +38,8 @@ export async function runDev(output: Output, file: string): Promise<number> {
   return await withCluster(options, view, async (cluster, stop) => {
     try {
       await start(cluster, app);
-      tell(output, file, cluster);
+      // The first host is the one that people are told to kill.
+      tell(output, file, cluster, `http://127.0.0.1:${ports.at(-1)}/${KEYSPACE}`);
       const hosts = new DevHosts(cluster, output, stop);
       for (;;) {
         await nextChange(files, seen, stop);
@@ -75,12 +78,13 @@ async function start(cluster: DemoCluster, app: string): Promise<void> {
   }
 }
 
-function tell(output: Output, file: string, cluster: DemoCluster): void {
+function tell(output: Output, file: string, cluster: DemoCluster, http: string): void {
   const hosts = cluster.hosts.map(({ apiAddress }) => apiAddress).join(",");
+  const master = cluster.masters[0]?.apiAddress;
   const { dashboard } = cluster;
   const pids = cluster.hosts.map((host) => host.process.pid);
   if (output.json) {
-    output.object({ event: "ready", hosts, pids, keyspace: KEYSPACE, dashboard });
+    output.object({ event: "ready", hosts, pids, keyspace: KEYSPACE, dashboard, http, master });
     return;
   }
   output.line(`${file} runs on ${HOSTS} hosts. Call its objects from any program:`);
@@ -88,6 +92,8 @@ function tell(output: Output, file: string, cluster: DemoCluster): void {
   output.line(`  import { connect } from ${JSON.stringify(PACKAGE)};`);
   output.line(`  const drumline = await connect("${hosts}");`);
   output.line("");
+  output.line(`Over HTTP: ${http}/TYPE/KEY/METHOD`);
+  output.line(`Alarms and messages: npx drumline object status ${KEYSPACE} --master ${master}`);
   output.line(`Dashboard: ${dashboard}`);
   output.line(`To see a failure, kill a host and call again: kill -9 ${pids[0]}`);
   output.line("A change of the file restarts the hosts. Ctrl-C ends everything and removes the data.");

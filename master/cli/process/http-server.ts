@@ -3,11 +3,10 @@
  * HTTP, so it must not return any secrets.
  */
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
-import { isIP } from "node:net";
 import type { Registry } from "prom-client";
 import { checkAddress } from "../../../nodehost/index.js";
-import { parseHostPort } from "../../../shared/codec/host-port.js";
-import { errorText, OpError } from "../../../shared/errors.js";
+import { type HttpServer, isOwnName, listen } from "../../../shared/access/http.js";
+import { errorText } from "../../../shared/errors.js";
 import type { Page } from "../../dashboard/index.js";
 import type { ProcessLife } from "./process-life.js";
 
@@ -26,12 +25,6 @@ export interface HttpOptions {
 }
 
 export type Pages = (request: IncomingMessage) => Promise<Page | undefined>;
-
-export interface HttpServer {
-  /** The address that is actually bound. */
-  readonly address: string;
-  close(): Promise<void>;
-}
 
 export interface ProcessHttp {
   /** Undefined: no HTTP server. */
@@ -65,24 +58,7 @@ export async function startHttpServer(options: HttpOptions): Promise<HttpServer>
   const server = createServer((request, response) => {
     answer(options, request, response).catch((error: unknown) => send(response, 500, errorText(error)));
   });
-  const colon = options.address.lastIndexOf(":");
-  const host = options.address.slice(0, colon);
-  const port = Number(options.address.slice(colon + 1));
-  await new Promise<void>((resolve, reject) => {
-    server.once("error", (error: NodeJS.ErrnoException) => {
-      const code = error.code === "EADDRINUSE" ? "DL_ERR_ADDRESS_IN_USE" : "DL_ERR_INVALID_ADDRESS";
-      reject(new OpError(code, `${options.address} (HTTP): ${error.message}`, { cause: error }));
-    });
-    server.listen(port, host.replace(/^\[|\]$/g, ""), resolve);
-  });
-  const bound = server.address();
-  const address = `${host}:${typeof bound === "object" && bound !== null ? bound.port : port}`;
-  const close = (): Promise<void> =>
-    new Promise((resolve) => {
-      server.close(() => resolve());
-      server.closeAllConnections();
-    });
-  return { address, close };
+  return await listen(server, options.address);
 }
 
 async function answer(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
@@ -114,22 +90,6 @@ async function answer(options: HttpOptions, request: IncomingMessage, response: 
       response.end(page.body);
     }
   }
-}
-
-/**
- * Protects against DNS rebinding: a foreign page can reach this port through a browser if its domain resolves to this
- * machine. Such a domain is public and contains a dot. So names with a dot are accepted only if they are configured.
- */
-function isOwnName(asked: string, configured: readonly string[]): boolean {
-  const nameOf = (address: string): string =>
-    (parseHostPort(address)?.host ?? address).toLowerCase().replace(/\.$/, "");
-  const name = nameOf(asked).replace(/^\[|\]$/g, "");
-  return (
-    !name.includes(".") ||
-    isIP(name) !== 0 ||
-    name.endsWith(".localhost") ||
-    configured.some((own) => name === nameOf(own))
-  );
 }
 
 function send(response: ServerResponse, status: number, text: string, type = "text/plain; charset=utf-8"): void {

@@ -3,9 +3,9 @@
  * answers. The id is stored in the data directory, so later starts need no master.
  */
 import { type App, discoverDeployment, NodeHost, type NodeHostOptions, readIdentity } from "../../../nodehost/index.js";
-import { objectCalls } from "../../../nodehost/objects/index.js";
+import { objectCalls, serveObjects } from "../../../nodehost/objects/index.js";
 import { type Bus, signedBus } from "../../../shared/bus/index.js";
-import { withPortOf } from "../../../shared/codec/host-port.js";
+import { hostPortText, withPortOf } from "../../../shared/codec/host-port.js";
 import {
   addressesOf,
   deriveControlTiming,
@@ -35,6 +35,8 @@ export interface ReadyHost {
   readonly raftAddress: string;
   readonly apiAddress: string;
   readonly httpAddress: string;
+  /** Absent without `objectsPort`. */
+  readonly objectsAddress?: string;
   readonly hostId: string;
   readonly deploymentId: number;
   readonly pid: number;
@@ -79,10 +81,23 @@ export async function openNodeHost({
   const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
   life.defer(() => closeHost(host, env, { rttMs: values.rttMs, timeoutMs }));
   refuseMasterData(host, values.data);
+  const objects = await startObjectsPort(host, values, life);
   life.becomeReady();
   const { hostId, raftAddress, apiAddress } = host;
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);
-  return { raftAddress, apiAddress, httpAddress, hostId, deploymentId, pid: process.pid };
+  return { raftAddress, apiAddress, httpAddress, ...objects, hostId, deploymentId, pid: process.pid };
+}
+
+async function startObjectsPort(
+  host: NodeHost,
+  values: NodeHostConfig,
+  life: ProcessLife,
+): Promise<Pick<ReadyHost, "objectsAddress">> {
+  const { objectsPort, listenHost = values.host } = values;
+  if (objectsPort === undefined) return {};
+  const server = await serveObjects(host, { address: hostPortText(listenHost, objectsPort) });
+  life.defer(() => server.close());
+  return { objectsAddress: withPortOf(hostPortText(values.host, objectsPort), server.address) };
 }
 
 /** The line on stdout that tells people or, with `--json`, scripts that a host is ready. */
@@ -90,6 +105,7 @@ export function readyLine(json: boolean, host: ReadyHost, fields: object = {}): 
   if (json) return JSON.stringify({ event: "ready", kind: "nodehost", ...fields, ...host });
   const { raftAddress, apiAddress, httpAddress, hostId, deploymentId } = host;
   const listens = [`raft ${raftAddress}`, apiAddress && `api ${apiAddress}`, httpAddress && `http ${httpAddress}`];
+  if (host.objectsAddress !== undefined) listens.push(`objects ${host.objectsAddress}`);
   return `host ${hostId} of deployment ${deploymentId} ready: ${listens.filter(Boolean).join(", ")}`;
 }
 

@@ -52,11 +52,12 @@ export async function runInstances(output: Output, values: NodeHostConfig, count
  * have another one.
  */
 export function settingsOfInstance(values: NodeHostConfig, instance: number): NodeHostConfig {
-  const { data, walDir, ports, host, labels, httpAddress } = values;
+  const { data, walDir, ports, host, labels, httpAddress, objectsPort } = values;
   return {
     ...values,
     data: instanceDirectory(data, instance),
     ...(walDir === undefined ? {} : { walDir: instanceDirectory(walDir, instance) }),
+    ...(objectsPort === undefined ? {} : { objectsPort: instancePort(objectsPort, instance) }),
     ...(ports === undefined ? {} : { ports: instancePort(ports, instance) }),
     ...(httpAddress === undefined ? {} : { httpAddress: instanceAddress(httpAddress, instance) }),
     labels: instanceLabels(labels, host, instance),

@@ -214,7 +214,8 @@ class CallStream {
     if (read) return { read: await calls.read(read, limit) };
     if (objects !== undefined && objectCall)
       return { objectCall: await objects.call(objectCall, this.#duplex.metadata) };
-    if (objects !== undefined && objectList) return { objectList: await objects.list(objectList) };
+    if (objects !== undefined && objectList)
+      return { objectList: await objects.list(objectList, this.#duplex.metadata) };
     throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
   }
 

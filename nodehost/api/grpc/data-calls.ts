@@ -15,6 +15,7 @@ import type { CallOptions } from "../call-options.js";
 import type { HostCalls } from "../host-calls.js";
 import type { RegistryFeed } from "../registry-feed.js";
 import { Session } from "../session.js";
+import { holdsObjects, type ObjectService, refuseObjectShard } from "./object-calls.js";
 
 const NOTHING = new Uint8Array(0);
 /** proto: CONSISTENCY_STALE */
@@ -81,9 +82,11 @@ export class DataCalls {
   readonly #host: HostCalls;
   readonly #registry: RegistryFeed;
   readonly #env: Env;
+  readonly #objects: ObjectService;
   readonly #lookupFailures: LogRateLimit;
 
-  constructor(host: HostCalls, registry: RegistryFeed, env: Env) {
+  constructor(host: HostCalls, registry: RegistryFeed, env: Env, objects: ObjectService) {
+    this.#objects = objects;
     this.#host = host;
     this.#registry = registry;
     this.#env = env;
@@ -93,6 +96,7 @@ export class DataCalls {
   async propose(request: ProposeOnWire, limit: CallLimit): Promise<ProposeReply> {
     const { timeoutMs, command, atCommit } = request;
     const shardId = request.shardId ?? 0;
+    refuseObjectShard(this.#host, shardId);
     const session = sessionFromWire(request.session) ?? this.#host.getNoOPSession(shardId);
     if (session.shardId !== shardId) {
       const what = `session of shard ${session.shardId}, proposal to shard ${shardId}`;
@@ -111,6 +115,7 @@ export class DataCalls {
   async proposeBatch(request: BatchOnWire, limit: Pick<CallLimit, "signal">): Promise<BatchReply> {
     const { commands, timeoutMs } = request;
     const session = this.#host.getNoOPSession(request.shardId ?? 0);
+    refuseObjectShard(this.#host, session.shardId);
     const state = this.#host.proposeBatch(session, commands ?? [], callOptions(timeoutMs, limit));
     const { results, index } = completedOf(await state.completed);
     // Only the index of the last entry is known.
@@ -135,7 +140,10 @@ export class DataCalls {
     const { query, afterIndex, timeoutMs } = request;
     const shardId = request.shardId ?? 0;
     const options = { ...callOptions(timeoutMs, limit), after: afterIndex ?? 0 };
-    const values = this.#host.watch(shardId, query ?? NOTHING, options)[Symbol.asyncIterator]();
+    const watch = holdsObjects(this.#host, shardId)
+      ? this.#objects.watch(shardId, query ?? NOTHING, options, limit.metadata)
+      : this.#host.watch(shardId, query ?? NOTHING, options);
+    const values = watch[Symbol.asyncIterator]();
     try {
       for (;;) {
         const { done, value: item } = await this.#lookup(shardId, () => values.next());

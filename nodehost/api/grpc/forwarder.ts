@@ -18,7 +18,7 @@ import { DEFAULT_TIMEOUT_MS, HostLink, HostOrder, isElsewhere, isOfShard } from 
 import type { RegistryFeed } from "../registry-feed.js";
 
 /** Metadata key of forwarded calls. */
-const FORWARDED = "drumline-forwarded";
+export const FORWARDED = "drumline-forwarded";
 
 export interface ForwarderOptions {
   readonly hostId: HostId;

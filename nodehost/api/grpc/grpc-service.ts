@@ -3,7 +3,7 @@
  * Errors carry their code and outcome in a trailer.
  */
 import { Server, ServerCredentials } from "@grpc/grpc-js";
-import { CallLimits, type Guard } from "../../../shared/access/index.js";
+import { CallLimits, demandRole, type Guard } from "../../../shared/access/index.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import type { NodeHostInfo, ReplicaSettings } from "../../../shared/types/control.js";
@@ -25,7 +25,7 @@ import type { RegistryFeed } from "../registry-feed.js";
 import { CallStreams } from "./call-streams.js";
 import { callOptions, completedOf, DataCalls } from "./data-calls.js";
 import { Forwarder } from "./forwarder.js";
-import { ObjectService } from "./object-calls.js";
+import { holdsObjects, ObjectService } from "./object-calls.js";
 import { NODE_HOST_ROLES } from "./permissions.js";
 import { RoutedCalls } from "./routed-calls.js";
 
@@ -59,8 +59,8 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
   const onBug = (method: string, error: unknown): void =>
     env.logger.error({ method, error: errorText(error) }, "a call failed for a reason that is a bug of ours");
   const forwarder = new Forwarder({ hostId: host.hostId, registry, tls: host.options.mutualTls, now: env.now });
-  const calls = new RoutedCalls(new DataCalls(host, registry, env), forwarder);
   const objects = new ObjectService({ host, registry, isGuarded: guard !== undefined });
+  const calls = new RoutedCalls(new DataCalls(host, registry, env, objects), forwarder);
   const streams = new CallStreams({ calls, objects, env, limits });
   const unary = serve(NODE_HOST_SERVICE, handlers({ ...options, calls }), onBug, limits);
   server.addService(service, {
@@ -148,7 +148,7 @@ function handlers(options: GrpcServiceOptions & { readonly calls: RoutedCalls })
     },
     async *watchRegistry(_request, { signal }) {
       for await (const change of untilAborted(await registry.watch(), signal)) {
-        yield registryChangeToWire({ ...change, timeMs: host.time() });
+        yield registryChangeToWire({ ...change, timeMs: host.clock.isSettled ? host.time() : 0 });
       }
     },
     async ping() {
@@ -217,7 +217,8 @@ function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCa
     watch: (request, limit) => calls.watch(request, limit),
     openSession: (request, limit) => calls.openSession(request, limit),
     closeSession: (request, limit) => calls.closeSession(request, limit),
-    async queryRaftLog(request, { signal }) {
+    async queryRaftLog(request, { signal, metadata }) {
+      if (holdsObjects(host, request.shardId)) demandRole(metadata, "admin", "the log of objects");
       const { shardId, firstIndex, lastIndex, maxBytes, timeoutMs } = request;
       const bytes = maxBytes === 0 ? LOG_QUERY_BYTES : maxBytes;
       const call = callOptions(timeoutMs, { signal });

@@ -17,6 +17,7 @@ const CALL: ObjectCall = { shardId: 4, type: "account", key: "größe", name: "d
 function fake(call: (call: ObjectCall) => ObjectAnswer, listings: ObjectListing[] = []): ObjectCalls {
   return {
     call: async (given) => call(given),
+    watch: () => assert.fail("not watched"),
     list: async (listing) => {
       listings.push(listing);
       return ["a", "b"];
@@ -39,7 +40,10 @@ test("a call arrives as it was sent, and so do answer, refusal and error", async
     return { value, index: 7 };
   }, listings);
   assert.deepEqual(await client.callObject(CALL, PATIENT), { value, index: 7 });
-  assert.deepEqual({ ...seen[0], args: new Uint8Array(seen[0]?.args ?? []), id: { ...seen[0]?.id } }, CALL);
+  assert.deepEqual(
+    { ...seen[0], args: new Uint8Array(seen[0]?.args ?? []), id: { ...seen[0]?.id } },
+    { ...CALL, caller: undefined, needsSchema: false },
+  );
   const refused = await client.callObject({ ...CALL, name: "refused" }, PATIENT);
   assert.deepEqual(refused, { value, refusal: "insufficient", index: 8 });
   const failed = { code: "DL_ERR_COMMAND_FAILED", outcome: "rejected", message: /account\.fails, 12ab/ };

@@ -1,10 +1,15 @@
-/** Passes calls of replicated objects from gRPC to the host's objects. Takes decoded requests, returns replies. */
+/**
+ * Passes calls of replicated objects from gRPC to the host's objects. Takes decoded requests, returns replies.
+ *
+ * Invariant: a caller with role data reaches objects only through `authorize`, under its own name.
+ */
 import type { Metadata } from "@grpc/grpc-js";
-import { CALLER_KEY } from "../../../shared/access/index.js";
+import { CALLER_KEY, demandRole } from "../../../shared/access/index.js";
 import { OpError } from "../../../shared/errors.js";
-import type { ObjectCalls } from "../../objects/port.js";
+import { HOLDS_OBJECTS, type ObjectCalls, type ObjectWatchOptions } from "../../objects/port.js";
 import type { HostCalls } from "../host-calls.js";
 import type { RegistryFeed } from "../registry-feed.js";
+import { FORWARDED } from "./forwarder.js";
 
 type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
 type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number }>;
@@ -16,6 +21,8 @@ export type ObjectCallOnWire = Sent<{
   name: string;
   args: Uint8Array;
   callId: IdOnWire;
+  caller: string;
+  needsSchema: boolean;
   timeoutMs: number;
 }>;
 export type ObjectListOnWire = Sent<{
@@ -43,7 +50,7 @@ export class ObjectService {
   }
 
   async call(request: ObjectCallOnWire, metadata: Metadata) {
-    const { registry, isGuarded } = this.#options;
+    const { registry } = this.#options;
     const shardId = request.shardId ?? 0;
     const { type, key, name, args, callId } = request;
     const id = callId
@@ -54,19 +61,54 @@ export class ObjectService {
           confirmed: callId.confirmed ?? 0,
         }
       : undefined;
-    const caller = isGuarded ? callerOf(metadata) : undefined;
-    const call = { shardId, type: type ?? "", key: key ?? "", name: name ?? "", args: args ?? NOTHING };
-    const known = { ...(id === undefined ? {} : { id }), ...(caller === undefined ? {} : { caller }) };
-    const { value, refusal, index } = await this.#objects().call({ ...call, ...known }, limitOf(request));
+    if (!type) demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);
+    const caller = this.#callerOf(metadata, request.caller || undefined);
+    const needsSchema = request.needsSchema === true;
+    const call = {
+      shardId,
+      type: type ?? "",
+      key: key ?? "",
+      name: name ?? "",
+      args: args ?? NOTHING,
+      id,
+      caller,
+      needsSchema,
+    };
+    const { value, refusal, index } = await this.#objects().call(call, limitOf(request));
     const leader = registry.leaderOf(shardId);
-    const leaderOnWire = { leaderReplicaId: leader?.replicaId ?? 0, leaderTerm: leader?.term ?? 0 };
-    return { value, refusal: refusal ?? "", index, ...leaderOnWire };
+    return {
+      value,
+      refusal: refusal ?? "",
+      index,
+      leaderReplicaId: leader?.replicaId ?? 0,
+      leaderTerm: leader?.term ?? 0,
+    };
   }
 
-  async list(request: ObjectListOnWire) {
+  async list(request: ObjectListOnWire, metadata: Metadata) {
     const { shardId, type, after, limit } = request;
     const listing = { shardId: shardId ?? 0, type: type ?? "", limit: limit ?? 0, ...(after ? { after } : {}) };
-    return { keys: [...(await this.#objects().list(listing, limitOf(request)))] };
+    const caller = this.#callerOf(metadata, undefined);
+    return {
+      keys: [
+        ...(await this.#objects().list(caller === undefined ? listing : { caller, ...listing }, limitOf(request))),
+      ],
+    };
+  }
+
+  watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
+    // A forwarded call shows the certificate of a host, which could name any caller.
+    if (metadata.get(FORWARDED).length > 0) {
+      throw new OpError("DL_ERR_SHARD_NOT_READY", `objects are watched on a host with a replica of shard ${shardId}`);
+    }
+    return this.#objects().watch(shardId, query, { ...options, callerOf: (named) => this.#callerOf(metadata, named) });
+  }
+
+  /** The guard names every sender in the metadata, except hosts. These may call in the name of others. */
+  #callerOf(metadata: Metadata, named: string | undefined): string | undefined {
+    if (!this.#options.isGuarded) return undefined;
+    const [caller] = metadata.get(CALLER_KEY);
+    return caller === undefined ? named : decodeURIComponent(String(caller));
   }
 
   #objects(): ObjectCalls {
@@ -76,9 +118,15 @@ export class ObjectService {
   }
 }
 
-function callerOf(metadata: Metadata): string | undefined {
-  const [caller] = metadata.get(CALLER_KEY);
-  return caller === undefined ? undefined : decodeURIComponent(String(caller));
+export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {
+  const machine = host.machineOf(shardId);
+  return machine !== undefined && HOLDS_OBJECTS in machine;
+}
+
+/** A proposal of bytes could set any state. Throws DL_ERR_INVALID_OPERATION. */
+export function refuseObjectShard(host: Pick<HostCalls, "machineOf">, shardId: number): void {
+  if (!holdsObjects(host, shardId)) return;
+  throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds objects: call their commands`);
 }
 
 function limitOf({ timeoutMs }: { readonly timeoutMs?: number | null }): { readonly timeoutMs?: number } {

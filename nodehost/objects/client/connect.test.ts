@@ -41,6 +41,7 @@ class Objects {
         this.fault(host, "after");
         return answer;
       },
+      watch: () => assert.fail("not watched"),
       list: async ({ shardId, after = "" }) => {
         const keys = [...this.balances.keys()].filter((key) => key.startsWith(`${shardId} `));
         return keys.map((key) => key.slice(key.indexOf(" ") + 1)).filter((key) => key > after);

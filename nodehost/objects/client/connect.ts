@@ -6,11 +6,18 @@ import { Access, type ClientAccess } from "../../../shared/access/index.js";
 import { parseHostPort, splitList } from "../../../shared/codec/host-port.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../../client/index.js";
-import { type ObjectDefinition, type ObjectHandle, Refusal } from "../define.js";
-import { decodeValue, encodeValue, isPlain } from "../value.js";
+import type { ObjectDefinition, ObjectHandle } from "../define.js";
+import { type HandleTransport, handleOf } from "../handle.js";
+import type { ObjectAnswer } from "../port.js";
+import { type ObjectRecord, type ObjectShardStatus, type Operations, operationCall } from "../shard-operations.js";
+import type { Message } from "../tasks.js";
+import { decodeValue } from "../value.js";
 import { CallIds } from "./call-ids.js";
 import { SlotMap } from "./slot-map.js";
+import { exportShard, type ImportCounts, importRecords, type Operate } from "./transfer.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -54,6 +61,8 @@ export class ObjectClient {
   readonly #shards: ShardClient;
   readonly #timeoutMs: number;
   readonly #ids: CallIds;
+  readonly #transport: HandleTransport = { call: this.#call.bind(this), watch: this.#watch.bind(this) };
+  #isClosed = false;
 
   /** @internal */
   constructor(registry: ShardRegistry, slots: SlotMap, timeoutMs: number) {
@@ -66,7 +75,7 @@ export class ObjectClient {
 
   /** Resolves when all shards are known. @internal */
   async ready(): Promise<void> {
-    await this.#slots.shards(AbortSignal.timeout(this.#timeoutMs));
+    await this.#shardIds();
   }
 
   /**
@@ -78,16 +87,7 @@ export class ObjectClient {
    * although it may be sent to several hosts. Only after outcome `unknown` may it have been applied or not.
    */
   object<Definition extends ObjectDefinition>(type: string, key: string): ObjectHandle<Definition> {
-    if (typeof key !== "string" || !key.isWellFormed()) {
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", `key is ${String(key)}, expected a text`);
-    }
-    // The compiler checks names and arguments with `Definition`, and the host checks them again.
-    return new Proxy(Object.freeze({}), {
-      get: (_, name) => {
-        if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
-        return (...args: unknown[]) => this.#call({ type, key, name }, args);
-      },
-    }) as ObjectHandle<Definition>;
+    return handleOf(type, key, this.#transport);
   }
 
   /** Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. */
@@ -105,36 +105,79 @@ export class ObjectClient {
     }
   }
 
-  /** Closes all connections. Open calls end with outcome `unknown`. */
+  /** Resolves to the objects, alarms, messages and versions of each shard. Needs role operate. */
+  async status(): Promise<ObjectShardStatus[]> {
+    return await Promise.all(
+      (await this.#shardIds()).map(async (shardId) => {
+        const status = await this.#operate(shardId, "status", undefined);
+        // A shard remembers the versions of a removed replica until they are in its way.
+        const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
+        return {
+          ...status,
+          versions: Object.fromEntries(Object.entries(status.versions).filter(([id]) => members.includes(id))),
+        };
+      }),
+    );
+  }
+
+  /** Yields all objects, or those of one type. They are read page by page, not at one moment. Needs role admin. */
+  async *export(type?: string): AsyncGenerator<ObjectRecord> {
+    for (const shardId of await this.#shardIds()) yield* exportShard(this.#operate, shardId, type);
+  }
+
+  /** Creates objects with these states and alarms. Existing ones stay, unless `replace` is set. Needs role admin. */
+  import(
+    objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
+    options?: { readonly replace?: boolean },
+  ): Promise<ImportCounts> {
+    const replace = options?.replace === true;
+    return importRecords(
+      objects,
+      (key) => this.#shardOf(key),
+      (shardId, records) => this.#operate(shardId, "import", { records, replace }),
+    );
+  }
+
+  /** Closes all connections. Open calls end with outcome `unknown`, and the loops of watches end. */
   close(): void {
+    this.#isClosed = true;
     this.#slots.close();
     this.#shards.close();
     this.#registry.close();
   }
 
-  async #call({ type, key, name }: Called, args: readonly unknown[]): Promise<unknown> {
-    const bytes = encodeValue(args, `the arguments of ${type}.${name}`);
-    const timeoutMs = this.#timeoutMs;
+  #shardIds(): Promise<readonly ShardId[]> {
+    return this.#slots.shards(AbortSignal.timeout(this.#timeoutMs));
+  }
+
+  async #shardOf(key: string): Promise<ShardId> {
     const slot = slotOf(key);
-    // A signal for each call would cost a tenth of its time, and `connect` has waited for all shards.
-    const shardId = this.#slots.known(slot) ?? (await this.#slots.shardOf(slot, AbortSignal.timeout(timeoutMs)));
+    return this.#slots.known(slot) ?? (await this.#slots.shardOf(slot, AbortSignal.timeout(this.#timeoutMs)));
+  }
+
+  async #call({ type, key, name, args }: Message): Promise<ObjectAnswer> {
+    const timeoutMs = this.#timeoutMs;
+    const shardId = this.#slots.known(slotOf(key)) ?? (await this.#shardOf(key));
     const id = this.#ids.begin(timeoutMs);
     try {
-      const answer = await this.#shards.callObject({ shardId, type, key, name, args: bytes, id }, { timeoutMs });
-      const value = decodeValue(answer.value);
-      if (answer.refusal === undefined) return value;
-      throw new Refusal(answer.refusal, isPlain(value) ? value : {});
+      return await this.#shards.callObject({ shardId, type, key, name, args, id }, { timeoutMs });
     } finally {
       this.#ids.end(id);
     }
   }
-}
 
-interface Called {
-  readonly type: string;
-  readonly key: string;
-  readonly name: string;
-}
+  async *#watch(key: string, query: Uint8Array, signal: AbortSignal): AsyncGenerator<WatchedValue<unknown>> {
+    try {
+      yield* this.#shards.watch(await this.#shardOf(key), query, { timeoutMs: this.#timeoutMs, signal });
+    } catch (error) {
+      if (!this.#isClosed) throw error;
+    }
+  }
 
-/** JavaScript asks every object for these, for example `then` when an async function returns it. */
-const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor", "watch"];
+  readonly #operate: Operate = async (shardId, name, argument) => {
+    const { value } = await this.#shards.callObject(operationCall(shardId, name, argument), {
+      timeoutMs: this.#timeoutMs,
+    });
+    return decodeValue(value) as Operations[typeof name][1];
+  };
+}

@@ -15,8 +15,10 @@ type Slots = Float64Array;
 
 export class SlotMap {
   readonly #registry: Pick<ShardRegistry, "watch">;
-  readonly #wanted: string | undefined;
+  #wanted: string | undefined;
   readonly #keyspaces = new Map<string, Slots>();
+  readonly #byShard = new Map<ShardId, Slots>();
+  #isCurrent = false;
   #onChange: (() => void)[] = [];
   #isClosed = false;
 
@@ -31,6 +33,19 @@ export class SlotMap {
   known(slot: number): ShardId | undefined {
     const shardId = this.#slots()?.[slot] ?? 0;
     return shardId === 0 ? undefined : shardId;
+  }
+
+  /** The shard of a slot in the keyspace of another shard; undefined if the registry does not know both yet. */
+  beside(shardId: ShardId, slot: number): ShardId | undefined {
+    return this.#byShard.get(shardId)?.[slot] || undefined;
+  }
+
+  /** Resolves to the shard of a slot in any keyspace. It does not wait for keyspaces or shards to be created. */
+  async within(keyspace: string, slot: number): Promise<ShardId> {
+    if (!this.#isCurrent) await this.#changed(new AbortController().signal);
+    const shardId = this.#slots(keyspace)?.[slot] ?? 0;
+    if (shardId === 0) throw this.#problem(keyspace);
+    return shardId;
   }
 
   /** Resolves to the shard of a slot as soon as the registry knows it. */
@@ -52,16 +67,17 @@ export class SlotMap {
   }
 
   /** Why the keyspace cannot be used. */
-  get problem(): OpError {
+  #problem(wanted = this.#wanted): OpError {
     const names = [...this.#keyspaces.keys()].sort().join(", ");
-    if (this.#wanted === undefined && this.#keyspaces.size > 1) {
+    if (wanted === undefined && this.#keyspaces.size > 1) {
       return new OpError(
         "DL_ERR_INVALID_ARGUMENT",
         `there are several keyspaces, give one as option keyspace: ${names}`,
       );
     }
-    if (this.#slots() !== undefined) return new OpError("DL_ERR_SHARD_NOT_READY", "some shards are not created yet");
-    const what = this.#wanted === undefined ? "there is none yet" : JSON.stringify(this.#wanted);
+    if (this.#slots(wanted) !== undefined)
+      return new OpError("DL_ERR_SHARD_NOT_READY", "some shards are not created yet");
+    const what = wanted === undefined ? "there is none yet" : JSON.stringify(wanted);
     return new OpError("DL_ERR_KEYSPACE_NOT_FOUND", names === "" ? what : `${what}, expected one of ${names}`);
   }
 
@@ -70,16 +86,18 @@ export class SlotMap {
     this.#wake();
   }
 
-  #slots(): Slots | undefined {
-    if (this.#wanted !== undefined) return this.#keyspaces.get(this.#wanted);
-    const [only, ...others] = this.#keyspaces.values();
-    return others.length === 0 ? only : undefined;
+  #slots(wanted = this.#wanted): Slots | undefined {
+    return wanted === undefined ? undefined : this.#keyspaces.get(wanted);
   }
 
   async #follow(): Promise<void> {
     for await (const { shards, isCurrent } of this.#registry.watch()) {
       for (const shard of shards) if (shard.slots !== undefined) this.#put(shard, shard.slots);
-      if (isCurrent) this.#wake();
+      if (!isCurrent) continue;
+      this.#isCurrent = true;
+      // A keyspace that is created later must not break a client that found only one.
+      if (this.#keyspaces.size === 1) this.#wanted ??= this.#keyspaces.keys().next().value;
+      this.#wake();
     }
     this.close();
   }
@@ -91,12 +109,13 @@ export class SlotMap {
       this.#keyspaces.set(keyspace, slots);
     }
     slots.fill(shardId, firstSlot, lastSlot + 1);
+    this.#byShard.set(shardId, slots);
   }
 
-  /** Resolves at the next change. Rejects with `problem` when `signal` aborts. */
+  /** Resolves at the next change. Rejects with `#problem` when `signal` aborts. */
   #changed(signal: AbortSignal): Promise<void> {
     return new Promise((resolve, reject) => {
-      const stop = (): void => reject(this.problem);
+      const stop = (): void => reject(this.#problem());
       const wake = (): void => {
         signal.removeEventListener("abort", stop);
         if (this.#isClosed) reject(new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" }));

@@ -1,0 +1,40 @@
+/**
+ * A cron schedule in UTC, which puts a job into the queue of the same name at each of its times. Times that pass while
+ * the shard has no leader are made up for.
+ */
+import { defineObject, Refusal } from "drumline/objects";
+import cron from "node-cron";
+import { Queue } from "./queue.js";
+
+export { Queue };
+
+export const Schedule = defineObject("schedule", {
+  initial: () => ({ expression: "", dueMs: 0 }),
+  args: { start: [String], stop: [] },
+  commands: {
+    start({ state, now, wakeAt }, expression) {
+      if (!cron.validate(expression)) throw new Refusal("no cron expression");
+      state.expression = expression;
+      state.dueMs = nextCandidate(expression, now);
+      wakeAt(state.dueMs);
+    },
+    stop: ({ remove }) => remove(),
+  },
+  alarm({ state, key, send, wakeAt }) {
+    const due = new Date(state.dueMs);
+    const task = cron.createTask(state.expression, () => {}, { timezone: "UTC" });
+    if (task.match(due)) send(Queue, key, "add", due.toISOString());
+    void task.destroy();
+    state.dueMs = nextCandidate(state.expression, state.dueMs);
+    wakeAt(state.dueMs);
+  },
+});
+
+/** The next fitting time of day. node-cron counts only from the machine's clock, so `alarm` checks the date. */
+function nextCandidate(expression: string, afterMs: number): number {
+  const { second, minute, hour } = cron.parse(expression);
+  for (let s = Math.floor(afterMs / 1000) + 1; ; s++) {
+    const fits = hour.includes(Math.floor(s / 3600) % 24) && minute.includes(Math.floor(s / 60) % 60);
+    if (fits && second.includes(s % 60)) return s * 1000;
+  }
+}

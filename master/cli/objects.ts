@@ -1,0 +1,140 @@
+/** `object status`, `object export` and `object import`. The masters name the hosts, and the hosts do the work. */
+import { createWriteStream, existsSync } from "node:fs";
+import { rename, rm } from "node:fs/promises";
+import { pipeline } from "node:stream/promises";
+import { connect, type ObjectClient, type ObjectShardStatus, valueToJson } from "../../nodehost/objects/index.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
+import { credentialsOf } from "./access.js";
+import type { Call } from "./call.js";
+import { readObjectLines } from "./object-lines.js";
+
+export interface ObjectFlags {
+  readonly type?: string;
+  readonly force?: boolean;
+  readonly replace?: boolean;
+}
+
+async function withKeyspace<T>(call: Call, keyspace: string, use: (client: ObjectClient) => Promise<T>): Promise<T> {
+  const { admin, configPath, timeoutMs } = call;
+  // The masters refuse an unknown name at once, while `connect` would wait for it.
+  await admin.call(MASTER_SERVICE.listKeyspaces, { name: keyspace });
+  const { hosts } = await admin.call(MASTER_SERVICE.listHosts, {});
+  const addresses = hosts.flatMap(({ apiAddress }) => apiAddress || []);
+  const client = await connect(addresses, { ...credentialsOf(configPath), keyspace, timeoutMs });
+  try {
+    return await use(client);
+  } finally {
+    client.close();
+  }
+}
+
+export async function showObjects(call: Call, keyspace: string): Promise<void> {
+  const { output } = call;
+  const shards = await withKeyspace(call, keyspace, (client) => client.status());
+  if (output.json) {
+    output.object({ keyspace, shards });
+    return;
+  }
+  output.table(
+    ["SHARD", "OBJECTS", "ALARMS", "MESSAGES", "FAILING", "VERSIONS"],
+    shards.map((shard) => {
+      const objects = Object.values(shard.objects).reduce((sum, count) => sum + count, 0);
+      return [shard.shardId, objects, shard.alarms, shard.messages, shard.failingCount, versionsText(shard)];
+    }),
+  );
+  const failing = shards.flatMap((shard) => shard.failing);
+  if (failing.length === 0) return;
+  output.line("");
+  output.table(
+    ["FAILING", "KEY", "FAILURES", "NEXT RUN", "WHY"],
+    failing.map((task) => [
+      `${task.type}.${task.name}`,
+      task.key,
+      task.failures,
+      new Date(task.dueMs).toISOString(),
+      task.error,
+    ]),
+  );
+}
+
+/** For example "account: code 1 and 2, states up to 1". */
+function versionsText(shard: ObjectShardStatus): string {
+  const texts = typesOf([shard]).map((type) => {
+    const code = new Set(Object.values(shard.versions).flatMap((versions) => versions[type] ?? []));
+    const states = type in shard.written ? `, states up to ${shard.written[type]}` : "";
+    return `${type}: code ${[...code].sort((a, b) => a - b).join(" and ") || "missing"}${states}`;
+  });
+  return texts.join("; ");
+}
+
+function typesOf(shards: readonly ObjectShardStatus[]): string[] {
+  return [
+    ...new Set(shards.flatMap(({ objects, versions }) => [objects, ...Object.values(versions)].flatMap(Object.keys))),
+  ];
+}
+
+/** Without a file, the lines go to stdout. */
+export async function exportObjects(
+  call: Call,
+  keyspace: string,
+  file: string | undefined,
+  flags: ObjectFlags,
+): Promise<void> {
+  const { type, force = false } = flags;
+  if (file !== undefined && (file === "" || existsSync(file))) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `file is ${JSON.stringify(file)}, expected the name of a new file`);
+  }
+  let exported = 0;
+  await withKeyspace(call, keyspace, async (client) => {
+    const shards = await client.status();
+    if (type !== undefined && !typesOf(shards).includes(type)) {
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `--type is "${type}", expected ${typesOf(shards).join(" or ")}`);
+    }
+    const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
+    if (messages > 0 && !force) {
+      throw new OpError("DL_ERR_UNSAFE", `${messages} messages have not run yet, and the export would lack them`);
+    }
+    async function* lines(): AsyncGenerator<string> {
+      for await (const record of client.export(type)) {
+        exported += 1;
+        yield `${valueToJson(record)}\n`;
+      }
+    }
+    await (file === undefined ? pipeline(lines, process.stdout, { end: false }) : writeWhole(file, lines()));
+  });
+  if (file === undefined) return;
+  if (call.output.json) call.output.object({ keyspace, file, exported });
+  else call.output.line(`exported ${exported} objects of keyspace ${keyspace} to ${file}`);
+}
+
+/** The file gets its name when it is complete, so that nobody imports half of an export. */
+async function writeWhole(file: string, lines: AsyncIterable<string>): Promise<void> {
+  const partial = `${file}.partial`;
+  try {
+    await pipeline(lines, createWriteStream(partial, { mode: 0o600, flush: true }));
+    await rename(partial, file);
+  } catch (error) {
+    await rm(partial, { force: true });
+    throw isOpError(error)
+      ? error
+      : new OpError("DL_ERR_INVALID_ARGUMENT", `${file} cannot be written: ${errorText(error)}`);
+  }
+}
+
+export async function importObjects(call: Call, keyspace: string, file: string, flags: ObjectFlags): Promise<void> {
+  const { replace = false } = flags;
+  const { imported, skipped } = await withKeyspace(call, keyspace, async (client) => {
+    // The first pass finds a wrong line before anything is written.
+    for await (const _ of readObjectLines(file));
+    return await client.import(readObjectLines(file), { replace });
+  });
+  const why = replace
+    ? "were changed meanwhile, or stand twice in the file"
+    : "exist already (--replace overwrites them)";
+  if (call.output.json) call.output.object({ keyspace, file, imported, skipped });
+  else
+    call.output.line(
+      `imported ${imported} objects into keyspace ${keyspace}${skipped > 0 ? `; ${skipped} ${why}` : ""}`,
+    );
+}

@@ -1,0 +1,201 @@
+/** Objects in a deployment with certificates and tokens: HTTP, and what `authorize` must hold over gRPC. */
+import assert from "node:assert/strict";
+import { once } from "node:events";
+import { readFileSync, writeFileSync } from "node:fs";
+import type { IncomingMessage } from "node:http";
+import { type RequestOptions, request } from "node:https";
+import { createInterface } from "node:readline";
+import { json } from "node:stream/consumers";
+import { type TestContext, test } from "node:test";
+import { TestCa } from "../../../test/kit/certificates.js";
+import { Deployment } from "../../../test/kit/deployment.js";
+import { eventually, HANG_MS } from "../../../test/kit/wait.js";
+import { HostClient, MasterClient } from "../../client/index.js";
+import { connect, defineObject, encodeValue, objectApp, objectCalls, Refusal, serveObjects } from "../index.js";
+import { encodeWatchQuery } from "../watch-codec.js";
+
+const PATIENT = { timeoutMs: HANG_MS };
+const tokenOf = (name: string): string => name.padEnd(32, "x");
+
+const Account = defineObject("account", {
+  initial: () => ({ balance: 0 }),
+  args: { add: [Number], pay: [String, Number], times: [Number], fail: [] },
+  commands: {
+    add({ state }, amount) {
+      if (state.balance + amount < 0) throw new Refusal("insufficient", { balance: state.balance });
+      state.balance += amount;
+      return state.balance;
+    },
+    pay({ send }, to, amount) {
+      send(Account, to, "add", amount);
+    },
+    fail() {
+      throw new Error("a secret");
+    },
+    unchecked() {},
+  },
+  queries: {
+    balance: ({ state }) => state.balance,
+    times: ({ state }, factor) => BigInt(state.balance * factor),
+    who: ({ key, caller }) => [key, caller],
+  },
+  authorize: (caller, key) => key.startsWith(`${caller}`) || key === "shared",
+});
+
+async function open(t: TestContext) {
+  const ca = new TestCa();
+  const tokenFile = ca.path("tokens");
+  const roles = { alice: "data", eve: "data", reader: "read" };
+  writeFileSync(
+    tokenFile,
+    Object.entries(roles)
+      .map(([name, role]) => `${role} ${name} ${tokenOf(name)}\n`)
+      .join(""),
+    { mode: 0o600 },
+  );
+  const deployment = await Deployment.open(t, 0);
+  t.after(() => ca.remove());
+  const options = { mutualTls: ca.issue("host"), tokenFile };
+  const hosts = await Promise.all([0, 1].map((i) => deployment.openHost(i, objectApp("bank", [Account]), options)));
+  for (const host of hosts) objectCalls(host, { commandLimitMs: 0 });
+  const servers = await Promise.all(hosts.map((host) => serveObjects(host, { address: "127.0.0.1:0", ...PATIENT })));
+  const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
+  t.after(() => Promise.all([masters, ...servers].map((one) => one.close())));
+  await eventually("the keyspace is accepted", () =>
+    masters.createKeyspace("main", { app: "bank", shards: 2, voters: 1, ...PATIENT }),
+  );
+  await masters.waitForKeyspace("main", PATIENT);
+  let turn = 0;
+  /** The hosts take turns, and only one of them has the object. */
+  const send = async (
+    path: string,
+    body?: string,
+    given: RequestOptions & { as?: string } = {},
+  ): Promise<IncomingMessage> => {
+    const { as = "alice" } = given;
+    const headers = {
+      "content-type": "application/json",
+      ...(as && { authorization: `Bearer ${tokenOf(as)}` }),
+      ...given.headers,
+    };
+    const base = {
+      path: path.startsWith("/") ? path : `/main/account/${path}`,
+      method: body === undefined ? "GET" : "POST",
+    };
+    const sent = request(`https://${servers[turn++ % 2]?.address}`, {
+      ...base,
+      agent: false,
+      ca: readFileSync(ca.caFile),
+      ...given,
+      headers,
+    });
+    return (await once(sent.end(body), "response"))[0];
+  };
+  const call = async (...args: Parameters<typeof send>) => {
+    const response = await send(...args);
+    return `${response.statusCode} ${JSON.stringify(await json(response))}`;
+  };
+  for (const { apiAddress } of hosts) (await connect(apiAddress, { tls: options.mutualTls, ...PATIENT })).close();
+  return { ca, tokenFile, hosts, send, call };
+}
+
+type Opened = Awaited<ReturnType<typeof open>>;
+
+test("objects behind certificates and tokens", async (t) => {
+  const opened = await open(t);
+  await t.test("commands, queries and refusals as JSON, once for each Idempotency-Key", () => calls(opened));
+  await t.test("a wrong request gets its status and a remedy", () => wrongRequests(opened));
+  await t.test("gRPC has no way around authorize", (inner) => overGrpc(inner, opened));
+  await t.test("a watch is a stream of events, which ends with its token", () => events(opened));
+});
+
+async function calls({ call, ca }: Opened): Promise<void> {
+  assert.equal(await call("alice/add", "\ufeff[5]\r\n"), "200 5");
+  assert.equal(await call("alice/add", "[-6]"), '409 {"refusal":"insufficient","data":{"balance":5}}');
+  assert.equal(await call("alice/times?args=[2]"), '200 {"$bigint":"10"}');
+  assert.equal(await call("alice%2F%C3%BC%20..%3F/who"), '200 ["alice/ü ..?","alice"]');
+  const { certFile, keyFile } = ca.issue("shop", { usage: "clientAuth", subject: "/CN=shop" });
+  const certificate = { as: "", cert: readFileSync(certFile), key: readFileSync(keyFile) };
+  assert.equal(await call("shop/who", "", certificate), '200 ["shop","shop"]');
+  const add = (as: string, key: string) => call("shared/add", "[1]", { as, headers: { "idempotency-key": key } });
+  assert.deepEqual(await Promise.all([add("alice", "a"), add("alice", "a")]), ["200 1", "200 1"]);
+  assert.deepEqual(
+    [await add("eve", "a"), await add("alice", "b"), await add("alice", "a")],
+    ["200 2", "200 3", "200 1"],
+  );
+}
+
+async function wrongRequests({ call }: Opened): Promise<void> {
+  const cases: [RegExp, ...Parameters<typeof call>][] = [
+    [/^400 .*argument 1: expected number, received string/, "alice/add", '["5"]'],
+    [/^400 .*expected the arguments in brackets/, "alice/add", "5"],
+    [/^400 .*no valid JSON/, "alice/add", "[5"],
+    [/^400 .*reserved name/, "alice/add", '[{"__proto__":1}]'],
+    [/^400 .*POST over HTTP/, "alice/add?args=[5]"],
+    [/^400 .*without schemas: add args/, "alice/unchecked", "[]"],
+    [/^400 .*without schemas/, "alice/balance?args=[1]"],
+    [/^400 .*percent-encoded/, "alice%/balance"],
+    [/^403 .*refuses balance of .*alice.* to eve/, "alice/balance", undefined, { as: "eve" }],
+    [/^403 .*to eve/, "alice/balance", undefined, { as: "eve", headers: { accept: "text/event-stream" } }],
+    [/^403 .*reader has role read/, "reader/balance", undefined, { as: "reader" }],
+    [/^403 .*neither a valid certificate/, "shared/balance", undefined, { as: "" }],
+    [/^403 .*foreign pages/, "alice/add", "[1]", { headers: { origin: "https://other.example" } }],
+    [/^404 .*expected one of main/, "/other/account/alice/balance"],
+    [/^404 .*KEYSPACE\/TYPE/, "/main//alice/status"],
+    [/^405 /, "alice/add", "[1]", { method: "PUT" }],
+    [/^413 /, "alice/add", " ".repeat(600_000), { headers: { connection: "keep-alive" } }],
+    [/^415 /, "alice/add", "[1]", { headers: { "content-type": "text/plain" } }],
+    [/^500 .*account\.fail, [0-9a-f]{8}"/, "alice/fail", ""],
+  ];
+  for (const [expected, ...args] of cases) assert.match(await call(...args), expected);
+  assert.equal(await call("alice/balance"), "200 5");
+}
+
+async function overGrpc(t: TestContext, { hosts, ca }: Opened): Promise<void> {
+  const access = { tls: { caFile: ca.caFile }, token: tokenOf("eve") };
+  const drumline = await connect(hosts[0]?.apiAddress ?? "", { ...access, ...PATIENT });
+  t.after(() => drumline.close());
+  await assert.rejects(drumline.keys("account").next(), { code: "DL_ERR_NOT_AUTHORIZED" });
+  await assert.rejects(drumline.export("account").next(), /export of objects needs role admin/);
+  await assert.rejects(drumline.import([{ type: "account", key: "a", state: {} }]), /needs role admin/);
+  const asAlice = {
+    shardId: 1,
+    type: "account",
+    key: "alice",
+    name: "who",
+    args: encodeValue([], ""),
+    caller: "alice",
+  };
+  for (const host of hosts) {
+    const client = new HostClient(host.apiAddress, access);
+    t.after(() => client.close());
+    const isHere = host.machineOf(1) !== undefined;
+    await assert.rejects(client.propose(1, "bytes", PATIENT), /holds objects/);
+    await assert.rejects(client.proposeBatch(1, ["bytes"], PATIENT), /holds objects/);
+    await assert.rejects(
+      client.watch(1, encodeWatchQuery(asAlice), PATIENT).next(),
+      isHere ? /to eve/ : /with a replica/,
+    );
+    if (!isHere) continue;
+    await assert.rejects(client.callObject(asAlice, PATIENT), /to eve/);
+    await assert.rejects(
+      client.queryRaftLog(1, { firstIndex: 1, lastIndex: 2 }, PATIENT),
+      /log of objects needs role admin/,
+    );
+  }
+}
+
+async function events({ send, call, tokenFile }: Opened): Promise<void> {
+  const response = await send("alice/balance", undefined, { headers: { accept: "text/event-stream" } });
+  assert.equal(response.headers["content-type"], "text/event-stream");
+  const lines: string[] = [];
+  createInterface(response)
+    .on("error", () => {})
+    .on("line", (line) => lines.push(line));
+  // The senders are in both shards.
+  for (let i = 0; i < 8; i++) assert.equal(await call(`eve${i}/pay`, '["alice", 1]', { as: "eve" }), "200 null");
+  await eventually("all payments arrive", () => lines.includes("data: 13"));
+  assert.match(lines.join("\n"), /^id: \d+\ndata: 5\n\n/);
+  writeFileSync(tokenFile, `data eve ${tokenOf("eve")}\n`);
+  await eventually("the stream ends", () => response.destroyed);
+}

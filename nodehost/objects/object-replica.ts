@@ -1,0 +1,147 @@
+/**
+ * The objects of one replica: checks each call, answers queries, and passes commands to the executor. It lives as long
+ * as its state machine, and connects that to the scheduler and the courier.
+ */
+import { type ErrorCode, OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
+import type { CallOptions } from "../index.js";
+import { Courier } from "./courier.js";
+import { checkKey, invalid, type ObjectDefinition } from "./define.js";
+import { Executor } from "./executor.js";
+import type { ObjectMachine } from "./machine.js";
+import { resultOf } from "./outcome.js";
+import type { ObjectAnswer, ObjectCall, ObjectListing, ObjectWatchOptions } from "./port.js";
+import { type ReplicaPort, shardTime } from "./replica-port.js";
+import { type Application, type Method, stateOf, tooNew } from "./run.js";
+import { RunnerRole } from "./runner-role.js";
+import { Scheduler } from "./scheduler.js";
+import { runOperation } from "./shard-operations.js";
+import { encodeValue } from "./value.js";
+import { decodeWatchQuery, encodeWatchAnswer } from "./watch-codec.js";
+
+const NO_ARGUMENTS = encodeValue([], "arguments");
+
+type Call = Omit<ObjectCall, "shardId">;
+
+export class ObjectReplica {
+  readonly #replica: ReplicaPort;
+  readonly #application: Application;
+  readonly #role: RunnerRole;
+  readonly #executor: Executor;
+  readonly #scheduler: Scheduler;
+  readonly #courier: Courier;
+
+  constructor(replica: ReplicaPort, application: Application, onClosed: () => void) {
+    this.#replica = replica;
+    this.#application = application;
+    this.#role = new RunnerRole(replica, () => {
+      this.#scheduler.loop.wake();
+      this.#courier.loop.wake();
+    });
+    this.#executor = new Executor(replica, this.#role, application);
+    this.#scheduler = new Scheduler(replica, this.#role, this.#executor);
+    this.#courier = new Courier(replica, this.#role);
+    replica.machine.listener = {
+      onTask: (task) => this.#scheduler.onTask(task),
+      onSent: (message) => this.#courier.onSent(message),
+      onVersions: () => this.review(),
+      onRestored: () => {
+        this.#scheduler.reset();
+        this.#courier.reset();
+        this.review();
+      },
+      onClosed: () => {
+        this.close("DL_ERR_SHARD_CLOSED");
+        onClosed();
+      },
+    };
+    this.review();
+  }
+
+  /** Looks for work. Call it after each change of the leader. */
+  review(): void {
+    this.#role.review();
+  }
+
+  /** Throws or rejects with an OpError. */
+  call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
+    if (call.type === "") return runOperation(this.#replica, call, options);
+    const method = this.#admit(call);
+    if (method.kind === "query") return this.#read(options, (machine) => this.#query(machine, call, method));
+    if (this.#role.check()) return this.#executor.command(call, method, options);
+    return this.#role.catchUp(options).then(() => this.#executor.command(call, method, options));
+  }
+
+  list({ type, after, limit, caller }: ObjectListing, options: CallOptions): Promise<readonly string[]> {
+    this.#application.authorize(this.#definition(type), caller, "", "keys");
+    return this.#read(options, (machine) => machine.keys(type, after, Math.min(limit, LIMITS.objectListMax)));
+  }
+
+  /** The query runs again only when its own object has changed. */
+  watch(query: Uint8Array, { callerOf, ...options }: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>> {
+    const named = decodeWatchQuery(query);
+    const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
+    const method = this.#admit(call);
+    if (method.kind !== "query") throw invalid(`${method.what} is a command, expected a query to watch`);
+    let last: { readonly revision: number; readonly answer: Uint8Array } | undefined;
+    return this.#replica.watch((machine) => {
+      const revision = machine.find(call.type, call.key)?.revision ?? 0;
+      if (last?.revision !== revision)
+        last = { revision, answer: encodeWatchAnswer(this.#query(machine, call, method)) };
+      return last.answer;
+    }, options);
+  }
+
+  /** Stops all background work, and ends open calls with this code. */
+  close(code: ErrorCode): void {
+    this.#role.stop();
+    this.#scheduler.loop.stop();
+    this.#courier.loop.stop();
+    this.#courier.reset();
+    this.#executor.close(code);
+  }
+
+  #definition(type: string): ObjectDefinition {
+    const { definitions } = this.#replica.machine;
+    const definition = definitions.get(type);
+    if (definition !== undefined) return definition;
+    throw invalid(`there is no object "${type}", expected ${[...definitions.keys()].join(" or ")}`);
+  }
+
+  /** Returns the method of a call that may run. */
+  #admit({ type, key, name, args, caller, needsSchema }: Call): Method {
+    checkKey(key);
+    const definition = this.#definition(type);
+    const method = this.#application.methods(definition).get(name);
+    if (method === undefined || method.kind === "alarm") {
+      const names = Object.keys({ ...definition.commands, ...definition.queries }).join(", ");
+      throw invalid(`"${type}" has no command or query "${name}", expected one of ${names}`);
+    }
+    if (args.length > LIMITS.objectCallBytesMax) {
+      const what = `${args.length} bytes of arguments of ${method.what}, at most ${LIMITS.objectCallBytesMax}`;
+      throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
+    }
+    this.#application.authorize(definition, caller, key, name);
+    if (needsSchema !== true || method.schemas !== undefined) return method;
+    if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return method;
+    throw invalid(`${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`);
+  }
+
+  async #read<T>(options: CallOptions, read: (machine: ObjectMachine) => T): Promise<T> {
+    await this.#replica.readPoint(options);
+    this.#replica.checkReadable();
+    return read(this.#replica.machine);
+  }
+
+  #query(machine: ObjectMachine, call: Call, method: Method): ObjectAnswer {
+    const stored = machine.find(call.type, call.key);
+    const subject = { machine, now: shardTime(this.#replica), state: () => stateOf(stored, method.definition) };
+    const refusal = tooNew(stored, method.definition);
+    // With this code the client asks the other replicas.
+    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    const result = resultOf(this.#application.run(method, call, subject).answer, machine.index);
+    if (result instanceof OpError) throw result;
+    return result;
+  }
+}

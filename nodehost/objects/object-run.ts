@@ -1,0 +1,141 @@
+/** Collects consecutive commands of one object into one outcome. Each runs on the state that the one before it left. */
+import { LIMITS } from "../../shared/limits.js";
+import type { ObjectDefinition } from "./define.js";
+import { applyChanges } from "./draft.js";
+import type { ObjectMachine } from "./machine.js";
+import { type Answer, AnswerKind, EffectKind, type Outcome, type TaskResult } from "./outcome.js";
+import type { CallId } from "./port.js";
+import { failure, type Ran, type Subject, stateOf } from "./run.js";
+import type { Stored } from "./snapshot.js";
+import type { Message, Task } from "./tasks.js";
+import { encodeValue, type Tree } from "./value.js";
+
+/** Approximate size of a call in an entry, besides its answer. */
+const CALL_BYTES = 100;
+/** Pause before a task that failed runs again. It doubles with each failure. */
+const RETRY_MS = 1_000;
+const RETRY_MAX_MS = 3_600_000;
+
+export class ObjectRun implements Subject {
+  readonly machine: ObjectMachine;
+  readonly now: number;
+  readonly stored: Stored | undefined;
+  readonly #type: string;
+  readonly #key: string;
+  readonly #calls: { id: CallId; answer: Answer }[] = [];
+  readonly #tasks: TaskResult[] = [];
+  readonly #sent: Message[] = [];
+  readonly #changes: Uint8Array[] = [];
+  #effect: number = EffectKind.None;
+  #alarmMs: number | null | undefined;
+  #version = 0;
+  /** The state of the last run. */
+  #state: Tree = [];
+  #hasState = false;
+  /** Changes that `#state` lacks. Most objects get one command per entry, and never need their next state here. */
+  #unapplied: Uint8Array | undefined;
+  #size: number;
+  #bytes = 0;
+
+  constructor(machine: ObjectMachine, { type, key }: Pick<Stored, "type" | "key">, now: number) {
+    this.machine = machine;
+    this.now = now;
+    this.#type = type;
+    this.#key = key;
+    this.stored = machine.find(type, key);
+    this.#size = this.stored?.size ?? 0;
+  }
+
+  /** Approximate size of the outcome. */
+  get bytes(): number {
+    return this.#bytes + (this.#effect === EffectKind.Whole ? this.#size : 0);
+  }
+
+  /** True if a command has set or cleared the alarm, so that the stored one must not run. */
+  get replacesAlarm(): boolean {
+    return this.#alarmMs !== undefined;
+  }
+
+  state(definition: ObjectDefinition): Tree {
+    if (!this.#hasState) {
+      this.#state = stateOf(this.#effect === EffectKind.Removed ? undefined : this.stored, definition);
+      this.#hasState = true;
+      this.#version = definition.version;
+    }
+    return this.#current();
+  }
+
+  /** Takes the effects of a run and returns its answer, which is a failure if the state would be too big. */
+  keep({ answer, changes, removed, alarmMs, sent, sentBytes }: Ran): Answer {
+    if (removed) {
+      this.#effect = EffectKind.Removed;
+      this.#hasState = false;
+      this.#alarmMs = null;
+    } else {
+      // An object with an alarm exists, even if it has its initial state.
+      const refusal = changes !== undefined || typeof alarmMs === "number" ? this.#change(changes) : undefined;
+      if (refusal !== undefined) return refusal;
+      if (alarmMs !== undefined) this.#alarmMs = alarmMs;
+    }
+    if (sent !== undefined) this.#sent.push(...sent);
+    this.#bytes += sentBytes;
+    return answer;
+  }
+
+  addCall(id: CallId, answer: Answer): void {
+    this.#calls.push({ id, answer });
+    this.#bytes += CALL_BYTES + answer.value.length + answer.code.length;
+  }
+
+  /** A task is done if it returned or refused. */
+  addTask({ id, failures }: Task, { kind, code }: Answer): void {
+    const isDone = kind === AnswerKind.Returned || kind === AnswerKind.Refused;
+    const retryMs = this.now + Math.min(RETRY_MS * 2 ** failures, RETRY_MAX_MS);
+    this.#tasks.push(isDone ? { id, retryMs: 0, error: "" } : { id, retryMs, error: code });
+    this.#bytes += CALL_BYTES + code.length;
+  }
+
+  outcome(): Outcome {
+    const effect = this.#effect;
+    const whole = effect === EffectKind.Whole ? encodeValue(this.#current(), "state") : undefined;
+    return {
+      type: this.#type,
+      key: this.#key,
+      revision: this.stored?.revision ?? 0,
+      version: this.#version,
+      calls: this.#calls,
+      tasks: this.#tasks,
+      sent: this.#sent,
+      alarmMs: this.#alarmMs,
+      effect,
+      size: whole?.length ?? this.#size,
+      bytes: effect === EffectKind.Changed ? this.#changes : whole === undefined ? [] : [whole],
+    };
+  }
+
+  #current(): Tree {
+    if (this.#unapplied !== undefined) this.#state = applyChanges(this.#state, this.#unapplied);
+    this.#unapplied = undefined;
+    return this.#state;
+  }
+
+  #change(changes: Uint8Array | undefined): Answer | undefined {
+    // Replicas have neither an initial nor a migrated state, so these are written whole.
+    const isNew =
+      this.#effect === EffectKind.None ? this.#state !== this.stored?.state : this.#effect === EffectKind.Removed;
+    let size = this.#size + (changes?.length ?? 0);
+    // The sum never shrinks, so it is measured when it reaches the limit.
+    if (isNew || size > LIMITS.objectStateBytesMax) {
+      size = encodeValue(changes === undefined ? this.#state : applyChanges(this.#state, changes), "state").length;
+    }
+    if (size > LIMITS.objectStateBytesMax) {
+      return failure(`${this.#type}: the state would have ${size} bytes, at most ${LIMITS.objectStateBytesMax}`);
+    }
+    this.#effect = isNew || this.#effect === EffectKind.Whole ? EffectKind.Whole : EffectKind.Changed;
+    this.#size = size;
+    this.#unapplied = changes;
+    if (changes !== undefined) this.#changes.push(changes);
+    this.#bytes += changes?.length ?? 0;
+    return undefined;
+  }
+}

@@ -1,0 +1,57 @@
+/**
+ * The messages that a shard's objects have sent, until the shards of their targets have them. Part of the shard's
+ * replicated state.
+ *
+ * Invariant: numbers rise. A receiving shard keeps only the last number of each sending shard, and ignores lower ones.
+ */
+import { bytesOf, type Message, readMessage, writeMessage } from "./tasks.js";
+import type { ValueReader, ValueWriter } from "./value.js";
+
+export interface SentMessage extends Message {
+  readonly number: number;
+}
+
+/** Numbers follow the time, so that a shard that was restored from a backup uses none a second time. */
+const NUMBERS_PER_MS = 1000;
+
+export class Outbox {
+  readonly #messages = new Map<number, SentMessage>();
+  #bytes = 0;
+  lastNumber = 0;
+
+  /** By rising number. */
+  get all(): ReadonlyMap<number, SentMessage> {
+    return this.#messages;
+  }
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  add({ type, key, name, args }: Message, timeMs: number): SentMessage {
+    this.lastNumber = Math.max(this.lastNumber + 1, Math.min(timeMs * NUMBERS_PER_MS, 2 ** 52));
+    const sent = { number: this.lastNumber, type, key, name, args };
+    this.put(sent);
+    return sent;
+  }
+
+  put(message: SentMessage): void {
+    this.#messages.set(message.number, message);
+    this.#bytes += bytesOf(message);
+  }
+
+  remove(number: number): void {
+    const message = this.#messages.get(number);
+    if (message === undefined) return;
+    this.#messages.delete(number);
+    this.#bytes -= bytesOf(message);
+  }
+}
+
+export function writeSent(w: ValueWriter, message: SentMessage): ValueWriter {
+  return writeMessage(w.varint(message.number), message);
+}
+
+export function readSent(r: ValueReader): SentMessage {
+  return { number: r.varint(), ...readMessage(r) };
+}

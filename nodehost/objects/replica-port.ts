@@ -1,0 +1,64 @@
+/** The functions that objects need of their host. host.ts provides them from a NodeHost, testing.ts without one. */
+import type { Env } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
+import type { CallOptions, RequestResult, Result, ShardId } from "../index.js";
+import { type ObjectMachine, OUTCOMES_MAX } from "./machine.js";
+import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "./port.js";
+
+/** Time limit of the requests that a replica makes by itself, and repeats. */
+export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
+
+/** Finds and calls the other shards of a keyspace, for `send`. */
+export interface ObjectPeers {
+  /** The shard that has this key in the keyspace of shard `from`. Undefined while that is not known. */
+  shardOf(from: ShardId, key: string): ShardId | undefined;
+  /** Passes the call to any host with a replica of its shard. */
+  call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+}
+
+/** One replica of an object shard. */
+export interface ReplicaPort {
+  readonly env: Pick<Env, "now" | "timers" | "logger">;
+  readonly shardId: ShardId;
+  readonly machine: ObjectMachine;
+  readonly peers: ObjectPeers;
+  /** Milliseconds since 1970, whole. */
+  time(): number;
+  /** False while the host waits to learn the time of the deployment. */
+  knowsTime(): boolean;
+  /** Throws an OpError if the machine cannot be read, for example while it restores a snapshot. */
+  checkReadable(): void;
+  /** Throws an OpError if the replica does not work. */
+  leader(): { readonly leaderId: number; readonly term: number } | undefined;
+  propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void): void;
+  /** Resolves when the machine has everything that was acknowledged before the call. */
+  readPoint(options: CallOptions): Promise<void>;
+  /** Calls `query` after a read point and after changes of the state, and yields each new answer. */
+  watch(
+    query: (machine: ObjectMachine) => Uint8Array,
+    options: ObjectWatchOptions,
+  ): AsyncIterable<WatchedValue<unknown>>;
+}
+
+/** The time that commands see. It never goes back within a shard. */
+export function shardTime(replica: ReplicaPort): number {
+  return Math.max(replica.time(), replica.machine.answers.timeMs);
+}
+
+/** The result of an applied entry, or why there is none. */
+export function appliedOf({ result, error }: RequestResult): Result | OpError {
+  if (result !== undefined && result.value <= OUTCOMES_MAX) return result;
+  return error ?? new OpError("DL_ERR_INTERNAL", "the shard could not read an entry", { outcome: "unknown" });
+}
+
+/** Resolves when the entry is applied. */
+export async function commit(
+  replica: ReplicaPort,
+  entry: Uint8Array,
+  timeoutMs = OWN_REQUEST.timeoutMs,
+): Promise<Result> {
+  const result = appliedOf(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
+  if (result instanceof OpError) throw result;
+  return result;
+}
