@@ -1,129 +1,133 @@
 /**
- * Measures the price of replicated objects: processor time of a command, compared with a raw command of the same size
- * through the same three hosts in this process. Both take turns. Run `node dist/test/bench/objects.js` after
- * `npm run build`; takes less than 20 seconds.
+ * Measures replicated objects on a deployment of three host processes: `npm run bench -- --rows objects`. Remote calls
+ * of objects take turns with raw commands, which put a text of the same size under the same keys into as many kv
+ * shards, through the same ShardClient. Then a million objects are stored, snapshotted and recovered.
  */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import * as path from "node:path";
-import { type App, NodeHost, noOpSession } from "../../nodehost/index.js";
-import { defineObject } from "../../nodehost/objects/define.js";
-import { objectApp, objectCalls } from "../../nodehost/objects/host.js";
-import { encodeValue } from "../../nodehost/objects/value.js";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { DemoCluster } from "../../master/cli/demo/demo-cluster.js";
+import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
+import { MasterClient, ShardClient, ShardRegistry } from "../../nodehost/client/index.js";
+import { connect, type ObjectClient, type ObjectRecord } from "../../nodehost/objects/index.js";
+import { eventually } from "../kit/wait.js";
+import type { Note } from "./objects-note.js";
 
-const RAW = 1;
-const OBJECTS = 2;
-const TEXT_CHARS = 80;
+const SHARDS = 16;
+const KEYS = 1_000;
+const CLIENTS = 256;
+const TEXT_CHARS = 128;
 const ROUNDS = 5;
-/** Commands of a round. The compiler needs many of them before it has optimized the code. */
-const COMMANDS = 15_000;
-const WARMUP = 60_000;
-const OPEN = [16, 64, 256];
-const OPEN_MAX = 256;
-const KEYS = 256;
+const ROUND_MS = 3_000;
+/** The compiler needs this long on cores that four processes share. */
+const WARMUP_MS = 8_000;
+const MANY = 1_000_000;
+const PATIENT = { timeoutMs: 120_000 };
 
-const Note = defineObject("note", {
-  initial: () => ({ text: "", writes: 0 }),
-  commands: {
-    write({ state }, text: string) {
-      state.text = text;
-      state.writes += 1;
-      return state.writes;
-    },
-  },
-});
+type Load = (n: number) => Promise<unknown>;
 
-/** Keeps the last command, which is the least that a machine can do. */
-const raw: App = {
-  name: "raw",
-  kind: "concurrent",
-  create: () => {
-    let last = new Uint8Array(0);
-    return {
-      update: (entries) =>
-        entries.map(({ cmd }) => {
-          last = cmd.slice();
-          return { value: last.length };
-        }),
-      lookup: () => last,
-      prepareSnapshot: () => last,
-      saveSnapshot: (prepared, sink) => sink.write(prepared as Uint8Array),
-      recoverFromSnapshot: async () => {},
-      close: () => {},
-    };
-  },
-};
-
-/** Microseconds of processor time per command, with `open` commands under way. */
-async function cost(call: (n: number) => Promise<unknown>, open: number, commands = COMMANDS): Promise<number> {
-  const before = process.cpuUsage();
+async function perSecond(call: Load, forMs: number): Promise<number> {
+  const startMs = performance.now();
   let count = 0;
   const client = async (): Promise<void> => {
-    while (count < commands) {
-      count += 1;
-      await call(count);
-    }
+    while (performance.now() < startMs + forMs) await call(count++);
   };
-  await Promise.all(Array.from({ length: open }, client));
-  const { user, system } = process.cpuUsage(before);
-  return (user + system) / count;
+  await Promise.all(Array.from({ length: CLIENTS }, client));
+  return Math.round((1000 * count) / (performance.now() - startMs));
 }
 
-const median = (values: readonly number[]): number => [...values].sort((a, b) => a - b)[values.length >> 1] ?? 0;
-
-async function main(): Promise<void> {
-  const directory = await mkdtemp(path.join(tmpdir(), "drumline-objects-"));
-  const hosts: NodeHost[] = [];
-  for (const i of [1, 2, 3]) {
-    hosts.push(await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: path.join(directory, `${i}`), rttMs: 50 }));
-  }
-  try {
-    const [first] = hosts;
-    if (first === undefined) return;
-    const members = new Map(hosts.map((host, i) => [i + 1, host.raftAddress]));
-    for (const [shardId, app] of [raw, objectApp("notes", [Note])].entries()) {
-      for (const [i, host] of hosts.entries()) {
-        await host.startApp(members, false, app, { shardId: shardId + 1, replicaId: i + 1 });
-      }
-      await Promise.all(hosts.map((host) => host.waitReady(shardId + 1)));
-      const leader = (first.getLeaderId(shardId + 1)?.leaderId ?? 1) - 1;
-      if (leader !== 0) await hosts[leader]?.syncRequestLeaderTransfer(shardId + 1, 1);
-    }
-    await compare(first);
-  } finally {
-    for (const host of hosts) await host.close();
-    await rm(directory, { recursive: true, force: true });
-  }
+async function seconds(work: () => Promise<unknown>): Promise<string> {
+  const startMs = performance.now();
+  await work();
+  return `${((performance.now() - startMs) / 1000).toFixed(1)} s`;
 }
 
-async function compare(host: NodeHost): Promise<void> {
-  const calls = objectCalls(host);
-  const argsOf = (n: number): Uint8Array => encodeValue([`${n}`.padEnd(TEXT_CHARS)], "arguments");
-  const latestMs = Date.now() + 240_000;
-  let number = 0;
-  const command = (n: number): Promise<unknown> => {
-    number += 1;
-    const id = {
-      client: "7b0e2a5c-95a3-4a4c-8d26-2f0b1f1c6a11",
-      number,
-      latestMs,
-      confirmed: Math.max(0, number - 2 * OPEN_MAX),
-    };
-    return calls.call({ shardId: OBJECTS, type: "note", key: `note ${n % KEYS}`, name: "write", args: argsOf(n), id });
+async function compare(drumline: ObjectClient, shards: ShardClient, rawIds: readonly number[]): Promise<void> {
+  const text = (n: number): string => `${n}`.padEnd(TEXT_CHARS);
+  const notes = Array.from({ length: KEYS }, (_, i) => drumline.object<typeof Note>("note", `note ${i}`));
+  let writes = 0;
+  const write = (key: number, n: number): Promise<number> => {
+    writes += 1;
+    return notes[key]?.write(text(n)) ?? assert.fail();
   };
-  const session = noOpSession(RAW);
-  const propose = (n: number): Promise<unknown> => host.syncPropose(session, argsOf(n));
-  for (const call of [propose, command]) await cost(call, OPEN_MAX, WARMUP);
-  console.log("open commands | raw, CPU µs | object, CPU µs | ratio");
-  for (const open of OPEN) {
-    const costs: { raw: number[]; object: number[] } = { raw: [], object: [] };
-    for (let round = 0; round < ROUNDS; round++) {
-      costs.raw.push(await cost(propose, open));
-      costs.object.push(await cost(command, open));
-    }
-    const [a, b] = [median(costs.raw), median(costs.object)];
-    console.log(`${open} | ${a.toFixed(1)} | ${b.toFixed(1)} | ${(b / a).toFixed(2)}`);
+  const put: Load = (n) => {
+    const command = encodeKvCommand({ op: "put", key: kvBytes(`note ${n % KEYS}`), value: kvBytes(text(n)) });
+    return shards.propose(rawIds[(n % KEYS) % SHARDS] ?? 0, command, PATIENT);
+  };
+  const loads: Record<string, Load> = {
+    "raw commands": put,
+    "1,000 objects": (n) => write(n % KEYS, n),
+    "one hot object": (n) => write(0, n),
+  };
+  const rows = Object.entries(loads).map(([name, call]) => ({ name, call, rates: [] as number[] }));
+  for (const { call } of rows.slice(0, 2)) await perSecond(call, WARMUP_MS);
+  for (let round = 0; round < ROUNDS; round++) {
+    for (const { call, rates } of rows) rates.push(await perSecond(call, ROUND_MS));
   }
+  const counts = await Promise.all(notes.map((_, key) => write(key, 0)));
+  assert.equal(
+    counts.reduce((sum, count) => sum + count),
+    writes,
+    "each call was applied once",
+  );
+  const medians = rows.map(({ rates }) => rates.toSorted((a, b) => a - b)[ROUNDS >> 1] ?? 0);
+  for (const [i, { name, rates }] of rows.entries()) console.log(`${name}: ${medians[i]}/s (${rates.join(", ")})`);
+  console.log(`objects to raw commands: ${((medians[1] ?? 0) / (medians[0] ?? 1)).toFixed(2)} [goal: at least 0.5]`);
 }
 
-await main();
+function* many(): Generator<ObjectRecord> {
+  for (let i = KEYS; i < MANY; i++) yield { type: "note", key: `note ${i}`, state: { text: `text ${i}`, writes: 1 } };
+}
+
+async function fill(cluster: DemoCluster, drumline: ObjectClient, shards: ShardClient): Promise<void> {
+  const memory = (): string => {
+    const kib = cluster.hosts.map((host) => Number(execFileSync("ps", ["-o", "rss=", "-p", `${host.process.pid}`])));
+    return `largest host ${Math.round(Math.max(...kib) / 1024)} MiB`;
+  };
+  console.log(`1 million objects, import: ${await seconds(() => drumline.import(many()))}, ${memory()}`);
+  const shardIds = (await drumline.status()).map(({ shardId }) => shardId);
+  for (const { name, apiAddress } of cluster.hosts) {
+    const save = () => Promise.all(shardIds.map((id) => shards.host(apiAddress).requestSnapshot(id, {}, PATIENT)));
+    console.log(`snapshots of all shards on ${name}: ${await seconds(save)}`);
+  }
+  for (const host of cluster.hosts) await host.process.kill();
+  const restart = async (): Promise<void> => {
+    await Promise.all(cluster.hosts.map((host) => cluster.restartHost(host)));
+    assert.equal(
+      (await drumline.status()).reduce((sum, { objects }) => sum + (objects["note"] ?? 0), 0),
+      MANY,
+    );
+  };
+  console.log(`restart of all three hosts until every shard answers: ${await seconds(restart)}, ${memory()}`);
+}
+
+const directory = await mkdtemp(join(tmpdir(), "drumline-objects-"));
+const hostFlags = (): string[] => ["--app-module", fileURLToPath(new URL("objects-note.js", import.meta.url))];
+const cluster = new DemoCluster({ directory, downAfterMs: 30_000, hostFlags, fixedHostPorts: true });
+const clients: { close(): void }[] = [];
+try {
+  await cluster.startBroker();
+  await cluster.startMasters(1);
+  await cluster.startHosts(3);
+  const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
+  clients.push(masters);
+  await eventually("the keyspace is accepted", () =>
+    masters.createKeyspace("main", { app: "objects-note", shards: SHARDS }),
+  );
+  const rawIds = await masters.createShards(SHARDS, { app: "kv" });
+  await Promise.all([masters.waitForKeyspace("main", PATIENT), masters.waitForShards(rawIds, PATIENT)]);
+  const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
+  const [drumline, registry] = await Promise.all([connect(addresses, PATIENT), ShardRegistry.open(addresses)]);
+  const shards = new ShardClient(registry);
+  clients.push(drumline, shards, registry);
+  console.log(`${CLIENTS} clients, ${TEXT_CHARS} B, ${SHARDS} shards; medians of ${ROUNDS} rounds`);
+  await compare(drumline, shards, rawIds);
+  await fill(cluster, drumline, shards);
+} finally {
+  for (const client of clients) client.close();
+  await cluster.stop();
+  await rm(directory, { recursive: true, force: true });
+}
