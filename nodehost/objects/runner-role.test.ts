@@ -53,7 +53,7 @@ test("the old version runs commands and alarms while a host has it, so an upgrad
   await cluster.close();
 });
 
-test("the new version takes over from a last old host that is gone, and old code then leaves its states alone", async () => {
+test("the new version takes over from a last old host that is gone, and old code leaves its states", async () => {
   const { cluster, world, call, install } = await open();
   await call("count", 0, "untouched");
   for (const number of [0, 1]) await install(number, New);
