@@ -16,7 +16,7 @@ import {
 } from "../../nodehost/index.js";
 import { isOpError } from "../../shared/errors.js";
 import { Hosts, KV, kvPut, SHARD } from "../kit/hosts.js";
-import { eventually } from "../kit/wait.js";
+import { eventually, HANG_MS } from "../kit/wait.js";
 import { ARGUMENTS, CLIENT, CONFIGS, OPTIONS, QUERY, type Row, type World } from "./checklist-rows.js";
 
 const POISONED = 2;
@@ -24,7 +24,7 @@ const POISONED = 2;
 const WITNESSED = 3;
 const UNKNOWN = 99;
 
-/** A state machine that fails at its first command, on every replica. */
+/** A state machine that fails at its first command. */
 const POISON: App = {
   name: "poison",
   kind: "memory",
@@ -238,21 +238,11 @@ test("the checklist has all rows, each once", () => {
 test("every row of the checklist behaves as written", async (t) => {
   const cluster = await Hosts.open(t, 4, { apps: [] });
   await cluster.startKv(3, { electionTicks: 100 });
-  const members = cluster.members(3);
-  for (const i of [0, 1, 2]) {
-    const config = { shardId: POISONED, replicaId: i + 1, electionTicks: 100 };
-    await cluster.host(i).startApp(members, false, POISON, config);
-  }
   const closed = cluster.host(3);
   await closed.close();
   await cluster.put(0, "a", "1");
-  await eventually("a poisoned shard", async () => {
-    const poisoned = [0, 1, 2].every((i) => cluster.host(i).getShardInfo(POISONED).fault !== "");
-    if (!poisoned)
-      await cluster.host(0).propose(noOpSession(POISONED), kvPut("a", "1"), { timeoutMs: 1_000 }).completed;
-    return poisoned || undefined;
-  });
   const leader = cluster.host(await cluster.leader());
+  await startFenced(leader);
   const world: World = { cluster, leader, witness: await startWitness(cluster), closed };
   const wrong: string[] = [];
   for (const { name, expected, run } of ROWS) {
@@ -264,6 +254,17 @@ test("every row of the checklist behaves as written", async (t) => {
   assert.deepEqual(wrong, []);
   await cluster.put(0, "b", "still here");
 });
+
+/**
+ * Starts a replica and makes its state machine fail. It is the only member: of three, two may commit the command and
+ * stop before the third has received it.
+ */
+async function startFenced(host: NodeHost): Promise<void> {
+  await host.startApp(new Map([[1, host.raftAddress]]), false, POISON, { shardId: POISONED, replicaId: 1 });
+  await host.waitReady(POISONED, { timeoutMs: HANG_MS });
+  const proposed = host.syncPropose(noOpSession(POISONED), kvPut("a", "1"), { timeoutMs: HANG_MS });
+  await assert.rejects(proposed, { code: "DL_ERR_REPLICA_FENCED" });
+}
 
 /** Transfers the leadership of the shard to `host`. */
 async function lead(cluster: Hosts, host: NodeHost): Promise<void> {
