@@ -177,7 +177,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   deliver(message: Message, fromHost: string, nowMs: TimeMs): void {
     const inbox = this.#inbox;
     if (!this.#talking || (inbox !== undefined && inbox.length >= LIMITS.inboxMessagesMax)) return;
-    this.#routes.learn(this.raft.membership, message.from, fromHost);
+    this.#routes.learn(this.raft.membership, message, fromHost);
     if (inbox !== undefined) inbox.push(message);
     else if (this.#ports.beats.take(this, message, nowMs)) return;
     else this.#inbox = [message];
@@ -471,16 +471,18 @@ class Routes {
     this.#send = send;
   }
 
-  /** A message of `peer` came from the host `hostId`. */
-  learn(membership: Membership, peer: ReplicaId, hostId: Target): void {
-    if (targetOf(membership, peer) !== undefined) return;
+  /** A message came from the host `hostId`. */
+  learn(membership: Membership, { from: peer, lineage }: Message, hostId: Target): void {
+    if (lineage <= membership.lineage && targetOf(membership, peer) !== undefined) return;
     this.#strangers ??= new Map();
     if (this.#strangers.has(peer) || this.#strangers.size < ROUTES_MAX) this.#strangers.set(peer, hostId);
   }
 
   send(membership: Membership, messages: readonly Message[]): void {
     for (const message of messages) {
-      const target = targetOf(membership, message.to) ?? this.#strangers?.get(message.to);
+      // A joining replica replays memberships from before a recovery, which may have moved the leader.
+      const moved = message.lineage > membership.lineage ? this.#strangers?.get(message.to) : undefined;
+      const target = moved ?? targetOf(membership, message.to) ?? this.#strangers?.get(message.to);
       if (target !== undefined) this.#send(target, message);
     }
   }
