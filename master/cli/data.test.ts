@@ -55,6 +55,29 @@ describe("drumline data", () => {
     assert.match(locked.stderr, /^drumline: DL_ERR_DIRECTORY_LOCKED: .*\ntry: /);
   });
 
+  it("prints the tokens of survivors, and installs new members only with --yes", async (t) => {
+    const cluster = await Hosts.open(t, 2);
+    await cluster.startKv(2);
+    await cluster.put(0, "key", "value");
+    await cluster.close();
+    const on = (i: number, ...args: string[]): Promise<Ended> =>
+      drumline("data", "reconfigure", "--data", cluster.dataDir(i), "--shard", "1", ...args);
+    const tokens = [(await on(0)).stdout.trim(), JSON.parse((await on(1, "--json")).stdout).survivor];
+    const members = ["--members", `1=${cluster.addresses[1]},2=${cluster.addresses[0]}`];
+    assert.match((await on(0, ...members, "--yes")).stderr, /expected both --survivors and --members/);
+    const plan = [...members, "--survivors", tokens.join(",")];
+    const planned = await on(0, ...plan);
+    assert.equal(planned.code, 1, planned.stderr);
+    assert.match(planned.stdout, /would be[\s\S]*no acknowledged write is lost\nnothing was changed/);
+
+    cluster.addresses.reverse();
+    for (const i of [0, 1]) {
+      const { replicaId } = JSON.parse((await on(i, ...plan, "--yes", "--json")).stdout);
+      await (await cluster.openHost(i)).restartReplica(SHARD, replicaId, APPS);
+    }
+    for (const i of [0, 1]) assert.equal(await cluster.get(i, "key"), "value");
+  });
+
   it("exports a shard of a running host, and imports it elsewhere only with --yes", async (t) => {
     const cluster = await Hosts.open(t, 1, { apiAddress: "127.0.0.1:0" });
     await cluster.startKv(1);

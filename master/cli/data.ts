@@ -5,9 +5,12 @@
 import { SingleBar } from "cli-progress";
 import {
   checkDisk,
+  describeSurvivor,
   importSnapshot,
   inspectData,
   type Membership,
+  type ReconfigureReport,
+  reconfigureShard,
   type ShrinkReport,
   shrinkToSurvivors,
 } from "../../nodehost/index.js";
@@ -106,6 +109,55 @@ function shrinkText(report: ShrinkReport): string[] {
     "  it is not known whether they were committed, count from now on",
     "  lost is what was acknowledged without this replica: compare last term and index of all survivors first",
     done ? "start its host; masters then add the missing replicas" : "nothing was changed: run it again with --yes",
+  ];
+}
+
+export interface ReconfigureFlags extends DataFlags {
+  readonly shard: string;
+  readonly survivors?: string;
+  readonly members?: string;
+  readonly force?: boolean;
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+export async function runReconfigure(output: Output, flags: ReconfigureFlags): Promise<number> {
+  const place = { ...placeOf(flags), shardId: idOf("shard", flags.shard) };
+  if (flags.survivors === undefined && flags.members === undefined && flags.yes !== true) {
+    const survivor = await describeSurvivor(place);
+    if (output.json) output.object({ survivor });
+    else output.line(survivor);
+    return EXIT.ok;
+  }
+  if (flags.survivors === undefined || flags.members === undefined) {
+    const todo = "with --data and --shard alone, the command prints a host's token for --survivors";
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected both --survivors and --members; ${todo}`);
+  }
+  const report = await reconfigureShard({
+    ...place,
+    survivors: splitList(flags.survivors),
+    members: membersFlag(flags.members),
+    force: flags.force === true,
+    dryRun: isDryRun(flags),
+  });
+  if (output.json) output.object({ ...report, members: Object.fromEntries(report.members) });
+  else for (const line of reconfigureText(report)) output.line(line);
+  return orderCode(flags);
+}
+
+function reconfigureText(report: ReconfigureReport): string[] {
+  const { shardId, replicaId, formerReplicaId, sourceReplicaId, members, hasQuorum, done } = report;
+  const effect =
+    replicaId === sourceReplicaId
+      ? "kept: it has the most complete log"
+      : `deleted and replaced by replica ${replicaId}, which copies the data of replica ${sourceReplicaId}`;
+  return [
+    `shard ${shardId}: replica ${formerReplicaId} on this host ${done ? "is" : "would be"} ${effect}`,
+    `  members: ${[...members].map(([id, target]) => `${id}=${target}`).join(",")}`,
+    hasQuorum
+      ? "  the survivors are a quorum: no acknowledged write is lost"
+      : "  the survivors are no quorum: writes that only the other members have are lost; keep those switched off",
+    done ? "start this host, and give the same command on the other survivors" : "nothing was changed: add --yes",
   ];
 }
 

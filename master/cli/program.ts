@@ -9,7 +9,7 @@ import { accessOf } from "./access.js";
 import { AdminClient } from "./admin-client.js";
 import type { Action, Call, Run } from "./call.js";
 import { completionScript } from "./completion.js";
-import type { CheckDiskFlags, DataFlags, ImportFlags, ShrinkFlags } from "./data.js";
+import type { CheckDiskFlags, DataFlags, ImportFlags, ReconfigureFlags, ShrinkFlags } from "./data.js";
 import { type ExportFlags, exportShard } from "./export.js";
 import { askedOf, EXIT, toldOf } from "./failure.js";
 import type { InitFlags } from "./init.js";
@@ -298,6 +298,20 @@ function addDataVerbs(program: Command, run: Run): void {
       run(async ({ output }) => {
         const { runShrink } = await import("./data.js");
         return await runShrink(output, flags);
+      })(),
+    );
+  place(data.command("reconfigure"))
+    .description("give a shard without masters new members and addresses; run it on each surviving host")
+    .requiredOption("--shard <id>", "the shard")
+    .option("--survivors <list>", "the tokens of all survivors; without this and --members, prints this host's token")
+    .option("--members <list>", "all voters from now on: 1=host:port,2=host:port; the same on each host")
+    .option("--force", "continue although the survivors are no quorum")
+    .option("--dry-run", "only show the effect (also without --yes)")
+    .option("--yes", "execute it")
+    .action((flags: ReconfigureFlags) =>
+      run(async ({ output }) => {
+        const { runReconfigure } = await import("./data.js");
+        return await runReconfigure(output, flags);
       })(),
     );
   place(data.command("import"))

@@ -13,4 +13,4 @@ export {
 export { kitDirectories } from "./hostdir/kit-directories.js";
 export { demandUsable } from "./hostdir/peer-register.js";
 export { NodeHost } from "./nodehost.js";
-export type { NodeHostOptions } from "./options.js";
+export { checkMembers, checkTarget, type NodeHostOptions } from "./options.js";

@@ -38,3 +38,4 @@ export { errorOf, type RequestCode, type RequestKind, type RequestResult, Reques
 export type { SnapshotOptions } from "./snapshots/snapshotter.js";
 export { type ExpectedLog, forceSoleMember, soleMember } from "./sole-member.js";
 export type { StartSpec } from "./start.js";
+export { membershipAtLast } from "./stopped-membership.js";

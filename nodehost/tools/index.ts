@@ -9,4 +9,11 @@ export {
 export { exportedIds, type ImportOptions, importSnapshot } from "./import.js";
 export { type InspectedReplica, type Inspection, inspectData } from "./inspect.js";
 export type { DataOptions } from "./open-data.js";
+export {
+  describeSurvivor,
+  type ReconfigureOptions,
+  type ReconfigureReport,
+  reconfigureShard,
+  type SurvivorOptions,
+} from "./reconfigure.js";
 export { type ShrinkOptions, type ShrinkReport, shrinkToSurvivors } from "./shrink.js";

@@ -148,7 +148,7 @@ async function inspectReplica(
 }
 
 /** Reads the whole file and verifies header and checksums. Returns "none" for a witness, which has no file. */
-async function checkSnapshot(snapshots: SnapshotStore, meta: SnapshotMeta): Promise<string> {
+export async function checkSnapshot(snapshots: SnapshotStore, meta: SnapshotMeta): Promise<string> {
   if (isWitnessSnapshot(meta)) return "none";
   try {
     for await (const _ of snapshots.load(meta)) {

@@ -1,0 +1,194 @@
+/**
+ * Installs a new membership in the directories of stopped hosts. The survivor with the most complete log, the source,
+ * becomes the only voter (as in shrink.ts) and adds the other members, which it promotes when they have caught up. As
+ * voters from the start, empty replicas could elect one of themselves. The other survivors become empty replicas.
+ *
+ * Invariants: a directory changes by one append, and only while its log ends where its token says. A token is given
+ * only for a readable log and snapshot, because other hosts delete their data on the strength of it.
+ */
+import { defined } from "../../shared/assert.js";
+import { BlockBuilder, EntryType, sealBlock } from "../../shared/codec/block.js";
+import type { Crc32 } from "../../shared/codec/crc32.js";
+import { encodeConfigChange } from "../../shared/codec/membership.js";
+import { OpError } from "../../shared/errors.js";
+import { isUuid, MASTER_SHARD, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
+import { type ConfigChange, emptyMembership, membersOf, roleOf } from "../../shared/types/membership.js";
+import { demandUsable, usedIds } from "../api/index.js";
+import { membershipAtLast } from "../engine/index.js";
+import type { LogUpdate, RecoveredReplica } from "../logdb/port.js";
+import { checkSnapshot } from "./inspect.js";
+import { type DataOptions, type OpenData, replicaHere, typed, withData } from "./open-data.js";
+import {
+  type MembershipPlan,
+  parseToken,
+  planMembership,
+  type Survivor,
+  type TokenScope,
+  tokenOf,
+} from "./survivors.js";
+
+/** A shard in the data directory of a stopped host. */
+export interface SurvivorOptions extends DataOptions {
+  readonly shardId: ShardId;
+}
+
+/** A new membership. `survivors` and `members` must be the same on every host. */
+export interface ReconfigureOptions extends SurvivorOptions {
+  /** The results of `describeSurvivor` for all replicas that still have their data. */
+  readonly survivors: readonly string[];
+  /** All future voters with their addresses or host ids: survivors under their present ids, others under unused ids. */
+  readonly members: ReadonlyMap<ReplicaId, Target>;
+  /** Continues although the survivors are no quorum. Writes that only other members have are lost. Default false. */
+  readonly force?: boolean;
+  /** Reports the result without changing anything. Default false. */
+  readonly dryRun?: boolean;
+}
+
+/** Result: the changes made, or with `dryRun` the changes that would be made. */
+export interface ReconfigureReport {
+  readonly shardId: ShardId;
+  /** The replica to start on this host, without initial members. */
+  readonly replicaId: ReplicaId;
+  readonly formerReplicaId: ReplicaId;
+  /** The survivor that keeps its id and its data. The other members copy from it. */
+  readonly sourceReplicaId: ReplicaId;
+  /** All members, under their new ids. */
+  readonly members: ReadonlyMap<ReplicaId, Target>;
+  /** The survivors are a quorum of the former members. */
+  readonly hasQuorum: boolean;
+  readonly done: boolean;
+}
+
+/**
+ * Returns the token of this host's replica for `reconfigureShard`; it begins with the replica id. Rejects like
+ * `shrinkToSurvivors`, and with DL_ERR_INVALID_OPERATION if masters manage the shard.
+ */
+export function describeSurvivor(options: SurvivorOptions): Promise<string> {
+  return withReplica(options, async (data, replica, scope) => tokenOf(await survivorOf(data, replica), scope));
+}
+
+/**
+ * Installs a new membership on one surviving host; a repeated call changes nothing. Rejects like `describeSurvivor`,
+ * and with DL_ERR_INVALID_ARGUMENT, DL_ERR_INVALID_TARGET, DL_ERR_HOST_MISMATCH, DL_ERR_UNSAFE (see `force`) or
+ * DL_ERR_REJECTED (the replica does not match its token).
+ */
+export function reconfigureShard(options: ReconfigureOptions): Promise<ReconfigureReport> {
+  return withReplica(options, async (data, replica, scope) => {
+    const plan = planOf(options, scope);
+    const { source, newIds, members, hasQuorum } = plan;
+    const ids = [...newIds].find((pair) => pair.includes(replica.replicaId));
+    if (ids === undefined) throw rejected(replica, "is not among the survivors: add its token on every host");
+    const [formerReplicaId, replicaId] = ids;
+    const target = defined(members.get(replicaId), "every survivor is a member");
+    if (isUuid(target) && target !== data.hostId) {
+      const what = `replica ${formerReplicaId} is to be on host ${target}, this is host ${data.hostId}`;
+      throw new OpError("DL_ERR_HOST_MISMATCH", what);
+    }
+    const { shardId } = options;
+    const report = { shardId, replicaId, formerReplicaId, sourceReplicaId: source.replicaId, members, hasQuorum };
+    const isSource = replicaId === source.replicaId;
+    const isDone = isSource
+      ? await isInstalled(data, replica, plan)
+      : data.logDb.isRemoved({ shardId, replicaId: formerReplicaId });
+    if (isDone) return { ...report, done: true };
+    if (!options.survivors.includes(tokenOf(await survivorOf(data, replica), scope))) {
+      throw rejected(replica, "has changed since its token was made: stop all hosts, and use new tokens on each");
+    }
+    if (options.dryRun === true) return { ...report, done: false };
+    await data.logDb.append(isSource ? [sourceUpdate(replica, plan, scope.crc32)] : replacement(replica, replicaId));
+    return { ...report, done: true };
+  });
+}
+
+function withReplica<T>(
+  options: SurvivorOptions,
+  work: (data: OpenData, replica: RecoveredReplica, scope: TokenScope) => Promise<T>,
+): Promise<T> {
+  const { shardId, dataDir } = options;
+  return typed(`reconfiguring shard ${shardId}`, () =>
+    withData(options, async (data) => {
+      const { files, env, deploymentId } = data;
+      await demandUsable({ files, directory: dataDir, crc32: env.crc32 });
+      return work(data, replicaHere(data, shardId), { deploymentId, shardId, crc32: env.crc32 });
+    }),
+  );
+}
+
+function planOf({ survivors, members, force }: ReconfigureOptions, scope: TokenScope): MembershipPlan {
+  if (!Array.isArray(survivors)) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `survivors is ${String(survivors)}, expected an array of tokens`);
+  }
+  const parsed = survivors.map((token) => parseToken(token, scope));
+  const plan = planMembership(parsed, members);
+  if (plan.hasQuorum || force === true) return plan;
+  const missing = plan.source.votingIds.filter((id) => !plan.newIds.has(id)).join(", ");
+  const what = `the survivors of shard ${scope.shardId} are no quorum: replica ${missing} may have newer writes`;
+  throw new OpError("DL_ERR_UNSAFE", `${what}; add their tokens, or keep them switched off and force it`);
+}
+
+async function survivorOf({ logDb, snapshots }: OpenData, replica: RecoveredReplica): Promise<Survivor> {
+  const { shardId, replicaId, bootstrap, snapshot, last } = replica;
+  if (shardId === MASTER_SHARD || JSON.parse(bootstrap.config).managed === true) {
+    const verb = shardId === MASTER_SHARD ? "master recover" : "recover";
+    throw new OpError(
+      "DL_ERR_INVALID_OPERATION",
+      `masters choose the members of shard ${shardId}: use drumline ${verb}`,
+    );
+  }
+  if (bootstrap.kind === "witness") throw rejected(replica, "is a witness, which has no data: leave it out");
+  const membership = await membershipAtLast(logDb, replica);
+  if (replica.fence !== undefined || roleOf(membership, replicaId) === undefined) {
+    throw rejected(replica, "was removed, or has not finished joining: leave it out");
+  }
+  const problem = snapshot === undefined ? "ok" : await checkSnapshot(snapshots, snapshot);
+  if (problem !== "ok") throw new OpError("DL_ERR_LOGDB_CORRUPT", `shard ${shardId} replica ${replicaId}: ${problem}`);
+  return {
+    replicaId,
+    lineage: membership.lineage,
+    lastTerm: logDb.term(replica, last) ?? 0,
+    lastIndex: last,
+    highestId: Math.max(...usedIds(membership)),
+    votingIds: [...membership.voters.keys(), ...membership.witnesses.keys()].sort((a, b) => a - b),
+  };
+}
+
+async function isInstalled({ logDb }: OpenData, replica: RecoveredReplica, plan: MembershipPlan): Promise<boolean> {
+  const membership = await membershipAtLast(logDb, replica);
+  const found = [...membersOf(membership)];
+  const isSame = found.length === plan.members.size && found.every(([id, target]) => plan.members.get(id) === target);
+  return isSame && membership.lineage === plan.source.lineage + 1;
+}
+
+/** The entries are committed, because the source is the only voter from the first of them on. */
+function sourceUpdate(replica: RecoveredReplica, { members }: MembershipPlan, crc32: Crc32): LogUpdate {
+  const { shardId, replicaId, hardState, last } = replica;
+  const changes: ConfigChange[] = [];
+  for (const [id, target] of members) {
+    const member = { replicaId: id, target, expectedConfigChangeIndex: 0 };
+    if (id === replicaId) changes.unshift({ ...member, kind: "shrink", bootstrap: false });
+    // `bootstrap` marks a future voter, which the leader promotes by itself.
+    else changes.push({ ...member, kind: "addNonVoting", bootstrap: true });
+  }
+  const term = hardState.term + 1;
+  const blocks = changes.map((change, i) => {
+    const builder = new BlockBuilder();
+    builder.add(EntryType.ConfigChange, { replicaId: 0, incarnation: 0, sequence: i }, encodeConfigChange(change));
+    return sealBlock(builder.finish(), { shardId, firstIndex: last + 1 + i, term }, crc32);
+  });
+  return { shardId, replicaId, blocks, hardState: { term, vote: 0, commit: last + blocks.length } };
+}
+
+/** The host deletes the snapshots and the machine directory of the old replica at its next start. */
+function replacement(old: RecoveredReplica, replicaId: ReplicaId): LogUpdate[] {
+  const { shardId } = old;
+  const config = JSON.stringify({ ...JSON.parse(old.bootstrap.config), replicaId, isNonVoting: false });
+  const bootstrap = { ...old.bootstrap, join: true, initial: emptyMembership(), config };
+  return [
+    { shardId, replicaId, bootstrap, hardState: { term: 0, vote: 0, commit: 0 } },
+    { shardId, replicaId: old.replicaId, remove: true },
+  ];
+}
+
+function rejected({ shardId, replicaId }: RecoveredReplica, what: string): OpError {
+  return new OpError("DL_ERR_REJECTED", `shard ${shardId} replica ${replicaId} ${what}`);
+}

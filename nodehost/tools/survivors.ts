@@ -1,0 +1,99 @@
+/**
+ * Plans a new membership from the tokens of the surviving replicas. A token describes the end of one replica's log, and
+ * an operator carries it to the other hosts. Invariant: a plan depends only on the tokens and the members, not on their
+ * order or on the host, so every host computes the same plan or the same refusal.
+ */
+import type { Crc32 } from "../../shared/codec/crc32.js";
+import { OpError } from "../../shared/errors.js";
+import type { Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
+import { normalizedTarget } from "../../shared/types/membership.js";
+import { checkMembers, checkTarget } from "../api/index.js";
+
+/** A replica, with the membership at the end of its log. */
+export interface Survivor {
+  readonly replicaId: ReplicaId;
+  readonly lineage: number;
+  readonly lastTerm: Term;
+  readonly lastIndex: Index;
+  /** The highest replica id that the shard has used. */
+  readonly highestId: ReplicaId;
+  /** Voters and witnesses. */
+  readonly votingIds: readonly ReplicaId[];
+}
+
+/** A token is valid for one shard of one deployment. */
+export interface TokenScope {
+  readonly deploymentId: number;
+  readonly shardId: ShardId;
+  readonly crc32: Crc32;
+}
+
+export interface MembershipPlan {
+  /** The survivor with the most complete log. It has every acknowledged write that any survivor has. */
+  readonly source: Survivor;
+  /** The new replica id of each survivor. Only the source keeps its id, because the others get an empty log. */
+  readonly newIds: ReadonlyMap<ReplicaId, ReplicaId>;
+  /** All members, under their new ids. */
+  readonly members: ReadonlyMap<ReplicaId, Target>;
+  readonly hasQuorum: boolean;
+}
+
+export function tokenOf(survivor: Survivor, { deploymentId, shardId, crc32 }: TokenScope): string {
+  const { replicaId, lineage, lastTerm, lastIndex, highestId, votingIds } = survivor;
+  const text = [replicaId, lineage, lastTerm, lastIndex, highestId, ...votingIds].join(".");
+  const checksum = crc32(new TextEncoder().encode(`${deploymentId}.${shardId}.${text}`));
+  return `${text}-${checksum.toString(16)}`;
+}
+
+export function parseToken(token: string, scope: TokenScope): Survivor {
+  const numbers = (String(token).match(/\d+(?=[.-])/g) ?? []).map(Number);
+  const [replicaId = 0, lineage = 0, lastTerm = 0, lastIndex = 0, highestId = 0, ...votingIds] = numbers;
+  const survivor = { replicaId, lineage, lastTerm, lastIndex, highestId, votingIds };
+  if (tokenOf(survivor, scope) === token) return survivor;
+  const expected = `a token of shard ${scope.shardId} of this deployment: copy it again from its host`;
+  throw invalid(`survivors has ${JSON.stringify(token)}, expected ${expected}`);
+}
+
+/** `wanted` names survivors by their present ids. */
+export function planMembership(survivors: readonly Survivor[], wanted: ReadonlyMap<ReplicaId, Target>): MembershipPlan {
+  const [source, ...others] = [...survivors].sort(
+    (a, b) =>
+      b.lineage - a.lineage || b.lastTerm - a.lastTerm || b.lastIndex - a.lastIndex || a.replicaId - b.replicaId,
+  );
+  if (source === undefined) throw invalid("survivors is empty, expected the token of each surviving replica");
+  const outdated = others.find(({ lineage }) => lineage !== source.lineage);
+  if (outdated !== undefined) {
+    const what = `replica ${outdated.replicaId} missed a recovery of the shard, so its log cannot be compared`;
+    throw invalid(`${what}: leave it out, or repeat that recovery with its tokens`);
+  }
+  const ids = survivors.map(({ replicaId }) => replicaId).sort((a, b) => a - b);
+  const highestId = Math.max(...survivors.map((survivor) => survivor.highestId));
+  checkWanted(wanted, ids, highestId);
+  let lastId = Math.max(highestId, ...wanted.keys());
+  const newIds = new Map(ids.map((id) => [id, id === source.replicaId ? id : ++lastId]));
+  const members = new Map([...wanted].map(([id, target]) => [newIds.get(id) ?? id, target]));
+  checkMembers("members", members);
+  const votes = source.votingIds.filter((id) => newIds.has(id)).length;
+  return { source, newIds, members, hasQuorum: 2 * votes > source.votingIds.length };
+}
+
+function checkWanted(wanted: ReadonlyMap<ReplicaId, Target>, ids: readonly ReplicaId[], highestId: ReplicaId): void {
+  checkMembers("members", wanted);
+  for (const [i, id] of ids.entries()) {
+    if (ids.indexOf(id) !== i) throw invalid(`survivors has replica ${id} twice, expected one token of each`);
+    if (!wanted.has(id)) throw invalid(`members lacks the survivor ${id}: add it, and remove it when the shard runs`);
+  }
+  const targets = new Set<Target>();
+  for (const [id, target] of wanted) {
+    checkTarget(target);
+    if (targets.has(normalizedTarget(target)))
+      throw invalid(`members has ${target} twice, expected one replica a host`);
+    targets.add(normalizedTarget(target));
+    if (id > highestId || ids.includes(id)) continue;
+    throw invalid(`survivors lacks replica ${id}: add its token, or if its data is lost, use an id above ${highestId}`);
+  }
+}
+
+function invalid(what: string): OpError {
+  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}
