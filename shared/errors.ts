@@ -87,7 +87,7 @@ export const ERROR_CODES = {
   DL_ERR_ABORTED: rejected("canceled before it was appended", "nothing happened"),
   DL_ERR_CLOSED: unknown("the NodeHost is closed", "open it again"),
   DL_ERR_SESSION_NOT_FOUND: rejected(
-    "the session is not open: never registered, closed, or evicted by others",
+    "the session is not open: never registered, closed, expired, or evicted by others",
     "open another; read first if an earlier attempt of this series ended unknown",
   ),
   DL_ERR_SESSION_STALE: rejected(

@@ -91,6 +91,9 @@ export const LIMITS = {
   sessionResultsMax: 16,
   /** Size of all results that are stored for the sessions of one shard. */
   sessionResultBytesMax: 8 * 1024 * 1024,
+  /** Range of the time after which unused sessions expire. */
+  sessionTimeoutMsMin: 1_000,
+  sessionTimeoutMsMax: 30 * 24 * 3_600_000,
   /** Time limit for the check of an LMDB environment before it is opened: a fixed part, plus time for its size. */
   lmdbWalkMs: 60_000,
   lmdbWalkBytesPerMs: 10_000,

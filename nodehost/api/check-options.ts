@@ -4,6 +4,7 @@
  */
 import { misspelt } from "../../shared/codec/nearest.js";
 import { OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import { isHostId } from "./hostdir/host-dir.js";
@@ -35,6 +36,7 @@ const OPTIONS: Names<NodeHostOptions> = {
   master: true,
   limits: true,
   notifyCommit: true,
+  sessionTimeoutMs: true,
   metrics: true,
   shardMetrics: true,
   listeners: true,
@@ -73,6 +75,7 @@ export function checkOptions(options: NodeHostOptions): void {
   }
   checkTls(options);
   checkNumbers(options);
+  checkSessionTimeout(options);
   for (const name of ["notifyCommit", "shardMetrics"] as const) {
     const value: unknown = options[name];
     if (value !== undefined && typeof value !== "boolean") bad(name, value, "true or false");
@@ -117,6 +120,12 @@ function checkTls({ mutualTls, tokenFile }: { readonly [K in "mutualTls" | "toke
   if (checkHostName !== undefined && typeof checkHostName !== "boolean") {
     bad("mutualTls.checkHostName", checkHostName, "true or false");
   }
+}
+
+function checkSessionTimeout({ sessionTimeoutMs: ms = 0 }: NodeHostOptions): void {
+  const { sessionTimeoutMsMin: min, sessionTimeoutMsMax: max } = LIMITS;
+  if (ms === 0 || (Number.isFinite(ms) && ms >= min && ms <= max)) return;
+  bad("sessionTimeoutMs", ms, `0 (off), or ${min} to ${max} milliseconds`);
 }
 
 function checkNumbers({ deploymentId, rttMs, limits }: NodeHostOptions): void {

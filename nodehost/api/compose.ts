@@ -39,6 +39,7 @@ import { LeaderHub } from "./leader-hub.js";
 import { CLOSE_PATIENCE_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "./options.js";
 import { PeerContacts } from "./peers/peer-contacts.js";
 import { PeerGate } from "./peers/peer-gate.js";
+import { SessionExpiry } from "./session-expiry.js";
 
 export interface Parts {
   readonly env: Env;
@@ -101,6 +102,8 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     const { raftAddress } = await transport.start(gate);
     addressBook.learn(identity.hostId, raftAddress, identity.incarnation.counter);
     engine.start();
+    const expiry = new SessionExpiry(engine, env, options.sessionTimeoutMs ?? 0);
+    cleanup.add("expiry of sessions", async () => expiry.stop());
     // Only a real directory can be removed by someone else.
     if (options.files === undefined) {
       const { dataDir, walDir } = options;
@@ -113,22 +116,8 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
       await cleanup.run(env, patienceMs);
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
-    return {
-      env,
-      metrics,
-      files,
-      identity,
-      raftAddress,
-      logDb,
-      transport,
-      addressBook,
-      engine,
-      leaders,
-      events,
-      contacts,
-      refuse,
-      close,
-    };
+    const network = { raftAddress, transport, addressBook, contacts };
+    return { ...network, env, metrics, files, identity, logDb, engine, leaders, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
     await cleanup.run(env, CLOSE_PATIENCE_MS).catch(() => {});

@@ -66,6 +66,11 @@ export interface NodeHostOptions {
    * false.
    */
   readonly notifyCommit?: boolean;
+  /**
+   * Leaders on this host close client sessions that were not used for this many milliseconds: 1,000 to 30 days. Use the
+   * same value on all hosts. Default 0: sessions do not expire.
+   */
+  readonly sessionTimeoutMs?: number;
   /** Receives all counters, gauges and histograms, in addition to `writeHealthMetrics`. Default: none. */
   readonly metrics?: Metrics;
   /** Adds metrics of every replica to `writeHealthMetrics`. Default false. */

@@ -21,6 +21,7 @@ import { DiskMachine } from "./disk-machine.js";
 import { GuardedSource } from "./guarded-source.js";
 import { type Job, Jobs } from "./jobs.js";
 import { saysNoRoom } from "./no-room.js";
+import type { SessionAges } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import { MachineStream } from "./snapshot-stream.js";
 import type { StateAt } from "./state-checks.js";
@@ -211,6 +212,10 @@ export class Rsm implements ReplicaStateMachine {
 
   stateAt(index: Index): StateAt {
     return this.#applier.checks.at(index, this.applied);
+  }
+
+  get sessionAges(): SessionAges {
+    return this.#applier.sessions;
   }
 
   sessionHash(): string | undefined {

@@ -49,7 +49,18 @@ export interface SessionLimits {
   readonly resultsMayBeLost: boolean;
 }
 
+/** Measures how long sessions are unused. Ages are local to a replica: no entry, snapshot or hash depends on them. */
+export interface SessionAges {
+  readonly size: number;
+  /** Makes every session one period older. A use, or the restore of a snapshot, resets its age to 0. */
+  age(): void;
+  /** Client ids of at most `countMax` sessions that are older than `periods`, the oldest first. */
+  olderThan(periods: number, countMax: number): string[];
+}
+
 interface Session extends SessionView {
+  /** The period of the last use; see SessionAges. */
+  usedIn: number;
   respondedTo: number;
   readonly results: Map<number, Result | undefined>;
 }
@@ -71,12 +82,13 @@ const DEFAULT_LIMITS: SessionLimits = {
   resultsMayBeLost: false,
 };
 
-export class SessionTable {
+export class SessionTable implements SessionAges {
   readonly #limits: SessionLimits;
   /** In order of last use, least recently used first. */
   #sessions = new LazyMap<string, Session>();
   /** Total size of the stored result data. */
   #bytes = 0;
+  #period = 0;
 
   constructor(limits: Partial<SessionLimits> = DEFAULT_LIMITS) {
     this.#limits = limits === DEFAULT_LIMITS ? DEFAULT_LIMITS : { ...DEFAULT_LIMITS, ...limits };
@@ -89,6 +101,19 @@ export class SessionTable {
   /** In order of last use, least recently used first. */
   list(): IterableIterator<SessionView> {
     return this.#sessions.values();
+  }
+
+  age(): void {
+    this.#period += 1;
+  }
+
+  olderThan(periods: number, countMax: number): string[] {
+    const old: string[] = [];
+    for (const { clientId, usedIn } of this.#sessions.values()) {
+      if (this.#period - usedIn <= periods || old.length === countMax) break;
+      old.push(clientId);
+    }
+    return old;
   }
 
   /** Decides about the entry at `index`. After "apply", pass the machine's result to `record`. */
@@ -154,6 +179,7 @@ export class SessionTable {
       r.end();
     }
     this.#sessions = sessions;
+    this.#period = 0;
     this.#bytes = 0;
     for (const session of sessions.values()) this.#bytes += dataBytes(session);
   }
@@ -168,7 +194,7 @@ export class SessionTable {
     if (!isClientId(clientId)) return refused("DL_ERR_INVALID_SESSION");
     let session = this.#sessions.get(clientId);
     if (session === undefined) {
-      session = { clientId, registeredAt: index, respondedTo: index, results: new Map() };
+      session = { clientId, registeredAt: index, respondedTo: index, results: new Map(), usedIn: this.#period };
       this.#sessions.set(clientId, session);
       this.#evict();
     } else {
@@ -178,6 +204,7 @@ export class SessionTable {
   }
 
   #touch(session: Session): void {
+    session.usedIn = this.#period;
     this.#sessions.delete(session.clientId);
     this.#sessions.set(session.clientId, session);
   }
@@ -242,7 +269,7 @@ function dataBytes(session: SessionView): number {
 function readSession(r: ByteReader, mayBeLost: boolean): Session {
   const clientId = hexText(r.bytes(8));
   if (!isClientId(clientId)) throw new MalformedError("a session without client id");
-  const session: Session = { clientId, registeredAt: r.u64(), respondedTo: r.u64(), results: new Map() };
+  const session: Session = { clientId, registeredAt: r.u64(), respondedTo: r.u64(), results: new Map(), usedIn: 0 };
   const count = r.u32();
   for (let i = 0; i < count; i++) {
     const series = r.u64();

@@ -11,7 +11,7 @@ import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { SnapshotMeta } from "../../shared/types/message.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
-import type { SessionLimits } from "./sessions.js";
+import type { SessionAges, SessionLimits } from "./sessions.js";
 import type { Compression } from "./snappy.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
@@ -169,6 +169,8 @@ export interface ReplicaStateMachine {
   stateAt(index: Index): StateAt;
   /** Hash of the client sessions at `applied`; undefined during an update or a restore. */
   sessionHash(): string | undefined;
+  /** Absent on a witness, which has no sessions. */
+  readonly sessionAges?: SessionAges;
   close(): Promise<void>;
 }
 

@@ -74,6 +74,7 @@ const HOST: Readonly<Record<string, Field>> = {
   master: { bad: [7, null, "nats://h:1"] },
   limits: { bad: [7, null] },
   notifyCommit: flag,
+  sessionTimeoutMs: { bad: [-1, 999, 2 ** 32, Number.NaN, "5000", null], unit: /milliseconds/ },
   shardMetrics: flag,
   metrics: { bad: [7, null] },
   listeners: { bad: [7, null, { leaderUpdated: 7 }] },

@@ -1,0 +1,83 @@
+/**
+ * Closes client sessions that were not used for `sessionTimeoutMs`. Every replica measures the ages of its sessions, so
+ * they survive a change of leader. The leader proposes the entry with which a client closes its session; only that
+ * entry changes replicated state. A use that races with it is either applied before it or refused after it.
+ *
+ * Invariant: a session is closed only after a whole timeout without an applied use. Ages count periods of a timer, so
+ * a stall of the process adds one period at most.
+ */
+import { EntryType } from "../../shared/codec/block.js";
+import type { Env, TimerHandle } from "../../shared/env/env.js";
+import type { Index } from "../../shared/types/ids.js";
+import { SERIES_UNREGISTER } from "../../shared/types/session.js";
+import { type Engine, type Replica, RequestState } from "../engine/index.js";
+
+/** Periods per timeout. A session expires up to one period late. */
+const PERIODS = 8;
+/** Sessions that a host closes at a time, so that expiry leaves room for the proposals of clients. */
+const BATCH_MAX = 64;
+const NO_COMMAND = new Uint8Array(0);
+
+export class SessionExpiry {
+  readonly #engine: Engine;
+  readonly #env: Env;
+  readonly #timer: TimerHandle | undefined;
+  readonly #expired: { add(value?: number): void };
+  /** The last index of each replica's log when its sessions last aged. */
+  readonly #agedAt = new WeakMap<Replica, Index>();
+  /** Leaders that may have expired sessions. Not empty exactly while `#closeDue` runs. */
+  readonly #due = new Set<Replica>();
+
+  /** A `timeoutMs` of 0 turns expiry off. */
+  constructor(engine: Engine, env: Env, timeoutMs: number) {
+    this.#engine = engine;
+    this.#env = env;
+    this.#expired = env.metrics.counter(
+      "drumline_sessions_expired_total",
+      "Client sessions that leaders on this host closed because they were not used",
+    );
+    this.#timer = timeoutMs === 0 ? undefined : env.timers.every(Math.ceil(timeoutMs / PERIODS), () => this.#age());
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  #age(): void {
+    const isClosing = this.#due.size > 0;
+    for (const replica of this.#engine.replicas()) {
+      const { sessionAges, applied } = replica.rsm;
+      if (sessionAges === undefined || sessionAges.size === 0 || !replica.serving) continue;
+      const { leaderId, last, role } = replica.status();
+      const isBehind = applied < Math.min(last, this.#agedAt.get(replica) ?? 0);
+      // Clients cannot use a shard without a leader, and entries that wait to be applied may be uses.
+      if (leaderId === 0 || isBehind) continue;
+      this.#agedAt.set(replica, last);
+      sessionAges.age();
+      if (role === "leader") this.#due.add(replica);
+    }
+    if (!isClosing) void this.#closeDue();
+  }
+
+  /** After a failure, a replica waits for the next period. */
+  async #closeDue(): Promise<void> {
+    for (const replica of this.#due) {
+      while (replica.raft.role === "leader") {
+        const expired = replica.rsm.sessionAges?.olderThan(PERIODS, BATCH_MAX) ?? [];
+        if (expired.length === 0) break;
+        const closed = await Promise.all(expired.map((clientId) => this.#close(replica, clientId)));
+        if (closed.includes(false)) break;
+      }
+      this.#due.delete(replica);
+    }
+  }
+
+  async #close(replica: Replica, clientId: string): Promise<boolean> {
+    const request = new RequestState("propose", replica.shardId, this.#env.now() + replica.electionTimeoutMs, 1);
+    const session = { clientId, seriesId: SERIES_UNREGISTER, respondedTo: 0 };
+    const refusal = replica.propose(request, EntryType.Application, [NO_COMMAND], session);
+    if (refusal !== undefined || (await request.completed).code !== "completed") return false;
+    this.#expired.add();
+    return true;
+  }
+}
