@@ -87,7 +87,21 @@ test("a member that replays a long log answers the source at its new address", a
   // More than the source sends without an acknowledgement.
   const value = "x".repeat(LIMITS.inflightBytesMax / 64);
   for (let i = 0; i < 96; i++) await cluster.put(0, "large", value);
-  await recover(cluster, await disaster(cluster));
+  const plan = await disaster(cluster);
+  let joiner = 0;
+  for (const i of ALL) {
+    const { replicaId, sourceReplicaId } = await install(cluster, i, plan);
+    if (replicaId !== sourceReplicaId) joiner = i;
+    await start(cluster, i);
+  }
+  // After a restart, this member knows the old address before the first message of the source arrives.
+  await cluster.world.when("it has the old members", () => cluster.host(joiner).stats(SHARD).voters === 3);
+  cluster.network.block(moved(cluster.leaderNow()), moved(joiner));
+  await cluster.world.until(cluster.host(joiner).syncRequestSnapshot(SHARD));
+  assert.equal(cluster.host(joiner).stats(SHARD).lineage, 0);
+  cluster.crash(joiner);
+  cluster.network.unblock(moved(cluster.leaderNow()), moved(joiner));
+  await recover(cluster, plan, [joiner]);
 });
 
 test("a shorter log of a later term wins over the unacknowledged entries of an old leader", async (t) => {
