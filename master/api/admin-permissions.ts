@@ -25,6 +25,7 @@ export const MASTER_ROLES: RoleTable<typeof MASTER_SERVICE> = {
   setHostState: "operate",
   setScheduler: "operate",
   setLimits: "operate",
+  setShardDefaults: "operate",
   scrub: "operate",
   releaseQuarantine: "operate",
   // These calls can lead to the loss of data, or decide which masters exist.

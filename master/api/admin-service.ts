@@ -28,6 +28,7 @@ import { recoverShards } from "./recover-shards.js";
 import { checkConfirmed, confirmRecovery } from "./recovery.js";
 import { restoreShards } from "./restore-shards.js";
 import { releaseQuarantine, scrub } from "./scrub-orders.js";
+import { setShardDefaults } from "./shard-defaults.js";
 import { cancelOperation, deleteShard, holdShard, setScheduler, updateShard } from "./shard-orders.js";
 import { shardCounts, shardDetails, shardList } from "./shard-views.js";
 import { inSlices } from "./time-slices.js";
@@ -142,6 +143,7 @@ type Orders =
   | "acknowledgeLoss"
   | "setScheduler"
   | "setLimits"
+  | "setShardDefaults"
   | "changeMasters"
   | "confirmRecovery"
   | "runBackup"
@@ -186,6 +188,9 @@ function orders(
       acknowledgeLoss(at(own), r),
     ),
     setLimits: forwarder.atLeader(MASTER_SERVICE.setLimits, leading, (r, own) => setLimits(at(own), r)),
+    setShardDefaults: forwarder.atLeader(MASTER_SERVICE.setShardDefaults, leading, (r, own) =>
+      setShardDefaults(at(own), settings, r),
+    ),
     setScheduler: forwarder.atLeader(MASTER_SERVICE.setScheduler, leading, (r, own) => setScheduler(at(own), r)),
     changeMasters: forwarder.atLeader(MASTER_SERVICE.changeMasters, leading, (r, own) => changeMasters(at(own), r)),
     runBackup: forwarder.atLeader(MASTER_SERVICE.runBackup, leading, async ({ directory, keep, mastersOnly }) => {

@@ -5,9 +5,17 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { INITIAL_DEFAULTS, MEMBER_FIELDS } from "../../shared/masters/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import type { MasterView, ReplicaPlace, ShardSpec } from "../db/index.js";
+import {
+  type MasterView,
+  type ReplicaPlace,
+  type ShardDefaults,
+  type ShardRecord,
+  type ShardSpec,
+  sameSpec,
+} from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { type PlanView, placeNewShard, rulesProblem } from "../plan/index.js";
 import { invalid } from "./audit.js";
@@ -38,6 +46,7 @@ export interface CreateRequest {
   readonly count: number;
   readonly settings?: Partial<Record<keyof ReplicaSettings, number | null>> | null;
   readonly placement: readonly string[];
+  readonly defaulted?: readonly string[];
   readonly dryRun: boolean;
   readonly shardId: number;
 }
@@ -55,26 +64,60 @@ export interface CreateReply {
  */
 export async function createShards(context: CreateContext, request: CreateRequest): Promise<CreateReply> {
   const { master, signal, env } = context;
-  const wishes = wishesOf(request, settingsOf(request, context.settings));
+  const first = madeWith(master.store.view(), keyOf(request.key, 1, request.count || 1));
+  // A repeated call is answered from the local state, so that state must be current.
+  if (first !== undefined) await master.store.catchUp();
+  const members = withDefaults(request, master.store.view(), first?.spec);
+  const wishes = wishesOf(request, members, settingsOf(request, context.settings));
   checkKey(master.store.view(), request.key, wishes);
-  const reply: CreateReply = { shardIds: [], created: false, plan: quorumAdvice(request) };
+  const reply: CreateReply = { shardIds: [], created: false, plan: quorumAdvice(members) };
   if (request.dryRun) return { ...reply, plan: [...dryRun(viewOf(master), wishes, env), ...reply.plan] };
   const isKnown = ({ clientKey }: Wish): boolean =>
-    clientKey !== "" && viewOf(master).db.clientKeys.get(clientKey) !== undefined;
-  const commit = ({ clientKey, spec }: Wish, places: readonly ReplicaPlace[]): Promise<ShardId> =>
-    master.store.commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() });
-  // Shards with a known key need no places: the command returns their id, or a refusal if the spec differs. They are
-  // committed concurrently, so that a call that is repeated after a timeout has time left for the remaining shards.
-  const fresh = wishes.findIndex((wish) => !isKnown(wish));
-  const old = fresh < 0 ? wishes : wishes.slice(0, fresh);
-  reply.shardIds.push(...(await Promise.all(old.map((wish) => commit(wish, [])))));
-  for (const wish of wishes.slice(old.length)) {
+    clientKey !== "" && master.store.view().clientKeys.get(clientKey) !== undefined;
+  const commit = async ({ clientKey, spec }: Wish, places: readonly ReplicaPlace[]): Promise<ShardId> => {
+    // The command would return the same id, but record the event `shard.created` again.
+    const made = madeWith(master.store.view(), clientKey);
+    if (made !== undefined && !made.tombstone && sameSpec(made.spec, spec)) return made.shardId;
+    return await master.store.commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() });
+  };
+  const created = wishes.some((wish) => !isKnown(wish));
+  for (const wish of wishes) {
     if (signal.aborted) throw new OpError("DL_ERR_CANCELED", `${reply.shardIds.length} of ${wishes.length} made`);
     const places = isKnown(wish) ? [] : placesFor(viewOf(master), wish.spec, env.random.int(0x7fffffff));
     reply.shardIds.push(await commit(wish, places));
   }
   master.loop.poke();
-  return { ...reply, created: fresh >= 0 };
+  return { ...reply, created };
+}
+
+function madeWith(db: MasterView, clientKey: string): ShardRecord | undefined {
+  return db.shards.get(db.clientKeys.get(clientKey) ?? 0);
+}
+
+/**
+ * Fills the fields that the request leaves to the masters. A repeated request gets them from `existing`, the result of
+ * the first one, so that it succeeds after a change of the defaults. Throws DL_ERR_INVALID_ARGUMENT.
+ */
+export function withDefaults(
+  request: ShardDefaults & { readonly defaulted?: readonly string[] },
+  db: MasterView,
+  existing: ShardSpec | undefined,
+): ShardDefaults {
+  const { defaulted = [] } = request;
+  const members = replaced(request, defaulted, existing ?? db.shardDefaults ?? INITIAL_DEFAULTS);
+  const problem = membersProblem(members);
+  if (problem !== undefined && problem !== membersProblem(request)) {
+    invalid(`${problem}; defaults were used for ${defaulted.join(", ")}: see drumline shard defaults`);
+  }
+  return members;
+}
+
+/** `base` with the named fields of `from`. Throws DL_ERR_INVALID_ARGUMENT for an unknown name. */
+export function replaced(base: ShardDefaults, fields: readonly string[], from: ShardDefaults): ShardDefaults {
+  const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
+  if (unknown !== undefined) invalid(`field ${shown(unknown)}, expected some of ${MEMBER_FIELDS.join(", ")}`);
+  const of = <Field extends keyof ShardDefaults>(field: Field) => (fields.includes(field) ? from : base)[field];
+  return { voters: of("voters"), nonVotings: of("nonVotings"), witnesses: of("witnesses"), placement: of("placement") };
 }
 
 function viewOf(master: Master): PlanView {
@@ -89,12 +132,12 @@ interface Wish {
   readonly clientKey: string;
 }
 
-function wishesOf(request: CreateRequest, settings: ReplicaSettings): Wish[] {
-  const { key, app, name, voters, nonVotings, witnesses } = request;
-  const placement = [...request.placement];
+function wishesOf(request: CreateRequest, members: ShardDefaults, settings: ReplicaSettings): Wish[] {
+  const { key, app, name } = request;
+  const { voters, nonVotings, witnesses, placement } = members;
   const count = request.count === 0 ? 1 : request.count;
   if (app === "") invalid("app is missing");
-  checkSpec({ ...request, voters });
+  checkSpec({ ...members, name });
   checkNewName(name);
   if (key !== "" && !KEY.test(key)) invalid(`key is ${shown(key)}, expected 1 to 128 printable characters`);
   if (count > COUNT_MAX) invalid(`count is ${count}, expected 1 to ${COUNT_MAX}`);
@@ -121,16 +164,21 @@ export function checkNewName(name: string): void {
 
 /** Checks the spec of a new or changed shard. Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkSpec(spec: Pick<ShardSpec, "name" | "voters" | "nonVotings" | "witnesses" | "placement">): void {
-  const { name, voters, nonVotings, witnesses } = spec;
+  const { name } = spec;
   if (name !== "" && !NAME.test(name)) {
     invalid(`name is ${shown(name)}, expected 1 to 128 letters, digits, ".", "_" or "-"`);
   }
-  if (voters < 1 || voters > VOTERS_MAX) invalid(`voters is ${voters}, expected 1 to ${VOTERS_MAX}`);
-  if (nonVotings > NON_VOTINGS_MAX) invalid(`non_votings is ${nonVotings}, expected 0 to ${NON_VOTINGS_MAX}`);
-  const most = Math.min(WITNESSES_MAX, voters - 1);
-  if (witnesses > most) invalid(`witnesses is ${witnesses}, expected 0 to ${most} beside ${voters} voters`);
-  const problem = rulesProblem(spec);
+  const problem = membersProblem(spec);
   if (problem !== undefined) invalid(problem);
+}
+
+function membersProblem(members: ShardDefaults): string | undefined {
+  const { voters, nonVotings, witnesses } = members;
+  if (voters < 1 || voters > VOTERS_MAX) return `voters is ${voters}, expected 1 to ${VOTERS_MAX}`;
+  if (nonVotings > NON_VOTINGS_MAX) return `non_votings is ${nonVotings}, expected 0 to ${NON_VOTINGS_MAX}`;
+  const most = Math.min(WITNESSES_MAX, voters - 1);
+  if (witnesses > most) return `witnesses is ${witnesses}, expected 0 to ${most} beside ${voters} voters`;
+  return rulesProblem(members);
 }
 
 /** Warns about an even number of votes, which tolerates no more failures than one vote fewer. */

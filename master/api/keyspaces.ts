@@ -7,7 +7,7 @@ import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type KeyspaceRecord, type MasterView, type ShardSpec, slotsByShard, slotsOf } from "../db/index.js";
 import { type Audit, auditText, invalid } from "./audit.js";
-import { checkNewName, checkSpec, placesFor, quorumAdvice } from "./create-shards.js";
+import { checkNewName, checkSpec, placesFor, quorumAdvice, withDefaults } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
 import type { Leading } from "./leading.js";
 import { stateOfShard } from "./shard-views.js";
@@ -24,6 +24,7 @@ interface CreateRequest {
   readonly nonVotings: number;
   readonly witnesses: number;
   readonly placement: readonly string[];
+  readonly defaulted?: readonly string[];
   readonly shards: number;
   readonly shardIds: readonly number[];
   readonly dryRun: boolean;
@@ -39,7 +40,7 @@ export async function createKeyspace(
   settings: ReplicaSettings,
   request: CreateRequest,
 ) {
-  const spec = specOf(request, settings);
+  const spec = specOf(request, view.db, settings);
   const shardIds = shardIdsOf(request);
   const known = view.db.keyspaces.has(spec.name);
   const plan = quorumAdvice(spec);
@@ -55,15 +56,16 @@ export async function createKeyspace(
   return { keyspace: record === undefined ? null : shown(leading, record), created: !known, plan };
 }
 
-function specOf(request: CreateRequest, settings: ReplicaSettings): ShardSpec {
-  const { name, app, voters, nonVotings, witnesses } = request;
+function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSettings): ShardSpec {
+  const { name, app } = request;
   if (app === "") invalid("app is missing");
   if (name === "" || name.length > NAME_MAX) {
     invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
   }
-  checkSpec(request);
+  const spec = { name, app, ...withDefaults(request, db, db.keyspaces.get(name)?.spec), settings, region: "" };
+  checkSpec(spec);
   checkNewName(name);
-  return { name, app, voters, nonVotings, witnesses, placement: [...request.placement], settings, region: "" };
+  return spec;
 }
 
 function shardIdsOf({ shards, shardIds }: CreateRequest): readonly number[] {

@@ -13,7 +13,13 @@ test("limits change while the masters run, one at a time, and every master has t
   t.after(() => masters.close());
   await eventually("the masters plan", async () => (await masters.status(PATIENT)).mode === "running");
   const before = await masters.limits(PATIENT);
-  assert.deepEqual(before, { copies: 64, copiesPerHost: 8, restartsPerHost: 64, requestsPerHost: 256 });
+  assert.deepEqual(before, {
+    copies: 64,
+    copiesPerHost: 8,
+    restartsPerHost: 64,
+    requestsPerHost: 256,
+    snapshotBytesPerSecond: 0,
+  });
   const dry = await masters.setLimits({ copies: 2 }, { dryRun: true, ...PATIENT });
   assert.equal(dry.copies, 2);
   assert.deepEqual(await masters.limits(PATIENT), before, "a dry run changes nothing");
@@ -27,4 +33,6 @@ test("limits change while the masters run, one at a time, and every master has t
     ["copies 2, to one host 8: peak (by ann@ops)"],
   );
   await assert.rejects(masters.setLimits({ copies: 1e6 }, PATIENT), { code: "DL_ERR_INVALID_ARGUMENT" });
+  await assert.rejects(masters.setLimits({ snapshotBytesPerSecond: 20 }, PATIENT), /is 20, expected 1000000 to/);
+  assert.deepEqual(await masters.setLimits({}, { reset: true, ...PATIENT }), before);
 });

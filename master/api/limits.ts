@@ -1,4 +1,6 @@
 /** Operator command that changes the limits of concurrent work while the masters run. */
+import { BANDWIDTH_MAX, BANDWIDTH_MIN } from "../../shared/codec/bandwidth.js";
+import { bytesText } from "../../shared/codec/size-text.js";
 import { DEFAULT_LIMITS, type MasterLimits } from "../db/index.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
@@ -10,6 +12,7 @@ interface WireLimits {
   readonly copiesPerHost?: number | null;
   readonly restartsPerHost?: number | null;
   readonly requestsPerHost?: number | null;
+  readonly snapshotBytesPerSecond?: number | null;
 }
 
 interface LimitsRequest extends Audit {
@@ -18,7 +21,10 @@ interface LimitsRequest extends Audit {
   readonly dryRun: boolean;
 }
 
-/** Without a new value it only returns the limits. Rejects with DL_ERR_INVALID_ARGUMENT. */
+/**
+ * Without a new value it only returns the limits. Rejects with DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION for a
+ * snapshot rate while a master may not know it.
+ */
 export async function setLimits({ env, master, view }: OrderContext, request: LimitsRequest) {
   const why = auditText(request);
   const before = view.db.limits;
@@ -34,15 +40,23 @@ export async function setLimits({ env, master, view }: OrderContext, request: Li
     restartsPerHostMax: given("restartsPerHost", others.restartsPerHostMax),
     requestsPerHostMax: given("requestsPerHost", others.requestsPerHostMax),
   };
+  const rate = request.limits?.snapshotBytesPerSecond || (request.reset ? 0 : view.db.snapshotRate);
+  if (rate !== 0 && (rate < BANDWIDTH_MIN || rate > BANDWIDTH_MAX)) {
+    invalid(`snapshotBytesPerSecond is ${rate}, expected ${BANDWIDTH_MIN} to ${BANDWIDTH_MAX}`);
+  }
   const shown = toWire(limits);
-  if (!request.dryRun && JSON.stringify(shown) !== JSON.stringify(toWire(before))) {
+  const isNewRate = rate !== view.db.snapshotRate;
+  if (!request.dryRun && (isNewRate || JSON.stringify(shown) !== JSON.stringify(toWire(before)))) {
+    // The rate comes first, so that nothing changes if the feature level refuses it.
+    if (isNewRate) await master.store.commit({ kind: "setSnapshotRate", bytesPerSecond: rate });
     await master.store.commit({ kind: "setLimits", limits });
-    const text = `copies ${limits.repairsMax}, to one host ${limits.repairsPerHostMax}: ${why}`;
+    const snapshots = rate === 0 ? "" : `, snapshots ${bytesText(rate)}/s`;
+    const text = `copies ${limits.repairsMax}, to one host ${limits.repairsPerHostMax}${snapshots}: ${why}`;
     const event = { kind: "appendEvent", severity: "info", event: "masters.limits" } as const;
     await master.store.commit({ ...event, subject: "", text, atMs: env.wallClockMs() });
     master.loop.poke();
   }
-  return { limits: shown };
+  return { limits: { ...shown, snapshotBytesPerSecond: rate } };
 }
 
 function toWire({ repairsMax, repairsPerHostMax, restartsPerHostMax, requestsPerHostMax }: MasterLimits) {

@@ -5,7 +5,7 @@ import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
-import { HANG_MS } from "../../test/kit/wait.js";
+import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
 const MAIN = fileURLToPath(new URL("./main.js", import.meta.url));
 
@@ -95,4 +95,15 @@ test("an order for good exits 1 without --yes, and 0 with --dry-run; both change
   assert.ok(after.hosts.every((host) => host.wanted === "none"));
   assert.equal((await d.call(MASTER_SERVICE.getShard, { shardId: 1 })).state, "healthy");
   assert.equal((await d.call(MASTER_SERVICE.status, {})).masters.length, 3);
+});
+
+test("an operator sets the defaults of new shards and the bandwidth of snapshots", async (t) => {
+  const d = await Deployment.open(t, 1);
+  const drumline = command(d);
+  await eventually("all masters know both", async () => (await d.call(MASTER_SERVICE.status, {})).featureLevel >= 2);
+  assert.match((await drumline("shard defaults --voters 1 --place vary=zone")).stdout, /1 +0 +0 +vary=zone/);
+  const bare = JSON.parse((await drumline("--json shard defaults --no-place")).stdout);
+  assert.deepEqual([bare.voters, bare.placement], [1, []]);
+  assert.match((await drumline("scheduler limits --snapshot-bandwidth 20MB")).stdout, /snapshot bandwidth +20 MB\/s/);
+  assert.match((await drumline("scheduler limits --snapshot-bandwidth 20")).stderr, /is "20", expected bytes per/);
 });

@@ -26,6 +26,7 @@ import {
 import type { RecoverShardFlags } from "./recover.js";
 import type { RestoreFlags } from "./restore.js";
 import { type ScrubFlags, scrubShards } from "./scrub.js";
+import { changeDefaults, type DefaultsFlags, withMemberFlags } from "./shard-defaults.js";
 import {
   type HostListFlags,
   type OperationFlags,
@@ -80,6 +81,7 @@ export function addOperateVerbs(program: Command, run: Run): void {
     .option("--copies-per-host <number>", "copies to one host")
     .option("--restarts-per-host <number>", "restarts of replicas on one host")
     .option("--requests-per-host <number>", "requests to one host")
+    .option("--snapshot-bandwidth <size>", "snapshot bytes per second of each host, such as 20MB; replaces its setting")
     .option("--reset", "set the defaults of all limits that are not given")
     .action((flags: LimitFlags) => run((call) => changeLimits(call, flags))());
   program
@@ -186,6 +188,10 @@ export function addShardOrderVerbs(shard: Command, run: Run): void {
     .option("--force", "even if there are not enough hosts")
     .option("--revision <number>", "fail if the specification has another revision; see shard show")
     .action((id: string | undefined, flags: ChangeFlags) => run((call) => changeShard(call, id, flags))());
+  planned(withMemberFlags(shard.command("defaults")))
+    .description("show or change the members and rules that new shards get unless their creator gives others")
+    .option("--reset", "three voters, no other members and no rules, for all that is not given")
+    .action((flags: DefaultsFlags) => run((call) => changeDefaults(call, flags))());
   planned(shard.command("move <shard>"))
     .description("move one replica to a host of your choice; balancing does not bring it back")
     .requiredOption("--from <host>", "the host of the replica")

@@ -8,14 +8,11 @@ import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { AdminClient } from "./admin-client.js";
 import { type HostNames, hostNames } from "./host-names.js";
 import { type Cell, type Output, stateCell } from "./output.js";
+import { type MemberFlags, membersOfFlags } from "./shard-defaults.js";
 import { count, hostIdsOf, shardIdOf } from "./words.js";
 
-export interface CreateFlags {
+export interface CreateFlags extends MemberFlags {
   readonly app: string;
-  readonly voters: string;
-  readonly nonVoters: string;
-  readonly witnesses: string;
-  readonly place?: readonly string[];
   readonly count: string;
   readonly name?: string;
   readonly key?: string;
@@ -24,18 +21,12 @@ export interface CreateFlags {
 
 export async function createShard(output: Output, admin: AdminClient, flags: CreateFlags): Promise<void> {
   const { app, name = "" } = flags;
-  const numbers = {
-    voters: count("voters", flags.voters),
-    nonVotings: count("non-voters", flags.nonVoters),
-    witnesses: count("witnesses", flags.witnesses),
-    count: count("count", flags.count),
-  };
+  const numbers = { ...membersOfFlags(flags), count: count("count", flags.count) };
   if (numbers.count < 1) throw new OpError("DL_ERR_INVALID_ARGUMENT", "count is 0, expected at least 1");
   // With a key the call can be repeated if its reply was lost.
   const key = flags.key ?? randomUUID();
   const dryRun = flags.dryRun === true;
-  const placement = [...(flags.place ?? [])];
-  const reply = await admin.call(MASTER_SERVICE.createShard, { key, app, name, dryRun, placement, ...numbers });
+  const reply = await admin.call(MASTER_SERVICE.createShard, { key, app, name, dryRun, ...numbers });
   if (output.json) output.object({ shardIds: reply.shardIds, created: reply.created, key, dryRun, plan: reply.plan });
   else if (dryRun) for (const line of reply.plan) output.line(line);
   else {

@@ -2,6 +2,7 @@
  * Parses the names that people use on the command line: shards, hosts, numbers, durations. All commands use these
  * functions, so that they accept the same forms. An error names the wrong word and how to find a valid one.
  */
+import { BANDWIDTH_FORM, parseBandwidth } from "../../shared/codec/bandwidth.js";
 import { parseDuration } from "../../shared/codec/duration.js";
 import { OpError } from "../../shared/errors.js";
 import * as names from "../../shared/masters/index.js";
@@ -23,6 +24,11 @@ export function count(name: string, word: string): number {
 export function durationOf(name: string, word: string): number {
   const ms = parseDuration(word);
   return ms !== undefined && ms > 0 ? ms : invalid(name, word, "a duration such as 30m");
+}
+
+/** Bytes per second. Throws DL_ERR_INVALID_ARGUMENT. */
+export function bandwidthOf(name: string, word: string): number {
+  return parseBandwidth(word) ?? invalid(name, word, BANDWIDTH_FORM);
 }
 
 /** Accepts the id or the name of a shard. Rejects with DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */

@@ -20,6 +20,7 @@ import {
 } from "./operator-commands.js";
 import {
   type RecordVersion,
+  readDefaults,
   readHostFacts,
   readLimits,
   readList,
@@ -30,6 +31,7 @@ import {
   readSpec,
   readStep,
   specVersion,
+  writeDefaults,
   writeHostFacts,
   writeLimits,
   writeList,
@@ -55,6 +57,7 @@ import type {
   OperationStep,
   ReplicaPlace,
   Severity,
+  ShardDefaults,
   ShardSpec,
 } from "./types.js";
 
@@ -136,6 +139,8 @@ export type Command =
   | { readonly kind: "observeReplicaIds"; readonly highest: ReplicaId }
   | { readonly kind: "setLimits"; readonly limits: MasterLimits }
   | { readonly kind: "setFeatureLevel"; readonly level: number }
+  | { readonly kind: "setShardDefaults"; readonly defaults: ShardDefaults }
+  | { readonly kind: "setSnapshotRate"; readonly bytesPerSecond: number }
   | KeyspaceCommand
   | LifeCommand
   | OperatorCommand
@@ -183,6 +188,8 @@ const KINDS: readonly Kind[] = [
   "createKeyspace",
   "createKeyspaceShard",
   "deleteKeyspace",
+  "setShardDefaults",
+  "setSnapshotRate",
 ];
 
 export function encodeCommand(command: Command): Uint8Array {
@@ -274,6 +281,10 @@ function writeRest(w: ByteWriter, c: Exclude<OwnCommand, { readonly kind: Early 
       return;
     case "setFeatureLevel":
       return void w.u64(c.level);
+    case "setShardDefaults":
+      return void writeDefaults(w, c.defaults);
+    case "setSnapshotRate":
+      return void w.u64(c.bytesPerSecond);
   }
 }
 
@@ -364,6 +375,8 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
   observeReplicaIds: (r) => ({ kind: "observeReplicaIds", highest: r.u64() }),
   setLimits: (r) => ({ kind: "setLimits", limits: readLimits(r) }),
   setFeatureLevel: (r) => ({ kind: "setFeatureLevel", level: r.u64() }),
+  setShardDefaults: (r) => ({ kind: "setShardDefaults", defaults: readDefaults(r) }),
+  setSnapshotRate: (r) => ({ kind: "setSnapshotRate", bytesPerSecond: r.u64() }),
   ...KEYSPACE_READERS,
   ...LIFE_READERS,
   ...OPERATOR_READERS,

@@ -21,6 +21,8 @@ export interface NewEvent {
 export interface Before {
   readonly host: HostRecord | undefined;
   readonly operation: Operation | undefined;
+  /** The keyspace that the command creates exists already. */
+  readonly hadKeyspace: boolean;
 }
 
 export function before(state: MasterState, command: Command): Before {
@@ -29,7 +31,8 @@ export function before(state: MasterState, command: Command): Before {
   const host = hostId === "" ? undefined : state.hosts.get(hostId);
   const ends = command.kind === "finishOperation" || command.kind === "cancelOperation";
   const operation = ends ? state.operations.get(command.operationId) : undefined;
-  return { host, operation };
+  const hadKeyspace = command.kind === "createKeyspace" && state.keyspaces.has(command.spec.name);
+  return { host, operation, hadKeyspace };
 }
 
 export function eventOf(command: Command, result: CommandResult, was: Before): NewEvent | undefined {
@@ -92,7 +95,7 @@ export function eventOf(command: Command, result: CommandResult, was: Before): N
       return event(command.atMs, "warning", "shard.released", { subject: `shard:${command.shardId}`, text });
     }
     default:
-      if (isKeyspaceCommand(command)) return keyspaceEvent(command, result);
+      if (isKeyspaceCommand(command)) return was.hadKeyspace ? undefined : keyspaceEvent(command, result);
       return isOperatorCommand(command) ? operatorEvent(command) : undefined;
   }
 }

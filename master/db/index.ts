@@ -1,5 +1,5 @@
 /** Public interface of master/db: the replicated state of the master (shard 0), its commands, and its state machine. */
-export { isReplicaId } from "./check.js";
+export { isReplicaId, specProblem } from "./check.js";
 export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPLICA } from "./commands.js";
 export { type KeyspaceRecord, slotsByShard, slotsOf } from "./keyspaces.js";
 export type { RecoverEntry } from "./life-commands.js";
@@ -13,4 +13,4 @@ export { changedKeys, compareInTable, type ReadonlyTable } from "./table.js";
 export * from "./types.js";
 export { applyBytes, applyCommand } from "./update.js";
 export { targetOf } from "./update-operations.js";
-export { compareMembership } from "./update-shards.js";
+export { compareMembership, sameSpec } from "./update-shards.js";

@@ -148,6 +148,11 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     reason: text,
     atMs: small,
   }),
+  fc.record({ kind: fc.constant("setSnapshotRate" as const), bytesPerSecond: small }),
+  fc.record({
+    kind: fc.constant("setShardDefaults" as const),
+    defaults: fc.record({ voters: small, nonVotings: small, witnesses: small, placement: fc.array(text) }),
+  }),
   fc.record({ kind: fc.constant("confirmLineage" as const), lineage: small, reason: text, atMs: small }),
   fc.record({ kind: fc.constant("tombstoneShard" as const), shardId: small, reason: text, atMs: small }),
   fc.tuple(anyMembership, small).map(([m, shardId]) => confirm(membership(m.cci, m.voters, m.lineage), shardId)),

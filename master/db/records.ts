@@ -17,6 +17,7 @@ import type {
   ReplicaPlace,
   Scheduler,
   Severity,
+  ShardDefaults,
   ShardRecord,
   ShardSpec,
   StepKind,
@@ -156,6 +157,15 @@ export function readSpec(r: ByteReader, version: RecordVersion): ShardSpec {
     witnesses: version === 1 ? 0 : r.u64(),
     placement: version === 1 ? [] : readList(r, readText),
   };
+}
+
+export function writeDefaults(w: ByteWriter, d: ShardDefaults): void {
+  w.u64(d.voters).u64(d.nonVotings).u64(d.witnesses);
+  writeList(w, d.placement, writeText);
+}
+
+export function readDefaults(r: ByteReader): ShardDefaults {
+  return { voters: r.u64(), nonVotings: r.u64(), witnesses: r.u64(), placement: readList(r, readText) };
 }
 
 export function writePlace(w: ByteWriter, p: ReplicaPlace): void {

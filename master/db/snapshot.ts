@@ -13,12 +13,14 @@ import { OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
 import { readKeyspace, writeKeyspace } from "./keyspaces.js";
 import {
+  readDefaults,
   readEvent,
   readHost,
   readLimits,
   readOperation,
   readScheduler,
   readShard,
+  writeDefaults,
   writeEvent,
   writeHost,
   writeLimits,
@@ -47,6 +49,8 @@ const SECTION = {
   quarantine: 8,
   spentKey: 9,
   keyspace: 10,
+  shardDefaults: 11,
+  snapshotRate: 12,
 } as const;
 
 /** Encodes a view. The caller may keep the chunks. */
@@ -88,6 +92,9 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   yield [SECTION.quarantine, each(view.quarantines.values(), writeQuarantine)];
   yield [SECTION.keyspace, each(view.keyspaces.values(), writeKeyspace)];
   yield [SECTION.spentKey, each(view.spentKeys.entries(), (w, [shardId, key]) => void w.u64(shardId).text(key))];
+  // Written only when set, because masters below feature level 2 refuse these sections.
+  if (view.shardDefaults !== undefined) yield [SECTION.shardDefaults, each([view.shardDefaults], writeDefaults)];
+  if (view.snapshotRate !== 0) yield [SECTION.snapshotRate, [(w) => void w.u64(view.snapshotRate)]];
 }
 
 /** Removes complete chunks from the buffer. The rest stays there, unless `all` is set. */
@@ -200,6 +207,12 @@ export class SnapshotDecoder {
       }
       case SECTION.spentKey:
         state.spendKey(r.u64(), r.text());
+        break;
+      case SECTION.shardDefaults:
+        state.shardDefaults = readDefaults(r);
+        break;
+      case SECTION.snapshotRate:
+        state.snapshotRate = r.u64();
         break;
       case SECTION.end:
         if (r.u64() !== this.#records) throw new MalformedError("snapshot misses records");

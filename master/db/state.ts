@@ -20,6 +20,7 @@ import {
   type Operation,
   type Quarantine,
   type Scheduler,
+  type ShardDefaults,
   type ShardRecord,
 } from "./types.js";
 
@@ -40,6 +41,10 @@ export interface MasterView {
   readonly nextOperationId: number;
   readonly nextEventSequence: number;
   readonly limits: MasterLimits;
+  /** Bytes per second with which each host sends, and receives, snapshots; 0 = by its own setting. */
+  readonly snapshotRate: number;
+  /** Undefined: no operator has set any. */
+  readonly shardDefaults: ShardDefaults | undefined;
   readonly scheduler: Scheduler;
   readonly hosts: ReadonlyTable<HostId, HostRecord>;
   readonly shards: ReadonlyTable<ShardId, ShardRecord>;
@@ -71,6 +76,8 @@ export class MasterState {
   nextOperationId = 1;
   nextEventSequence = 1;
   limits: MasterLimits = DEFAULT_LIMITS;
+  snapshotRate = 0;
+  shardDefaults: ShardDefaults | undefined;
   scheduler: Scheduler = { paused: false, reason: "", changedAtMs: 0 };
   history: readonly Operation[] = [];
   events: readonly EventRecord[] = [];
@@ -166,6 +173,8 @@ export class MasterState {
       nextOperationId: this.nextOperationId,
       nextEventSequence: this.nextEventSequence,
       limits: this.limits,
+      snapshotRate: this.snapshotRate,
+      shardDefaults: this.shardDefaults,
       scheduler: this.scheduler,
       hosts: this.hosts.freeze(),
       shards: this.#shards.freeze(),

@@ -216,3 +216,6 @@ export const DEFAULT_LIMITS: MasterLimits = {
   restartsPerHostMax: 64,
   requestsPerHostMax: 256,
 };
+
+/** The part of a spec that a new shard gets from the masters, unless its creator gives it. */
+export type ShardDefaults = Pick<ShardSpec, "voters" | "nonVotings" | "witnesses" | "placement">;

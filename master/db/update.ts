@@ -87,6 +87,12 @@ function dispatch(state: MasterState, command: Command): CommandResult {
         return refused("DL_ERR_INVALID_ARGUMENT", "requestsPerHostMax must be ≥ 1");
       state.limits = command.limits;
       return ok();
+    case "setShardDefaults":
+      state.shardDefaults = command.defaults;
+      return ok();
+    case "setSnapshotRate":
+      state.snapshotRate = command.bytesPerSecond;
+      return ok();
     case "setFeatureLevel":
       if (command.level < state.featureLevel) return refused("DL_ERR_REJECTED", "the feature level never goes down");
       state.featureLevel = command.level;

@@ -36,6 +36,7 @@ async function rig() {
   const ingest = new Ingest({
     clock: new DeploymentClock(),
     downAfterMs: 5_000,
+    snapshotRate: () => 0,
     env,
     bus,
     deploymentId: DEPLOYMENT,

@@ -43,6 +43,8 @@ export interface IngestOptions {
   readonly clock: DeploymentClock;
   /** Hosts report often enough for it. */
   readonly downAfterMs: number;
+  /** MasterView.snapshotRate, which every reply carries. */
+  readonly snapshotRate: () => number;
   /** Called when an accepted report has changed the image. */
   readonly onReport: () => void;
   readonly apiAddresses: () => readonly string[];
@@ -208,6 +210,7 @@ export class Ingest {
       pullAll: asks && pull.all,
       timeMs: clock.time(env.now()),
       downAfterMs,
+      snapshotBytesPerSecond: this.#options.snapshotRate(),
     };
     message.respond?.(encodeReportReply(reply));
   }

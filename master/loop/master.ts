@@ -179,6 +179,7 @@ export class Master {
     this.#ingest = new Ingest({
       clock: new DeploymentClock(),
       downAfterMs: timing.downMs,
+      snapshotRate: () => store.view().snapshotRate,
       env,
       bus,
       deploymentId,

@@ -37,7 +37,7 @@ export interface ServicesContext {
   readonly files: Files;
   readonly logDb: LogDb;
   readonly metrics: Pick<TextMetrics, "totals">;
-  readonly engine: Pick<Engine, "replicas">;
+  readonly engine: Pick<Engine, "replicas" | "setSnapshotRate">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerContacts;
   /** Resolves when the peers have answered about the restarted replicas, or could not be asked. */
@@ -165,6 +165,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     learnDownAfter: (downAfterMs) => {
       if (pace.learn(downAfterMs)) late.agent?.schedule();
     },
+    setSnapshotRate: (bytesPerSecond) => context.engine.setSnapshotRate(bytesPerSecond),
     learnRegistry: (view) => {
       contacts.learn(view);
       registry.take(view);

@@ -20,6 +20,7 @@ import {
   MasterCalls,
   type MasterEvent,
   type MasterOperation,
+  membersToWire,
   operationFromWire,
   type ShardSelection,
   shardFromWire,
@@ -35,7 +36,7 @@ const DEFAULT_WAIT_MS = 60_000;
 /** Interval between two polls of the masters. */
 const POLL_MS = 500;
 
-/** Desired members and placement of a shard. */
+/** Desired members and placement of a shard. `setShardDefaults` changes the defaults. */
 export interface ShardWish {
   /** Unique name of the shard. Default: none. */
   readonly name?: string;
@@ -48,6 +49,9 @@ export interface ShardWish {
   /** Placement rules, in the syntax of `drumline shard create --place`. */
   readonly place?: readonly string[];
 }
+
+/** Members and placement of new shards whose creator does not give them. */
+export type ShardDefaults = Required<Omit<ShardWish, "name">>;
 
 /** Options of `createShard`. */
 export interface CreateShardOptions extends ShardWish, ClientCallOptions {
@@ -74,6 +78,12 @@ export interface OrderOptions extends ClientCallOptions {
   readonly by?: string;
   /** Returns the plan without changing anything. Default false. */
   readonly dryRun?: boolean;
+}
+
+/** Options of `setLimits` and `setShardDefaults`. */
+export interface SettingOptions extends OrderOptions {
+  /** Values that are absent return to those of a new deployment. Default false. */
+  readonly reset?: boolean;
 }
 
 /** Options of `changeShard`. Fields that are absent stay as they are. */
@@ -103,6 +113,8 @@ export interface WorkLimits {
   readonly restartsPerHost: number;
   /** Requests to one host. Default 256. */
   readonly requestsPerHost: number;
+  /** Rate at which each host sends, and receives, snapshots; at least 1,000,000. Default 0: the host's own setting. */
+  readonly snapshotBytesPerSecond: number;
 }
 
 /** Options of `restoreShards`. */
@@ -209,13 +221,28 @@ export class MasterClient {
 
   /** Creates `count` equal shards. If there are several, their names get the suffixes -1, -2, and so on. */
   async createShards(count: number, options: CreateShardOptions): Promise<readonly ShardId[]> {
-    const { app, key = crypto.randomUUID(), name = "", voters = 3, nonVoters = 0, witnesses = 0, place = [] } = options;
+    const { app, key = crypto.randomUUID(), name = "" } = options;
     if (!Number.isSafeInteger(count) || count < 1) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `count is ${count}, expected a number from 1 on`);
     }
-    const members = { voters, nonVotings: nonVoters, witnesses, placement: [...place] };
+    const members = membersToWire(options);
     const reply = await this.#ask(options)(MASTER_SERVICE.createShard, { key, app, name, count, ...members });
     return reply.shardIds;
+  }
+
+  /** Returns the members and placement of new shards whose creator does not give them. */
+  async shardDefaults(options?: ClientCallOptions): Promise<ShardDefaults> {
+    return await this.setShardDefaults({}, options);
+  }
+
+  /**
+   * Changes the defaults of new shards; existing shards stay as they are, and so do defaults that are absent. Resolves
+   * to all defaults.
+   */
+  async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
+    const request = { ...membersToWire(defaults), reset: options?.reset === true, ...orderOf(options) };
+    const reply = await this.#ask(options)(MASTER_SERVICE.setShardDefaults, request);
+    return { voters: reply.voters, nonVoters: reply.nonVotings, witnesses: reply.witnesses, place: reply.placement };
   }
 
   /** Returns one shard. Rejects with DL_ERR_SHARD_NOT_FOUND. */
@@ -351,9 +378,9 @@ export class MasterClient {
    */
   async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
     const ask = this.#ask(options);
-    const { app, voters = 3, nonVoters = 0, witnesses = 0, place = [], shards = 0, existingShards = [] } = options;
+    const { app, shards = 0, existingShards = [] } = options;
     const shardIds = await Promise.all(existingShards.map((shard) => idOfShard(ask, shard)));
-    const members = { voters, nonVotings: nonVoters, witnesses, placement: [...place] };
+    const members = membersToWire(options);
     const reply = await ask(MASTER_SERVICE.createKeyspace, { name, app, ...members, shards, shardIds });
     return keyspaceFromWire(reply.keyspace ?? {});
   }
@@ -450,14 +477,16 @@ export class MasterClient {
    * Changes how much the masters do at a time, for example to slow repairs down at peak hours. Applies at once. Limits
    * that are absent stay as they are. Resolves to all limits.
    */
-  async setLimits(limits: Partial<WorkLimits>, options?: OrderOptions): Promise<WorkLimits> {
-    const reply = await this.#ask(options)(MASTER_SERVICE.setLimits, { limits, ...orderOf(options) });
-    const { copies, copiesPerHost, restartsPerHost, requestsPerHost } = reply.limits ?? {};
+  async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
+    const request = { limits, reset: options?.reset === true, ...orderOf(options) };
+    const reply = await this.#ask(options)(MASTER_SERVICE.setLimits, request);
+    const { copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond } = reply.limits ?? {};
     return {
       copies: copies ?? 0,
       copiesPerHost: copiesPerHost ?? 0,
       restartsPerHost: restartsPerHost ?? 0,
       requestsPerHost: requestsPerHost ?? 0,
+      snapshotBytesPerSecond: snapshotBytesPerSecond ?? 0,
     };
   }
 

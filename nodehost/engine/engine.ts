@@ -138,6 +138,12 @@ export class Engine {
     return this.#replicas.get(shardId);
   }
 
+  /** Replaces the configured rates for sending and receiving snapshots; 0 returns to them. */
+  setSnapshotRate(bytesPerSecond: number): void {
+    this.#ports.sendRate.override(bytesPerSecond);
+    this.#receiveRate.override(bytesPerSecond);
+  }
+
   replicas(): IterableIterator<Replica> {
     return this.#replicas.values();
   }

@@ -7,6 +7,7 @@ import { isUuid } from "../types/ids.js";
 import { DOWN_AFTER_MAX_MS, DOWN_AFTER_MIN_MS } from "./timing.js";
 import {
   address,
+  bandwidth,
   countOrAuto,
   cronExpression,
   duration,
@@ -127,6 +128,9 @@ const nodehost = {
   labels: labels.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
   objectsPort: integer(0, 65_535).optional().describe("port on which objects are called over HTTP with JSON; 0 = any"),
   region: text("expected a name").optional().describe("region that the host reports"),
+  snapshotBandwidth: bandwidth
+    .prefault("50MB")
+    .describe("bytes per second for sending, and for receiving, snapshots; 0 = no limit; `scheduler limits` wins"),
   apps: listOf("expected names or paths of app modules")
     .default([...DEFAULT_APPS])
     .describe("app modules to offer"),

@@ -4,6 +4,7 @@
  */
 import { isIPv6 } from "node:net";
 import { z } from "zod";
+import { BANDWIDTH_FORM, parseBandwidth } from "../codec/bandwidth.js";
 import { durationText, parseDuration } from "../codec/duration.js";
 import { parseHostPort, parseMasterList, splitList } from "../codec/host-port.js";
 import { textProblem } from "../codec/input-text.js";
@@ -47,6 +48,12 @@ export function integer(min: number, max: number) {
     z.int({ error }).min(min, { error }).max(max, { error }),
   );
 }
+
+/** Bytes per second; 0 = no limit. */
+export const bandwidth = form((value) => {
+  const typed = String(value).trim();
+  return typed === "0" ? 0 : (parseBandwidth(typed) ?? new Refused(`expected 0 for no limit, or ${BANDWIDTH_FORM}`));
+});
 
 /** A count from 1 on, or "auto". */
 export function countOrAuto(max: number) {

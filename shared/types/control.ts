@@ -326,6 +326,8 @@ export interface ReportReply {
   readonly timeMs?: number;
   /** Silence after which the masters replace the replicas of a host; 0 or absent if unknown. */
   readonly downAfterMs?: number;
+  /** Rate at which the host sends, and receives, snapshots; 0 or absent = by its own setting. */
+  readonly snapshotBytesPerSecond?: number;
 }
 
 /** The registry: addresses of hosts, and placement of shards. Every host and client keeps a copy. */

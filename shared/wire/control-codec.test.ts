@@ -268,6 +268,7 @@ test("a reply to a report survives encoding and decoding", () => {
     pullAll: fc.boolean(),
     timeMs: uint,
     downAfterMs: uint,
+    snapshotBytesPerSecond: uint,
   });
   roundTrips(reply, encodeReportReply, decodeReportReply);
 });

@@ -130,6 +130,10 @@ export const MASTER_SERVICE = {
   }),
   setHostState: unary("Master/SetHostState", { request: v1.SetHostStateRequest, reply: v1.SetHostStateReply }),
   setLimits: unary("Master/SetLimits", { request: v1.SetLimitsRequest, reply: v1.SetLimitsReply }),
+  setShardDefaults: unary("Master/SetShardDefaults", {
+    request: v1.SetShardDefaultsRequest,
+    reply: v1.SetShardDefaultsReply,
+  }),
   setScheduler: unary("Master/SetScheduler", { request: v1.SetSchedulerRequest, reply: v1.SetSchedulerReply }),
   changeMasters: unary("Master/ChangeMasters", { request: v1.ChangeMastersRequest, reply: v1.ChangeMastersReply }),
   runBackup: unary("Master/RunBackup", { request: v1.RunBackupRequest, reply: v1.RunBackupReply }),

@@ -38,6 +38,7 @@ export function encodeReportReply(reply: ReportReply): Uint8Array {
     ...pulls,
     timeMs: reply.timeMs ?? 0,
     downAfterMs: reply.downAfterMs ?? 0,
+    snapshotBytesPerSecond: reply.snapshotBytesPerSecond ?? 0,
   }).finish();
 }
 
@@ -53,6 +54,7 @@ export function decodeReportReply(bytes: Uint8Array): ReportReply {
     pullAll: m.pullAll,
     timeMs: uint(m.timeMs, "timeMs"),
     downAfterMs: uint(m.downAfterMs, "downAfterMs"),
+    snapshotBytesPerSecond: uint(m.snapshotBytesPerSecond, "snapshotBytesPerSecond"),
   };
 }
 

@@ -131,6 +131,10 @@ function hostOptions(values: NodeHostConfig, parts: HostParts): NodeHostOptions 
     dataDir,
     rttMs,
     labels,
+    limits: {
+      snapshotSendBytesPerSecond: values.snapshotBandwidth,
+      snapshotReceiveBytesPerSecond: values.snapshotBandwidth,
+    },
     master: { nats: bus, reportIntervalMs, peerSilenceMs: peerEvidenceMs, controlSignatures },
     ...(walDir === undefined ? {} : { walDir }),
     ...(hostId === undefined ? {} : { hostId }),

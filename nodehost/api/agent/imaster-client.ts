@@ -58,6 +58,8 @@ export interface MasterClientHost {
    * often enough, whatever its own settings are.
    */
   learnDownAfter?(downAfterMs: number): void;
+  /** Sends, and receives, snapshots at this rate, also those in progress. 0 returns to the `limits` of the host. */
+  setSnapshotRate?(bytesPerSecond: number): void;
 }
 
 /** Creates the client of a host. For a new data directory a first one is created to ask for the deployment. */

@@ -143,6 +143,7 @@ export class NatsMasterClient implements IMasterClient {
     this.#failures = 0;
     if (reply.timeMs) host.learnTime?.(reply.timeMs, askedMs);
     if (reply.downAfterMs) host.learnDownAfter?.(reply.downAfterMs);
+    host.setSnapshotRate?.(reply.snapshotBytesPerSecond ?? 0);
     if (reply.refusal !== undefined) host.refuseDirectory(reply.refusal.code, reply.refusal.detail);
     for (const request of reply.requests) this.#enqueue(request);
     return reply;

@@ -14,14 +14,21 @@ const REST = 2;
  */
 export class RateLimit {
   readonly #env: Pick<Env, "now" | "timers">;
-  readonly #bytesPerSecond: number;
+  readonly #configured: number;
+  #bytesPerSecond: number;
   /** Time at which the bytes that have passed are within the rate again. */
   #freeAtMs = 0;
 
   /** `bytesPerSecond` 0: only the load of the host limits the speed. */
   constructor(env: Pick<Env, "now" | "timers">, bytesPerSecond: number) {
     this.#env = env;
+    this.#configured = bytesPerSecond;
     this.#bytesPerSecond = bytesPerSecond;
+  }
+
+  /** Replaces the configured rate from the next chunk on; 0 returns to it. */
+  override(bytesPerSecond: number): void {
+    this.#bytesPerSecond = bytesPerSecond > 0 ? bytesPerSecond : this.#configured;
   }
 
   /** Resolves when `bytes` more may pass, in the order of the calls; undefined if they may pass at once. */

@@ -1,0 +1,41 @@
+/** Operator command that changes the members and placement rules of future shards. Existing shards keep theirs. */
+import { INITIAL_DEFAULTS } from "../../shared/masters/index.js";
+import type { ReplicaSettings } from "../../shared/types/control.js";
+import { type ShardDefaults, specProblem } from "../db/index.js";
+import { type Audit, auditText, invalid } from "./audit.js";
+import { checkSpec, replaced } from "./create-shards.js";
+import type { OrderContext } from "./host-orders.js";
+
+interface DefaultsRequest extends Audit, ShardDefaults {
+  readonly fields: readonly string[];
+  readonly reset: boolean;
+  readonly dryRun: boolean;
+}
+
+/**
+ * Without a new value it only returns the defaults. Rejects with DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION while
+ * a master may not know defaults.
+ */
+export async function setShardDefaults(
+  { env, master, view }: OrderContext,
+  settings: ReplicaSettings,
+  request: DefaultsRequest,
+) {
+  const why = auditText(request);
+  const before = view.db.shardDefaults ?? INITIAL_DEFAULTS;
+  const defaults = replaced(request.reset ? INITIAL_DEFAULTS : before, request.fields, request);
+  const example = { ...defaults, name: "", app: "kv", region: "", settings };
+  checkSpec(example);
+  const problem = specProblem(example);
+  if (problem !== undefined) invalid(problem);
+  if (!request.dryRun && textOf(defaults) !== textOf(before)) {
+    await master.store.commit({ kind: "setShardDefaults", defaults });
+    const event = { kind: "appendEvent", severity: "info", event: "shard.defaults", subject: "" } as const;
+    await master.store.commit({ ...event, text: `${textOf(defaults)}: ${why}`, atMs: env.wallClockMs() });
+  }
+  return { ...defaults, placement: [...defaults.placement] };
+}
+
+function textOf({ voters, nonVotings, witnesses, placement }: ShardDefaults): string {
+  return [`${voters} voters`, `${nonVotings} non-voters`, `${witnesses} witnesses`, ...placement].join(", ");
+}

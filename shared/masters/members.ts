@@ -1,0 +1,29 @@
+/** The members and placement rules in requests for new shards and for their defaults. */
+
+export const MEMBER_FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
+
+/** The defaults of new shards until an operator sets others. */
+export const INITIAL_DEFAULTS = { voters: 3, nonVotings: 0, witnesses: 0, placement: [] } as const;
+
+interface GivenMembers {
+  readonly voters?: number | undefined;
+  readonly nonVoters?: number | undefined;
+  readonly witnesses?: number | undefined;
+  readonly place?: readonly string[] | undefined;
+}
+
+/**
+ * `fields` names the values that are given, and `defaulted` the others. These carry the initial defaults, because
+ * masters of version 0.1 ignore `defaulted`.
+ */
+export function membersToWire({ voters, nonVoters: nonVotings, witnesses, place: placement }: GivenMembers) {
+  const given = { voters, nonVotings, witnesses, placement };
+  return {
+    voters: voters ?? INITIAL_DEFAULTS.voters,
+    nonVotings: nonVotings ?? INITIAL_DEFAULTS.nonVotings,
+    witnesses: witnesses ?? INITIAL_DEFAULTS.witnesses,
+    placement: [...(placement ?? INITIAL_DEFAULTS.placement)],
+    fields: MEMBER_FIELDS.filter((field) => given[field] !== undefined),
+    defaulted: MEMBER_FIELDS.filter((field) => given[field] === undefined),
+  };
+}
