@@ -10,7 +10,15 @@ import { errorText, isOpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Command } from "../db/index.js";
 import { type FailureDetector, type ObservationImage, registeredHosts } from "../detect/index.js";
-import { DirtyShards, type Plan, type PlanConfig, type PlanMemory, type PlanView, planSliced } from "../plan/index.js";
+import {
+  DirtyShards,
+  type Plan,
+  type PlanConfig,
+  type PlanMemory,
+  type PlannerAnswer,
+  type PlanView,
+  planSliced,
+} from "../plan/index.js";
 import type { BootstrapGuard } from "./bootstrap-guard.js";
 import { EventDetector } from "./event-detector.js";
 import { EventLog } from "./event-log.js";
@@ -75,6 +83,7 @@ export class LeaderLoop {
   readonly #log: EventLog;
   readonly #dirtyShards = new DirtyShards();
   readonly #leaderOrders: LeaderOrders;
+  #planner: PlannerAnswer | undefined;
   #planMs = 0;
   /** The next plan starts after `GATHER_MS`, because the last one committed commands. Never twice in a row. */
   #goesOn = false;
@@ -110,6 +119,11 @@ export class LeaderLoop {
   orderLeader(shardId: ShardId, replicaId: ReplicaId): void {
     this.#leaderOrders.add(shardId, replicaId);
     this.poke();
+  }
+
+  /** Sets PlanView.planner from the next cycle on, until this leadership ends. */
+  setPlannerAnswer(answer: PlannerAnswer): void {
+    this.#planner = answer;
   }
 
   /** Starts a cycle soon, because something changed. */
@@ -213,6 +227,7 @@ export class LeaderLoop {
       balanceUntilMs: this.#balanceUntilMs,
       refusals: dispatcher.refusals,
       leaderOrders: this.#leaderOrders.open(image),
+      planner: this.#planner,
       wallClockMs: env.wallClockMs(),
     };
   }
@@ -230,6 +245,7 @@ export class LeaderLoop {
     this.#memory = new Map();
     this.#dirtyShards.clear();
     this.#leaderOrders.clear();
+    this.#planner = undefined;
     this.#eventDetector.clear();
     this.#log.clear();
     this.#notInitialised = "";

@@ -175,8 +175,8 @@ export class PlanContext {
 
   /** Reason why balancing leaves the shard alone; empty = it does not. */
   heldBack(shard: ShardRecord): string {
-    const isBalanced = shard.spec.placement.length === 0 || this.rules(shard.spec).balanced;
-    return isBalanced ? this.holdOf(shard) : "its rule is balance=off";
+    const isBalanced = shard.spec.placement.length === 0 || this.rules(shard.spec).balance === "on";
+    return isBalanced ? this.holdOf(shard) : `its rule is balance=${this.rules(shard.spec).balance}`;
   }
 
   /** True if the replica's state differs from the majority's. It must not serve, and nothing may be copied from it. */

@@ -17,7 +17,7 @@ export {
 export { type OrderedLeader, orderLeader } from "./orders/leader-move.js";
 export { type MoveOrder, type OrderedMove, orderMove } from "./orders/replica-move.js";
 export { diskWarning } from "./placement/disk-load.js";
-export { rulesProblem } from "./placement/placement-rules.js";
+export { hasPlanner, rulesProblem } from "./placement/placement-rules.js";
 export { plan, planSliced } from "./plan.js";
 export { orderRestore, type RestoreOrder, SOURCE } from "./repair/restore.js";
 export { judge, type StateAnswer, type Verdict } from "./repair/state-verdict.js";
@@ -35,6 +35,7 @@ export {
   type PlanConfig,
   type PlanMemory,
   type PlannedAction,
+  type PlannerAnswer,
   type PlanView,
   type Reason,
   type ShardHealth,

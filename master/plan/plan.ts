@@ -5,8 +5,8 @@
  *
  * Order of actions: registry and confirmed membership → create → restart in place → continue open operations → open new
  * operations, smallest margin first → move leaders off hosts that are taken out of use → stop and remove zombies
- * (replicas that are not members) → balance. Without a connection to the bus it plans nothing; DetectorView describes
- * the other restrictions.
+ * (replicas that are not members) → follow the operator's planner module → balance. Without a connection to the bus it
+ * plans nothing; DetectorView describes the other restrictions.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Command, type ConfirmEntry, isReplicaId, type ShardRecord } from "../db/index.js";
@@ -17,6 +17,7 @@ import { Forgetting } from "./deleted-shards.js";
 import { registrations } from "./host-registration.js";
 import { missingShards } from "./keyspaces.js";
 import { orderedLeaders } from "./orders/leader-move.js";
+import { followPlanner } from "./orders/planner-moves.js";
 import { commit } from "./repair/host-requests.js";
 import { isQuiet } from "./settled.js";
 import { passShard, type ShardPass } from "./shard-rules.js";
@@ -81,6 +82,8 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   }
   if (ctx.slow.tooMany !== "") notDone.push({ shardId: 0, text: ctx.slow.tooMany });
   yield;
+  if (view.planner?.problem) notDone.push({ shardId: 0, text: view.planner.problem });
+  const followed = replicaIds(view).length > 0 ? [] : yield* followPlanner(ctx, statuses);
   const balanced = yield* balance(ctx, wanting.length > 0 || ctx.repairsOpen > 0);
   notDone.push(...balanced.notDone);
   const actions: PlannedAction[] = [
@@ -95,6 +98,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
     ...leaving,
     ...passes.flatMap((p) => p.zombies),
     ...forgetting.actions(),
+    ...followed,
     ...balanced.actions,
   ];
   const allowed = view.observeOnly === "" ? actions : actions.filter(isWatching);

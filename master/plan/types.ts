@@ -1,6 +1,7 @@
 /** Input and output types of the planner. They are values only; the planner keeps no state between calls. */
 import type { HostRequest, HostResult } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
+import type { ShardPlacement } from "../../shared/types/placement.js";
 import type { Command, MasterView } from "../db/index.js";
 import type { DetectorView, DetectTiming, ObservationView } from "../detect/index.js";
 
@@ -66,6 +67,14 @@ export function derivePlanConfig(timing: DetectTiming): PlanConfig {
  */
 export type PlanMemory = ReadonlyMap<string, number>;
 
+/** The latest result of the operator's planner module. */
+export interface PlannerAnswer {
+  /** At most one for each shard. */
+  readonly placements: readonly ShardPlacement[];
+  /** Why the module gave no valid answer; empty = it did. */
+  readonly problem: string;
+}
+
 export interface PlanView {
   readonly db: MasterView;
   readonly detector: DetectorView;
@@ -88,6 +97,7 @@ export interface PlanView {
   readonly refusals: ReadonlyMap<string, HostResult>;
   /** Replicas to which operators ordered the leadership of their shards. Default: none. */
   readonly leaderOrders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
+  readonly planner?: PlannerAnswer | undefined;
   /** Used for timestamps that people read, and for the end of maintenance. */
   readonly wallClockMs: number;
 }

@@ -8,9 +8,12 @@ export type {
   ManagedShard,
   MasterEvent,
   MasterOperation,
+  Planner,
+  PlannerInput,
   ShardSelection,
 } from "../../shared/masters/index.js";
 export type { RegistryChange, RegistryHost, RegistryShard, ShardSlots } from "../../shared/types/control.js";
+export type { ShardPlacement } from "../../shared/types/placement.js";
 export type { SessionState } from "../../shared/types/session.js";
 export type { WatchedValue } from "../../shared/types/watched-value.js";
 export {

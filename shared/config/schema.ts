@@ -97,6 +97,7 @@ const master = {
   spareMasters: masterList
     .optional()
     .describe("host:port of masters that take the place of lost ones by themselves; start them like the others"),
+  planner: file("a module").describe("module whose function plan places the shards with the rule balance=planner"),
   backupDir: text("expected an absolute path")
     .refine((path) => path.startsWith("/"), { error: "expected an absolute path" })
     .optional()

@@ -17,6 +17,7 @@ import {
 import { assert } from "../../shared/assert.js";
 import type { HostRequest, HostResult } from "../../shared/types/control.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
+import type { ShardPlacement } from "../../shared/types/placement.js";
 import { CONFIG, DEPLOYMENT, specOf, WorldHost, WorldModel } from "./planner-data-plane.js";
 
 export { specOf, TIMING } from "./planner-data-plane.js";
@@ -44,6 +45,8 @@ export class World extends WorldModel {
   term = 1;
   balanceUntilMs = Number.POSITIVE_INFINITY;
   leaderOrders: ReadonlyMap<ShardId, ReplicaId> = new Map();
+  /** The answer of the planner module. */
+  placements: readonly ShardPlacement[] = [];
   /** All commands, and all requests that reached a host, for assertions. */
   readonly commands: Command[] = [];
   readonly requests: HostRequest[] = [];
@@ -160,6 +163,7 @@ export class World extends WorldModel {
       memory: master.memory,
       refusals: master.refusals,
       leaderOrders: this.leaderOrders,
+      planner: { placements: this.placements, problem: "" },
       wallClockMs: this.nowMs,
     };
   }

@@ -4,13 +4,14 @@
  * and logs that once.
  */
 
+import { existsSync } from "node:fs";
 import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
 import { portAbove, withPortOf } from "../../../shared/codec/host-port.js";
 import { addressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { type AdminService, startAdminService } from "../../api/index.js";
+import { type AdminService, PlannerRounds, startAdminService } from "../../api/index.js";
 import { createDashboard, type MasterPage } from "../../dashboard/index.js";
 import { deriveTiming } from "../../detect/index.js";
 import {
@@ -29,6 +30,7 @@ import { programVersion } from "../version.js";
 import { askMasters } from "./find-shard-zero.js";
 import { startHttp } from "./http-server.js";
 import { updateMasterMetrics } from "./master-metrics.js";
+import { PlannerProcess } from "./planner-process.js";
 import { ProcessLife } from "./process-life.js";
 import { busOf, listenOption, processEnv } from "./process-setup.js";
 
@@ -138,6 +140,7 @@ async function openMaster(context: MasterContext): Promise<void> {
   life.defer(() => api.close());
   const schedules = new Schedules(env, master, schedulesOf(values));
   life.defer(() => schedules.close());
+  startPlanner(life, master, values.planner);
   life.becomeReady();
   const { replicaId } = master;
   const apiAddress = withPortOf(addresses.apiAddress ?? raftAddress, api.address);
@@ -149,6 +152,15 @@ async function openMaster(context: MasterContext): Promise<void> {
   }
   const listens = [`raft ${raftAddress}`, `api ${apiAddress}`, httpAddress && `http ${httpAddress}`];
   output.line(`master ${replicaId} of deployment ${deploymentId} ready: ${listens.filter(Boolean).join(", ")}`);
+}
+
+/** A missing module is only a warning, because the deployment needs this master for its quorum and for repairs. */
+function startPlanner(life: ProcessLife, master: Master, path: string | undefined): void {
+  if (path !== undefined && !existsSync(path)) {
+    master.options.env.logger.warn({ planner: path }, "the planner module does not exist: copy it to this master");
+  }
+  const rounds = new PlannerRounds(master, path === undefined ? undefined : new PlannerProcess(path));
+  life.defer(async () => rounds.close());
 }
 
 /**

@@ -45,7 +45,7 @@ export function orderLeader(view: PlanView, shardId: ShardId, hostId: HostId): O
 }
 
 /** Empty = the member may lead. */
-function whyNotLead(ctx: PlanContext, { shard, voters }: LedShard, target: MemberFacts): string {
+export function whyNotLead(ctx: PlanContext, { shard, voters }: LedShard, target: MemberFacts): string {
   const { hostId } = target;
   if (!target.live)
     return target.condition === "running" ? `it lags at index ${target.match}` : `it is ${target.condition}`;
@@ -84,14 +84,16 @@ export function orderedLeaders(ctx: PlanContext): Ordered {
     const why = whyNotLead(ctx, facts, target);
     if (why !== "") notDone.push({ shardId, text: `${text}: ${why}` });
     if (why !== "" || !ctx.takeTransfer(hostId, target.hostId)) continue;
-    const wish = { ctx, shard: facts.shard, hostId, replicaId, text, key: "order" };
+    // A host executes a request id once. The shard's term gives a later order for the same replica another id.
+    const wish = { ctx, shard: facts.shard, hostId, replicaId, text, key: `order.${info.term}` };
     const action = repeated(wish, { kind: "transferLeader", replicaId });
     if (action !== undefined) actions.push(action);
   }
   return { actions, notDone };
 }
 
-function ledShard(ctx: PlanContext, shardId: ShardId): LedShard | undefined {
+/** Undefined if the shard is deleted, held, or without a leader. */
+export function ledShard(ctx: PlanContext, shardId: ShardId): LedShard | undefined {
   const shard = ctx.view.db.shards.get(shardId);
   if (shard?.confirmed === undefined || shard.tombstone || ctx.holdOf(shard) !== "") return undefined;
   const facts: ShardFacts = shardFacts(ctx, shard, shard.confirmed);

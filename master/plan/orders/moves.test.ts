@@ -204,3 +204,13 @@ test("a leadership is refused where the planner would take it away again", () =>
   assert.notEqual(leaderHost(world, 2), other);
   assert.ok(world.lastPlan?.notDone.some(({ text }) => /as ordered: the host is in maintenance/.test(text)));
 });
+
+test("a leadership that is ordered back and forth moves without a retry each time", () => {
+  const world = World.ready(3, [{}]);
+  settled(world);
+  for (const hostId of ["h1", "h2", "h1", "h2", "h1"]) {
+    world.leaderOrders = new Map([[1, orderLeader(world.view(), 1, hostId).replicaId]]);
+    world.run(3 * CONFIG.retryMs);
+    assert.equal(leaderHost(world), hostId);
+  }
+});

@@ -45,8 +45,10 @@ test("balancing leaves such shards alone, orders move them, and lost members are
   for (const shardId of world.shards.keys()) assert.ok(!placesOf(world, shardId).includes("h3"));
 });
 
-test("the rule has one form", () => {
-  const problem = (rule: string) => rulesProblem({ voters: 3, nonVotings: 0, placement: [rule] });
+test("the rule is balance=off or balance=planner, and never both", () => {
+  const problem = (...placement: string[]) => rulesProblem({ voters: 3, nonVotings: 0, placement });
   assert.equal(problem("balance=off"), undefined);
+  assert.equal(problem("balance=planner"), undefined);
+  assert.match(problem("balance=planner", "balance=off") ?? "", /another rule for balance/);
   assert.match(problem("balance=on") ?? "", /expected balance=off/);
 });

@@ -95,7 +95,7 @@ function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveOrder): Order
 }
 
 /** Empty = the move is allowed. */
-function whyForbidden(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, host: HostRecord): string {
+export function whyForbidden(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, host: HostRecord): string {
   const { shard, voters } = facts;
   const { spec, shardId, dataSets } = shard;
   const { role, replicaId } = victim;
@@ -134,7 +134,9 @@ function isWantedThere(
 /** Empty = the shard is spread over machines, zones and labels as well as before. */
 function whyWorse(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, { hostId }: HostRecord): string {
   const { spec } = facts.shard;
-  if (!ctx.rules(spec).balanced) return "";
+  const { balance } = ctx.rules(spec);
+  if (balance === "off") return "";
+  if (balance === "planner") return "the shard has the rule balance=planner, so the planner module may move it back";
   const about = { spec, role: victim.role, staying: stayingHosts(facts, victim) };
   if (compareRanks(spreadCost(ctx, about, hostId), spreadCost(ctx, about, victim.hostId)) <= 0) return "";
   return `on ${hostId} it shares a label, machine, zone or region with more members than on ${victim.hostId}`;
@@ -147,7 +149,7 @@ interface Move {
   readonly atMs: number;
 }
 
-function openMove({ shard, membership }: ShardFacts, { victim, host, why, atMs }: Move): Command {
+export function openMove({ shard, membership }: ShardFacts, { victim, host, why, atMs }: Move): Command {
   const { shardId, dataSets } = shard;
   const { replicaId, hostId, role } = victim;
   const place = { replicaId: 0, hostId: host.hostId, dataSetId: host.dataSetId };

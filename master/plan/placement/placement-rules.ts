@@ -11,6 +11,7 @@
  *   leader=zone=a    prefers a leader on a host that matches.
  *   balance=off      balancing moves neither replicas nor leaders, because a program of the operator's does. Repairs
  *                    and drains go on.
+ *   balance=planner  the same, and the operator's planner module decides (orders/planner-moves.ts).
  *
  * The planner ignores rules that cannot be parsed, so the admin API must check them first.
  */
@@ -33,6 +34,8 @@ export interface GroupRule {
   readonly filters: readonly HostFilter[];
 }
 
+type Balance = "on" | "off" | "planner";
+
 export interface PlacementRules {
   readonly vary: readonly VaryRule[];
   readonly voters: readonly HostFilter[];
@@ -42,8 +45,8 @@ export interface PlacementRules {
   readonly cover: readonly (readonly HostFilter[])[];
   /** Undefined: every voter may lead. */
   readonly leader: readonly HostFilter[] | undefined;
-  /** False with the rule `balance=off`. */
-  readonly balanced: boolean;
+  /** "on" without a rule `balance`. */
+  readonly balance: Balance;
 }
 
 const GROUP = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
@@ -64,7 +67,7 @@ export function parseRules(texts: readonly string[]): Parsed {
     groups: [] as GroupRule[],
     cover: [] as (readonly HostFilter[])[],
     leader: undefined as readonly HostFilter[] | undefined,
-    balanced: true,
+    balance: "on" as Balance,
   };
   const problems: string[] = [];
   for (const text of texts) {
@@ -81,7 +84,7 @@ interface Building {
   groups: GroupRule[];
   cover: (readonly HostFilter[])[];
   leader: readonly HostFilter[] | undefined;
-  balanced: boolean;
+  balance: Balance;
 }
 
 function parseRule(text: string, into: Building): string | undefined {
@@ -92,10 +95,7 @@ function parseRule(text: string, into: Building): string | undefined {
   if (name === "vary") return parseVary(rest, into);
   if (name === "member") return parseMember(rest, into);
   if (name.startsWith("replica:")) return parseGroup(name.slice("replica:".length), rest, into);
-  if (name === "balance") {
-    into.balanced = rest !== "off";
-    return into.balanced ? "expected balance=off" : undefined;
-  }
+  if (name === "balance") return parseBalance(rest, into);
   if (name !== "cover" && name !== "leader") return "expected vary, member, replica:<group>, cover, leader or balance";
   const filters = parseFilters(rest.split(";"));
   if (typeof filters === "string") return filters;
@@ -103,6 +103,18 @@ function parseRule(text: string, into: Building): string | undefined {
   else if (into.leader !== undefined) return "there is another rule for leaders";
   else into.leader = filters;
   return undefined;
+}
+
+function parseBalance(rest: string, into: Building): string | undefined {
+  if (rest !== "off" && rest !== "planner") return "expected balance=off or balance=planner";
+  if (into.balance !== "on") return "there is another rule for balance";
+  into.balance = rest;
+  return undefined;
+}
+
+/** True if the operator's planner module places the shard. */
+export function hasPlanner({ placement }: Pick<ShardSpec, "placement">): boolean {
+  return placement.includes("balance=planner") || placement.includes("placement:balance=planner");
 }
 
 function parseVary(rest: string, into: Building): string | undefined {

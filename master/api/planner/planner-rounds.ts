@@ -1,0 +1,150 @@
+/**
+ * On the leading master, asks the operator's planner module once per report interval and gives its answer to the leader
+ * loop.
+ *
+ * Invariants: the loop never waits for the module. An answer counts only under the leadership that asked for it, and
+ * only until the module fails. A series of failures is one event.
+ */
+import { durationText } from "../../../shared/codec/duration.js";
+import type { TimerHandle } from "../../../shared/env/env.js";
+import { errorText } from "../../../shared/errors.js";
+import { hostFromWire, type ManagedShard, type PlannerInput, shardFromWire } from "../../../shared/masters/index.js";
+import type { ShardRecord } from "../../db/index.js";
+import type { Master } from "../../loop/index.js";
+import { hasPlanner, type PlannerAnswer, type PlanView } from "../../plan/index.js";
+import type { Leading } from "../leading.js";
+import { shardOf, stateOfShard } from "../shard-views.js";
+import { inSlices, type Sliced } from "../time-slices.js";
+import { hostList } from "../views.js";
+import { checkAnswer } from "./check-answer.js";
+
+/** Runs a planner module. */
+export interface PlannerRunner {
+  /** One call at a time. The result is not checked, and may never come. */
+  ask(input: PlannerInput): Promise<unknown>;
+  /** Ends the module, whatever it is doing. The next call loads it again. */
+  stop(): void;
+}
+
+const ANSWER_MS = 10_000;
+const INTERVALS_AFTER_FAILURE = 10;
+const RECORDS_PER_SLICE = 4_096;
+const SHARDS_PER_SLICE = 128;
+const NOTHING: PlannerAnswer = { placements: [], problem: "" };
+
+export class PlannerRounds {
+  readonly #master: Master;
+  readonly #runner: PlannerRunner | undefined;
+  /** The next round, or the deadline of the current one. */
+  #timer: TimerHandle | undefined;
+  #closed = false;
+  /** The shards with the rule, at this revision of shard 0. */
+  #chosen: { readonly revision: number; readonly shards: readonly ShardRecord[] } = { revision: -1, shards: [] };
+
+  /** Without a runner it only reports shards that need one. */
+  constructor(master: Master, runner: PlannerRunner | undefined) {
+    this.#master = master;
+    this.#runner = runner;
+    this.#schedule(1);
+  }
+
+  close(): void {
+    this.#closed = true;
+    this.#timer?.cancel();
+    this.#runner?.stop();
+  }
+
+  #schedule(intervals: number): void {
+    if (this.#closed) return;
+    const { env, timing } = this.#master.options;
+    this.#timer = env.timers.after(intervals * timing.reportIntervalMs, () => {
+      this.#round().then(
+        ({ problem }) => this.#schedule(problem === "" ? 1 : INTERVALS_AFTER_FAILURE),
+        (error: unknown) => {
+          env.logger.warn({ error: errorText(error) }, "a round of the planner module ended early; it is repeated");
+          this.#schedule(1);
+        },
+      );
+    });
+  }
+
+  async #round(): Promise<PlannerAnswer> {
+    const { loop, options } = this.#master;
+    const view = loop.view();
+    const plan = loop.lastPlan;
+    // Without the reports of all hosts the module would decide on wrong facts.
+    if (view === undefined || plan === undefined || !view.detector.mayPlan) {
+      loop.setPlannerAnswer(NOTHING);
+      this.#runner?.stop();
+      return NOTHING;
+    }
+    const shards = await inSlices(options.env.timers, this.#shardsOf({ view, plan }));
+    const answer = shards.length === 0 || this.#closed ? NOTHING : await this.#ask(view, shards);
+    if (shards.length === 0 || answer.problem !== "") this.#runner?.stop();
+    if (this.#closed || loop.fence?.term !== view.masterTerm) return NOTHING;
+    loop.setPlannerAnswer(answer);
+    if (shards.length > 0) await this.#record(answer);
+    return answer;
+  }
+
+  *#shardsOf(leading: Leading): Sliced<ManagedShard[]> {
+    const { db } = leading.view;
+    if (db.revision !== this.#chosen.revision) {
+      const found: ShardRecord[] = [];
+      let count = 0;
+      for (const shard of db.shards.values()) {
+        if (!shard.tombstone && hasPlanner(shard.spec)) found.push(shard);
+        count += 1;
+        if (count % RECORDS_PER_SLICE === 0) yield;
+      }
+      this.#chosen = { revision: db.revision, shards: found.sort((a, b) => a.shardId - b.shardId) };
+    }
+    const shards: ManagedShard[] = [];
+    for (const shard of this.#chosen.shards) {
+      shards.push(shardFromWire(shardOf(leading.view, shard, stateOfShard(leading, shard.shardId))));
+      if (shards.length % SHARDS_PER_SLICE === 0) yield;
+    }
+    return shards;
+  }
+
+  async #ask(view: PlanView, shards: readonly ManagedShard[]): Promise<PlannerAnswer> {
+    const { timers } = this.#master.options.env;
+    if (this.#runner === undefined) return this.#failed("is missing: start every master with --planner");
+    const input = { hosts: hostList(view).hosts.map(hostFromWire), shards };
+    const late = new Promise<never>((_, reject) => {
+      this.#timer = timers.after(ANSWER_MS, () => reject(new Error(`no answer within ${durationText(ANSWER_MS)}`)));
+    });
+    try {
+      const answer = await Promise.race([this.#runner.ask(input), late]);
+      return { placements: await inSlices(timers, checkAnswer(answer, input)), problem: "" };
+    } catch (error) {
+      const line = errorText(error)
+        .slice(0, 300)
+        .replace(/[\p{Cc}\p{Cf}\p{Cs}]+/gu, " ");
+      return this.#failed(`failed: ${line}`);
+    } finally {
+      this.#timer?.cancel();
+    }
+  }
+
+  #failed(how: string): PlannerAnswer {
+    return { placements: [], problem: `${this.#name} ${how}; shards with balance=planner are only repaired` };
+  }
+
+  get #name(): string {
+    return `the planner of master ${this.#master.replicaId}`;
+  }
+
+  /** Compares with the last event in shard 0, so that a new leader also ends the failure of its predecessor. */
+  async #record({ problem }: PlannerAnswer): Promise<void> {
+    const { store, options } = this.#master;
+    const last = store.view().events.findLast(({ kind }) => kind.startsWith("planner."));
+    const hadFailed = last?.kind === "planner.failed";
+    const base = { kind: "appendEvent", subject: "", atMs: options.env.wallClockMs() } as const;
+    if (problem !== "" && !hadFailed) {
+      await store.commit({ ...base, severity: "warning", event: "planner.failed", text: problem });
+    } else if (problem === "" && hadFailed) {
+      await store.commit({ ...base, severity: "info", event: "planner.recovered", text: `${this.#name} answers` });
+    }
+  }
+}

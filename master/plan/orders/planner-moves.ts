@@ -1,0 +1,128 @@
+/**
+ * Moves shards with the rule `balance=planner` towards the placements of the operator's planner module, one replica or
+ * leadership at a time. The status of a shard says why a step is not taken.
+ *
+ * Invariants: a step passes the checks of an operator's order, and the limits of balancing. Only healthy shards move,
+ * and the numbers of members never change. A replica or leadership does not return to a host within `coolMs`, so a
+ * module that changes its mind all the time causes a limited number of copies and elections.
+ */
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import type { ShardPlacement } from "../../../shared/types/placement.js";
+import type { HostRecord } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import { repeated } from "../housekeeping.js";
+import { isLow } from "../placement/disk-room.js";
+import { hasPlanner } from "../placement/placement-rules.js";
+import { commit } from "../repair/host-requests.js";
+import type { MemberFacts } from "../shard-status.js";
+import type { PlannedAction, ShardStatus } from "../types.js";
+import type { LedShard } from "./changeable.js";
+import { ledShard, whyNotLead } from "./leader-move.js";
+import { openMove, whyForbidden } from "./replica-move.js";
+
+const SHARDS_PER_SLICE = 32;
+
+/** An action, or the reason against it; undefined = nothing is to do. */
+type Step = PlannedAction | string | undefined;
+
+/** Adds the reasons against steps to `statuses`. */
+export function* followPlanner(
+  ctx: PlanContext,
+  statuses: Map<ShardId, ShardStatus>,
+): Generator<void, PlannedAction[], undefined> {
+  const actions: PlannedAction[] = [];
+  if (!ctx.mayPlan) return actions;
+  for (const [i, wanted] of (ctx.view.planner?.placements ?? []).entries()) {
+    if (i % SHARDS_PER_SLICE === 0) yield;
+    const { shardId } = wanted;
+    const status = statuses.get(shardId);
+    if (status !== undefined && status.health !== "healthy") continue;
+    const facts = ledShard(ctx, shardId);
+    if (facts === undefined || facts.shard.operationId !== 0 || !hasPlanner(facts.shard.spec)) continue;
+    const reasons: string[] = [];
+    for (const step of stepsOf(ctx, facts, wanted)) {
+      if (typeof step === "string") reasons.push(`the planner wants ${step}`);
+      if (typeof step !== "object") continue;
+      actions.push(step);
+      break;
+    }
+    if (reasons.length === 0) continue;
+    const waiting = [status?.waiting, ...reasons].filter(Boolean).join("; ");
+    const doing = status?.doing ?? "";
+    statuses.set(shardId, { shardId, health: "healthy", unavailable: false, margin: facts.margin, doing, waiting });
+  }
+  return actions;
+}
+
+/** Lazy, because a step that is taken counts against the limits. */
+function* stepsOf(ctx: PlanContext, facts: LedShard, wanted: ShardPlacement): Generator<Step> {
+  const why = wanted.reason ? `${wanted.reason} (by the planner)` : "by the planner";
+  yield move(ctx, facts, { name: "voters", members: facts.voters, hostIds: wanted.voters, why });
+  yield move(ctx, facts, { name: "witnesses", members: facts.witnesses, hostIds: wanted.witnesses, why });
+  yield move(ctx, facts, { name: "non-voters", members: facts.nonVotings, hostIds: wanted.nonVoters, why });
+  if (wanted.leader !== undefined) yield lead(ctx, facts, wanted.leader, why);
+}
+
+/** The members of one role, and the hosts on which they are wanted. */
+interface Group {
+  readonly name: string;
+  readonly members: readonly MemberFacts[];
+  readonly hostIds: readonly HostId[] | undefined;
+  readonly why: string;
+}
+
+function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }: Group): Step {
+  if (hostIds === undefined) return undefined;
+  if (hostIds.length !== members.length) return `${hostIds.length} ${name}: the shard has ${members.length}`;
+  const { shardId } = facts.shard;
+  const leaving = members.filter((m) => !hostIds.includes(m.hostId));
+  const empty = hostIds.filter((hostId) => !members.some((m) => m.hostId === hostId));
+  let refusal: string | undefined;
+  // Tries every pair, because a strict rule may allow a host only in exchange for the member of the same zone.
+  for (const host of empty.flatMap((hostId) => ctx.view.db.hosts.get(hostId) ?? [])) {
+    for (const victim of leaving) {
+      const against = whyLater(ctx, facts, victim, host) || whyForbidden(ctx, facts, victim, host);
+      if (against !== "") {
+        refusal ??= `a replica on ${host.hostId}: ${against}`;
+        continue;
+      }
+      ctx.noteNewMove(victim.hostId, host.hostId);
+      ctx.noteCool(`left.${shardId}.${victim.hostId}`);
+      const command = openMove(facts, { victim, host, why, atMs: ctx.view.wallClockMs });
+      return commit(shardId, command, `replica ${victim.replicaId} is to move to ${host.hostId}: ${why}`);
+    }
+  }
+  return refusal;
+}
+
+/** Empty = the move need not wait. */
+function whyLater(ctx: PlanContext, { shard }: LedShard, victim: MemberFacts, { hostId }: HostRecord): string {
+  const { shardId, failure } = shard;
+  const { coolMs, retryMaxMs } = ctx.view.config;
+  if (failure !== undefined && !ctx.held(`planner.failed.${shardId}.${failure.count}`, retryMaxMs)) {
+    return `the last operation failed (${failure.reason})`;
+  }
+  if (ctx.repairsOpen > 0) return "repairs come first";
+  if (ctx.cooling(`left.${shardId}.${hostId}`, coolMs)) return "one has just left this host";
+  if (isLow(ctx, hostId)) return "the disk is nearly full";
+  return ctx.mayMove(victim.hostId, hostId) ? "" : "the limit of concurrent moves is reached";
+}
+
+function lead(ctx: PlanContext, facts: LedShard, hostId: HostId, why: string): Step {
+  const { shard, leader } = facts;
+  if (leader.hostId === hostId) return undefined;
+  const { coolMs } = ctx.view.config;
+  const wish = `the leader on ${hostId}`;
+  const target = facts.voters.find((m) => m.hostId === hostId);
+  if (target === undefined) return `${wish}: the shard has no voter there`;
+  if (ctx.cooling(`lead.${shard.shardId}`, coolMs)) return `${wish}: the leader was chosen a short time ago`;
+  if (ctx.cooling(`led.${shard.shardId}.${hostId}`, coolMs)) return `${wish}: it has just left this host`;
+  const against = whyNotLead(ctx, facts, target);
+  if (against !== "") return `${wish}: ${against}`;
+  if (!ctx.takeTransfer(leader.hostId, hostId)) return `${wish}: the limit of concurrent transfers is reached`;
+  ctx.noteCool(`led.${shard.shardId}.${leader.hostId}`);
+  const { replicaId } = target;
+  const text = `replica ${replicaId} on ${hostId} is to lead: ${why}`;
+  const key = `planner.${leader.info.term}`;
+  return repeated({ ctx, shard, hostId: leader.hostId, replicaId, text, key }, { kind: "transferLeader", replicaId });
+}
