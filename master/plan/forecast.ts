@@ -171,18 +171,22 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
   const taken = hostsHolding(ctx, facts);
   const staying = facts.members.map((m) => m.hostId);
   const { lines, against } = moveUnfit({ ctx, facts, spec, taken, staying });
-  const { wanted: readers } = readersOf(ctx, { ...shard, spec }, confirmed);
+  const readers = readersOf(ctx, { ...shard, spec }, confirmed);
   const counts = [
     ["voter", facts.voters.length, spec.voters],
     ["witness", facts.witnesses.length, spec.witnesses],
-    ["nonVoting", facts.nonVotings.length, readers],
+    ["nonVoting", facts.nonVotings.length, readers.wanted],
   ] as const;
   for (const [role, has, wanted] of counts) {
-    if (has > wanted) lines.push(`${has - wanted} of ${has} members of role ${role} leave`);
-    for (let n = has; n < wanted; n++) {
-      const placement = placeReplica(ctx, { role, shardId, spec, taken, staying, avoid: "", limited: false });
+    const leaving = role === "nonVoting" ? readers.surplus.length : Math.max(0, has - wanted);
+    if (leaving > 0) lines.push(`${leaving} of ${has} members of role ${role} leave`);
+    for (let n = has - leaving; n < wanted; n++) {
+      const slot = role === "nonVoting" ? readers.missing.at(n - wanted) : undefined;
+      const placement = placeReplica(ctx, { role, slot, shardId, spec, taken, staying, avoid: "", limited: false });
       if (!("place" in placement)) {
-        tellUnplaced({ lines, against }, `${wanted - n} of role ${role} have no place`, placement);
+        // A group may be defined before hosts with its labels join.
+        const temporary = placement.temporary || (slot?.filters.length ?? 0) > 0;
+        tellUnplaced({ lines, against }, `${wanted - n} of role ${role} have no place`, { ...placement, temporary });
         break;
       }
       const { hostId } = placement.place;

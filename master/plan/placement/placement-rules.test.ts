@@ -68,7 +68,7 @@ test("rules as text: valid ones are parsed, errors in the others are named", () 
       ],
     ],
     leader: [{ key: "geo:zone", value: "a" }],
-    balanced: false,
+    balance: "off",
   });
   const wrong = [
     "zone",
@@ -276,4 +276,20 @@ test("leader: also holds while hosts lead equally many shards", () => {
     world.runUntil(() => ledIn() === zones.join(), LONG_MS),
     ledIn(),
   );
+});
+
+test("the preview of a group of non-voting members names a host that fits its rule", () => {
+  const world = zoned("aaabcd");
+  world.createShard({ placement: ["member=3;zone=a", "replica:read=1;zone=d"] });
+  settled(world);
+  const shard = world.state.shards.get(1) ?? assert.fail();
+  const preview = (zone: string): string => {
+    const spec = { ...shard.spec, placement: [`replica:read=1;zone=${zone}`] };
+    assert.equal(rulesProblem(spec), undefined, "the group needs no number of non-voters");
+    return placeChange(world.view(), shard, spec).lines.join("; ");
+  };
+  assert.match(preview("b"), /^1 of 1 members of role nonVoting leave; .* as on h4$/);
+  assert.match(preview("c"), /as on h5$/);
+  assert.equal(preview("d"), "no member comes or goes");
+  assert.match(preview("e"), /no place yet: .*without zone=e/);
 });
