@@ -5,7 +5,9 @@
  * ended.
  * V8, for shards that lost their quorum of data, is in scenarios.test.ts.
  */
+
 import type { ShardRecord } from "../../master/db/index.js";
+import { hasPlanner } from "../../master/plan/index.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import { type Ledger, textOf } from "./ledger.js";
@@ -114,7 +116,8 @@ export interface Need {
 export function movedTooMuch(sight: CalmSight, needs: ReadonlyMap<ShardId, Need>): string {
   for (const { shardId, spec } of records(sight) ?? []) {
     const need = needs.get(shardId);
-    if (need === undefined) continue;
+    // The last answer of the planner module may outlive the faults.
+    if (need === undefined || hasPlanner(spec)) continue;
     const count = need.count + Math.max(0, spec.voters - need.before.size);
     const fresh = [...(sight.ledger.newest(shardId)?.voters.keys() ?? [])].filter((id) => !need.before.has(id));
     if (fresh.length > count) return `V5: shard ${shardId} got ${fresh.length} new voters, ${count} would do`;

@@ -54,6 +54,10 @@ export class Ledger {
   applied(hostId: HostId, shardId: ShardId): MembershipSeen | undefined {
     const now = this.#membershipOn(hostId, shardId);
     if (now === undefined) return undefined;
+    const { lineage } = this.#newest.get(shardId) ?? now;
+    if (now.lineage < lineage) return undefined;
+    // A restored shard begins a new history.
+    if (now.lineage > lineage) for (const old of [this.#memberships, this.#newest, this.#commits]) old.delete(shardId);
     const known = this.#memberships.get(shardId) ?? new Map<Index, Membership>();
     this.#memberships.set(shardId, known);
     const same = known.get(now.configChangeIndex);
@@ -66,6 +70,12 @@ export class Ledger {
     if (newest !== undefined && newest.configChangeIndex > now.configChangeIndex) return undefined;
     this.#newest.set(shardId, now);
     return { shardId, before: newest, now };
+  }
+
+  /** Records the first membership of a restored shard, which no replica applies as a change. */
+  elected(hostId: HostId, shardId: ShardId): void {
+    const lineage = this.#membershipOn(hostId, shardId)?.lineage ?? 0;
+    if (lineage > (this.newest(shardId)?.lineage ?? 0)) this.applied(hostId, shardId);
   }
 
   #membershipOn(hostId: HostId, shardId: ShardId): Membership | undefined {

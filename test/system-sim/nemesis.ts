@@ -48,6 +48,7 @@ export class Nemesis {
     if (options.goneForever) this.#after(this.#pick(40) * options.rttMs, () => this.#bury());
     // Begins with a fault that needs a repair, so that the other faults happen during it.
     else this.#try(OPENINGS[world.random.int(OPENINGS.length)] ?? "longCrash");
+    if (options.faults.includes("planner")) this.#try("planner");
     this.#next();
   }
 

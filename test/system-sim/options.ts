@@ -34,6 +34,9 @@ export const FAULTS = [
   "deleteShard",
   "maintenance",
   "move",
+  "changeMany",
+  "settings",
+  "planner",
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -60,6 +63,8 @@ export interface SystemOptions {
   readonly balance: boolean;
   /** One host dies for good, in runs where another host can take its replicas. */
   readonly goneForever: boolean;
+  /** The masters know the spare machine as a spare master. A scenario starts it. */
+  readonly spareMaster?: boolean;
 }
 
 const STREAM = 0x513a7e;

@@ -1,14 +1,18 @@
 /**
  * Operator requests to the masters of a simulated system during faults: shards are created, resized and deleted, hosts
- * are drained and put into maintenance, replicas and leaders are moved to a host. The leading master commits a request;
- * one that gets lost is not repeated.
+ * are drained and put into maintenance, replicas and leaders are moved to a host, and many shards, the settings and the
+ * planner module are changed. The leading master commits a request; one that gets lost is not repeated.
  */
 import type { Command, ShardSpec } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
 import { orderLeader, orderMove, placeNewShard } from "../../master/plan/index.js";
 import { isOpError } from "../../shared/errors.js";
+import { changeShards } from "../../shared/masters/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
+import { adminOf } from "./admin.js";
 import type { Fault } from "./options.js";
+import { BROKEN, careless } from "./planners.js";
 import type { SimSystem } from "./system.js";
 
 const SHARDS_MAX = 12;
@@ -50,6 +54,15 @@ export class Orders {
         return this.#resize(master);
       case "move":
         return this.#move(master, host);
+      case "changeMany":
+        return this.#changeMany();
+      case "settings":
+        return this.#changeSettings();
+      case "planner": {
+        const { random } = this.#system.world;
+        this.#system.planner = Object.values(BROKEN)[random.int(9)] ?? careless(random);
+        return true;
+      }
       case "createShard":
         return this.create(master);
       case "deleteShard":
@@ -62,6 +75,7 @@ export class Orders {
   /** Ends drains and maintenance, and waits for open requests. */
   async calm(): Promise<void> {
     const { world, timing } = this.#system;
+    this.#system.planner = async () => [];
     // Limited, because requests to a master that has died never end.
     for (let i = 0; this.#open > 0 && i < 60; i++) await world.run(timing.reportIntervalMs);
     for (const number of [this.#drained, this.#serviced]) {
@@ -109,13 +123,20 @@ export class Orders {
   }
 
   #commit(master: Master, command: Command): boolean {
+    return this.#follow(
+      command.kind,
+      master.store.propose(command).then(({ code }) => code),
+    );
+  }
+
+  #follow(name: string, result: Promise<unknown>): boolean {
     const ended = (how: string): void => {
       this.#open -= 1;
-      this.#note(`${command.kind}: ${how}`);
+      this.#note(`${name}: ${how}`);
     };
     this.#open += 1;
-    master.store.propose(command).then(
-      ({ code }) => ended(code),
+    result.then(
+      (value) => ended(typeof value === "string" ? value : "ok"),
       (error: unknown) => ended(String(error)),
     );
     return true;
@@ -141,7 +162,31 @@ export class Orders {
     const spec = master.store.view().shards.get(shardId)?.spec;
     if (spec === undefined) return false;
     const voters = spec.voters === 3 && this.#system.options.hosts > 5 ? 5 : 3;
-    return this.#commit(master, { kind: "updateSpec", shardId, spec: { ...spec, voters }, atMs: this.#nowMs });
+    return this.#commit(master, {
+      kind: "updateSpec",
+      shardId,
+      spec: { ...spec, voters, nonVotings: 0 },
+      atMs: this.#nowMs,
+    });
+  }
+
+  #changeMany(): boolean {
+    const change = { fields: ["voters", "nonVotings"], voters: 3, nonVotings: this.#nonVotings() };
+    return this.#follow("changeMany", changeShards(adminOf(this.#system), { app: "kv" }, change));
+  }
+
+  /** A non-voting member stands in when a voter is lost. */
+  #nonVotings(): number {
+    const { options, world } = this.#system;
+    return options.hosts > 4 && options.faults.includes("changeMany") ? world.random.int(2) : 0;
+  }
+
+  #changeSettings(): boolean {
+    const ask = adminOf(this.#system);
+    const few = (): number => 1 + this.#system.world.random.int(3);
+    const limits = { copies: few(), copiesPerHost: few(), requestsPerHost: few(), snapshotBytesPerSecond: 1e6 * few() };
+    this.#follow("defaults", ask(MASTER_SERVICE.setShardDefaults, { fields: ["voters"], voters: few() }));
+    return this.#follow("limits", ask(MASTER_SERVICE.setLimits, { limits }));
   }
 
   /** Moves a replica to the host, or the leadership if the host has a replica. Forbidden orders are refused. */
@@ -195,6 +240,17 @@ export class Orders {
     const settings = { electionTicks: 6, heartbeatTicks: 2, snapshotEntries, compactionOverhead: 5 };
     const voters = random.next() < 0.2 ? 1 : 3;
     const spread = this.#system.options.zones > 0 && voters === 3 ? ["vary=zone"] : [];
-    return { name: "", app: "kv", voters, nonVotings: 0, witnesses: 0, placement: spread, region: "", settings };
+    const isChosen = this.#system.options.faults.includes("planner") && random.next() < 0.5;
+    const placement = isChosen ? ["balance=planner"] : spread;
+    return {
+      name: "",
+      app: "kv",
+      voters,
+      nonVotings: this.#nonVotings(),
+      witnesses: 0,
+      placement,
+      region: "",
+      settings,
+    };
   }
 }

@@ -140,6 +140,7 @@ export class SystemRun {
         this.clients.serve(shardId);
         for (const each of this.#invariants) each.onMembership?.(seen);
       },
+      leaderUpdated: ({ shardId }) => this.ledger.elected(this.system.hostIdOf(machine.number), shardId),
       replicaFaulted: ({ shardId, replicaId, fault }) => this.note(`replica ${replicaId} of ${shardId}: ${fault}`),
     };
   }

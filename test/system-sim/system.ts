@@ -3,8 +3,10 @@
  * each on a simulated machine, and one broker. Processes die, freeze and restart; their disks survive. Only disk, log
  * store, network, broker and clock are simulated.
  */
+
+import { PlannerRounds, type PlannerRunner } from "../../master/api/index.js";
 import { type DetectTiming, deriveTiming } from "../../master/detect/index.js";
-import { Master, type MasterOptions } from "../../master/loop/index.js";
+import { type KnownMasters, Master, type MasterOptions } from "../../master/loop/index.js";
 import { kvApp } from "../../nodehost/apps/index.js";
 import type { HostListeners, NodeHost, NodeHostOptions } from "../../nodehost/index.js";
 import type { Bus } from "../../shared/bus/port.js";
@@ -50,6 +52,12 @@ export class SimSystem {
   readonly isolatedSince = new Map<number, number>();
   readonly unlinkedSince = new Map<number, number>();
   brokerDownSince: number | undefined;
+  /** The planner module of the masters. */
+  planner: PlannerRunner["ask"] = async () => [];
+  /** Masters that start without the module. */
+  readonly withoutPlanner = new Set<number>();
+  /** Processor time that each host has used. Only scenarios raise it. */
+  readonly cpuMs = new Map<number, number>();
   readonly #listeners: SystemListeners;
   readonly #buses = new Map<number, { readonly name: string; readonly bus: ProcessBus }>();
   readonly #opening = new Set<number>();
@@ -190,7 +198,10 @@ export class SimSystem {
     const { number } = machine;
     const { peerEvidenceMs, reportIntervalMs } = this.timing;
     const zone = this.zoneOf(number);
+    const process = this.cluster.newProcess(machine);
     return {
+      ...process,
+      env: { ...process.env, cpuMs: () => this.cpuMs.get(number) ?? 0 },
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
       labels: zone === "" ? {} : { zone },
@@ -214,6 +225,8 @@ export class SimSystem {
       deploymentId: DEPLOYMENT,
       raftAddress: machine.address,
       members,
+      spares: this.options.spareMaster ? [this.cluster.spare.address] : [],
+      known: async () => (machine === this.cluster.spare ? this.#knownMasters() : undefined),
       dataDir,
       timing: this.timing,
       tuning: this.#tuning(),
@@ -224,7 +237,15 @@ export class SimSystem {
     });
     if (this.#buses.get(number)?.bus !== bus) return;
     this.masters.set(number, master);
+    const runner: PlannerRunner = { ask: (input) => this.planner(input), stop: () => {} };
+    // Its timers end with the process.
+    new PlannerRounds(master, this.withoutPlanner.has(number) ? undefined : runner);
     this.#cameUp(number);
+  }
+
+  #knownMasters(): KnownMasters | undefined {
+    const master = this.leader()?.master;
+    return master && { ...master.store.info(), led: true, members: master.members() };
   }
 
   /** Delivers a message that was delayed for a long time. */

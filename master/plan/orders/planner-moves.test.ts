@@ -5,7 +5,7 @@ import { join, settled } from "../../../test/planner/balance-kit.js";
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { World } from "../../../test/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
-import { orderLeader, orderMove } from "../index.js";
+import { orderLeader, orderMove, plan } from "../index.js";
 
 const OWN = { placement: ["balance=planner"] };
 const COOL_MS = 120_000;
@@ -45,7 +45,10 @@ function refused(world: World, placement: World["placements"][number]): string {
   world.placements = [placement];
   const { actions, shards } = world.step();
   world.placements = [];
-  assert.deepEqual(actions.filter(({ reason }) => reason.includes("by the planner")), []);
+  assert.deepEqual(
+    actions.filter(({ reason }) => reason.includes("by the planner")),
+    [],
+  );
   return shards.find(({ shardId }) => shardId === placement.shardId)?.waiting ?? "";
 }
 
@@ -84,7 +87,8 @@ test("nothing moves without the rule, during a hold or during a pause", () => {
   world.commit({ kind: "holdShard", shardId: 3, untilMs: 1e9, reason: "", atMs: 0 });
   refused(world, { ...ONE_MOVE, shardId: 3 });
   world.commit({ kind: "setScheduler", paused: true, reason: "", atMs: 0 });
-  refused(world, ONE_MOVE);
+  world.placements = [ONE_MOVE];
+  assert.deepEqual(plan(world.view(), world.view().detector.effectiveMs, 0).actions, []);
 });
 
 test("M1: no live voter moves while another is silent, and a lost one is replaced against the planner's wish", () => {
