@@ -45,6 +45,8 @@ test("one copy begins the next lineage, also if the leading master changes; then
   const m = world.shards.get(1)?.membership;
   assert.deepEqual([m?.lineage, m?.voters.size], [1, 3]);
   quiet(world);
+  const named = world.requests.flatMap(({ action }) => (action.kind === "restore" ? [action.lineage] : []));
+  assert.deepEqual(new Set(named), new Set([1]), "the backup may be of an older lineage, so the request names it");
 });
 
 test("a member with data that returns before the copy is made goes on, and the restore ends", () => {
