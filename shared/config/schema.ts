@@ -3,6 +3,7 @@
  * environment variables (`DRUMLINE_WAL_DIR`) and YAML keys (`walDir`) are derived from the key.
  */
 import { z } from "zod";
+import { LIMITS } from "../limits.js";
 import { isUuid } from "../types/ids.js";
 import { DOWN_AFTER_MAX_MS, DOWN_AFTER_MIN_MS } from "./timing.js";
 import {
@@ -135,6 +136,9 @@ const nodehost = {
   apps: listOf("expected names or paths of app modules")
     .default([...DEFAULT_APPS])
     .describe("app modules to offer"),
+  sessionTimeout: duration(LIMITS.sessionTimeoutMsMin, LIMITS.sessionTimeoutMsMax)
+    .optional()
+    .describe("time after which unused client sessions are closed, the same on all hosts; without it they stay"),
 };
 
 export const SCHEMAS = { master: z.strictObject(master), nodehost: z.strictObject(nodehost) };

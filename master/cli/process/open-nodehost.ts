@@ -138,6 +138,7 @@ function hostOptions(values: NodeHostConfig, parts: HostParts): NodeHostOptions 
     master: { nats: bus, reportIntervalMs, peerSilenceMs: peerEvidenceMs, controlSignatures },
     ...(walDir === undefined ? {} : { walDir }),
     ...(hostId === undefined ? {} : { hostId }),
+    sessionTimeoutMs: values.sessionTimeout ?? 0,
     ...(region === undefined ? {} : { region }),
     ...(apiAddress === undefined ? {} : { apiAddress }),
     ...(apiListenAddress === undefined ? {} : { apiListenAddress }),

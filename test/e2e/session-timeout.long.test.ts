@@ -1,0 +1,37 @@
+/** Expiry of sessions on a host that the command line has started. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { DemoCluster } from "../../master/cli/demo/demo-cluster.js";
+import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
+import { HostClient, ShardClient } from "../../nodehost/client/index.js";
+import { HANG_MS } from "../kit/wait.js";
+import { limitOf, MAIN, tempDir } from "./kit.js";
+
+test("with --session-timeout an unused session expires, and withSession opens another", async (t) => {
+  const limit = limitOf(t);
+  const hostFlags = ["--session-timeout", "5s"];
+  const cluster = new DemoCluster({ directory: await tempDir(), downAfterMs: 60_000, program: MAIN, hostFlags });
+  t.after(() => cluster.stop());
+  await cluster.startBroker();
+  await cluster.startMasters(1);
+  await cluster.startHosts(1);
+  const wish = { key: "e2e", app: "kv", voters: 1, count: 1 };
+  const [shardId = 0] = await limit.until("a shard is created", () => cluster.control.createShards(wish));
+  const [host] = cluster.hosts;
+  assert.ok(host !== undefined);
+  const client = new ShardClient(async () => [host.apiAddress]);
+  const direct = new HostClient(host.apiAddress);
+  t.after(() => client.close());
+  t.after(() => direct.close());
+
+  const patient = { timeoutMs: HANG_MS };
+  const renewing = await client.withSession(shardId, patient);
+  const session = await direct.openSession(shardId, patient);
+  await limit.until("both sessions have expired", async () => {
+    const metrics = await (await fetch(`http://${host.httpAddress}/metrics`)).text();
+    return Number(/^drumline_sessions_expired_total\S* (\d+)$/m.exec(metrics)?.[1]) >= 2;
+  });
+  const command = encodeKvCommand({ op: "put", key: kvBytes("k"), value: kvBytes("v") });
+  await assert.rejects(direct.propose(shardId, command, { ...patient, session }), { code: "DL_ERR_SESSION_NOT_FOUND" });
+  assert.equal((await renewing.propose(command, patient)).value, 0);
+});
