@@ -8,16 +8,13 @@ import { EXIT } from "./failure.js";
 import type { ObjectFlags } from "./objects.js";
 import { audit, type OrderFlags, tell } from "./orders.js";
 import { type Output, stateCell } from "./output.js";
+import { type MemberFlags, membersOfFlags, withMemberFlags } from "./shard-defaults.js";
 import { count, shardIdOf } from "./words.js";
 
-interface CreateFlags {
+interface CreateFlags extends MemberFlags {
   readonly app: string;
   readonly shards?: string;
   readonly existing?: readonly string[];
-  readonly voters: string;
-  readonly nonVoters: string;
-  readonly witnesses: string;
-  readonly place?: readonly string[];
   readonly dryRun?: boolean;
 }
 
@@ -27,16 +24,11 @@ interface DeleteFlags extends OrderFlags {
 
 export function addKeyspaceVerbs(program: Command, run: Run): void {
   const keyspace = program.command("keyspace").description("keyspaces, which spread objects over shards");
-  keyspace
-    .command("create <name>")
+  withMemberFlags(keyspace.command("create <name>"))
     .description("create a keyspace with its shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app of the objects")
     .option("--shards <number>", "number of shards, which can never be changed (default: 16)")
     .option("--existing <shard...>", "existing shards that already have the objects, in the order of their slots")
-    .option("--voters <number>", "voters per shard", "3")
-    .option("--non-voters <number>", "non-voting replicas per shard", "0")
-    .option("--witnesses <number>", "members per shard that vote and hold no data", "0")
-    .option("--place <rule...>", "placement rules, as for shard create")
     .option("--dry-run", "only show the effect")
     .action((name: string, flags: CreateFlags) => run((call) => createKeyspace(call, name, flags))());
   keyspace
@@ -89,10 +81,7 @@ async function createKeyspace({ output, admin }: Call, name: string, flags: Crea
     app: flags.app,
     shards: count("shards", flags.shards ?? "0"),
     shardIds: await Promise.all((flags.existing ?? []).map((word) => shardIdOf(admin, word))),
-    voters: count("voters", flags.voters),
-    nonVotings: count("non-voters", flags.nonVoters),
-    witnesses: count("witnesses", flags.witnesses),
-    placement: [...(flags.place ?? [])],
+    ...membersOfFlags(flags),
     dryRun,
   };
   const { created, plan } = await admin.call(MASTER_SERVICE.createKeyspace, request);

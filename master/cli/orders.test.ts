@@ -102,6 +102,11 @@ test("an operator sets the defaults of new shards and the bandwidth of snapshots
   const drumline = command(d);
   await eventually("all masters know both", async () => (await d.call(MASTER_SERVICE.status, {})).featureLevel >= 2);
   assert.match((await drumline("shard defaults --voters 1 --place vary=zone")).stdout, /1 +0 +0 +vary=zone/);
+  assert.equal((await drumline("shard create --app kv")).code, 0);
+  assert.equal((await drumline("keyspace create accounts --app kv --shards 1 --no-place")).code, 0);
+  const shard = await d.call(MASTER_SERVICE.getShard, { shardId: 1 });
+  const [keyspace] = (await d.call(MASTER_SERVICE.listKeyspaces, {})).keyspaces;
+  assert.deepEqual([shard.voters, shard.placement, keyspace?.voters, keyspace?.placement], [1, ["vary=zone"], 1, []]);
   const bare = JSON.parse((await drumline("--json shard defaults --no-place")).stdout);
   assert.deepEqual([bare.voters, bare.placement], [1, []]);
   assert.match((await drumline("scheduler limits --snapshot-bandwidth 20MB")).stdout, /snapshot bandwidth +20 MB\/s/);

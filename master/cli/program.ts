@@ -22,6 +22,7 @@ import { addMasterVerbs } from "./program-master.js";
 import { addOperateVerbs, addShardOrderVerbs } from "./program-operate.js";
 import type { AddSettings, Flags } from "./settings.js";
 import { type CreateFlags, createShard, type ListFlags, listShards, showShard } from "./shard.js";
+import { withMemberFlags } from "./shard-defaults.js";
 import { programVersion } from "./version.js";
 
 interface GlobalFlags {
@@ -238,14 +239,9 @@ function numberFlag(name: string, text: string, max: number): number {
 
 function addShardVerbs(program: Command, run: Run): void {
   const shard = program.command("shard").description("shards");
-  shard
-    .command("create")
+  withMemberFlags(shard.command("create"))
     .description("create shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that the shards run, such as kv")
-    .option("--voters <number>", "voters per shard", "3")
-    .option("--non-voters <number>", "non-voting replicas per shard", "0")
-    .option("--witnesses <number>", "members per shard that vote and hold no data", "0")
-    .option("--place <rule...>", "placement rules, such as vary=zone or leader=zone=a; see docs/guide/placement.md")
     .option("--count <number>", "number of shards, at most 1,000", "1")
     .option("--name <name>", "name; with --count, name-1, name-2, …")
     .option("--key <key>", "idempotency key: a repeated call with it returns the same shards")
