@@ -78,8 +78,9 @@ export function repeated(
   const name = `${key}.${shard.shardId}.${replicaId}.${incarnation}`;
   const sinceMs = ctx.since(`${name}.${hostId}`);
   const attempt = 1 + Math.floor((ctx.nowMs - sinceMs) / (ctx.view.config.retryMs * 8));
-  // Two masters count attempts independently. The term keeps their request ids apart.
-  const requestId = `${name}.${ctx.view.masterTerm}.${attempt}`;
+  // Two masters count attempts independently. The term keeps their request ids apart. A host executes an id
+  // once, so the time keeps this request apart from an earlier one for the same thing.
+  const requestId = `${name}.${ctx.view.masterTerm}.${Math.floor(sinceMs)}.${attempt}`;
   return requestTo(ctx, { hostId, shardId: shard.shardId, operationId: 0, requestId, action, reason: text });
 }
 

@@ -74,7 +74,7 @@ export function give(round: Round, facts: ShardFacts, to: Candidate, why: string
   if (!ctx.takeTransfer(from, to.hostId)) return false;
   const { shard } = facts;
   const text = `replica ${to.replicaId} on ${to.hostId} is to lead: ${why}`;
-  const wish = { ctx, shard, hostId: from, replicaId: to.replicaId, text, key: `lead.${ctx.nowMs}` };
+  const wish = { ctx, shard, hostId: from, replicaId: to.replicaId, text, key: "balance" };
   const action = repeated(wish, { kind: "transferLeader", replicaId: to.replicaId });
   if (action === undefined) return false;
   actions.push(action);

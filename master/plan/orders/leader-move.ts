@@ -84,8 +84,7 @@ export function orderedLeaders(ctx: PlanContext): Ordered {
     const why = whyNotLead(ctx, facts, target);
     if (why !== "") notDone.push({ shardId, text: `${text}: ${why}` });
     if (why !== "" || !ctx.takeTransfer(hostId, target.hostId)) continue;
-    // A host executes a request id once. The shard's term gives a later order for the same replica another id.
-    const wish = { ctx, shard: facts.shard, hostId, replicaId, text, key: `order.${info.term}` };
+    const wish = { ctx, shard: facts.shard, hostId, replicaId, text, key: "order" };
     const action = repeated(wish, { kind: "transferLeader", replicaId });
     if (action !== undefined) actions.push(action);
   }

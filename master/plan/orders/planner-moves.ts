@@ -123,6 +123,6 @@ function lead(ctx: PlanContext, facts: LedShard, hostId: HostId, why: string): S
   ctx.noteCool(`led.${shard.shardId}.${leader.hostId}`);
   const { replicaId } = target;
   const text = `replica ${replicaId} on ${hostId} is to lead: ${why}`;
-  const key = `planner.${leader.info.term}`;
+  const key = "planner";
   return repeated({ ctx, shard, hostId: leader.hostId, replicaId, text, key }, { kind: "transferLeader", replicaId });
 }
