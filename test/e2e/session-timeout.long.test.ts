@@ -9,7 +9,7 @@ import { limitOf, MAIN, tempDir } from "./kit.js";
 
 test("with --session-timeout an unused session expires, and withSession opens another", async (t) => {
   const limit = limitOf(t);
-  const hostFlags = ["--session-timeout", "5s"];
+  const hostFlags = () => ["--session-timeout", "5s"];
   const cluster = new DemoCluster({ directory: await tempDir(), downAfterMs: 60_000, program: MAIN, hostFlags });
   t.after(() => cluster.stop());
   await cluster.startBroker();
