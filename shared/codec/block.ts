@@ -1,6 +1,6 @@
 /**
  * The block: the entries of one append, encoded once and passed unchanged from the leader's memory through the network
- * into every log and state machine. Little-endian; also described in docs/internals/formats.md, with golden bytes.
+ * into every log and state machine. Little-endian; docs/internals/formats.md has the types of entries.
  *
  *   0 u32 crc of bytes [4, length)   4 u32 length      8 u8 version  9 u8 flags  10 u16 zero   12 u32 count
  *  16 u64 shardId   24 u64 first index   32 u64 term   40 u64 origin replicaId
