@@ -256,9 +256,9 @@ export const LEVERS: readonly Mutant[] = [
   },
   {
     id: "ordered-leader-once",
-    file: "master/plan/orders/leader-move.ts",
-    find: "key: `order.",
-    replace: 'key: "order" || `order.',
+    file: "master/plan/housekeeping.ts",
+    find: "Math.floor(sinceMs)",
+    replace: "0",
     invariant: "a host ignores the second order for the same leader",
     quick: false,
     tests: MOVES,

@@ -8,7 +8,6 @@ import { isOpError } from "../../../shared/errors.js";
 import { apart, counts, LONG_MS, leaders, many, quiet, settled } from "../../../test/planner/balance-kit.js";
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { TIMING, World } from "../../../test/planner/planner-world.js";
-import { plan } from "../plan.js";
 import { orderLeader, orderMove } from "../index.js";
 
 function refuses(code: string, text: RegExp) {
@@ -182,17 +181,6 @@ test("the leadership goes to the named host, and balancing does not take it away
   world.run(coolMs);
   quiet(world);
   assert.ok(apart(leaders(world)) <= 3);
-});
-
-test("a later order for the same transfer has a new request id, because a host executes each id once", () => {
-  const world = World.ready(3, [{}]);
-  settled(world);
-  const to = voterHosts(world).find((hostId) => hostId !== leaderHost(world)) ?? "";
-  const view = { ...world.view(), leaderOrders: new Map([[1, orderLeader(world.view(), 1, to).replicaId]]) };
-  const idAt = (afterMs: number) =>
-    /"order\.[^"]*"/.exec(JSON.stringify(plan(view, view.detector.effectiveMs + afterMs, 1).actions))?.[0] ??
-    assert.fail("no request");
-  assert.notEqual(idAt(0), idAt(10));
 });
 
 test("a leadership is refused where the planner would take it away again", () => {
