@@ -101,13 +101,11 @@ export class TurnLoop {
     hosts.wakeSome(nowMs);
     const ready = this.#ready;
     this.#ready = [];
-    for (const replica of ready) replica.scheduled = false;
     this.#counts.turns += 1;
     this.#counts.steps += ready.length;
-    const unfinished = runTurn(ready, context);
+    const unfinished = runTurn(ready, context, (replica) => this.#settle(replica));
     if (unfinished.length > 0) this.#pace.begin();
     for (const replica of unfinished) this.add(replica);
-    for (const replica of ready) this.#settle(replica);
     if (hosts.settlePulses(nowMs)) context.transport.flush();
     this.hostsChanged();
     return ready.length;

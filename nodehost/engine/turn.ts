@@ -7,18 +7,28 @@ import type { Transport } from "../transport/port.js";
 import type { Replica } from "./replica.js";
 import type { WalQueue } from "./wal-queue.js";
 
+/** The state of this many replicas stays in the processor's caches from their first phase to their last. */
+const GROUP_REPLICAS = 128;
+
+export interface TurnPart extends Pick<Replica, "scheduled" | "step" | "emit" | "apply"> {
+  readonly rsm: { readonly backlog: number };
+}
+
 export interface TurnContext {
   readonly now: () => TimeMs;
-  readonly wal: WalQueue;
-  readonly transport: Transport;
+  readonly wal: Pick<WalQueue, "start" | "writing">;
+  readonly transport: Pick<Transport, "flush">;
   /** Time budget for each replica. */
   readonly applyBudgetMs: number;
-  /** Time budget for all replicas together. Replicas that get no time come first in the next turn. */
+  /**
+   * Time budget for all replicas together, plus the time that the other phases took. With a fixed budget, a turn of
+   * thousands of replicas would apply for a few of them, and step all others again and again.
+   */
   readonly turnBudgetMs: number;
 }
 
 /**
- * Runs the phases of a turn. Returns the replicas that have more entries to apply.
+ * Runs the phases of a turn, and calls `settle` after each replica's last one. Returns those with more entries to apply.
  * - step: passes messages, ticks, proposals and reads to each Raft core.
  * - emit: passes each core's output on: updates to the WAL queue, messages to the transport, committed entries to the
  *   state machine.
@@ -29,21 +39,38 @@ export interface TurnContext {
  *
  * Votes, acknowledgements and the leader's own match index depend on the append. The core creates them when it is
  * durable, and the next turn sends them.
+ *
+ * A large turn runs the phases for one group of replicas after the other, and persists with the last group.
  */
-export function runTurn(ready: readonly Replica[], context: TurnContext): Replica[] {
+export function runTurn<R extends TurnPart>(ready: readonly R[], context: TurnContext, settle: (part: R) => void): R[] {
+  const unfinished: R[] = [];
   const startMs = context.now();
-  for (const replica of ready) replica.step(startMs);
-  for (const replica of ready) replica.emit();
-  context.transport.flush();
-  context.wal.start();
+  let nowMs = startMs;
+  let leftMs = context.turnBudgetMs;
+  // A turn without replicas still flushes heartbeats.
+  for (let from = 0; from === 0 || from < ready.length; from += GROUP_REPLICAS) {
+    const group = ready.slice(from, from + GROUP_REPLICAS);
+    for (const replica of group) replica.scheduled = false;
+    // No message is read during a turn, so its own duration must not count as silence of the peers.
+    for (const replica of group) replica.step(startMs);
+    for (const replica of group) replica.emit();
+    context.transport.flush();
+    if (from + GROUP_REPLICAS >= ready.length) {
+      // An earlier append would make the later groups wait for a second one.
+      context.wal.start();
+    }
 
-  const unfinished: Replica[] = [];
-  const endMs = context.now() + context.turnBudgetMs;
-  let late = false;
-  for (const replica of ready) {
-    const takesTime = replica.rsm.backlog > 0;
-    if (late || replica.apply(context.applyBudgetMs)) unfinished.push(replica);
-    if (takesTime && !late) late = context.now() > endMs;
+    const steppedMs = nowMs;
+    nowMs = context.now();
+    const endMs = nowMs + leftMs + (nowMs - steppedMs);
+    for (const replica of group) {
+      const takesTime = replica.rsm.backlog > 0;
+      const late = nowMs > endMs;
+      if (late || replica.apply(context.applyBudgetMs)) unfinished.push(replica);
+      if (takesTime && !late) nowMs = context.now();
+    }
+    leftMs = endMs - nowMs;
+    for (const replica of group) settle(replica);
   }
   return unfinished;
 }

@@ -31,7 +31,7 @@ export interface RequestOwner {
 
 export class RequestTracker {
   readonly #owner: RequestOwner;
-  readonly #ports: Pick<ReplicaPorts, "incarnation" | "notifyCommit">;
+  readonly #ports: Pick<ReplicaPorts, "env" | "incarnation" | "notifyCommit">;
   readonly #probe: LatencyProbe;
   readonly #admission: Admission;
   readonly #handed: ProposalTerms;
@@ -99,7 +99,8 @@ export class RequestTracker {
     const sequence = this.#owner.reads.takeBatch(nowMs);
     if (sequence === 0) return;
     this.#probe.readAsked(sequence, nowMs);
-    this.#owner.raft.readIndex(this.key(sequence), nowMs);
+    // Not `nowMs`, the start of the turn: a callback may have asked during the turn, after the lease had ended.
+    this.#owner.raft.readIndex(this.key(sequence), this.#ports.env.now());
   }
 
   /** The state machine has applied the command. */
