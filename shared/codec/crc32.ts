@@ -1,6 +1,6 @@
 /**
  * CRC-32 (IEEE 802.3, reflected, like zlib). This table version is for pure folders and short inputs; for long inputs
- * the real environment injects the faster zlib.crc32. Both accept a seed, so checksums can be chained.
+ * the real environment injects a faster, native one. Both accept a seed, so checksums can be chained.
  */
 export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 

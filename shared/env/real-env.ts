@@ -1,7 +1,8 @@
 /** The Env of a real process. Its timers do not keep the process alive; sockets and files do. */
 import { randomBytes, randomUUID } from "node:crypto";
+import { createRequire } from "node:module";
 import { performance } from "node:perf_hooks";
-import * as zlib from "node:zlib";
+import type { crc32 } from "@node-rs/crc32";
 import { type Env, type Logger, type Metrics, noMetrics, type Random, silentLogger, type Timers } from "./env.js";
 
 export function createRealEnv(options: { readonly logger?: Logger; readonly metrics?: Metrics } = {}): Env {
@@ -12,12 +13,22 @@ export function createRealEnv(options: { readonly logger?: Logger; readonly metr
     random: createRealRandom(),
     logger: options.logger ?? silentLogger,
     metrics: options.metrics ?? noMetrics,
-    crc32: (bytes, seed = 0) => zlib.crc32(bytes, seed),
+    crc32: nativeCrc32(),
     rssBytes: () => process.memoryUsage.rss(),
     cpuMs: () => {
       const { user, system } = process.cpuUsage();
       return (user + system) / 1_000;
     },
+  };
+}
+
+/** Twice as fast as zlib's. Loaded on first use, so that clients need no native code. */
+function nativeCrc32(): Env["crc32"] {
+  const load = (): typeof crc32 => createRequire(import.meta.url)("@node-rs/crc32").crc32;
+  let native: typeof crc32 | undefined;
+  return (bytes, seed = 0) => {
+    native ??= load();
+    return native(bytes, seed);
   };
 }
 

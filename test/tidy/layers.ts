@@ -36,7 +36,11 @@ const GRPC = ["@grpc/grpc-js"];
 export const LAYERS: readonly Layer[] = [
   { folder: "shared/", may: PURE, packages: [] },
   { folder: "shared/config/timing.ts", may: [], packages: [] },
-  { folder: "shared/env/", may: [...PURE, "shared/env/"], packages: [...NODE, "pino", "prom-client"] },
+  {
+    folder: "shared/env/",
+    may: [...PURE, "shared/env/"],
+    packages: [...NODE, "@node-rs/crc32", "pino", "prom-client"],
+  },
   { folder: "shared/files/", may: [...PURE, ...PORTS, "shared/files/"], packages: NODE },
   {
     folder: "shared/bus/",
