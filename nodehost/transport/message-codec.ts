@@ -36,6 +36,7 @@ import { BLOCK_BYTES_MAX, type BlockBody, type EntryBlock, openBlock, openBody }
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/codec/membership.js";
+import { Slab } from "../../shared/codec/slab.js";
 import {
   HostMessageType,
   MessageType,
@@ -47,9 +48,6 @@ import {
 const FLAG = 1;
 /** Maximum number of blocks in a Replicate message. */
 const BLOCKS_MAX = 65_536;
-/** Blocks up to this size share slabs. Larger ones get a buffer of their own. */
-const SLAB_BLOCK_BYTES_MAX = 2048;
-const SLAB_BYTES = 16_384;
 
 /** Number of integers of each message type, and its valid flags. Type 0 does not exist. */
 const INTEGERS: readonly number[] = [..."0757588765885855568667006677"].map(Number);
@@ -206,8 +204,7 @@ function writeBlocks(w: ByteWriter, blocks: readonly EntryBlock[]): void {
 /** Reads the messages of a frame. A transport needs only one decoder, which owns the slab for small blocks. */
 export class MessageDecoder {
   readonly #crc: Crc32;
-  #slab = new Uint8Array(0);
-  #slabUsed = 0;
+  readonly #slab = new Slab();
 
   constructor(crc: Crc32) {
     this.#crc = crc;
@@ -324,7 +321,7 @@ export class MessageDecoder {
     for (let i = 0; i < count; i++) {
       const skipped = r.u32();
       const entries = r.u32();
-      const block = openBlock(this.#copy(r.blob(BLOCK_BYTES_MAX)), shardId, this.#crc);
+      const block = openBlock(this.#slab.copy(r.blob(BLOCK_BYTES_MAX)), shardId, this.#crc);
       if (entries === 0 || skipped + entries > block.baseCount) {
         throw new MalformedError(`block ${i}: entries ${skipped} + ${entries} of ${block.baseCount}`);
       }
@@ -341,24 +338,7 @@ export class MessageDecoder {
   }
 
   #body(r: ByteReader): BlockBody {
-    return openBody(this.#copy(r.blob(BLOCK_BYTES_MAX)));
-  }
-
-  #copy(bytes: Uint8Array): Uint8Array {
-    const length = bytes.length;
-    let copy: Uint8Array;
-    if (length > SLAB_BLOCK_BYTES_MAX) {
-      copy = new Uint8Array(length);
-    } else {
-      if (this.#slabUsed + length > this.#slab.length) {
-        this.#slab = new Uint8Array(SLAB_BYTES);
-        this.#slabUsed = 0;
-      }
-      copy = this.#slab.subarray(this.#slabUsed, this.#slabUsed + length);
-      this.#slabUsed += length;
-    }
-    copy.set(bytes);
-    return copy;
+    return openBody(this.#slab.copy(r.blob(BLOCK_BYTES_MAX)));
   }
 }
 

@@ -36,6 +36,7 @@ import {
 } from "./block-check.js";
 import { getU64, MalformedError, setU64 } from "./bytes.js";
 import { type Crc32, crc32 } from "./crc32.js";
+import { Slab } from "./slab.js";
 
 export { BLOCK_BYTES_MAX, BLOCK_HEADER_BYTES, BLOCK_VERSION, EntryType } from "./block-check.js";
 
@@ -130,6 +131,7 @@ export class EntryBlock {
 export class BlockBuilder {
   #bytes = new Uint8Array(1024);
   #view = new DataView(this.#bytes.buffer);
+  readonly #slab = new Slab();
   #length = BLOCK_HEADER_BYTES;
   #count = 0;
   #hasConfigChange = false;
@@ -175,11 +177,10 @@ export class BlockBuilder {
     if (type === EntryType.ConfigChange) this.#hasConfigChange = true;
   }
 
-  /** Returns the body in a buffer of its own, and empties the builder. */
+  /** Returns the body in bytes of its own, and empties the builder. */
   finish(): BlockBody {
     assert(this.#count > 0, "a block has at least one entry");
-    const bytes = this.#bytes.slice(0, this.#length);
-    const view = new DataView(bytes.buffer);
+    const view = this.#view;
     view.setUint32(4, this.#length, true);
     view.setUint8(8, BLOCK_VERSION);
     view.setUint8(FLAGS_OFFSET, this.#hasConfigChange ? FLAG_BLOCK_CONFIG : 0);
@@ -188,7 +189,7 @@ export class BlockBuilder {
     view.setUint32(48, this.#firstKey.incarnation, true);
     setU64(view, 56, this.#firstKey.sequence);
     const body: BlockBody = {
-      bytes,
+      bytes: this.#slab.copy(this.#bytes.subarray(0, this.#length)),
       count: this.#count,
       hasConfigChange: this.#hasConfigChange,
       firstKey: this.#firstKey,
@@ -305,6 +306,9 @@ function checkOrigin(view: DataView): void {
 export class EntryCursor {
   readonly #block: EntryBlock;
   readonly #view: DataView;
+  /** Of the block's bytes. Their getters are too slow to call for each entry. */
+  readonly #buffer: ArrayBufferLike;
+  readonly #offset: number;
   /** Key of the first entry. The keys of the others are derived from it, unless they have their own. */
   readonly #origin: RequestKey;
   #index: Index;
@@ -313,7 +317,9 @@ export class EntryCursor {
   constructor(block: EntryBlock) {
     assert(!block.isCompressed, "entries of a compressed block");
     const { bytes, baseIndex, first } = block;
-    const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+    this.#buffer = bytes.buffer;
+    this.#offset = bytes.byteOffset;
+    const view = new DataView(this.#buffer, this.#offset, bytes.length);
     this.#block = block;
     this.#view = view;
     this.#origin = { replicaId: getU64(view, 40), incarnation: view.getUint32(48, true), sequence: getU64(view, 56) };
@@ -348,7 +354,7 @@ export class EntryCursor {
     }
     const type = view.getUint8(start + 4) as EntryType;
     // Takes half the time of `subarray`.
-    const cmd = new Uint8Array(view.buffer, view.byteOffset + at, end - at);
+    const cmd = new Uint8Array(this.#buffer, this.#offset + at, end - at);
     return { index, term: block.term, type, key, session, cmd };
   }
 }

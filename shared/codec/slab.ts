@@ -1,0 +1,31 @@
+/**
+ * Copies short blocks into shared buffers, because an ArrayBuffer costs far more to create and to collect than a view.
+ * No byte is handed out twice.
+ */
+
+/** Longer blocks get a buffer of their own. */
+const SHARED_BYTES_MAX = 2048;
+/** One live block keeps this much in memory. */
+const SLAB_BYTES = 16_384;
+
+export class Slab {
+  #buffer = new ArrayBuffer(0);
+  #size = 0;
+  #used = 0;
+
+  copy(bytes: Uint8Array): Uint8Array {
+    const { length } = bytes;
+    // Unlike `slice`, the constructor does not zero the memory first.
+    if (length > SHARED_BYTES_MAX) return new Uint8Array(bytes);
+    if (this.#used + length > this.#size) {
+      // The first block may be the only one.
+      this.#size = this.#size === 0 ? length : SLAB_BYTES;
+      this.#buffer = new ArrayBuffer(this.#size);
+      this.#used = 0;
+    }
+    const copy = new Uint8Array(this.#buffer, this.#used, length);
+    this.#used += length;
+    copy.set(bytes);
+    return copy;
+  }
+}
