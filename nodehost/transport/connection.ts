@@ -119,6 +119,13 @@ export class Connection implements FrameSink, Closable {
     return this.#socket.write(bytes);
   }
 
+  /** Sends the parts with one system call. */
+  writeParts(parts: readonly Uint8Array[]): void {
+    if (parts.length > 1) this.#socket.cork();
+    for (const part of parts) this.write(part);
+    this.#socket.uncork();
+  }
+
   pause(): void {
     this.#socket.pause();
   }
@@ -238,6 +245,8 @@ export class Connection implements FrameSink, Closable {
     this.#state = "open";
     this.#deadline.cancel();
     this.#reader.setMaxBytes(core.limits.frameBytesMax);
+    // Messages are copied out of their frame at once, whereas chunks of a snapshot wait in theirs.
+    if (this.#lane === Lane.Messages) this.#reader.joinIn(core.joinBuffer);
     core.counters.connections += 1;
     this.#counted = true;
     core.learn(this.#peer);

@@ -9,6 +9,7 @@ import { OpError } from "../../shared/errors.js";
 import { TlsPeers } from "../../shared/tls/index.js";
 import type { Target } from "../../shared/types/ids.js";
 import { isAddress } from "./address.js";
+import { JoinBuffer } from "./frame.js";
 import { checkCompatible, completeHello, type LocalHello } from "./hello.js";
 import type { TransportLimits } from "./limits.js";
 import { MessageDecoder, MessageEncoder } from "./message-codec.js";
@@ -60,6 +61,7 @@ export class TransportCore {
   readonly counters = new Counters();
   readonly encoder = new MessageEncoder();
   readonly decoder: MessageDecoder;
+  readonly joinBuffer = new JoinBuffer();
   readonly durableSequence: () => number;
   readonly #hello: () => LocalHello;
   readonly #book: AddressBook;

@@ -6,7 +6,8 @@
  *
  * The memory of `FrameReader` is limited by the bytes that arrived and by `maxBytes`, never by the length in a header.
  */
-import { type ByteWriter, getU64, MalformedError } from "../../shared/codec/bytes.js";
+import { defined } from "../../shared/assert.js";
+import { type ByteWriter, getU64, MalformedError, setU64 } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 
 export const FRAME_HEADER_BYTES = 20;
@@ -20,6 +21,8 @@ export const WIRE_VERSION_MAX = 2;
 const FRAME_VERSION = 1;
 /** A shorter incomplete frame is copied, so that it does not keep a whole socket chunk in memory. */
 const TAIL_COPY_BYTES = 8192;
+/** Size of the reused buffer. A sender ends a frame soon after 1 MiB. */
+const JOIN_BYTES = 2 * 1024 * 1024;
 
 export const FrameKind = {
   Hello: 1,
@@ -48,10 +51,22 @@ export function beginFrame(w: ByteWriter, kind: FrameKind): number {
 
 /** Completes the header of the frame [start, end). Later frames may already follow it. */
 export function sealFrame(w: ByteWriter, range: FrameRange, durableSequence: number, crc: Crc32): void {
-  const { start, end } = range;
-  w.patchU32(start, end - start);
-  w.patchU64(start + 12, durableSequence);
-  w.patchU32(start + 4, crc(w.view().subarray(start + 8, end)));
+  sealParts([w.view().subarray(range.start, range.end)], durableSequence, crc);
+}
+
+/** Completes the header of a frame that consists of `parts`. The first part contains the whole header. */
+export function sealParts(parts: readonly Uint8Array[], durableSequence: number, crc: Crc32): void {
+  const head = defined(parts[0], "a frame has a header");
+  const view = new DataView(head.buffer, head.byteOffset, FRAME_HEADER_BYTES);
+  setU64(view, 12, durableSequence);
+  let length = 0;
+  let sum = 0;
+  for (const part of parts) {
+    sum = crc(length === 0 ? part.subarray(8) : part, sum);
+    length += part.length;
+  }
+  view.setUint32(0, length, true);
+  view.setUint32(4, sum, true);
 }
 
 export interface FrameRange {
@@ -64,11 +79,24 @@ export interface FrameSink {
   onFrame(kind: number, frame: Uint8Array, durableSequence: number): boolean;
 }
 
+/** Memory in which the readers of one transport join frames that arrived in several chunks, one frame at a time. */
+export class JoinBuffer {
+  #bytes: Uint8Array | undefined;
+
+  /** The result is valid until the next call. */
+  take(length: number): Uint8Array {
+    if (length > JOIN_BYTES) return new Uint8Array(length);
+    this.#bytes ??= new Uint8Array(JOIN_BYTES);
+    return this.#bytes.subarray(0, length);
+  }
+}
+
 /** Splits a byte stream into frames. Throws MalformedError, after which it must not be used again. */
 export class FrameReader {
   readonly #crc: Crc32;
   readonly #sink: FrameSink;
   #maxBytes: number;
+  #joinBuffer: JoinBuffer | undefined;
   #parts: Uint8Array[] = [];
   #have = 0;
   /** Length of the incomplete frame in `#parts`, 0 if not known yet. */
@@ -85,19 +113,24 @@ export class FrameReader {
     this.#maxBytes = maxBytes;
   }
 
+  /** From now on a frame is valid only during `onFrame`. */
+  joinIn(buffer: JoinBuffer): void {
+    this.#joinBuffer = buffer;
+  }
+
   push(chunk: Uint8Array): void {
     let rest = chunk;
     if (this.#have > 0) {
       if (this.#need === 0) {
         this.#parts.push(rest);
-        rest = join(this.#parts, this.#have + rest.length);
+        rest = join(this.#parts, new Uint8Array(this.#have + rest.length));
         this.#clear();
       } else {
         const take = Math.min(rest.length, this.#need - this.#have);
         this.#parts.push(take === rest.length ? rest : rest.subarray(0, take));
         this.#have += take;
         if (this.#have < this.#need) return;
-        const frame = join(this.#parts, this.#need);
+        const frame = join(this.#parts, this.#joinBuffer?.take(this.#need) ?? new Uint8Array(this.#need));
         this.#clear();
         if (!this.#emit(frame)) return;
         rest = rest.subarray(take);
@@ -157,8 +190,7 @@ export function copyBytes(bytes: Uint8Array): Uint8Array {
   return copy;
 }
 
-function join(parts: readonly Uint8Array[], length: number): Uint8Array {
-  const whole = new Uint8Array(length);
+function join(parts: readonly Uint8Array[], whole: Uint8Array): Uint8Array {
   let at = 0;
   for (const part of parts) {
     whole.set(part, at);

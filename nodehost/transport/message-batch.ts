@@ -1,26 +1,43 @@
 /**
- * Encodes messages and pulses for one peer as they are sent, and returns them as one Buffer per flush. A large batch
- * has several frames, so that the receiver can start before the last byte arrives.
+ * Encodes messages and pulses for one peer as they are sent, and returns them for one write per flush. A large batch
+ * has several frames, so that the receiver can start before the last byte arrives. Long blocks are not copied: they are
+ * immutable, so the socket can read them where they are.
  */
 import type { ByteWriter as Writer } from "../../shared/codec/bytes.js";
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import type { WireMessage } from "../../shared/types/message.js";
 import type { HostPulse } from "../../shared/types/pulse.js";
-import { beginFrame, FrameKind, sealFrame } from "./frame.js";
-import type { MessageEncoder } from "./message-codec.js";
+import { beginFrame, FrameKind, sealParts } from "./frame.js";
+import type { BlockSink, MessageEncoder } from "./message-codec.js";
 import { writePulse } from "./pulse-codec.js";
 
 /** A frame of at least this size takes no further message. */
 const FRAME_SOFT_BYTES = 1024 * 1024;
 /** A larger write buffer is released after the flush. */
 const KEEP_BYTES_MAX = 1024 * 1024;
+/** A shorter block costs less to copy than to checksum and write as a part of its own. */
+const ATTACH_BYTES_MIN = 8192;
 
-export class MessageBatch {
+/** A block that belongs at offset `at` of the writer. */
+interface Attached {
+  readonly at: number;
+  readonly bytes: Uint8Array;
+}
+
+interface Frame {
+  /** Offset in the writer. */
+  readonly start: number;
+  readonly attached: Attached[];
+}
+
+export class MessageBatch implements BlockSink {
   readonly #encoder: MessageEncoder;
   readonly #crc: Crc32;
   #writer: Writer = new ByteWriter(1024);
-  #starts: number[] = [];
+  #frames: Frame[] = [];
+  #attachedBytes = 0;
+  /** `byteLength` at the start of the frame that takes messages. */
   #lastStart = Number.NEGATIVE_INFINITY;
   #count = 0;
 
@@ -35,48 +52,73 @@ export class MessageBatch {
   }
 
   get byteLength(): number {
-    return this.#writer.length;
+    return this.#writer.length + this.#attachedBytes;
   }
 
   add(message: WireMessage): void {
     const w = this.#writer;
-    if (w.length - this.#lastStart >= FRAME_SOFT_BYTES) {
-      this.#lastStart = beginFrame(w, FrameKind.Messages);
-      this.#starts.push(this.#lastStart);
+    if (this.byteLength - this.#lastStart >= FRAME_SOFT_BYTES) {
+      this.#lastStart = this.byteLength;
+      this.#frames.push({ start: beginFrame(w, FrameKind.Messages), attached: [] });
     }
     this.#count += 1;
-    this.#encoder.write(w, message);
+    this.#encoder.write(w, message, this);
+  }
+
+  attach(bytes: Uint8Array): boolean {
+    const frame = bytes.length < ATTACH_BYTES_MIN ? undefined : this.#frames.at(-1);
+    if (frame === undefined) return false;
+    frame.attached.push({ at: this.#writer.length, bytes });
+    this.#attachedBytes += bytes.length;
+    return true;
   }
 
   /** Adds a pulse behind the messages, in a frame of its own. */
   addPulse(pulse: HostPulse): void {
     const w = this.#writer;
-    this.#starts.push(beginFrame(w, FrameKind.Pulse));
+    this.#frames.push({ start: beginFrame(w, FrameKind.Pulse), attached: [] });
     writePulse(w, pulse);
     // The next message must begin a new frame.
     this.#lastStart = Number.NEGATIVE_INFINITY;
     this.#count += 1;
   }
 
-  /** Returns the frames in a buffer of their own, and empties the batch. */
-  take(durableSequence: number): Uint8Array {
-    const w = this.#writer;
-    const starts = this.#starts;
-    for (let i = 0; i < starts.length; i++) {
-      const range = { start: starts[i] as number, end: starts[i + 1] ?? w.length };
-      sealFrame(w, range, durableSequence, this.#crc);
-    }
+  /** Returns the bytes of all frames in parts that never change, and empties the batch. */
+  takeParts(durableSequence: number): Uint8Array[] {
     // Buffer.from uses Node's pool for small copies, and does not zero large ones first.
-    const bytes = Buffer.from(w.view());
+    const written = Buffer.from(this.#writer.view());
+    const all: Uint8Array[] = [];
+    for (const [i, frame] of this.#frames.entries()) {
+      const parts = partsOf(frame, written, this.#frames[i + 1]?.start ?? written.length);
+      sealParts(parts, durableSequence, this.#crc);
+      all.push(...parts);
+    }
     this.clear();
-    return bytes;
+    return all;
+  }
+
+  /** As `takeParts`, in one buffer. */
+  take(durableSequence: number): Uint8Array {
+    return Buffer.concat(this.takeParts(durableSequence));
   }
 
   clear(): void {
     if (this.#writer.length > KEEP_BYTES_MAX) this.#writer = new ByteWriter(1024);
     else this.#writer.reset();
-    this.#starts = [];
+    this.#frames = [];
+    this.#attachedBytes = 0;
     this.#lastStart = Number.NEGATIVE_INFINITY;
     this.#count = 0;
   }
+}
+
+function partsOf({ start, attached }: Frame, written: Uint8Array, end: number): Uint8Array[] {
+  const parts: Uint8Array[] = [];
+  let from = start;
+  for (const { at, bytes } of attached) {
+    parts.push(written.subarray(from, at), bytes);
+    from = at;
+  }
+  if (from < end) parts.push(written.subarray(from, end));
+  return parts;
 }

@@ -8,7 +8,7 @@ import { OpError } from "../../shared/errors.js";
 import { HostMessageType, MessageType, type WireMessage } from "../../shared/types/message.js";
 import type { HostPulse } from "../../shared/types/pulse.js";
 import { GOLDEN_BYTES } from "../../test/kit/transport/wire-golden-bytes.js";
-import { beginFrame, FRAME_HEADER_BYTES, FrameKind, FrameReader, sealFrame } from "./frame.js";
+import { beginFrame, FRAME_HEADER_BYTES, FrameKind, FrameReader, JoinBuffer, sealFrame } from "./frame.js";
 import { Lane, readError, readHello, writeAccept, writeHello, writeRefuse } from "./hello.js";
 import { MessageBatch } from "./message-batch.js";
 import { MessageDecoder, MessageEncoder } from "./message-codec.js";
@@ -283,6 +283,38 @@ test("a batch above the soft limit becomes several frames, all with the durable 
   batch.add(numbered(1));
   new FrameReader(crc32, { onFrame }, 1 << 24).push(batch.take(2 ** 40));
   assert.deepEqual(frames, [2, 2, 1, 1]);
+});
+
+test("long blocks are sent without a copy, and outlive the buffer in which their frames are joined", () => {
+  const head = { type: MessageType.Replicate, shardId: 5, from: 1, to: 2, term: 3, lineage: 0 } as const;
+  const blockSizes = fc.array(fc.constantFrom(0, 3_000, 9_000, 9_001), { maxLength: 3 });
+  const property = fc.property(fc.array(fc.tuple(blockSizes, fc.boolean())), (plan) => {
+    const batch = new MessageBatch(new MessageEncoder(), crc32);
+    const sent = plan.map(([sizes, endsFrame], commit) => {
+      const blocks = sizes.map((cmdBytes, i) => sampleBlock({ ...head, firstIndex: i + 1, count: 1, cmdBytes }));
+      const message = { ...head, prevIndex: 0, prevTerm: 0, commit, blocks };
+      batch.add(message);
+      if (endsFrame) batch.addPulse({ kind: "stale", rows: [] });
+      return message;
+    });
+    const { byteLength } = batch;
+    const parts = batch.takeParts(7);
+    for (const { bytes } of sent.flatMap((m) => m.blocks)) assert.equal(parts.includes(bytes), bytes.length > 9_000);
+    // The socket may still hold the parts when the next batch begins.
+    batch.add(numbered(1));
+    const stream = Buffer.concat(parts);
+    assert.equal(stream.length, byteLength);
+    const received: WireMessage[] = [];
+    const onFrame = (kind: number, frame: Uint8Array): boolean => {
+      if (kind === FrameKind.Messages) received.push(...new MessageDecoder(crc32).decode(frame, FRAME_HEADER_BYTES));
+      return true;
+    };
+    const reader = new FrameReader(crc32, { onFrame }, 1 << 20);
+    reader.joinIn(new JoinBuffer());
+    for (let at = 0; at < stream.length; at += 1_000) reader.push(stream.subarray(at, at + 1_000));
+    assert.deepEqual(received, sent);
+  });
+  fc.assert(property, { numRuns: 30, seed: 1 });
 });
 
 test("frames survive any split of the stream", () => {

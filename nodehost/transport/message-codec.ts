@@ -53,11 +53,17 @@ const BLOCKS_MAX = 65_536;
 const INTEGERS: readonly number[] = [..."0757588765885855568667006677"].map(Number);
 const FLAGS: readonly number[] = INTEGERS.map((_, type) => ([2, 3, 4, 6].includes(type) ? FLAG : 0));
 
+/** Places blocks into a frame without a copy. */
+export interface BlockSink {
+  /** Returns true if the sink puts these bytes behind what the writer holds. Otherwise the caller writes them. */
+  attach(bytes: Uint8Array): boolean;
+}
+
 /** Appends messages to a writer. Reuses one row of integers, so that encoding a message allocates nothing. */
 export class MessageEncoder {
   readonly #row = new Float64Array(8);
 
-  write(w: ByteWriter, m: WireMessage): void {
+  write(w: ByteWriter, m: WireMessage, sink?: BlockSink): void {
     const row = this.#row;
     row[0] = m.shardId;
     row[1] = m.from;
@@ -76,7 +82,7 @@ export class MessageEncoder {
         return;
       case MessageType.Replicate:
         this.#put(w, m.type, this.#extra(m.prevIndex, m.prevTerm, m.commit));
-        writeBlocks(w, m.blocks);
+        writeBlocks(w, m.blocks, sink);
         return;
       default:
         this.#writeRare(w, m);
@@ -192,12 +198,13 @@ function widthOf(value: number): number {
   return value < 0x100000000 ? 2 : 3;
 }
 
-function writeBlocks(w: ByteWriter, blocks: readonly EntryBlock[]): void {
+function writeBlocks(w: ByteWriter, blocks: readonly EntryBlock[], sink: BlockSink | undefined): void {
   w.u32(blocks.length);
   for (const block of blocks) {
     w.u32(block.first - block.baseIndex)
       .u32(block.last - block.first + 1)
-      .blob(block.bytes);
+      .u32(block.bytes.length);
+    if (sink?.attach(block.bytes) !== true) w.bytes(block.bytes);
   }
 }
 

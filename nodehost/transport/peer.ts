@@ -1,5 +1,5 @@
 /**
- * The outgoing message connection to one target. Messages are batched per flush and written as one Buffer. The
+ * The outgoing message connection to one target. Messages are batched per flush and written together. The
  * connection is opened when there is something to send.
  *
  * - Nothing here waits or throws: messages that cannot be sent are dropped and counted.
@@ -144,10 +144,8 @@ export class Peer implements ConnectionOwner {
     if (this.#unackedSince === 0) this.#unackedSince = now;
     this.#beatDue = false;
     const { crc32 } = this.#core.env;
-    const isBeat = this.#batch.count === 0;
-    connection.write(
-      isBeat ? singleFrame(FrameKind.Messages, durableSequence, crc32) : this.#batch.take(durableSequence),
-    );
+    if (this.#batch.count === 0) connection.write(singleFrame(FrameKind.Messages, durableSequence, crc32));
+    else connection.writeParts(this.#batch.takeParts(durableSequence));
     this.#backlogBytes = connection.backlogBytes;
   }
 

@@ -104,12 +104,6 @@ export class ByteWriter {
     return this;
   }
 
-  /** Overwrites eight bytes that were written before. */
-  patchU64(offset: number, value: number): this {
-    setU64(this.#view, offset, value);
-    return this;
-  }
-
   /** A view of everything written. Valid until the next write. */
   view(): Uint8Array {
     return this.#bytes.subarray(0, this.#length);
