@@ -7,7 +7,7 @@ import { assert, defined } from "../../shared/assert.js";
 import type { EntryBlock } from "../../shared/codec/block.js";
 import type { Index } from "../../shared/types/ids.js";
 
-const HEAD_SLACK = 64;
+const HEAD_SLACK = 8;
 
 export class BlockList {
   #blocks: (EntryBlock | undefined)[] = [];
@@ -35,7 +35,9 @@ export class BlockList {
   push(block: EntryBlock): void {
     const newest = this.newest;
     assert(newest === undefined || newest.last + 1 === block.first, "blocks of the log are contiguous");
-    this.#blocks.push(block);
+    // The first `push` would reserve seventeen slots.
+    if (this.#blocks.length === 0) this.#blocks = [block];
+    else this.#blocks.push(block);
   }
 
   /** Removes and returns the oldest block. The list must not be empty. */

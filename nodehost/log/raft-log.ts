@@ -334,14 +334,14 @@ export class RaftLog {
     if (index < this.#first) return;
     this.#first = index + 1;
     this.#precedingTerm = term;
+    this.dropCache(index);
+  }
+
+  /** Removes the applied and durable blocks that end at or before `index` from memory. */
+  dropCache(index: Index = this.#last): void {
     while (this.#cachedBlocks > 0 && defined(this.#memory.at(0), "what is cached is there").last <= index) {
       this.#dropOldest();
     }
-  }
-
-  /** Removes all applied and durable entries from memory. */
-  dropCache(): void {
-    while (this.#cachedBlocks > 0) this.#dropOldest();
   }
 
   #trim(): void {

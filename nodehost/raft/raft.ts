@@ -19,7 +19,7 @@ import { beginPromotion, promotionStatus } from "./promotion.js";
 import { propose } from "./proposals.js";
 import { heardAtRest, leaderGone, quiesce, wake } from "./quiesce.js";
 import { localRead } from "./readindex.js";
-import { mayWait } from "./replication.js";
+import { mayWait, releaseEntries } from "./replication.js";
 import { armElection, canCampaign } from "./roles.js";
 import { snapshotCreated, snapshotSent } from "./snapshots.js";
 import { RaftState } from "./state.js";
@@ -127,6 +127,7 @@ export class Raft implements RaftCore {
 
   appliedTo(index: Index): void {
     this.#s.log.appliedTo(index);
+    releaseEntries(this.#s);
   }
 
   configChangeApplied(index: Index, membership: Membership, change?: ConfigChange): void {

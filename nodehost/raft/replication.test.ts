@@ -364,3 +364,18 @@ test("old entries are read from disk; meanwhile the peer waits", () => {
   net.elapse(HEARTBEAT);
   assert.equal(net.node(3).applied, leader.applied);
 });
+
+test("applied entries stay in memory only on a leader whose peer lacks them", () => {
+  const net = new Net(three);
+  const { last } = net.elect(1).raft;
+  const memoryFirst = (id: number): number => net.node(id).raft.inspect().memoryFirst;
+  net.passes = (m) => m.to !== 3;
+  net.propose(1, "a");
+  net.elapse(HEARTBEAT);
+  assert.deepEqual([memoryFirst(1), memoryFirst(2)], [last + 1, last + 2]);
+  net.passes = () => true;
+  net.elapse(T);
+  net.propose(1, "b");
+  net.run();
+  assert.ok(memoryFirst(1) > last + 1);
+});

@@ -168,7 +168,17 @@ function requestSnapshot(s: RaftState, peer: Progress): void {
     return;
   }
   peer.becomeSnapshot(snapshot.index, s.nowMs);
-  s.out.snapshotRequests.push({ to: peer.id, term: s.term, witness: peer.witness });
+  s.out.snapshotRequests = pushed(s.out.snapshotRequests, { to: peer.id, term: s.term, witness: peer.witness });
+}
+
+/**
+ * Keeps applied entries in memory only while a peer of this leader lacks them. Blocks that stay longer reach the old
+ * generation of the heap, where they are expensive to collect. A new leader reads them from its disk.
+ */
+export function releaseEntries(s: RaftState): void {
+  let index = s.log.applied;
+  if (s.role === "leader") for (const peer of s.peers.values()) index = Math.min(index, peer.match);
+  s.log.dropCache(index);
 }
 
 /** Sends a heartbeat to every peer. The response also unblocks a peer whose probe was lost. */
