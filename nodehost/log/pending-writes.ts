@@ -3,6 +3,7 @@
  * write to i − 1. Otherwise the late completion of a write of replaced entries would count for the new entries at the
  * same indexes (P10).
  */
+import { NONE, pushed } from "../../shared/lazy-list.js";
 import type { Index, ReplicaId, Term } from "../../shared/types/ids.js";
 
 export interface PendingWrite {
@@ -16,14 +17,14 @@ export interface PendingWrite {
 }
 
 export class PendingWrites {
-  #writes: PendingWrite[] = [];
+  #writes: readonly PendingWrite[] = NONE;
 
   get size(): number {
     return this.#writes.length;
   }
 
   push(write: PendingWrite): void {
-    this.#writes.push(write);
+    this.#writes = pushed(this.#writes, write);
   }
 
   /** The entries above `index` were removed from the log. */
@@ -38,7 +39,10 @@ export class PendingWrites {
   complete(sequence: number): PendingWrite | undefined {
     const writes = this.#writes;
     const [only] = writes;
-    if (writes.length === 1 && only !== undefined && only.sequence <= sequence) return writes.pop();
+    if (writes.length === 1 && only !== undefined && only.sequence <= sequence) {
+      this.#writes = NONE;
+      return only;
+    }
     let done = 0;
     let snapshotIndex = 0;
     let lastIndex = 0;
@@ -51,8 +55,7 @@ export class PendingWrites {
       done += 1;
     }
     if (newest === undefined) return undefined;
-    if (done === writes.length) this.#writes = [];
-    else writes.splice(0, done);
+    this.#writes = writes.slice(done);
     return { sequence: newest.sequence, lastIndex, term: newest.term, vote: newest.vote, snapshotIndex };
   }
 }

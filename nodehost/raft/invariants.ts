@@ -92,7 +92,7 @@ export function inspect(s: RaftState): Inspection {
  * end in "Ms").
  */
 const NO_STATE: ReadonlySet<string> = new Set([
-  ...["config", "reader", "random", "crc32", "counters", "scratch", "log", "sequence", "metadataBlocks"],
+  ...["config", "reader", "random", "crc32", "counters", "log", "sequence", "metadataBlocks"],
 ]);
 
 /**

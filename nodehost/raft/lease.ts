@@ -70,8 +70,7 @@ export function handleLeaseGrant(s: RaftState, m: LeaseGrantMessage): void {
 /** Time at which the promises of a quorum end. In the past without a lease, infinite for the only voter of a shard. */
 export function leaseUntilMs(s: RaftState): TimeMs {
   if (s.role !== "leader" || s.leaseBarred || !usesLease(s)) return NEVER;
-  const { scratch } = s;
-  scratch.length = 0;
+  const scratch: number[] = [];
   for (const id of s.voterIds) {
     scratch.push(id === s.id ? Number.POSITIVE_INFINITY : s.peer(id).leaseUntilMs);
   }

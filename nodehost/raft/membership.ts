@@ -37,6 +37,7 @@ export function setMembership(s: RaftState, membership: Membership): void {
 /** Updates all state that is derived from the membership. */
 export function refreshMembership(s: RaftState): void {
   const { membership } = s;
+  s.isVoter = membership.voters.has(s.id);
   s.voterIds = [...membership.voters.keys(), ...membership.witnesses.keys()];
   s.lineage = Math.max(s.lineage, membership.lineage);
   for (const id of s.joining) if (!membership.nonVotings.has(id)) s.joining.delete(id);
@@ -92,6 +93,7 @@ export function isFromRemoved(s: RaftState, m: Message): boolean {
  * sender's lineage instead, because it may be replaying a log from before a forced membership.
  */
 export function isOutdatedLineage(s: RaftState, m: Message): boolean {
+  if (m.lineage === s.lineage) return false;
   if (roleOf(s.membership, s.id) === undefined) {
     if (m.lineage > s.lineage) s.lineage = m.lineage;
     return false;

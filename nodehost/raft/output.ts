@@ -2,6 +2,7 @@
  * Collects everything that happened since the last output. All messages in an output can be sent at once: votes and
  * acknowledgements are created from durable state only, and messages of a new term have waited in send.ts.
  */
+import { NONE } from "../../shared/lazy-list.js";
 import type { Message } from "../../shared/types/message.js";
 import { COMMITTED_BYTES_MAX } from "./constants.js";
 import { claimDue, payClaims, takeUpdate, updateDue } from "./durability.js";
@@ -33,7 +34,7 @@ function leaderChanged(s: RaftState): boolean {
 
 export function takeMessages(s: RaftState): readonly Message[] {
   const { messages } = s.out;
-  if (messages.length > 0) s.out.messages = [];
+  s.out.messages = NONE;
   return messages;
 }
 
@@ -47,7 +48,7 @@ export function takeOutput(s: RaftState): Output {
   const output: Output = {
     update: takeUpdate(s),
     messages: out.messages,
-    committed: committedDue(s) ? s.log.takeCommitted(COMMITTED_BYTES_MAX) : [],
+    committed: committedDue(s) ? s.log.takeCommitted(COMMITTED_BYTES_MAX) : NONE,
     readStates: out.readStates,
     dropped: out.dropped,
     snapshotRequests: out.snapshotRequests,
@@ -60,11 +61,11 @@ export function takeOutput(s: RaftState): Output {
   s.reportedLeaderId = s.leaderId;
   s.reportedTerm = s.term;
   s.reportedRemoved = s.removed;
-  if (out.messages.length > 0) out.messages = [];
-  if (out.readStates.length > 0) out.readStates = [];
-  if (out.dropped.length > 0) out.dropped = [];
-  if (out.snapshotRequests.length > 0) out.snapshotRequests = [];
-  if (out.promotions.length > 0) out.promotions = [];
+  out.messages = NONE;
+  out.readStates = NONE;
+  out.dropped = NONE;
+  out.snapshotRequests = NONE;
+  out.promotions = NONE;
   out.restore = undefined;
   out.transfer = undefined;
   return output;

@@ -3,49 +3,49 @@
  * entries. Invariants (R14): match < next, match never decreases, and the window is exceeded by at most the one message
  * that reaches its limit.
  */
-import { defined } from "../../shared/assert.js";
 import type { Index, ReplicaId, TimeMs } from "../../shared/types/ids.js";
 
-/** Replicate messages that are sent and not yet acknowledged, oldest first. */
+interface Sent {
+  readonly lastIndex: Index;
+  readonly bytes: number;
+  next: Sent | undefined;
+}
+
+/** Replicate messages that are sent and not yet acknowledged. A linked list, because it has mostly one or none. */
 class Inflight {
-  #lastIndexes: Index[] = [];
-  #sizes: number[] = [];
-  #head = 0;
+  #oldest: Sent | undefined;
+  #newest: Sent | undefined;
+  #count = 0;
   #bytes = 0;
 
   get count(): number {
-    return this.#lastIndexes.length - this.#head;
+    return this.#count;
   }
   get bytes(): number {
     return this.#bytes;
   }
 
   add(lastIndex: Index, bytes: number): void {
-    this.#lastIndexes.push(lastIndex);
-    this.#sizes.push(bytes);
+    const sent: Sent = { lastIndex, bytes, next: undefined };
+    if (this.#newest === undefined) this.#oldest = sent;
+    else this.#newest.next = sent;
+    this.#newest = sent;
+    this.#count += 1;
     this.#bytes += bytes;
   }
 
   /** Removes the messages that an acknowledgement of `index` covers. */
   freeTo(index: Index): void {
-    const indexes = this.#lastIndexes;
-    while (this.#head < indexes.length && defined(indexes[this.#head], "in flight") <= index) {
-      this.#bytes -= defined(this.#sizes[this.#head], "a size per message in flight");
-      this.#head += 1;
+    while (this.#oldest !== undefined && this.#oldest.lastIndex <= index) {
+      this.#count -= 1;
+      this.#bytes -= this.#oldest.bytes;
+      this.#oldest = this.#oldest.next;
     }
-    if (this.#head === indexes.length) this.reset();
-    else if (this.#head > 64 && this.#head * 2 > indexes.length) {
-      indexes.splice(0, this.#head);
-      this.#sizes.splice(0, this.#head);
-      this.#head = 0;
-    }
+    if (this.#oldest === undefined) this.#newest = undefined;
   }
 
   reset(): void {
-    this.#lastIndexes.length = 0;
-    this.#sizes.length = 0;
-    this.#head = 0;
-    this.#bytes = 0;
+    this.freeTo(Number.POSITIVE_INFINITY);
   }
 }
 

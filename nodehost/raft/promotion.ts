@@ -3,9 +3,11 @@
  * leader promotes no member that is silent or lags by more than the limit, neither by policy nor by request
  * (`isPremature`, P21). A lagging voter raises the quorum without being able to contribute to it.
  */
+
 import { defined } from "../../shared/assert.js";
 import { EntryType, singleBody } from "../../shared/codec/block.js";
 import { encodeConfigChange } from "../../shared/codec/membership.js";
+import { pushed } from "../../shared/lazy-list.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange } from "../../shared/types/membership.js";
 import { appendOwn } from "./append.js";
@@ -144,7 +146,7 @@ function giveUp(s: RaftState, id: ReplicaId, promotion: Promotion, reason: Promo
 }
 
 function end(s: RaftState, replicaId: ReplicaId, promotion: Promotion, reason: PromotionEnd["reason"]): void {
-  s.out.promotions.push({ replicaId, reason, index: promotion.appendedAt });
+  s.out.promotions = pushed(s.out.promotions, { replicaId, reason, index: promotion.appendedAt });
 }
 
 export function promotionStatus(s: RaftState): PromotionStatus[] {

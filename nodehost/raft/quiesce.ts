@@ -42,7 +42,6 @@ function isAtRest(s: RaftState): boolean {
  */
 export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHost): boolean {
   if (!quiesceDue(s)) return false;
-  const { scratch } = s;
   const resting = new Set<ReplicaId>();
   const silentSinceMs = s.nowMs - s.config.electionTimeoutMs;
   for (const peer of s.peers.values()) {
@@ -51,7 +50,7 @@ export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHost)
     if (host === "watching" && talks && isAtEnd(s, peer)) resting.add(peer.id);
     else if (host !== "silent" || talks) return false;
   }
-  scratch.length = 0;
+  const scratch: number[] = [];
   for (const id of s.voterIds) scratch.push(id === s.id || resting.has(id) ? 1 : 0);
   if (quorumValue(scratch) === 0) return false;
   const { shardId, id: from, term, lineage } = s;
@@ -64,7 +63,6 @@ export function quiesce(s: RaftState, hostOf: (member: ReplicaId) => MemberHost)
 /** Frees the memory that a quiesced replica does not need, because most replicas of a host may be quiesced. */
 function shed(s: RaftState): void {
   s.log.dropCache();
-  s.scratch.length = 0;
 }
 
 function isAtEnd(s: RaftState, peer: Progress): boolean {

@@ -2,6 +2,7 @@
  * Open ReadIndex requests; the rules are in readindex.ts. A leader has requests that wait for the next round, and
  * rounds that wait for confirmation. Any other member has the requests that it forwarded to the leader.
  */
+import { NONE } from "../../shared/lazy-list.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
 
@@ -19,7 +20,7 @@ export interface ReadRound {
 }
 
 export class ReadQueue {
-  waiting: ReadRequest[] = [];
+  waiting: readonly ReadRequest[] = NONE;
   rounds: ReadRound[] = [];
   lastRound = 0;
   /** Number of requests in `rounds`. */
@@ -39,7 +40,7 @@ export class ReadQueue {
   /** Removes and returns the requests that only a leader has. */
   takeAll(): ReadRequest[] {
     const all = this.rounds.flatMap((r) => r.requests).concat(this.waiting);
-    this.waiting = [];
+    this.waiting = NONE;
     this.rounds = [];
     this.inRounds = 0;
     return all;

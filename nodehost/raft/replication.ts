@@ -3,8 +3,10 @@
  * entries of its own log (R11). It commits an entry of its own term, with all earlier ones, once a quorum has it
  * durably; its own copy also counts only when durable (P01, P09, R5).
  */
+
 import { defined } from "../../shared/assert.js";
 import type { EntryBlock } from "../../shared/codec/block.js";
+import { pushed } from "../../shared/lazy-list.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import {
   type HeartbeatRespMessage,
@@ -26,8 +28,7 @@ import { commitBound, lastFor } from "./witness.js";
  * index or the membership has changed.
  */
 export function maybeCommit(s: RaftState): void {
-  const { scratch } = s;
-  scratch.length = 0;
+  const scratch: number[] = [];
   for (const id of s.voterIds) scratch.push(id === s.id ? s.log.durable : s.peer(id).match);
   const index = Math.min(quorumValue(scratch), commitBound(s));
   if (index >= s.termStart && s.log.commitTo(index)) s.replicateDue = true;
@@ -215,8 +216,7 @@ function seemsLost(s: RaftState, peer: Progress): boolean {
 
 /** True if the leader was in contact with a quorum, itself included, within an election timeout (P20). */
 export function hasQuorumContact(s: RaftState): boolean {
-  const { scratch } = s;
-  scratch.length = 0;
+  const scratch: number[] = [];
   for (const id of s.voterIds) scratch.push(id === s.id ? s.nowMs : s.peer(id).contactMs);
   return Math.max(quorumValue(scratch), s.contactSinceMs) >= s.nowMs - s.config.electionTimeoutMs;
 }

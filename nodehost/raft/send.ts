@@ -3,6 +3,7 @@
  * durable, because otherwise a crash could undo what they say (R9). Pre-votes, granted pre-votes, CommitNews and
  * removal notices state nothing about the sender's term and do not wait.
  */
+import { NONE, pushed } from "../../shared/lazy-list.js";
 import type { ReplicaId, RequestKey } from "../../shared/types/ids.js";
 import { type Message, MessageType } from "../../shared/types/message.js";
 import { WAITING_MESSAGES_MAX } from "./constants.js";
@@ -10,8 +11,8 @@ import type { RaftState } from "./state.js";
 import type { DropReason } from "./types.js";
 
 export function send(s: RaftState, message: Message): void {
-  if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages.push(message);
-  else if (s.out.waiting.length < WAITING_MESSAGES_MAX) s.out.waiting.push(message);
+  if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages = pushed(s.out.messages, message);
+  else if (s.out.waiting.length < WAITING_MESSAGES_MAX) s.out.waiting = pushed(s.out.waiting, message);
   else abandonMessage(s, message, "busy");
 }
 
@@ -33,15 +34,15 @@ function claimsTerm(message: Message): boolean {
 export function releaseWaiting(s: RaftState): void {
   if (s.out.waiting.length === 0) return;
   const waiting = s.out.waiting;
-  s.out.waiting = [];
-  s.out.messages.push(...waiting);
+  s.out.waiting = NONE;
+  s.out.messages = [...s.out.messages, ...waiting];
 }
 
 /** Discards the waiting messages of a term that ended before it was durable. */
 export function abandonWaiting(s: RaftState): void {
   if (s.out.waiting.length === 0) return;
   const waiting = s.out.waiting;
-  s.out.waiting = [];
+  s.out.waiting = NONE;
   for (const message of waiting) abandonMessage(s, message, "leaderChanged");
 }
 
@@ -51,11 +52,11 @@ function abandonMessage(s: RaftState, message: Message, reason: DropReason): voi
 }
 
 export function dropProposal(s: RaftState, firstKey: RequestKey, count: number, reason: DropReason): void {
-  s.out.dropped.push({ kind: "propose", firstKey, count, reason });
+  s.out.dropped = pushed(s.out.dropped, { kind: "propose", firstKey, count, reason });
 }
 
 export function dropRead(s: RaftState, key: RequestKey, reason: DropReason): void {
-  s.out.dropped.push({ kind: "readIndex", firstKey: key, count: 1, reason });
+  s.out.dropped = pushed(s.out.dropped, { kind: "readIndex", firstKey: key, count: 1, reason });
 }
 
 export function sendHeartbeatResp(s: RaftState, to: ReplicaId, round: number): void {

@@ -2,8 +2,10 @@
  * All mutable state of one Raft core. It holds data and simple queries only; the rules are functions in the other files
  * of this folder.
  */
+
 import { assert, defined } from "../../shared/assert.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
+import { NONE } from "../../shared/lazy-list.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import type { Index, ReplicaId, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
@@ -31,15 +33,15 @@ import type {
 
 /** Parts of the next output. */
 export interface OutputBuffer {
-  messages: Message[];
+  messages: readonly Message[];
   /** Messages that carry the current term and wait until it is durable (send.ts). */
-  waiting: Message[];
-  readStates: ReadState[];
-  dropped: Dropped[];
-  snapshotRequests: SnapshotRequest[];
+  waiting: readonly Message[];
+  readStates: readonly ReadState[];
+  dropped: readonly Dropped[];
+  snapshotRequests: readonly SnapshotRequest[];
   restore: SnapshotMeta | undefined;
   transfer: TransferResult | undefined;
-  promotions: PromotionEnd[];
+  promotions: readonly PromotionEnd[];
 }
 
 /** Highest request sequence received from each member, and the process incarnation it belongs to. */
@@ -102,6 +104,8 @@ export class RaftState {
   leaderId: ReplicaId = 0;
   /** Membership as applied. */
   membership: Membership;
+  /** This replica is a voter of `membership`. */
+  isVoter = false;
   /** Members that count towards quorums: voters and witnesses of `membership`. */
   voterIds: readonly ReplicaId[] = [];
   /**
@@ -205,17 +209,15 @@ export class RaftState {
   reportedRemoved: "removed" | "superseded" | undefined;
   readonly noticesSentMs = new LazyMap<ReplicaId, TimeMs>();
   readonly out: OutputBuffer = {
-    messages: [],
-    waiting: [],
-    readStates: [],
-    dropped: [],
-    snapshotRequests: [],
+    messages: NONE,
+    waiting: NONE,
+    readStates: NONE,
+    dropped: NONE,
+    snapshotRequests: NONE,
     restore: undefined,
     transfer: undefined,
-    promotions: [],
+    promotions: NONE,
   };
-  /** Reused buffer for quorum calculations. */
-  readonly scratch: number[] = [];
 
   constructor(deps: RaftDeps) {
     const { config, start } = deps;
@@ -251,10 +253,6 @@ export class RaftState {
       blocksPrecedingTerm: appliedTerm(start),
       cacheBytesMax: config.cacheBytesMax,
     });
-  }
-
-  get isVoter(): boolean {
-    return this.membership.voters.has(this.id);
   }
 
   get busyBytesMax(): number {

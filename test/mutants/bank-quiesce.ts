@@ -66,7 +66,7 @@ export const QUIESCE: readonly Mutant[] = [
       "    const s = this.#s;",
       '    const rests = s.quiesced && s.role === "leader";',
       "    this.#rouse(nowMs);",
-      "    if (rests) s.out.readStates.push({ key, index: s.log.commit });",
+      "    if (rests) s.out.readStates = [{ key, index: s.log.commit }];",
       "    else localRead(s, key);\n",
     ].join("\n"),
     invariant: "a quiescent leader answers reads without a round (R16)",

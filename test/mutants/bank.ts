@@ -112,8 +112,8 @@ const ELECTIONS: readonly Mutant[] = [
   {
     id: "term-not-durable",
     file: "nodehost/raft/send.ts",
-    find: "if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages.push(message);",
-    replace: "if (s.durableTerm >= 0 || !claimsTerm(message)) s.out.messages.push(message);",
+    find: "if (s.durableTerm === s.term || !claimsTerm(message)) s.out.messages = pushed(s.out.messages, message);",
+    replace: "if (s.durableTerm >= 0 || !claimsTerm(message)) s.out.messages = pushed(s.out.messages, message);",
     invariant: "messages claim a term that a crash could undo (R9, P07)",
     quick: false,
   },

@@ -15,6 +15,7 @@ const PURE = [
   "shared/errors.ts",
   "shared/limits.ts",
   "shared/assert.ts",
+  "shared/lazy-list.ts",
   "shared/lazy-map.ts",
   "shared/config/timing.ts",
 ];

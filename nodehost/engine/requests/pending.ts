@@ -3,7 +3,9 @@
  * order), reads in batches by their ReadIndex key. Requests have no timers of their own; the host's tick checks their
  * deadlines.
  */
+
 import { OpError } from "../../../shared/errors.js";
+import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LazyMap } from "../../../shared/lazy-map.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
 import type { SessionRefusal } from "../../../shared/types/session.js";
@@ -175,7 +177,7 @@ export class ReadBook {
   #earliestMs: TimeMs = Number.POSITIVE_INFINITY;
   #queue: RequestState[] = [];
   readonly #asked = new LazyMap<number, ReadBatch>();
-  #waiting: WaitingReads[] = [];
+  #waiting: readonly WaitingReads[] = NONE;
   #nextSequence: number;
   #size = 0;
   /** The applied state has everything that was acknowledged before this time. */
@@ -229,7 +231,7 @@ export class ReadBook {
     const batch = this.#asked.get(sequence);
     if (batch === undefined) return;
     this.#forget(sequence);
-    this.#waiting.push({ ...batch, index });
+    this.#waiting = pushed(this.#waiting, { ...batch, index });
   }
 
   drop(sequence: number, error: OpError): void {
@@ -290,7 +292,7 @@ export class ReadBook {
     for (const batch of this.#waiting) this.#failEach(batch.requests, code, error);
     this.#queue = [];
     this.#asked.clear();
-    this.#waiting = [];
+    this.#waiting = NONE;
   }
 
   #expireList(requests: RequestState[], nowMs: TimeMs): RequestState[] {

@@ -4,9 +4,11 @@
  *
  * Invariant: the sequences of a block have no gaps, because a dropped block is reported as (first sequence, count).
  */
+
 import { type BlockBody, type BlockBuilder, type EntrySession, EntryType } from "../../../shared/codec/block.js";
 import { compressBody } from "../../../shared/codec/compressed-block.js";
 import type { OpError } from "../../../shared/errors.js";
+import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { RequestKey } from "../../../shared/types/ids.js";
 import { compress, witnessError } from "../../rsm/index.js";
@@ -45,7 +47,7 @@ export class ProposalQueue {
   /** Shared by all replicas of the host. Empty before and after `pack`. */
   readonly #builder: BlockBuilder;
   readonly #form: (body: BlockBody) => BlockBody;
-  #queue: QueuedProposal[] = [];
+  #queue: readonly QueuedProposal[] = NONE;
   #bytes = 0;
 
   /** `form` converts each block before it is proposed. By default blocks stay unchanged. */
@@ -65,11 +67,11 @@ export class ProposalQueue {
 
   add(proposal: QueuedProposal): void {
     for (const command of proposal.commands) this.#bytes += command.length;
-    this.#queue.push(proposal);
+    this.#queue = pushed(this.#queue, proposal);
   }
 
   clear(): void {
-    this.#queue = [];
+    this.#queue = NONE;
     this.#bytes = 0;
   }
 

@@ -2,6 +2,7 @@
  * Remembers in which term each proposal was passed to the Raft core, to find lost proposals as soon as there is a new
  * leader. Their clients can then retry at once instead of waiting for the timeout.
  */
+import { NONE, pushed } from "../../../shared/lazy-list.js";
 import type { Term } from "../../../shared/types/ids.js";
 
 interface Handed {
@@ -24,7 +25,7 @@ export class ProposalTerms {
   /** Proposals below this sequence are resolved, or can no longer be resolved. */
   #from: number;
   /** Terms with proposals that may still be open, oldest first. Nearly always one. */
-  #terms: Handed[] = [];
+  #terms: readonly Handed[] = NONE;
 
   /** `first` is the sequence of the first proposal. */
   constructor(first: number) {
@@ -35,7 +36,7 @@ export class ProposalTerms {
   note(term: Term, end: number): void {
     const last = this.#terms.at(-1);
     if (last?.term === term) last.end = end;
-    else this.#terms.push({ term, end });
+    else this.#terms = pushed(this.#terms, { term, end });
   }
 
   /**
@@ -45,7 +46,7 @@ export class ProposalTerms {
     const firstSequence = this.#from;
     while (this.#terms[0] !== undefined && this.#terms[0].term < term) {
       this.#from = this.#terms[0].end;
-      this.#terms.shift();
+      this.#terms = this.#terms.slice(1);
     }
     const count = this.#from - firstSequence;
     return count === 0 ? undefined : { firstSequence, count };
