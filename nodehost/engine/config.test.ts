@@ -14,7 +14,7 @@ test("missing settings get their defaults, given ones stay", () => {
     preVote: true,
     checkQuorum: true,
     quiesce: true,
-    quiesceTicks: 5,
+    quiesceTicks: 2,
     snapshotEntries: 10_000,
     compactionOverhead: 1_000,
     snapshotCompression: "none",

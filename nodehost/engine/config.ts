@@ -46,9 +46,9 @@ export interface ReplicaConfig {
    */
   readonly quiesce?: boolean;
   /**
-   * Ticks without a request after which a shard quiesces. Quiescing and waking cost about as much as three heartbeats.
-   * With `leaseRead` the first read after it needs a round of messages, so use a higher value there. Default: half of
-   * `electionTicks`.
+   * Ticks without a request after which a shard quiesces. By default it does so before a write needs a heartbeat: after
+   * a third of `electionTicks` less `heartbeatTicks`. With `leaseRead` the first read after it needs a round of
+   * messages, so the default is half of `electionTicks`; use a higher value for rare reads.
    */
   readonly quiesceTicks?: number;
   /** Number of applied entries between automatic snapshots; 0 = off. Default 10,000. */
@@ -146,7 +146,7 @@ export function completeConfig(config: ReplicaConfig): FullReplicaConfig {
     preVote: config.preVote ?? true,
     checkQuorum: config.checkQuorum ?? true,
     quiesce: config.quiesce ?? true,
-    quiesceTicks: config.quiesceTicks ?? Math.ceil((config.electionTicks ?? 10) / 2),
+    quiesceTicks: config.quiesceTicks ?? defaultQuiesceTicks(config),
     snapshotEntries: config.snapshotEntries ?? 10_000,
     compactionOverhead: config.compactionOverhead ?? 1_000,
     snapshotCompression: config.snapshotCompression ?? "none",
@@ -236,4 +236,10 @@ function checkCompression(name: string, value: unknown): void {
 function checkField(name: string, value: unknown, min: number, expected: string): void {
   if (isSafeUint(value) && value >= min) return;
   throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is ${String(value)}, expected ${expected}`);
+}
+
+/** Entries serve as heartbeats for a third of an election timeout (raft/replication.ts). The pulse takes over then. */
+function defaultQuiesceTicks({ electionTicks = 10, heartbeatTicks = 1, leaseRead }: ReplicaConfig): number {
+  if (leaseRead === true) return Math.ceil(electionTicks / 2);
+  return Math.max(1, Math.floor(electionTicks / 3) - heartbeatTicks);
 }

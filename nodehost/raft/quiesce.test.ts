@@ -367,3 +367,21 @@ test("non-voting members become quiescent too, and a joining one does not wake t
   net.node(4).raft.leaderGone(net.nowMs);
   assert.equal(net.node(4).raft.deadlineMs, Number.POSITIVE_INFINITY, "it waits for the next leader");
 });
+
+test("a member that gets no message for the request that woke its leader wakes with the next heartbeat", () => {
+  const net = new Net({ voters: [1, 2, 3], config: { quiesceAfterMs: 1, leaseRead: { clockDriftRatio: 0 } } });
+  net.nowMs += T;
+  net.elect(1);
+  const { raft } = net.node(1);
+  net.elapse(HEARTBEAT);
+  assert.equal(raft.quiesce(net.nowMs, all), true);
+  net.run();
+  // The lease answers the read.
+  raft.readIndex({ replicaId: 1, incarnation: 1, sequence: 1 }, net.nowMs);
+  net.run();
+  assert.deepEqual(resting(net), [2, 3]);
+  const before = net.sent.length;
+  net.elapse(HEARTBEAT);
+  const beats = net.sent.slice(before).filter((m) => m.type === MessageType.Heartbeat);
+  assert.deepEqual([beats.map((m) => m.to), resting(net)], [[2, 3], []]);
+});

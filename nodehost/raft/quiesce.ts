@@ -5,7 +5,8 @@
  * Invariants (R21):
  * - The log of a quiesced replica is completely committed and durable, and nothing is in progress.
  * - A member quiesces only under the leader of its own term, at exactly the index in the message.
- * - A leader that wakes sends heartbeats at once; any other member starts a whole election timeout.
+ * - A leader that wakes contacts its members within a heartbeat interval; any other member starts a whole election
+ *   timeout.
  */
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import { type Message, MessageType, type QuiesceMessage } from "../../shared/types/message.js";
@@ -96,6 +97,16 @@ export function rouses(s: RaftState, m: Message): boolean {
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;
+  wakeForRequest(s);
+  if (s.role === "leader") sendHeartbeats(s);
+}
+
+/**
+ * As `wake`, but without heartbeats: the entries of a proposal, or the round of a read, wake the members. If the
+ * request causes no message, the next tick does.
+ */
+export function wakeForRequest(s: RaftState): void {
+  if (!s.quiesced) return;
   s.quiesced = false;
   if (s.role !== "leader") {
     armElection(s);
@@ -103,8 +114,9 @@ export function wake(s: RaftState): void {
   }
   s.activeMs = s.nowMs;
   s.contactSinceMs = s.nowMs;
+  // A quiesced member relies on the pulse, which ends here: earlier messages must not count as a heartbeat.
+  for (const peer of s.peers.values()) peer.saidMs = Number.NEGATIVE_INFINITY;
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
-  sendHeartbeats(s);
 }
 
 /**

@@ -17,7 +17,7 @@ import { isMemoryLimited } from "./memory-limit.js";
 import { hasOutput, takeMessages, takeOutput } from "./output.js";
 import { beginPromotion, promotionStatus } from "./promotion.js";
 import { propose } from "./proposals.js";
-import { heardAtRest, leaderGone, quiesce, wake } from "./quiesce.js";
+import { heardAtRest, leaderGone, quiesce, wake, wakeForRequest } from "./quiesce.js";
 import { localRead } from "./readindex.js";
 import { mayWait, releaseEntries } from "./replication.js";
 import { armElection, canCampaign } from "./roles.js";
@@ -112,12 +112,14 @@ export class Raft implements RaftCore {
   }
 
   propose(body: BlockBody, nowMs: TimeMs): void {
-    this.#rouse(nowMs);
+    this.#advance(nowMs);
+    wakeForRequest(this.#s);
     propose(this.#s, body);
   }
 
   readIndex(key: RequestKey, nowMs: TimeMs): void {
-    this.#rouse(nowMs);
+    this.#advance(nowMs);
+    wakeForRequest(this.#s);
     localRead(this.#s, key);
   }
 

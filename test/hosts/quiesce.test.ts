@@ -6,6 +6,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noOpSession, type ReplicaConfig } from "../../nodehost/index.js";
+import { FRAME_HEADER_BYTES, FrameKind, FrameReader } from "../../nodehost/transport/frame.js";
+import { MessageDecoder } from "../../nodehost/transport/message-codec.js";
+import { MessageType } from "../../shared/types/message.js";
 import { APPS, KV, kvPut, SHARD, SimCluster, type SimClusterOptions } from "./sim-cluster.js";
 
 const RTT_MS = 20;
@@ -56,23 +59,25 @@ test("idle shards become quiescent: no Raft message, no step, no timer; their me
   await cluster.close();
 });
 
-test("by default a rarely used shard sends heartbeats only for moments", async () => {
-  const shards = 10;
-  const cluster = await restingCluster(shards, {}, {});
-  const { world } = cluster;
-  const steps = (): number => HOSTS.reduce((sum, host) => sum + cluster.host(host).engineStats().steps, 0);
-  const before = steps();
-  const rounds = 5;
-  for (let round = 0; round < rounds; round++) {
-    for (let shardId = 1; shardId <= shards; shardId++) {
-      const leader = cluster.host(cluster.leaderNow(shardId));
-      await world.until(leader.syncPropose(noOpSession(shardId), kvPut("a", String(round)), { timeoutMs: 5_000 }));
-    }
-    await world.run(10 * ELECTION_MS);
+test("by default a shard that is written to needs no heartbeats, whatever the pauses between its writes", async () => {
+  const cluster = await restingCluster(1, {}, {});
+  const { world, env } = cluster;
+  const before = terms(cluster, 1);
+  const types = new Set<number>();
+  const decoder = new MessageDecoder(env.crc32);
+  const onFrame = (kind: number, frame: Uint8Array): boolean => {
+    if (kind === FrameKind.Messages) for (const { type } of decoder.decode(frame, FRAME_HEADER_BYTES)) types.add(type);
+    return true;
+  };
+  await world.run(ELECTION_MS);
+  cluster.onBytes = (_from, bytes) => new FrameReader(env.crc32, { onFrame }, bytes.length).push(bytes);
+  const leader = cluster.host(cluster.leaderNow());
+  for (let pauseMs = 0; pauseMs < 2 * ELECTION_MS; pauseMs += 7) {
+    await world.until(leader.syncPropose(noOpSession(SHARD), kvPut("a", String(pauseMs)), { timeoutMs: 5_000 }));
+    await world.run(pauseMs);
   }
-  const perWrite = (steps() - before) / rounds / shards;
-  // One heartbeat takes four steps over the three hosts, and a hundred would be due between two writes.
-  assert.ok(perWrite < 60, `${perWrite} steps per write`);
+  assert.deepEqual(types, new Set([MessageType.Replicate, MessageType.ReplicateResp, MessageType.Quiesce]));
+  assert.deepEqual(terms(cluster, 1), before);
   await cluster.close();
 });
 

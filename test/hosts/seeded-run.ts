@@ -82,7 +82,7 @@ export async function seededRun(options: SeededRunOptions): Promise<SeededRunRes
   if (shape.voters > 2) drawn.push(...some);
   for (const { number } of cluster.machines) await world.until(cluster.openHost(number));
   // In every third run the shard becomes quiescent whenever its clients pause.
-  const quiesceTicks = seed % 3 === 0 ? 5 : 100;
+  const quiesceTicks = seed % 3 === 0 ? 2 : 100;
   await cluster.startKv(shape.voters, { snapshotEntries: 40, compactionOverhead: 5, quiesceTicks });
   const clients = new Clients(cluster, shape.witness ? MARK : "", seed);
   const faults = options.faults ?? (drawn.length === 0 ? ["crash"] : drawn);

@@ -53,15 +53,15 @@ export const QUIESCE: readonly Mutant[] = [
   {
     id: "asleep-after-proposal",
     file: "nodehost/raft/raft.ts",
-    find: "    this.#rouse(nowMs);\n    propose(this.#s, body);\n",
-    replace: "    this.#advance(nowMs);\n    propose(this.#s, body);\n",
+    find: "    wakeForRequest(this.#s);\n    propose(this.#s, body);\n",
+    replace: "    propose(this.#s, body);\n",
     invariant: "a proposal does not restart heartbeats (R21, L1)",
     quick: false,
   },
   {
     id: "read-at-rest-unconfirmed",
     file: "nodehost/raft/raft.ts",
-    find: "    this.#rouse(nowMs);\n    localRead(this.#s, key);\n",
+    find: "    wakeForRequest(this.#s);\n    localRead(this.#s, key);\n",
     replace: [
       "    const s = this.#s;",
       '    const rests = s.quiesced && s.role === "leader";',
@@ -91,10 +91,19 @@ export const QUIESCE: readonly Mutant[] = [
   {
     id: "wake-without-heartbeat",
     file: "nodehost/raft/quiesce.ts",
-    find: "  s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;\n  sendHeartbeats(s);\n",
+    find: "  s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;\n",
     replace: "  s.heartbeatDueMs = s.nowMs + 5 * s.config.electionTimeoutMs;\n",
     invariant: "a leader that wakes notifies no member (R21)",
     quick: false,
+  },
+  {
+    id: "wake-counts-old-messages",
+    file: "nodehost/raft/quiesce.ts",
+    find: "  for (const peer of s.peers.values()) peer.saidMs = Number.NEGATIVE_INFINITY;\n",
+    replace: "",
+    invariant: "a member waits for a pulse that will not come, because its leader woke and skips the heartbeat (R21)",
+    quick: false,
+    tests: ["nodehost/raft/quiesce.test.ts"],
   },
   {
     id: "leader-gone-unnoticed",

@@ -3,8 +3,9 @@
  * committed and durable, it has told a quorum (itself included), and every member it told holds the same log. A
  * follower does so only if a Quiesce for its term and last index was sent to it. In both cases no membership change is
  * unapplied. (b) A quiescent node has no work and no timers. On waking a follower has a full election timeout; a leader
- * sends a heartbeat at once and does not step down before the members had time to answer. rest.ts checks that a
- * quiescent shard elects a new leader when its leader is gone.
+ * contacts every member by its next heartbeat, so that none waits for a pulse that will not come, and does not step
+ * down before they had time to answer. rest.ts checks that a quiescent shard elects a new leader when its leader is
+ * gone.
  */
 
 import type { ReplicaId, Term, TimeMs } from "../../../shared/types/ids.js";
@@ -18,6 +19,9 @@ interface Life {
   /** Time and term of the last time that a quiescent leader woke. */
   wokeMs: TimeMs;
   wokeTerm: Term;
+  /** Members that the leader has not contacted since it woke, and whether a heartbeat was due since. */
+  waiting: Set<ReplicaId>;
+  overdue: boolean;
 }
 
 export function restIsEarned(world: World): Invariant {
@@ -27,7 +31,7 @@ export function restIsEarned(world: World): Invariant {
   const lifeOf = (node: SimNode): Life => {
     let life = lives.get(node.id);
     if (life === undefined) {
-      life = { resting: false, wokeMs: 0, wokeTerm: 0 };
+      life = { resting: false, wokeMs: 0, wokeTerm: 0, waiting: new Set(), overdue: false };
       lives.set(node.id, life);
     }
     return life;
@@ -38,7 +42,9 @@ export function restIsEarned(world: World): Invariant {
     onStart(node) {
       lives.delete(node.id);
     },
-    onSend(_node, message) {
+    onSend(node, message) {
+      const isContact = message.type === MessageType.Heartbeat || message.type === MessageType.Replicate;
+      if (isContact) lives.get(node.id)?.waiting.delete(message.to);
       if (message.type === MessageType.Quiesce) told.add(`${message.to} ${message.term} ${message.index}`);
     },
     afterInput(node) {
@@ -56,17 +62,35 @@ export function restIsEarned(world: World): Invariant {
         isStill(node);
       } else if (rested) {
         hasTime(node);
-        if (core.role === "leader") Object.assign(life, { wokeMs: node.clock(), wokeTerm: core.term });
+        if (core.role === "leader") {
+          const waiting = new Set(node.pulse.told);
+          Object.assign(life, { wokeMs: node.clock(), wokeTerm: core.term, waiting, overdue: false });
+        }
       }
+    },
+    afterOutput(node) {
+      hasContacted(node, lifeOf(node));
     },
     afterTick(node) {
       const life = lives.get(node.id);
       const { core } = node;
-      if (core === undefined || life === undefined || life.wokeTerm !== core.term || core.role === "leader") return;
+      if (core === undefined || life === undefined || life.wokeTerm !== core.term) return;
+      life.overdue = node.clock() >= life.wokeMs + world.options.heartbeatIntervalMs;
+      hasContacted(node, life);
+      if (core.role === "leader") return;
       if (node.clock() - life.wokeMs >= world.options.electionTimeoutMs) return;
       throw new Violation("R21", `leader ${node.id} woke at ${life.wokeMs} and gives up at ${node.clock()}`);
     },
   };
+}
+
+function hasContacted({ core, id }: SimNode, life: Life): void {
+  if (!life.overdue || core?.role !== "leader" || core.term !== life.wokeTerm || core.quiesced || core.hasOutput)
+    return;
+  for (const member of life.waiting) {
+    if (roleOf(core.membership, member) === undefined) continue;
+    throw new Violation("R21", `leader ${id} woke at ${life.wokeMs} and has not contacted ${member}`);
+  }
 }
 
 function mayLead(world: World, node: SimNode): void {
