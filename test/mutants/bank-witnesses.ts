@@ -45,8 +45,8 @@ export const WITNESSES: readonly Mutant[] = [
   {
     id: "state-to-witness",
     file: "nodehost/raft/replication.ts",
-    find: "s.out.snapshotRequests = pushed(s.out.snapshotRequests, { to: peer.id, term: s.term, witness: peer.witness });",
-    replace: "s.out.snapshotRequests = pushed(s.out.snapshotRequests, { to: peer.id, term: s.term, witness: false });",
+    find: "{ to: peer.id, term: s.term, witness: peer.witness });",
+    replace: "{ to: peer.id, term: s.term, witness: false });",
     invariant: "a witness gets a complete snapshot (R20, P23)",
     quick: false,
   },
