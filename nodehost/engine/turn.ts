@@ -28,7 +28,7 @@ export interface TurnContext {
 }
 
 /**
- * Runs the phases of a turn, and calls `settle` after each replica's last one. Returns those with more entries to apply.
+ * Runs the phases of a turn, then `settle` for each replica. Returns the replicas with more entries to apply.
  * - step: passes messages, ticks, proposals and reads to each Raft core.
  * - emit: passes each core's output on: updates to the WAL queue, messages to the transport, committed entries to the
  *   state machine.

@@ -76,4 +76,14 @@ export const LEASE: readonly Mutant[] = [
     quick: false,
     tests: TESTS,
   },
+  {
+    id: "lease-as-of-turn-start",
+    file: "nodehost/engine/requests/request-tracker.ts",
+    find: "this.key(sequence), this.#ports.env.now());",
+    replace: "this.key(sequence), nowMs);",
+    invariant: "a read that is requested during a long turn is answered under a lease that has ended (R24)",
+    quick: false,
+    unseen: "simulated time stands still during a turn",
+    tests: ["nodehost/engine/requests/request-tracker.test.ts"],
+  },
 ];

@@ -29,16 +29,21 @@ export interface RequestOwner {
   readonly snapshotter: Pick<Snapshotter, "burden">;
 }
 
+interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit" | "latency"> {
+  readonly env: Pick<ReplicaPorts["env"], "now">;
+  readonly wal: Pick<ReplicaPorts["wal"], "refusal">;
+}
+
 export class RequestTracker {
   readonly #owner: RequestOwner;
-  readonly #ports: Pick<ReplicaPorts, "env" | "incarnation" | "notifyCommit">;
+  readonly #ports: TrackerPorts;
   readonly #probe: LatencyProbe;
   readonly #admission: Admission;
   readonly #handed: ProposalTerms;
   /** Counts since the replica was started. */
   readonly dropped = { proposals: 0, reads: 0 };
 
-  constructor(owner: RequestOwner, ports: ReplicaPorts) {
+  constructor(owner: RequestOwner, ports: TrackerPorts) {
     this.#owner = owner;
     this.#ports = ports;
     this.#probe = new LatencyProbe(ports.latency, ports.env.now);
