@@ -14,7 +14,7 @@ import { BARE, bareHash, OURS } from "./programs.js";
 import { ratiosOf, rowJson, table } from "./report.js";
 import { SCENARIOS, type Scenario } from "./scenarios.js";
 import { chart, curve } from "./svg.js";
-import { type Measured, Running } from "./system-run.js";
+import { Running, unmeasured } from "./system-run.js";
 import { compare, traceRun } from "./trace.js";
 
 const WINDOW = { warmupMs: 200, measureMs: 400 };
@@ -23,7 +23,12 @@ const CALLS = { shape: "batch", batch: 4 } as const;
 function small(id: string, changes: Partial<Plan>): Scenario {
   const [first] = SCENARIOS;
   assert.ok(first !== undefined);
-  return { ...first, id, plan: { ...DEFAULT_PLAN, groups: 4, inFlight: 8, ...changes } };
+  return {
+    ...first,
+    id,
+    goals: [{ against: "bare", ratio: 1 }],
+    plan: { ...DEFAULT_PLAN, groups: 4, inFlight: 8, ...changes },
+  };
 }
 
 test("rows of every shape run on real processes, which apply every acknowledged command alike", async (t) => {
@@ -33,7 +38,10 @@ test("rows of every shape run on real processes, which apply every acknowledged 
     small("promise", {}),
     { ...small("apart", CALLS), only: ["ours"], env: { BENCH_GRPC: "apart" } },
     { ...small("load-100", CALLS), partOf: { row: "apart", share: 1 }, only: ["ours"], env: { BENCH_GRPC: "apart" } },
+    { ...small("load-300", CALLS), partOf: { row: "apart", share: 3 }, only: ["ours"], env: { BENCH_GRPC: "apart" } },
     { ...small("new-leader", { groups: 1 }), kills: 2, only: ["ours"] },
+    { ...small("instances", {}), instances: 2, only: ["ours"] },
+    { ...small("calls", { groups: 1, readShare: 0.5 }), only: ["ours"], env: { BENCH_GRPC: "calls" } },
     small("batch", { shape: "batch", batch: 4 }),
     { ...small("mix", { readShare: 0.5, kind: "memory" }), only: ["ours"] },
     { ...small("grpc", { groups: 1 }), only: ["ours"], env: { BENCH_GRPC: "1" } },
@@ -92,9 +100,10 @@ test("a process that ends early is an error of its row, without a figure", async
 test("a goal without its system is not measured; the others are reached or missed", () => {
   const [scenario] = SCENARIOS;
   assert.ok(scenario !== undefined);
-  const figure = (median: number): Figure => ({ median, min: median, max: median, measured: NOTHING });
+  const figure = (median: number): Figure => ({ median, min: median, max: median, measured: unmeasured() });
   const row = (figures: readonly (readonly [string, number])[], lowerIsBetter = false): Row => ({
     scenario: { ...scenario, lowerIsBetter, goals: [{ against: "bare", ratio: 0.6 }, DRAGONBOAT] },
+    loadAverage: 0,
     runs: new Map(),
     figures: new Map(figures.map(([name, median]) => [name, figure(median)])),
     errors: new Map(),
@@ -152,24 +161,3 @@ test("Go is used from 1.23 on", () => {
 });
 
 const DRAGONBOAT = { against: "dragonboat", ratio: 2 };
-
-const NOTHING: Measured = {
-  opsPerSecond: 0,
-  p50Ms: 0,
-  p90Ms: 0,
-  p99Ms: 0,
-  p999Ms: 0,
-  maxMs: 0,
-  cpuSecondsPerMillion: 0,
-  cores: 0,
-  rssMiB: 0,
-  fsyncsPerSecond: 0,
-  walBytesPerOp: 0,
-  walBytes: 0,
-  loopDelayP99Ms: 0,
-  failed: 0,
-  shedPerSecond: 0,
-  offeredPerSecond: 0,
-  acked: 0,
-  applied: 0,
-};

@@ -2,9 +2,11 @@
  * Runs rows of the benchmark. All systems take turns, several times over, so that other activity on the machine affects
  * them equally. The figure of a row is the median of its repetitions.
  */
+import { loadavg } from "node:os";
 import type { Plan, Window } from "./plan.js";
-import { type Scenario, takes } from "./scenarios.js";
-import { type Measured, type Program, Running } from "./system-run.js";
+import { FULL_SIZE, repairOnce } from "./repair/size.js";
+import { familyOf, type Scenario, takes } from "./scenarios.js";
+import { type Measured, type Program, Running, unmeasured } from "./system-run.js";
 
 export interface BenchOptions {
   readonly scenarios: readonly Scenario[];
@@ -31,6 +33,8 @@ export interface Figure {
 
 export interface Row {
   readonly scenario: Scenario;
+  /** Load average of the machine over the minute before the row. */
+  readonly loadAverage: number;
   readonly runs: Runs;
   readonly figures: ReadonlyMap<string, Figure>;
   /** Systems that could not be measured, with the reason. */
@@ -56,12 +60,13 @@ export function systemsOf(scenario: Scenario, programs: readonly Program[]): Pro
 async function runRow(scenario: Scenario, options: BenchOptions, before: readonly Row[]): Promise<Row> {
   const known = before.find((row) => row.scenario.id === scenario.ofRow);
   if (known !== undefined) return { ...known, scenario, figures: figuresOf(scenario, known.runs, known.errors) };
+  const [loadAverage = 0] = loadavg();
   const runs = new Map<string, Measured[]>();
   const errors = new Map<string, string>();
   const repetitions = scenario.kills === undefined ? options.repetitions : 1;
   for (let n = 0; n < repetitions; n++) {
     for (const program of systemsOf(scenario, options.programs)) {
-      if (errors.has(program.name)) continue;
+      if (errors.has(program.name) || isOutclassed(program.name, scenario, figuresOf(scenario, runs, errors))) continue;
       try {
         const measured = await runOnce(program, scenario, options, before);
         runs.set(program.name, [...(runs.get(program.name) ?? []), measured]);
@@ -73,7 +78,20 @@ async function runRow(scenario: Scenario, options: BenchOptions, before: readonl
       options.progress?.(scenario, program.name);
     }
   }
-  return { scenario, runs, figures: figuresOf(scenario, runs, errors), errors };
+  return { scenario, loadAverage, runs, figures: figuresOf(scenario, runs, errors), errors };
+}
+
+const OUTCLASSED = 1.5;
+
+/** A setup of a peer is not repeated if every run of another setup was OUTCLASSED times as good as its best. */
+function isOutclassed(name: string, { lowerIsBetter, idle }: Scenario, figures: Row["figures"]): boolean {
+  const own = figures.get(name);
+  // Idle runs give two figures, and a setup may win the other one.
+  if (own === undefined || idle === true) return false;
+  return [...figures].some(
+    ([other, { min, max }]) =>
+      familyOf(other) === familyOf(name) && (lowerIsBetter ? max * OUTCLASSED < own.min : min > own.max * OUTCLASSED),
+  );
 }
 
 function figuresOf(scenario: Scenario, runs: Runs, errors: Row["errors"]): Map<string, Figure> {
@@ -88,15 +106,23 @@ async function runOnce(
   { under, window: usual }: BenchOptions,
   before: readonly Row[],
 ): Promise<Measured> {
+  if (scenario.repair === true) {
+    const { p99RepairMs, p99BeforeMs, failed } = await repairOnce(FULL_SIZE, under, () => {});
+    return { ...unmeasured(), p99Ms: p99RepairMs, p99BeforeMs, failed };
+  }
   const window = { ...usual, warmupMs: scenario.warmupMs ?? usual.warmupMs };
   const plan = planFor(program.name, scenario, before);
   const env = { ...program.env, ...scenario.env };
-  const running = await Running.start({ ...program, env }, plan, under);
+  const instances = program.name === "ours" ? (scenario.instances ?? 1) : 1;
+  const start = () => Running.start({ ...program, env }, { ...plan, groups: plan.groups / instances }, under);
+  const running = await start();
+  const all = [running];
   try {
+    while (all.length < instances) all.push(await start());
     if (scenario.kills !== undefined) return await running.kills(scenario.kills);
-    return scenario.idle === true ? await running.idle(window) : await running.run(window);
+    return scenario.idle === true ? await running.idle(window) : await Running.run(all, window);
   } finally {
-    await running.stop();
+    await Promise.all(all.map((one) => one.stop()));
   }
 }
 
@@ -105,7 +131,7 @@ function planFor(system: string, { plan, partOf }: Scenario, before: readonly Ro
   if (partOf === undefined) return plan;
   const full = before.find((row) => row.scenario.id === partOf.row)?.figures.get(system);
   if (full === undefined) throw new Error(`needs the row ${partOf.row}`);
-  return { ...plan, ratePerSecond: Math.round((full.median * partOf.share) / PROCESSES) };
+  return { ...plan, ratePerSecond: Math.round((full.median * partOf.share) / Math.min(PROCESSES, plan.groups)) };
 }
 
 const PROCESSES = 3;

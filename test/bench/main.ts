@@ -2,19 +2,28 @@
  * `npm run bench`: measures each system with three processes on this machine, with a real fsync. See
  * docs/performance.md.
  */
-import { mkdir, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import * as path from "node:path";
 import { SingleBar } from "cli-progress";
 import { type Command, InvalidArgumentError, Option } from "commander";
 import { command, positive, read, whole } from "../command.js";
 import { type Row, runBench, systemsOf } from "./bench.js";
 import { buildPeers } from "./peers.js";
 import { DEFAULT_PLAN, type MachineKind } from "./plan.js";
-import { BARE, bareHash, OURS, profiled, releasedProgram } from "./programs.js";
-import { machine, type RowJson, rowJson, table } from "./report.js";
-import { SCENARIOS, type Scenario, takes, WITH_GROUPS, WITH_READS } from "./scenarios.js";
-import { chart, curve } from "./svg.js";
+import {
+  BARE,
+  bareHash,
+  commit,
+  ONE_HOST,
+  OURS,
+  profiled,
+  RELEASED,
+  releasedProgram,
+  runSeparate,
+  SEPARATE,
+} from "./programs.js";
+import { machine, rowJson, table } from "./report.js";
+import { type Results, saveResults, updatePage } from "./results.js";
+import { familyOf, GOAL_ROWS, rowsFor, SCENARIOS, type Scenario, takes, WITH_GROUPS, WITH_READS } from "./scenarios.js";
 import { type Traced, traceRun } from "./trace.js";
 
 const PROCESSES = 3;
@@ -23,8 +32,11 @@ const TRACED_COMMANDS = 1000;
 const REQUIRED_PEERS = ["dragonboat", "etcd"];
 const QUICK = { repetitions: 1, seconds: 1.5, warmupMs: 1000 };
 const FULL = { repetitions: 5, seconds: 3, warmupMs: 4000 };
+const ROW_IDS = [...SCENARIOS.map(({ id }) => id), ...SEPARATE.keys()];
 
 interface Flags {
+  readonly goals?: boolean;
+  readonly page?: string;
   readonly quick: boolean;
   readonly compare: boolean;
   readonly released: boolean;
@@ -49,12 +61,18 @@ function defined(): Command {
   return command("bench", "Three processes of this library and of a bare pipeline on this machine, fsync on")
     .option("--quick", "few rows once, under a minute", false)
     .option("--compare", "also the peers of test/bench/peers, as far as they can be built here", false)
+    .addOption(
+      new Option("--goals", "the rows of the goals table, with the systems that their goals name").implies({
+        compare: true,
+      }),
+    )
     .option("--released", "also the released build that every later one is compared with", false)
-    .option("--rows <ids>", `only these: ${SCENARIOS.map((s) => s.id).join(",")}`, rowIds)
+    .option("--rows <ids>", `only these: ${ROW_IDS.join(", ")}`, rowIds)
     .option("--repeat <n>", `repetitions of each row (${FULL.repetitions})`, positive)
     .option("--seconds <n>", `measured time of each run (${FULL.seconds})`, positive)
     .option("--json", "the last line is one JSON object", false)
-    .option("--out <dir>", "also write bench.json, bench.svg and curve.svg there")
+    .option("--out <dir>", "add the rows to bench.json there, and draw bench.svg and curve.svg")
+    .option("--page <file>", "rewrite the goals table of this page from all rows in --out")
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir())
     .option("--profile <dir>", "each of our processes, and of bare, leaves a CPU profile there")
     .option("--groups <n>", "one row of one's own, with so many groups", positive)
@@ -69,7 +87,7 @@ function defined(): Command {
 
 function rowIds(text: string): string[] {
   const ids = text.split(",");
-  const unknown = ids.find((id) => SCENARIOS.every((s) => s.id !== id));
+  const unknown = ids.find((id) => !ROW_IDS.includes(id));
   if (unknown !== undefined) throw new InvalidArgumentError(`There is no row ${unknown}.`);
   return ids;
 }
@@ -80,7 +98,8 @@ function share(text: string): number {
   throw new InvalidArgumentError("Expected a number from 0 to 1.");
 }
 
-function mistake({ batch = 1, inFlight = DEFAULT_PLAN.inFlight, payload = 16 }: Flags): string | undefined {
+function mistake({ batch = 1, inFlight = DEFAULT_PLAN.inFlight, payload = 16, page, out }: Flags): string | undefined {
+  if (page !== undefined && out === undefined) return "--page takes its rows from bench.json: add --out DIR";
   if (inFlight % batch !== 0) return `--in-flight ${inFlight} is not a multiple of --batch ${batch}`;
   return payload > 1024 * 1024 ? `--payload is ${payload}, expected at most 1 MiB` : undefined;
 }
@@ -98,7 +117,7 @@ function ownRow(flags: Flags): Scenario | undefined {
     batch: batch ?? 1,
     shape: (batch ?? 1) > 1 ? ("batch" as const) : DEFAULT_PLAN.shape,
     readShare: readShare ?? 0,
-    ratePerSecond: (rate ?? 0) / PROCESSES,
+    ratePerSecond: (rate ?? 0) / Math.min(PROCESSES, groups ?? PROCESSES),
     kind: kind ?? DEFAULT_PLAN.kind,
     fsyncDelayMs: fsyncDelay ?? 0,
   };
@@ -111,22 +130,31 @@ function ownRow(flags: Flags): Scenario | undefined {
 function chosen(flags: Flags): readonly Scenario[] {
   const own = ownRow(flags);
   if (own !== undefined) return [own];
-  return SCENARIOS.filter((s) =>
-    flags.rows === undefined ? !flags.quick || s.quick === true : flags.rows.includes(s.id),
-  );
+  const ids = flags.rows ?? (flags.goals ? GOAL_ROWS : undefined);
+  return ids === undefined ? SCENARIOS.filter((s) => !flags.quick || s.quick === true) : rowsFor(ids);
+}
+
+/** The row with the systems that the options ask for. */
+function withSystems(scenario: Scenario, { goals, released }: Flags): Scenario {
+  const isNeeded = (name: string): boolean =>
+    name === "ours" || scenario.goals.some(({ against }) => against === familyOf(name));
+  const only = goals ? scenario.only.filter(isNeeded) : scenario.only;
+  return { ...scenario, only: released && scenario.repair !== true ? [...only, RELEASED] : only };
 }
 
 async function main(): Promise<number> {
   const flags = read<Flags>(defined(), mistake);
+  for (const [id, file] of SEPARATE) if (flags.rows?.includes(id) && !runSeparate(file)) return 1;
+  const scenarios = chosen(flags).map((scenario) => withSystems(scenario, flags));
+  if (scenarios.length === 0) return 0;
   const base = flags.quick ? QUICK : FULL;
-  const scenarios = chosen(flags);
   const repetitions = flags.repeat ?? base.repetitions;
   const note = (text: string): void => void process.stderr.write(`bench: ${text}\n`);
   const peers = flags.compare ? buildPeers((name) => scenarios.some((s) => takes(s, name)), note) : undefined;
   for (const line of peers?.skipped ?? []) note(`skipped ${line}`);
   const { profile } = flags;
-  const own = [OURS, BARE].map((program) => (profile === undefined ? program : profiled(program, profile)));
-  if (flags.released) own.push(await releasedProgram());
+  const own = [OURS, ONE_HOST, BARE].map((program) => (profile === undefined ? program : profiled(program, profile)));
+  if (flags.released || flags.compare) own.push(await releasedProgram());
   const programs = [...own, ...(peers?.programs ?? [])];
   const ran = scenarios.filter((s) => scenarios.every(({ id }) => id !== s.ofRow));
   const total = ran.reduce((sum, s) => sum + systemsOf(s, programs).length * repetitions, 0);
@@ -134,7 +162,7 @@ async function main(): Promise<number> {
   const bar = new SingleBar({ format: "{bar} {value}/{total} {row}", stream: process.stderr, hideCursor: true });
   if (shown) bar.start(total, 0, { row: "" });
   const window = { warmupMs: base.warmupMs, measureMs: (flags.seconds ?? base.seconds) * 1000 };
-  const run = { repetitions, measureMs: window.measureMs, skipped: peers?.skipped ?? [] };
+  const run = { commit: commit(), repetitions, measureMs: window.measureMs, skipped: peers?.skipped ?? [] };
   const rows = await runBench({
     scenarios,
     programs,
@@ -158,15 +186,17 @@ async function main(): Promise<number> {
 
 /** True if the run includes all rows at their full length. */
 function isWhole(flags: Flags): boolean {
-  return flags.rows === undefined && !flags.quick && ownRow(flags) === undefined;
+  return flags.rows === undefined && !flags.quick && !flags.goals && ownRow(flags) === undefined;
 }
 
 function isMissing(rows: readonly Row[], name: string): boolean {
-  const wanted = rows.filter(({ scenario }) => takes(scenario, name));
-  return wanted.length > 0 && wanted.every(({ figures }) => !figures.has(name));
+  const isSetup = (system: string): boolean => familyOf(system) === name;
+  const wanted = rows.filter(({ scenario }) => scenario.only.some(isSetup));
+  return wanted.length > 0 && wanted.every(({ figures }) => ![...figures.keys()].some(isSetup));
 }
 
 interface Run {
+  readonly commit: string;
   readonly repetitions: number;
   readonly measureMs: number;
   /** Systems that could not be built. */
@@ -174,25 +204,21 @@ interface Run {
   readonly traced?: Traced | undefined;
 }
 
-function wholeOf(rows: readonly Row[], run: Run): { readonly rows: RowJson[] } & Readonly<Record<string, unknown>> {
+function wholeOf(rows: readonly Row[], run: Run): Results {
   const line = ["npm run bench --", ...process.argv.slice(2)].join(" ");
   return {
     command: line,
     machine: machine(),
     bareHash: bareHash(),
     ...run,
-    rows: rows.map((row) => rowJson(row, rows)),
+    rows: rows.map((row) => ({ commit: run.commit, command: line, measureMs: run.measureMs, ...rowJson(row, rows) })),
   };
 }
 
-async function save(rows: readonly Row[], { out }: Flags, run: Run): Promise<void> {
+async function save(rows: readonly Row[], { out, page }: Flags, run: Run): Promise<void> {
   if (out === undefined) return;
-  const whole = wholeOf(rows, run);
-  await mkdir(out, { recursive: true });
-  await writeFile(path.join(out, "bench.json"), `${JSON.stringify(whole, undefined, 1)}\n`);
-  await writeFile(path.join(out, "bench.svg"), chart(whole.rows));
-  const curved = curve(whole.rows);
-  if (curved !== undefined) await writeFile(path.join(out, "curve.svg"), curved);
+  const all = await saveResults(out, wholeOf(rows, run));
+  if (page !== undefined) await updatePage(page, all);
 }
 
 function present(rows: readonly Row[], { json }: Flags, run: Run): void {

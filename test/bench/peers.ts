@@ -19,10 +19,19 @@ interface Peer {
   readonly env?: Readonly<Record<string, string>>;
 }
 
+function dragonboat(store: string, shards: number): Peer {
+  const env = { BENCH_STORE: store, BENCH_SHARDS: String(shards) };
+  return { name: `dragonboat-${store}-${shards}`, folder: "dragonboat", env };
+}
+
+const DRAGONBOATS = ["pebble", "tan"].flatMap((store) => [1, 2, 16].map((shards) => dragonboat(store, shards)));
+export const DRAGONBOAT = DRAGONBOATS.map(({ name }) => name);
+/** The setup for the rows that compare memory. */
+export const SMALL_DRAGONBOAT = dragonboat("tiny", 1);
+
 const PEERS: readonly Peer[] = [
-  { name: "dragonboat", folder: "dragonboat" },
-  { name: "dragonboat-tiny", folder: "dragonboat", env: { BENCH_STORE: "tiny" } },
-  { name: "dragonboat-tuned", folder: "dragonboat", env: { BENCH_STORE: "tuned" } },
+  ...DRAGONBOATS,
+  SMALL_DRAGONBOAT,
   { name: "etcd", folder: "etcd" },
   { name: "hashicorp-bolt", folder: "hashicorp", env: { BENCH_STORE: "bolt" } },
   { name: "hashicorp-wal", folder: "hashicorp", env: { BENCH_STORE: "wal" } },

@@ -1,6 +1,6 @@
 /**
  * The protocol between the benchmark and the processes that it measures: one JSON object per line, commands on stdin,
- * answers on stdout. Every system speaks it, in whatever language. Types only.
+ * answers on stdout. Every system speaks it, in whatever language.
  */
 
 /** How clients get their answers: by a callback, by a promise per proposal, or by one promise for a whole batch. */
@@ -23,7 +23,7 @@ export interface Plan {
   /** Delay added to every write of the log. */
   readonly fsyncDelayMs: number;
   /**
-   * Open loop: operations started per second over all processes, regardless of how long others take. 0 = closed loop.
+   * Open loop: operations per second of each process that leads a group, however long they take. 0 = closed loop.
    */
   readonly ratePerSecond: number;
   readonly rttMs: number;
@@ -34,6 +34,8 @@ export interface Plan {
    * Additional clients at group 1. They are not timed; their effect on the latency of all other clients is measured.
    */
   readonly hot: number;
+  /** Entries between two snapshots of a group: few enough that snapshots fall into the measured time. */
+  readonly snapshotEntries: number;
 }
 
 export const DEFAULT_PLAN: Plan = {
@@ -50,6 +52,7 @@ export const DEFAULT_PLAN: Plan = {
   electionRtt: 10,
   quiesce: false,
   hot: 0,
+  snapshotEntries: 10_000,
 };
 
 export interface Window {
@@ -87,6 +90,8 @@ export type Command =
 export interface Counters {
   readonly fsyncs: number;
   readonly walBytes: number;
+  /** Ours only. */
+  readonly snapshots?: number;
 }
 
 /** Results of one process within the measured window. */
@@ -96,6 +101,11 @@ export interface Report extends Counters {
   readonly failed: number;
   /** Operations refused with `DL_ERR_SYSTEM_BUSY` or a similar code within the window; they have no latency. */
   readonly shed: number;
+  /** Node systems only: the part of `shed` that never left the client, and the arrivals of an open loop. */
+  readonly heldBack?: number;
+  readonly offered?: number;
+  /** Ours only: groups whose term rose in the whole run. */
+  readonly leadersLost?: number;
   /** Commands acknowledged in the whole run, including warm-up and tail. */
   readonly acked: number;
   /** HDR histogram of latencies in microseconds: V2, compressed, base64. */
@@ -130,4 +140,9 @@ export type Times = readonly (readonly [command: number, atMs: number])[];
 /** The process that leads a group at the start. */
 export function leaderOf(groupId: number, processes: number): number {
   return (groupId - 1) % processes;
+}
+
+/** Thousands of groups get only a few commands each in a run. Only the first ones take snapshots that often. */
+export function snapshotEntriesOf(plan: Plan, groupId: number): number {
+  return (groupId <= DEFAULT_PLAN.groups ? plan : DEFAULT_PLAN).snapshotEntries;
 }

@@ -1,4 +1,5 @@
 /** The Node systems that can be measured, and the commands that start their processes. */
+import { spawnSync } from "node:child_process";
 import { createHash } from "node:crypto";
 import { cpSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import * as path from "node:path";
@@ -19,8 +20,10 @@ function nodeProgram(name: string): Program {
 
 export const OURS = nodeProgram("ours");
 export const BARE = nodeProgram("bare");
+/** Ours with one host on each machine, in a row where ours has more. */
+export const ONE_HOST = { ...OURS, name: "one host" };
 
-/** Name of the released build in results. It takes part in every row of ours. */
+/** Name of the released build in results. */
 export const RELEASED = "7bd38e7";
 
 /** The released build under the present benchmark: the benchmark is copied beside the old library, which it imports. */
@@ -50,4 +53,24 @@ export function bareHash(): string {
     hash.update(`${name}\n`).update(readFileSync(path.join(folder, name)));
   }
   return hash.digest("hex").slice(0, 16);
+}
+
+/** The commit of the checkout, with "+" if the sources differ from it. */
+export function commit(): string {
+  const git = (...args: string[]) => spawnSync("git", args, { cwd: ROOT, encoding: "utf8" });
+  const head = git("rev-parse", "--short", "HEAD");
+  if (head.status !== 0) return "unknown";
+  return head.stdout.trim() + (git("diff", "--quiet", "HEAD", "--", "*.ts", "*.go", "*.proto").status === 0 ? "" : "+");
+}
+
+/** Rows that are programs of their own and print their own lines. They only run if `--rows` names them. */
+export const SEPARATE: ReadonlyMap<string, string> = new Map([
+  ["objects", "objects.js"],
+  ["workers", "worker-cost.js"],
+]);
+
+/** True if the program succeeds. */
+export function runSeparate(file: string): boolean {
+  const script = path.join(ROOT, "dist", "test", "bench", file);
+  return spawnSync(process.execPath, [script], { stdio: "inherit" }).status === 0;
 }

@@ -1,13 +1,15 @@
 /** Formats the rows of the benchmark as a table and as JSON, with their ratios. Pure functions. */
 import { cpus, totalmem } from "node:os";
 import type { Figure, Row } from "./bench.js";
-import type { Goal } from "./scenarios.js";
+import { familyOf, type Goal } from "./scenarios.js";
 
 /** Whether a goal is reached; "not measured" if there is nothing to compare with. */
 export type Verdict = "reached" | "short" | "not measured";
 
 export interface Ratio {
+  /** For a peer with several setups, the best one by median. */
   readonly against: string;
+  readonly theirs?: number;
   readonly ratio: number | undefined;
   readonly goal: number;
   readonly verdict: Verdict;
@@ -17,6 +19,11 @@ export interface RowJson {
   readonly scenario: string;
   readonly title: string;
   readonly unit: string;
+  readonly lowerIsBetter: boolean;
+  readonly plan: Row["scenario"]["plan"] | undefined;
+  readonly loadAverage: number;
+  /** Number of runs, by system. */
+  readonly runs: Readonly<Record<string, number>>;
   readonly ours: number | null;
   readonly bare: number | null;
   readonly peers: Readonly<Record<string, number>>;
@@ -30,27 +37,30 @@ export interface RowJson {
 
 export function ratiosOf(row: Row, rows: readonly Row[]): Ratio[] {
   return row.scenario.goals.map((goal) => {
-    const ours = row.figures.get("ours")?.median;
-    const theirs = other(goal, row, rows);
-    if (ours === undefined || theirs === undefined || theirs === 0) {
-      return { against: goal.against, ratio: undefined, goal: goal.ratio, verdict: "not measured" };
+    const [against, theirs] = other(goal, row, rows);
+    const figure = row.figures.get("ours");
+    if (figure === undefined || theirs === undefined || (theirs === 0 && against !== "limit")) {
+      return { against, ratio: undefined, goal: goal.ratio, verdict: "not measured" };
     }
-    const ratio = ours / theirs;
-    const reached = row.scenario.lowerIsBetter ? ratio <= goal.ratio : ratio >= goal.ratio;
-    return { against: goal.against, ratio, goal: goal.ratio, verdict: reached ? "reached" : "short" };
+    // A limit of 0 must hold in every run.
+    const ratio = theirs === 0 ? undefined : figure.median / theirs;
+    const reached =
+      ratio === undefined ? figure.max === 0 : row.scenario.lowerIsBetter ? ratio <= goal.ratio : ratio >= goal.ratio;
+    return { against, theirs, ratio, goal: goal.ratio, verdict: reached ? "reached" : "short" };
   });
 }
 
-/** The value that a goal compares with; see Goal. */
-function other({ against }: Goal, row: Row, rows: readonly Row[]): number | undefined {
-  if (against === "limit") return row.scenario.limit;
-  if (against !== "writes") {
-    const all = [...row.figures].filter(([name]) => name === against || name.startsWith(`${against}-`));
-    const medians = all.map(([, { median }]) => median);
-    if (medians.length === 0) return undefined;
-    return row.scenario.lowerIsBetter ? Math.min(...medians) : Math.max(...medians);
-  }
-  return rows.find(({ scenario }) => scenario.id === "promise")?.figures.get("ours")?.median;
+/** Name and value of what a goal compares with; see Goal. */
+function other(goal: Goal, { scenario, figures }: Row, rows: readonly Row[]): readonly [string, number | undefined] {
+  const { against } = goal;
+  if (against === "limit") return [against, scenario.limit];
+  if (goal.row !== undefined)
+    return [against, rows.find((row) => row.scenario.id === goal.row)?.figures.get("ours")?.median];
+  const setups = [...figures]
+    .filter(([name]) => familyOf(name) === against)
+    .sort(([, a], [, b]) => a.median - b.median);
+  const [name = against, best] = setups.at(scenario.lowerIsBetter ? 0 : -1) ?? [];
+  return [name, best?.median];
 }
 
 export function rowJson(row: Row, rows: readonly Row[]): RowJson {
@@ -61,6 +71,10 @@ export function rowJson(row: Row, rows: readonly Row[]): RowJson {
     scenario: scenario.id,
     title: scenario.title,
     unit: scenario.unit,
+    lowerIsBetter: scenario.lowerIsBetter,
+    plan: scenario.repair === true ? undefined : scenario.plan,
+    loadAverage: row.loadAverage,
+    runs: Object.fromEntries([...row.runs].map(([name, { length }]) => [name, length])),
     ours: rounded(figures.get("ours"), round),
     bare: rounded(figures.get("bare"), round),
     peers: Object.fromEntries(peers.map(([name, figure]) => [name, round(figure.median)])),
@@ -85,6 +99,8 @@ function roundedMeasured(measured: Figure["measured"], round: (value: number) =>
     fsyncsPerSecond: round(measured.fsyncsPerSecond),
     walBytesPerOp: round(measured.walBytesPerOp),
     loopDelayP99Ms: round(measured.loopDelayP99Ms),
+    offeredPerSecond: round(measured.offeredPerSecond),
+    heldBackPerSecond: round(measured.heldBackPerSecond),
     shedPerSecond: round(measured.shedPerSecond),
   };
 }
@@ -101,36 +117,47 @@ export function machine(): Readonly<Record<string, string | number>> {
   };
 }
 
+const NAME_CHARS = 20;
+
 /** A line per system and row, followed by the ratios. */
 export function table(rows: readonly Row[]): string {
   const lines: string[] = [];
   for (const row of rows) {
     lines.push("", `${row.scenario.title} (${row.scenario.id})`);
-    for (const [name, figure] of row.figures) lines.push(`  ${systemLine(name, figure, row.scenario.unit)}`);
-    for (const [name, why] of row.errors) lines.push(`  ${name.padEnd(12)} failed: ${why}`);
+    for (const [name, figure] of row.figures) lines.push(`  ${systemLine(name, figure, row.scenario)}`);
+    for (const [name, why] of row.errors) lines.push(`  ${name.padEnd(NAME_CHARS)} failed: ${why}`);
     for (const ratio of ratiosOf(row, rows)) lines.push(`  ${ratioLine(ratio, row.scenario.lowerIsBetter)}`);
   }
   return lines.join("\n");
 }
 
-function systemLine(name: string, { median, min, max, measured: m }: Figure, unit: string): string {
+function systemLine(name: string, { median, min, max, measured: m }: Figure, { unit, ofRow }: Row["scenario"]): string {
   const text = (value: number): string =>
     value >= 1000 ? Math.round(value).toLocaleString("en-US") : String(Number(value.toPrecision(3)));
+  const head = `${name.padEnd(NAME_CHARS)} ${text(median)} ${unit} (${text(min)} … ${text(max)})`;
+  if (ofRow !== undefined) return head;
+  if (m.p99BeforeMs !== undefined) return `${head} · p99 ${text(m.p99BeforeMs)} ms before, ${text(m.p99Ms)} ms during`;
   const parts = [
-    `${text(median)} ${unit} (${text(min)} … ${text(max)})`,
+    head,
     `p50 ${text(m.p50Ms)} p99 ${text(m.p99Ms)} p99.9 ${text(m.p999Ms)} ms`,
-    `${text(m.cpuSecondsPerMillion)} CPU s/M`,
+    `${text(m.cpuSecondsPerMillion)} CPU s/M on ${text(m.cores)} cores`,
     `${text(m.rssMiB)} MiB`,
     `${text(m.fsyncsPerSecond)} fsync/s`,
     `${text(m.walBytesPerOp)} B/op`,
     `loop p99 ${text(m.loopDelayP99Ms)} ms`,
   ];
-  if (m.shedPerSecond > 0) parts.push(`${text(m.shedPerSecond)} shed/s`);
+  if (name === "ours") parts.push(`${m.snapshots} snapshots`, `${m.leadersLost} leaders lost`);
+  if (m.offeredPerSecond > 0) parts.push(`${text(m.offeredPerSecond)} offered/s`, `${text(m.opsPerSecond)} answered/s`);
+  if (m.offeredPerSecond > 0 || m.shedPerSecond > 0) {
+    const atHost = m.shedPerSecond - m.heldBackPerSecond;
+    parts.push(`refused/s: ${text(m.heldBackPerSecond)} at the client, ${text(atHost)} at the host`);
+  }
   if (m.failed > 0) parts.push(`${m.failed} failed`);
-  return `${name.padEnd(12)} ${parts.join(" · ")}`;
+  return parts.join(" · ");
 }
 
-function ratioLine({ against, ratio, goal, verdict }: Ratio, lowerIsBetter: boolean): string {
+function ratioLine({ against, theirs, ratio, goal, verdict }: Ratio, lowerIsBetter: boolean): string {
+  if (against === "limit" && theirs !== undefined) return `wanted ≤ ${theirs}: ${verdict}`;
   const wanted = `${lowerIsBetter ? "≤" : "≥"} ${goal}`;
   const found = ratio === undefined ? "" : `${ratio.toFixed(2)}, `;
   return `ours / ${against}: ${found}wanted ${wanted}: ${verdict}`;

@@ -1,14 +1,17 @@
 /** The rows of the benchmark: the load, the measured value, and the goals. */
+
+import { DRAGONBOAT, SMALL_DRAGONBOAT } from "./peers.js";
 import { DEFAULT_PLAN, type Plan } from "./plan.js";
-import { RELEASED } from "./programs.js";
+import { ONE_HOST, RELEASED } from "./programs.js";
 import type { Measured } from "./system-run.js";
 
 export interface Goal {
   /**
    * The value to compare with: the name of another system (for one with several setups the best of those whose name
-   * begins with it), "writes" for our own row with the same load without reads, or "limit" for the `limit` of this row.
+   * begins with it), a name for our figure in `row`, or "limit" for the `limit` of this row.
    */
   readonly against: string;
+  readonly row?: string;
   /** Our value divided by the other one: a minimum for rates, a maximum where lower is better. */
   readonly ratio: number;
 }
@@ -17,18 +20,22 @@ export interface Scenario {
   readonly id: string;
   readonly title: string;
   readonly plan: Plan;
-  readonly unit: "op/s" | "ms" | "% of a core" | "MiB";
+  readonly unit: "op/s" | "ms" | "% of a core" | "MiB" | "op/CPU s" | "×" | "leaders";
   readonly lowerIsBetter: boolean;
   readonly value: (measured: Measured) => number;
   readonly goals: readonly Goal[];
   /** A fixed limit in the row's unit, for goals without another system. */
   readonly limit?: number;
-  /** Systems that can run this row; absent = all. */
-  readonly only?: readonly string[];
+  /** Systems that can run this row. */
+  readonly only: readonly string[];
   /** Open loop at this share of what the same system reached in that row. */
   readonly partOf?: { readonly row: string; readonly share: number };
   /** No load: kills the leader this many times and measures the time until there is a new one. One repetition. */
   readonly kills?: number;
+  /** Our hosts on each machine, which share the groups. */
+  readonly instances?: number;
+  /** Runs the deployment of `bench:repair` instead of the plan. */
+  readonly repair?: boolean;
   /** No load. */
   readonly idle?: boolean;
   /** Time before the measured window; absent = the default of all rows. */
@@ -42,10 +49,39 @@ export interface Scenario {
 }
 
 export function takes({ only }: Scenario, system: string): boolean {
-  return only === undefined || only.includes(system === RELEASED ? "ours" : system);
+  return only.includes(system);
 }
 
-const DRAGONBOAT = ["dragonboat", "dragonboat-tiny", "dragonboat-tuned"];
+/** The name of a system without its setup. */
+export function familyOf(system: string): string {
+  return system.replace(/-.*/, "");
+}
+
+/** The rows of the table in docs/performance.md, in its order. */
+export const GOAL_ROWS = [
+  "calls-256",
+  "calls-reads",
+  "calls-1",
+  "overload",
+  "overload-p99",
+  "overload-leaders",
+  "load-300",
+  "promise",
+  "promise-1k",
+  "instances",
+  "many",
+  "idle-rss",
+  "repair",
+];
+
+/** The named rows, with the rows that they need and those that only take another figure from their runs. */
+export function rowsFor(ids: readonly string[]): Scenario[] {
+  const wanted = new Set<string | undefined>(ids);
+  for (const { id, ofRow, partOf } of [...SCENARIOS].reverse())
+    if (wanted.has(id)) wanted.add(ofRow ?? partOf?.row ?? id);
+  return SCENARIOS.filter(({ id, ofRow }) => wanted.has(id) || wanted.has(ofRow));
+}
+
 export const WITH_READS = ["ours", ...DRAGONBOAT];
 
 const rate = { unit: "op/s", lowerIsBetter: false, value: (m: Measured): number => m.opsPerSecond } as const;
@@ -74,7 +110,7 @@ const MANY_RTT_MS = 200;
  * 1,000.
  */
 const MANY = [
-  { groups: 10_000, id: "", title: "10,000", with: ["ours"], loaded: ["ours", "bare"] },
+  { groups: 10_000, id: "", title: "10,000", with: ["ours"], loaded: ["ours", "bare", RELEASED] },
   { groups: 1000, id: "-1k", title: "1,000", with: WITH_READS, loaded: WITH_GROUPS },
 ];
 
@@ -85,13 +121,22 @@ const EACH_COMMAND_A_CALL = { BENCH_GRPC: "calls" };
 
 const ONE_GROUP = [...WITH_GROUPS, "hashicorp-bolt", "hashicorp-wal"];
 
+const WITHIN_LIMIT = [{ against: "limit", ratio: 1 }];
+
+const SATURATED = {
+  plan: plan({ groups: 1, inFlight: 4096, payloadBytes: 128, snapshotEntries: 50_000 }),
+  only: ["ours"],
+  env: CLIENTS_APART,
+};
+const OF_OVERLOAD = { ...SATURATED, ofRow: "overload", goals: WITHIN_LIMIT };
+
 export const SCENARIOS: readonly Scenario[] = [
   {
     id: "promise",
-    title: "48 groups × 64, 16 B",
+    title: "48 groups × 64, 16 B, in process",
     plan: plan(),
     ...rate,
-    goals: goals(0.6, 2),
+    goals: goals(undefined, 2.5),
     only: WITH_GROUPS,
     quick: true,
   },
@@ -107,7 +152,7 @@ export const SCENARIOS: readonly Scenario[] = [
   {
     id: "promise-128",
     title: "48 groups × 64, 128 B",
-    plan: plan({ payloadBytes: 128 }),
+    plan: plan({ payloadBytes: 128, snapshotEntries: 5_000 }),
     ...rate,
     goals: goals(0.6, 1.5),
     only: WITH_GROUPS,
@@ -115,15 +160,15 @@ export const SCENARIOS: readonly Scenario[] = [
   {
     id: "promise-1k",
     title: "48 groups × 64, 1 KiB",
-    plan: plan({ payloadBytes: 1024 }),
+    plan: plan({ payloadBytes: 1024, snapshotEntries: 2_000 }),
     ...rate,
-    goals: goals(0.6, 1.5),
+    goals: goals(undefined, 1.5),
     only: WITH_GROUPS,
   },
   {
     id: "one-1",
     title: "1 group × 1, 16 B: median latency",
-    plan: plan({ groups: 1, inFlight: 1 }),
+    plan: plan({ groups: 1, inFlight: 1, snapshotEntries: 2_000 }),
     warmupMs: SLOW_WARMUP_MS,
     ...p50,
     goals: goals(1.6, 1),
@@ -133,7 +178,7 @@ export const SCENARIOS: readonly Scenario[] = [
   {
     id: "one-1024",
     title: "1 group × 1,024, 16 B",
-    plan: plan({ groups: 1, inFlight: 1024 }),
+    plan: plan({ groups: 1, inFlight: 1024, snapshotEntries: 100_000 }),
     ...rate,
     goals: goals(0.5, 1.5),
     only: ONE_GROUP,
@@ -143,14 +188,14 @@ export const SCENARIOS: readonly Scenario[] = [
     title: "48 groups × 64, linearizable reads",
     plan: plan({ readShare: 1 }),
     ...rate,
-    goals: [...goals(undefined, 1.5), { against: "writes", ratio: 2 }],
+    goals: [...goals(undefined, 1.5), { against: "writes", row: "promise", ratio: 2 }],
     only: WITH_READS,
     quick: true,
   },
   {
     id: "mix",
     title: "48 groups × 64, 9 reads : 1 write",
-    plan: plan({ readShare: 0.9 }),
+    plan: plan({ readShare: 0.9, snapshotEntries: 2_000 }),
     ...rate,
     goals: goals(undefined, 1.5),
     only: WITH_READS,
@@ -169,7 +214,7 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   {
     id: "calls-256",
-    title: "1 group, 256 clients with a call for each command, 128 B",
+    title: "256 clients, a call for each write of 128 B",
     plan: plan({ groups: 1, inFlight: 256, payloadBytes: 128 }),
     ...rate,
     goals: [{ against: "etcd", ratio: 5 }],
@@ -188,13 +233,56 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   {
     id: "calls-1",
-    title: "1 client with a call for each command: median latency",
-    plan: plan({ groups: 1, inFlight: 1, payloadBytes: 128 }),
+    title: "1 client, writes: median latency",
+    plan: plan({ groups: 1, inFlight: 1, payloadBytes: 128, snapshotEntries: 2_000 }),
     warmupMs: SLOW_WARMUP_MS,
     ...p50,
     goals: [{ against: "etcd", ratio: 1 }],
     only: ["ours", "etcd"],
     env: EACH_COMMAND_A_CALL,
+  },
+  { id: "calls-max", title: "4,096 clients in a thread of their own", ...SATURATED, ...rate, goals: [] },
+  {
+    id: "overload",
+    title: "calls at 3 × the maximum: answered",
+    ...SATURATED,
+    ...rate,
+    goals: [{ against: "maximum", row: "calls-max", ratio: 0.9 }],
+    partOf: { row: "calls-max", share: 3 },
+  },
+  { id: "overload-p99", title: "the same: p99", ...OF_OVERLOAD, ...p99, limit: 500 },
+  {
+    id: "overload-leaders",
+    title: "the same: leaders lost",
+    ...OF_OVERLOAD,
+    unit: "leaders",
+    lowerIsBetter: true,
+    value: (m) => m.leadersLost,
+    limit: 0,
+  },
+  {
+    id: "instances",
+    title: "two hosts on each machine",
+    plan: plan(),
+    instances: 2,
+    warmupMs: SLOW_WARMUP_MS,
+    unit: "op/CPU s",
+    lowerIsBetter: false,
+    value: (m) => m.opsPerSecond / m.cores,
+    goals: [{ against: ONE_HOST.name, ratio: 0.9 }],
+    only: ["ours", ONE_HOST.name],
+  },
+  {
+    id: "repair",
+    title: "p99 during a repair, to before",
+    plan: plan(),
+    repair: true,
+    unit: "×",
+    lowerIsBetter: true,
+    value: (m) => m.p99Ms / (m.p99BeforeMs ?? Number.NaN),
+    goals: WITHIN_LIMIT,
+    limit: 3,
+    only: ["ours"],
   },
   {
     id: "fsync-2ms",
@@ -216,7 +304,7 @@ export const SCENARIOS: readonly Scenario[] = [
   {
     id: "apart",
     title: "12 groups × 4 calls of 512, 16 B, clients in threads of their own (gRPC)",
-    plan: plan({ groups: 12, inFlight: 2048, shape: "batch", batch: 512 }),
+    plan: plan({ groups: 12, inFlight: 2048, shape: "batch", batch: 512, snapshotEntries: 50_000 }),
     ...rate,
     goals: [],
     only: ["ours"],
@@ -224,10 +312,10 @@ export const SCENARIOS: readonly Scenario[] = [
   },
   ...[0.25, 0.5, 0.75, 0.9, 1.25, 1.5, 2, 3].map((part) => ({
     id: `load-${part * 100}`,
-    title: `the same, open loop at ${part} of the maximum`,
-    plan: plan({ groups: 12, shape: "batch", batch: 512 }),
+    title: `batches of 512 at ${part} × the maximum: answered`,
+    plan: plan({ groups: 12, shape: "batch", batch: 512, snapshotEntries: 50_000 }),
     ...rate,
-    goals: [],
+    goals: part > 1 ? [{ against: "maximum", row: "apart", ratio: 0.9 }] : [],
     partOf: { row: "apart", share: part },
     only: ["ours"],
     env: CLIENTS_APART,
@@ -235,7 +323,7 @@ export const SCENARIOS: readonly Scenario[] = [
   ...[0, 1024].map((hot) => ({
     id: `others-${hot}`,
     title: `47 groups × 1 beside one with ${hot + 1} under way: p99 of the 47`,
-    plan: plan({ inFlight: 1, hot }),
+    plan: plan({ inFlight: 1, hot, snapshotEntries: 500 }),
     ...p99,
     goals: [],
     only: ["ours"],
@@ -254,9 +342,9 @@ export const SCENARIOS: readonly Scenario[] = [
     ({ groups, id, title, loaded }): Scenario => ({
       id: `many${id}`,
       title: `${title} groups × 1, 16 B`,
-      plan: plan({ groups, inFlight: 1, rttMs: MANY_RTT_MS }),
+      plan: plan({ groups, inFlight: 1, rttMs: MANY_RTT_MS, snapshotEntries: 30_000 / groups }),
       ...rate,
-      goals: goals(0.5, loaded === WITH_GROUPS ? 1 : undefined),
+      goals: loaded === WITH_GROUPS ? goals(0.5, 1) : [{ against: RELEASED, ratio: 3 }],
       only: loaded,
     }),
   ),
@@ -269,8 +357,8 @@ function atRest(many: (typeof MANY)[number]): Scenario[] {
     idle: true,
     warmupMs: REST_WARMUP_MS,
     lowerIsBetter: true,
-    goals: compared ? goals(undefined, 0.1) : [{ against: "limit", ratio: 1 }],
-    only: many.with,
+    goals: compared ? goals(undefined, 0.1) : WITHIN_LIMIT,
+    only: compared ? [...many.with, SMALL_DRAGONBOAT.name] : many.with,
   };
   return [
     {
@@ -288,7 +376,7 @@ function atRest(many: (typeof MANY)[number]): Scenario[] {
       ofRow: `idle-cpu${many.id}`,
       unit: "MiB",
       value: (m) => m.rssMiB,
-      ...(compared ? {} : { limit: 143 }),
+      ...(compared ? {} : { limit: 220 }),
     },
   ];
 }

@@ -7,7 +7,7 @@ import type { RowJson } from "./report.js";
 const WIDTH = 900;
 const BAR = 18;
 const GAP = 14;
-const LABEL = 110;
+const LABEL = 150;
 const VALUE = 130;
 const COLORS: Readonly<Record<string, string>> = { ours: "#1f6feb", bare: "#9aa4b2" };
 
@@ -47,7 +47,7 @@ export function curve(rows: readonly RowJson[]): string | undefined {
   const points = rows.flatMap(({ scenario, details: { ours } }) =>
     ours !== undefined && scenario.startsWith("load-") ? [{ scenario, ...ours }] : [],
   );
-  if (points.length === 0) return undefined;
+  if (points.length < 2) return undefined;
   points.sort((a, b) => a.offeredPerSecond - b.offeredPerSecond);
   const most = Math.max(...points.map((p) => p.offeredPerSecond));
   const low = Math.log10(Math.min(...points.map((p) => Math.max(0.01, p.p50Ms))));

@@ -42,6 +42,13 @@ export interface Measured {
   readonly loopDelayP99Ms: number;
   readonly failed: number;
   readonly shedPerSecond: number;
+  /** The part of `shedPerSecond` that the client refused. */
+  readonly heldBackPerSecond: number;
+  /** Ours only; see Report. */
+  readonly snapshots: number;
+  readonly leadersLost: number;
+  /** Only in a repair: the p99 before the host was killed. */
+  readonly p99BeforeMs?: number;
   /** Arrival rate of an open loop; 0 for a closed one. */
   readonly offeredPerSecond: number;
   readonly acked: number;
@@ -168,12 +175,26 @@ export class Running {
     return running;
   }
 
-  async run(window: Window): Promise<Measured> {
+  /** Runs the load on several systems at the same time, and measures them as one. */
+  static async run(systems: readonly Running[], window: Window): Promise<Measured> {
+    const runs = await Promise.all(systems.map((system) => system.#run(window)));
+    const sum = (key: keyof Counts): number => runs.reduce((total, run) => total + run[key], 0);
+    const counts = { acked: sum("acked"), applied: sum("applied"), offeredPerSecond: sum("offeredPerSecond") };
+    return summary(
+      runs.flatMap(({ reports }) => reports),
+      counts,
+    );
+  }
+
+  async #run(window: Window): Promise<Counts & { readonly reports: Report[] }> {
     const reports = await this.#ask({ kind: "run", window });
-    const acked = reports.reduce((sum, report) => sum + report.acked, 0);
-    const failed = reports.reduce((sum, report) => sum + report.failed, 0);
+    const sum = (pick: (r: Report) => number): number => reports.reduce((total, r) => total + pick(r), 0);
+    const acked = sum((r) => r.acked);
+    const failed = sum((r) => r.failed);
     const { applied } = await this.#equal(acked, failed);
-    return summary(reports, { acked, applied, offeredPerSecond: this.#plan.ratePerSecond * PROCESSES });
+    const { ratePerSecond } = this.#plan;
+    const offeredPerSecond = sum((r) => (r.offered === undefined ? ratePerSecond : (1000 * r.offered) / r.measuredMs));
+    return { reports, acked, applied, offeredPerSecond };
   }
 
   async idle(window: Window): Promise<Measured> {
@@ -283,6 +304,11 @@ const NOTHING: Report = {
   walBytes: 0,
 };
 
+/** All figures are 0. */
+export function unmeasured(): Measured {
+  return summary([{ ...NOTHING, histogram: packHistogram(newHistogram()) }], NO_COUNTS);
+}
+
 function all<T>(children: readonly Child[], ask: (child: Child) => Promise<T>): Promise<T[]> {
   return Promise.all(children.map(ask));
 }
@@ -315,6 +341,9 @@ function summary(reports: readonly Report[], counts: Counts): Measured {
     loopDelayP99Ms: most((r) => r.loopDelayP99Ms),
     failed: sum((r) => r.failed),
     shedPerSecond: sum((r) => r.shed) / seconds,
+    heldBackPerSecond: sum((r) => r.heldBack ?? 0) / seconds,
+    snapshots: sum((r) => r.snapshots ?? 0),
+    leadersLost: most((r) => r.leadersLost ?? 0),
     ...counts,
   };
 }

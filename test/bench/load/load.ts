@@ -114,8 +114,7 @@ export class Load<Outcome> {
 
   /** After a refusal or a lost leader the client pauses briefly, as a real one would. */
   async #missed(ended: Ended, count: number): Promise<void> {
-    if (ended === "busy") this.meter.shed += this.meter.measuring ? count : 0;
-    else this.meter.failed += count;
+    this.meter.missed(ended, count);
     await pause(AGAIN_MS);
   }
 
@@ -171,8 +170,9 @@ export class Load<Outcome> {
   #arrive(groupId: number, n: number, { dueMs, isRead }: { dueMs: number; isRead: boolean }): void {
     const { meter } = this;
     const { batch } = this.#plan;
+    if (meter.measuring) meter.offered += batch;
     if (this.#open >= OPEN_LOOP_MOST) {
-      if (meter.measuring) meter.shed += batch;
+      meter.missed("heldBack", batch);
       return;
     }
     this.#open += batch;
@@ -185,8 +185,7 @@ export class Load<Outcome> {
           meter.done(batch);
           if (!isRead) meter.acked += batch;
           if (batch > 1 || n % TIMED_EVERY === 0) meter.took(performance.now() - dueMs);
-        } else if (how === "busy") meter.shed += meter.measuring ? batch : 0;
-        else meter.failed += batch;
+        } else meter.missed(how, batch);
       },
       () => {
         this.#open -= batch;

@@ -1,6 +1,7 @@
 /** Counts and latencies of one process within the measured window. Only every eighth client is timed. */
 import { build, decodeFromCompressedBase64, encodeIntoCompressedBase64, type Histogram } from "hdr-histogram-js";
 import type { Report } from "../plan.js";
+import type { Ended } from "./system.js";
 
 const LARGEST_US = 60_000_000;
 
@@ -12,7 +13,7 @@ export function newHistogram(): Histogram {
 }
 
 /** The counts of all clients of one process. */
-export type Counts = Pick<Report, "completed" | "failed" | "shed" | "acked" | "histogram">;
+export type Counts = Pick<Report, "completed" | "failed" | "shed" | "heldBack" | "offered" | "acked" | "histogram">;
 
 export class Meter {
   readonly histogram = newHistogram();
@@ -20,11 +21,22 @@ export class Meter {
   completed = 0;
   failed = 0;
   shed = 0;
+  heldBack = 0;
+  offered = 0;
   acked = 0;
 
   /** Counts `count` successful operations. */
   done(count: number): void {
     if (this.measuring) this.completed += count;
+  }
+
+  /** Counts operations that were refused or have failed. */
+  missed(ended: Ended, count: number): void {
+    if (ended === "failed") this.failed += count;
+    else if (this.measuring) {
+      this.shed += count;
+      if (ended === "heldBack") this.heldBack += count;
+    }
   }
 
   took(durationMs: number): void {
@@ -33,8 +45,8 @@ export class Meter {
   }
 
   counts(): Counts {
-    const { completed, failed, shed, acked, histogram } = this;
-    return { completed, failed, shed, acked, histogram: packHistogram(histogram) };
+    const { completed, failed, shed, heldBack, offered, acked, histogram } = this;
+    return { completed, failed, shed, heldBack, offered, acked, histogram: packHistogram(histogram) };
   }
 }
 

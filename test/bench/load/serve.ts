@@ -4,18 +4,16 @@
  */
 import { monitorEventLoopDelay, performance } from "node:perf_hooks";
 import { createInterface } from "node:readline";
-import type { Answer, Command, Plan, Report, Window } from "../plan.js";
+import type { Answer, Command, Counters, Plan, Report, Window } from "../plan.js";
 import { Load, pause } from "./load.js";
 import { newHistogram, packHistogram } from "./meter.js";
 import type { System, SystemFactory } from "./system.js";
 
 const WATCH_STEP_MS = 1;
 
-interface Edge {
+interface Edge extends Counters {
   readonly cpuMs: number;
   readonly nowMs: number;
-  readonly fsyncs: number;
-  readonly walBytes: number;
 }
 
 class Served<Outcome> {
@@ -33,6 +31,7 @@ class Served<Outcome> {
   }
 
   async run(window: Window): Promise<Report> {
+    const terms = this.#system.terms?.() ?? [];
     const edge = (begins: boolean): void => {
       // The timer of this measurement would show in an idle process, so it runs only under load.
       if (begins) this.#delay.enable();
@@ -42,7 +41,8 @@ class Served<Outcome> {
     const seed = this.#index + 1;
     const apart = this.#system.runApart?.(window, seed, edge);
     const counts = await (apart ?? new Load(this.#system, this.#plan, seed).run(window, edge));
-    return { ...this.#window(), ...counts };
+    const leadersLost = (this.#system.terms?.() ?? []).filter((term, i) => term !== terms[i]).length;
+    return { ...this.#window(), ...counts, leadersLost };
   }
 
   /** Like `run`, but without any load. */
@@ -66,7 +66,7 @@ class Served<Outcome> {
     } else this.#end = { ...used(), ...this.#system.counters() };
   }
 
-  #window(): Pick<Report, "cpuMs" | "fsyncs" | "walBytes" | "rssBytes" | "measuredMs" | "loopDelayP99Ms"> {
+  #window(): Pick<Report, "cpuMs" | keyof Counters | "rssBytes" | "measuredMs" | "loopDelayP99Ms"> {
     const begin = this.#begin;
     const end = this.#end;
     if (begin === undefined || end === undefined) throw new Error("nothing was measured");
@@ -74,6 +74,7 @@ class Served<Outcome> {
       cpuMs: end.cpuMs - begin.cpuMs,
       fsyncs: end.fsyncs - begin.fsyncs,
       walBytes: end.walBytes - begin.walBytes,
+      snapshots: (end.snapshots ?? 0) - (begin.snapshots ?? 0),
       rssBytes: process.memoryUsage.rss(),
       measuredMs: end.nowMs - begin.nowMs,
       loopDelayP99Ms: this.#delay.percentile(99) / 1e6,

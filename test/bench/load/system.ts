@@ -2,8 +2,8 @@
 import type { Counters, Plan, StateReport, Times, Window } from "../plan.js";
 import type { Counts } from "./meter.js";
 
-/** Result of an operation; `busy` = refused because of overload, certainly without effect. */
-export type Ended = "done" | "busy" | "failed";
+/** Result of an operation; overload makes the host (`busy`) or the client (`heldBack`) refuse it, without effect. */
+export type Ended = "done" | "busy" | "heldBack" | "failed";
 
 export interface System<Outcome> {
   /** Groups that this process leads at the moment. */
@@ -23,6 +23,8 @@ export interface System<Outcome> {
   /** Only in processes started with `BENCH_TRACE`; see ours/trace.ts. */
   trace?(commands: number): Promise<Times>;
   flushed?(): Times;
+  /** The terms of all groups, always in the same order. */
+  terms?(): readonly number[];
   counters(): Counters;
   state(): StateReport | Promise<StateReport>;
   close(): Promise<void>;

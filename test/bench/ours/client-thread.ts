@@ -3,12 +3,12 @@
  * own thread would take time from its event loop, the more the more requests they send.
  */
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
-import { HostClient } from "../../../nodehost/client/index.js";
-import { isOpError } from "../../../shared/errors.js";
+import { ShardClient } from "../../../nodehost/client/index.js";
 import { Load, type Loaded } from "../load/load.js";
 import type { Counts } from "../load/meter.js";
 import type { Ended } from "../load/system.js";
 import type { Plan, Window } from "../plan.js";
+import { endOf } from "./grpc-clients.js";
 
 export interface ClientJob {
   readonly apiAddress: string;
@@ -34,24 +34,27 @@ export function runClients(job: ClientJob, edge: (begins: boolean) => void): Pro
   });
 }
 
-/** HTTP/2 buffers only 64 KiB per connection until the host reads them, so a single connection would limit the load. */
-const CONNECTIONS = 16;
 const CONNECT_MS = 30_000;
+/** The timeout tells the client how long calls may wait under overload. */
+const OPEN_LOOP_LIMIT = { timeoutMs: 500 };
 
-/** Each batch is one call, as a gateway in front of many clients would send it. */
+/** Each command or batch is one call. */
 class Remote implements Loaded<Ended> {
-  readonly #clients: readonly HostClient[];
+  readonly #client: ShardClient;
+  readonly #address: string;
   readonly #groups: readonly number[];
-  #next = 0;
+  readonly #limit: typeof OPEN_LOOP_LIMIT | undefined;
 
-  constructor({ apiAddress, groups }: ClientJob) {
-    this.#clients = Array.from({ length: CONNECTIONS }, () => new HostClient(apiAddress));
+  constructor({ apiAddress, groups, plan }: ClientJob) {
+    this.#client = new ShardClient(async () => [apiAddress]);
+    this.#address = apiAddress;
     this.#groups = groups;
+    this.#limit = plan.ratePerSecond > 0 ? OPEN_LOOP_LIMIT : undefined;
   }
 
-  /** Resolves when every connection is open. */
+  /** Resolves when the connection is open. */
   async ready(): Promise<void> {
-    await Promise.all(this.#clients.map((client) => client.info({ timeoutMs: CONNECT_MS })));
+    await this.#client.host(this.#address).info({ timeoutMs: CONNECT_MS });
   }
 
   led(): number[] {
@@ -59,18 +62,11 @@ class Remote implements Loaded<Ended> {
   }
 
   put(groupId: number, payload: Uint8Array): Promise<Ended> {
-    return this.putBatch(groupId, [payload]);
+    return endOf(this.#client.propose(groupId, payload, this.#limit));
   }
 
-  async putBatch(groupId: number, payloads: readonly Uint8Array[]): Promise<Ended> {
-    try {
-      await this.#clients[this.#next++ % CONNECTIONS]?.proposeBatch(groupId, payloads);
-      return "done";
-    } catch (error) {
-      return isOpError(error) && error.code === "DL_ERR_SYSTEM_BUSY" && error.outcome === "rejected"
-        ? "busy"
-        : "failed";
-    }
+  putBatch(groupId: number, payloads: readonly Uint8Array[]): Promise<Ended> {
+    return endOf(this.#client.host(this.#address).proposeBatch(groupId, payloads, this.#limit));
   }
 
   ended(how: Ended): Ended {
@@ -82,7 +78,7 @@ class Remote implements Loaded<Ended> {
   }
 
   close(): void {
-    for (const client of this.#clients) client.close();
+    this.#client.close();
   }
 }
 

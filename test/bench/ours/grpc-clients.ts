@@ -3,12 +3,14 @@
  * `GatewayClients`, commands that arrive while calls are open are sent together in the next `ProposeBatch`, as a
  * gateway in front of many clients would do.
  */
-import { HostClient } from "../../../nodehost/client/index.js";
+import { HostClient, ShardClient } from "../../../nodehost/client/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { Ended } from "../load/system.js";
 
 /** Number of open calls: enough that one is in transit while another is applied. */
 const CALLS = 4;
+/** The key that etcd is asked for. */
+const QUERY = Buffer.from("/slots/000");
 
 interface Waiting {
   readonly command: Uint8Array;
@@ -22,11 +24,11 @@ export interface RemoteClients {
 }
 
 export class CallClients implements RemoteClients {
-  readonly #client: HostClient;
+  readonly #client: ShardClient;
   readonly #shardId: number;
 
   constructor(apiAddress: string, shardId: number) {
-    this.#client = new HostClient(apiAddress);
+    this.#client = new ShardClient(async () => [apiAddress]);
     this.#shardId = shardId;
   }
 
@@ -35,7 +37,7 @@ export class CallClients implements RemoteClients {
   }
 
   read(): Promise<Ended> {
-    return endOf(this.#client.read(this.#shardId, ""));
+    return endOf(this.#client.read(this.#shardId, QUERY));
   }
 
   close(): void {
@@ -43,13 +45,18 @@ export class CallClients implements RemoteClients {
   }
 }
 
-async function endOf(call: Promise<unknown>): Promise<Ended> {
-  try {
-    await call;
-    return "done";
-  } catch (error) {
-    return isOpError(error) && error.code === "DL_ERR_SYSTEM_BUSY" && error.outcome === "rejected" ? "busy" : "failed";
-  }
+export function endOf(call: Promise<unknown>): Promise<Ended> {
+  return call.then(done, missed);
+}
+
+function done(): Ended {
+  return "done";
+}
+
+function missed(error: unknown): Ended {
+  if (!isOpError(error) || error.code !== "DL_ERR_SYSTEM_BUSY" || error.outcome !== "rejected") return "failed";
+  // By name, because this file also runs with the released library, which has no such class.
+  return error.constructor.name === "BacklogError" ? "heldBack" : "busy";
 }
 
 export class GatewayClients implements RemoteClients {
@@ -72,7 +79,7 @@ export class GatewayClients implements RemoteClients {
   }
 
   read(): Promise<Ended> {
-    return endOf(this.#client.read(this.#shardId, ""));
+    return endOf(this.#client.read(this.#shardId, QUERY));
   }
 
   close(): void {

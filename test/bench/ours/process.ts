@@ -23,6 +23,7 @@ import {
   leaderOf,
   type Plan,
   type StateReport,
+  snapshotEntriesOf,
   type Times,
   type Window,
 } from "../plan.js";
@@ -31,8 +32,6 @@ import { CallClients, GatewayClients, type RemoteClients } from "./grpc-clients.
 import { ConcurrentSlots, MemorySlots, OnDiskSlots } from "./machine.js";
 import { Trace } from "./trace.js";
 
-/** Often enough that snapshots occur within a run, and rarely enough that each covers many entries. */
-const SNAPSHOT_ENTRIES = 100_000;
 const COMPACTION_OVERHEAD = 10_000;
 const LEADERS_LIMIT_MS = 120_000;
 const STARTS_AT_ONCE = 64;
@@ -49,6 +48,7 @@ class OurSystem implements System<Outcome> {
   readonly #remote: RemoteClients | undefined;
 
   readonly #trace: Trace | undefined;
+  snapshots = 0;
 
   constructor(host: NodeHost, plan: Plan, replicaId: number, trace: Trace | undefined) {
     this.#trace = trace;
@@ -82,8 +82,11 @@ class OurSystem implements System<Outcome> {
     return error?.code === "DL_ERR_SYSTEM_BUSY" && error.outcome === "rejected" ? "busy" : "failed";
   }
 
-  async read(groupId: number): Promise<Ended> {
-    if (this.#remote !== undefined) return this.#remote.read();
+  read(groupId: number): Promise<Ended> {
+    return this.#remote?.read() ?? this.#readHere(groupId);
+  }
+
+  async #readHere(groupId: number): Promise<Ended> {
     const state = this.#host.readIndex(groupId);
     const ended = this.ended(await state.completed);
     if (ended === "done") await this.#host.readLocalNode(state, undefined);
@@ -127,9 +130,14 @@ class OurSystem implements System<Outcome> {
     return this.#trace?.flushed() ?? [];
   }
 
+  terms(): readonly number[] {
+    const { clusterInfo } = this.#host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true });
+    return clusterInfo.map(({ term }) => term);
+  }
+
   counters(): Counters {
     const { log } = this.#host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true });
-    return { fsyncs: log.appends, walBytes: log.bytesWritten };
+    return { fsyncs: log.appends, walBytes: log.bytesWritten, snapshots: this.snapshots };
   }
 
   async state(): Promise<StateReport> {
@@ -214,7 +222,7 @@ async function startGroups(host: NodeHost, members: ReadonlyMap<number, string>,
       replicaId,
       electionTicks: plan.electionRtt,
       quiesce: plan.quiesce,
-      snapshotEntries: SNAPSHOT_ENTRIES,
+      snapshotEntries: snapshotEntriesOf(plan, shardId),
       compactionOverhead: COMPACTION_OVERHEAD,
     };
     if (plan.kind === "worker") await host.startReplica(members, false, inWorkers, config);
@@ -240,13 +248,18 @@ async function main(): Promise<void> {
   const files = new SlowFiles(trace);
   const rttMs = Number(process.env["BENCH_RTT_MS"] ?? DEFAULT_PLAN.rttMs);
   const api = process.env["BENCH_GRPC"] !== undefined ? { apiAddress: "127.0.0.1:0" } : {};
-  const host = await NodeHost.open({ raftAddress, dataDir, rttMs, files, ...api });
+  let system: OurSystem | undefined;
+  const snapshotCreated = (): void => {
+    if (system !== undefined) system.snapshots += 1;
+  };
+  const listeners = { snapshotCreated };
+  const host = await NodeHost.open({ raftAddress, dataDir, rttMs, files, listeners, ...api });
   await serve({
     address: host.raftAddress,
     start: async (index: number, addresses: readonly string[], plan: Plan, again: boolean) => {
       files.delayMs = plan.fsyncDelayMs;
       await startGroups(host, new Map(addresses.map((address, i) => [i + 1, address] as const)), plan);
-      const system = new OurSystem(host, plan, index + 1, trace);
+      system = new OurSystem(host, plan, index + 1, trace);
       if (!again) await system.spreadLeaders(index, addresses.length);
       return system;
     },

@@ -2,11 +2,10 @@
  * `npm run bench:repair`: measures how long a deployment of real processes needs after `kill -9` of a host until every
  * shard has all its replicas and their data again, and how clients are affected. See docs/performance.md.
  */
-import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
-import { join } from "node:path";
 import { command, positive, read } from "../../command.js";
-import { measureRepair, type RepairFigures } from "./run.js";
+import type { RepairFigures } from "./run.js";
+import { FULL_SIZE, repairOnce } from "./size.js";
 
 interface Flags {
   readonly hosts: number;
@@ -20,7 +19,7 @@ interface Flags {
   readonly json: boolean;
 }
 
-const FULL = { hosts: 5, shards: 64, megabytes: 10, downAfter: 5, writes: 128, seconds: 10, repeat: 5 };
+const FULL = { ...FULL_SIZE, repeat: 5 };
 const QUICK = { hosts: 4, shards: 8, megabytes: 1, downAfter: 3, writes: 100, seconds: 2, repeat: 1 };
 /** rttMs 50 × electionTicks 10, the defaults of a host. */
 const ELECTION_TIMEOUT_MS = 500;
@@ -76,25 +75,11 @@ const flags = read<Flags>(
 );
 
 const size = flags.quick ? { ...flags, ...QUICK } : flags;
-const { hosts, shards, megabytes, downAfter, writes, seconds, repeat } = size;
+const { hosts, shards, megabytes, downAfter, writes, repeat } = size;
 const runs: RepairFigures[] = [];
 for (let run = 1; run <= repeat; run++) {
-  const directory = await mkdtemp(join(tmpdir(), "drumline-bench-repair-"));
-  try {
-    const figures = await measureRepair({
-      hosts,
-      shards,
-      bytesPerShard: 1e6 * megabytes,
-      downAfterMs: 1_000 * downAfter,
-      writesPerSecond: writes,
-      quietMs: 1_000 * seconds,
-      directory,
-      note: (text) => process.stderr.write(`${repeat === 1 ? "" : `${run}/${repeat} `}${text}\n`),
-    });
-    runs.push(figures);
-  } finally {
-    await rm(directory, { recursive: true, force: true });
-  }
+  const note = (text: string): void => void process.stderr.write(`${repeat === 1 ? "" : `${run}/${repeat} `}${text}\n`);
+  runs.push(await repairOnce(size, tmpdir(), note));
 }
 
 say(`${hosts} hosts, ${shards} shards × 3, ${megabytes} MB each, Down after ${downAfter} s; ${writes} writes/s`);

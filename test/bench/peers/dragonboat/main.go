@@ -1,5 +1,6 @@
 // One NodeHost of Dragonboat, driven by the benchmark (test/bench/plan.ts). Argument: its directory.
-// BENCH_STORE chooses its settings: default, small or tiny memory of the log store, or tuned for few cores.
+// BENCH_STORE chooses its log store: pebble, tiny (Pebble with little memory) or tan. BENCH_SHARDS is the number of
+// step workers and of Pebble logs.
 package main
 
 import (
@@ -10,6 +11,7 @@ import (
 	"io"
 	"os"
 	"path/filepath"
+	"strconv"
 	"time"
 
 	"drumline.local/bench/harness"
@@ -17,13 +19,13 @@ import (
 	"github.com/lni/dragonboat/v4/client"
 	"github.com/lni/dragonboat/v4/config"
 	"github.com/lni/dragonboat/v4/logger"
+	"github.com/lni/dragonboat/v4/plugin/tan"
 	sm "github.com/lni/dragonboat/v4/statemachine"
 )
 
 const (
 	timeout            = 10 * time.Second
 	leadersLimit       = 120 * time.Second
-	snapshotEntries    = 100_000
 	compactionOverhead = 10_000
 )
 
@@ -184,25 +186,19 @@ func (s *system) spread(index, processes int) error {
 	}
 }
 
-func logStore(name string) config.LogDBConfig {
-	switch name {
-	case "tiny":
-		return config.GetTinyMemLogDBConfig()
-	case "small":
-		return config.GetSmallMemLogDBConfig()
-	default:
-		return config.GetDefaultLogDBConfig()
-	}
-}
-
 // expert returns the settings of one setup. The defaults have 16 step workers and 16 logs, each with its own fsync, which
 // suits servers with many cores.
-func expert(name string) config.ExpertConfig {
-	settings := config.ExpertConfig{LogDB: logStore(name)}
-	if name == "tuned" {
-		settings.Engine = config.GetDefaultEngineConfig()
-		settings.Engine.ExecShards = 1
-		settings.LogDB.Shards = 1
+func expert(store, shards string) config.ExpertConfig {
+	settings := config.ExpertConfig{LogDB: config.GetDefaultLogDBConfig(), Engine: config.GetDefaultEngineConfig()}
+	switch store {
+	case "tiny":
+		settings.LogDB = config.GetTinyMemLogDBConfig()
+	case "tan":
+		settings.LogDBFactory = tan.Factory
+	}
+	if count, err := strconv.ParseUint(shards, 10, 64); err == nil {
+		settings.Engine.ExecShards = count
+		settings.LogDB.Shards = count
 	}
 	return settings
 }
@@ -213,7 +209,7 @@ func start(dir, address string, index int, members []string, plan harness.Plan) 
 		NodeHostDir:    filepath.Join(dir, "data"),
 		RTTMillisecond: uint64(plan.RttMs),
 		RaftAddress:    address,
-		Expert:         expert(os.Getenv("BENCH_STORE")),
+		Expert:         expert(os.Getenv("BENCH_STORE"), os.Getenv("BENCH_SHARDS")),
 	})
 	if err != nil {
 		return nil, err
@@ -234,7 +230,7 @@ func start(dir, address string, index int, members []string, plan harness.Plan) 
 			CheckQuorum:        true,
 			ElectionRTT:        uint64(plan.ElectionRtt),
 			HeartbeatRTT:       1,
-			SnapshotEntries:    snapshotEntries,
+			SnapshotEntries:    plan.SnapshotEntriesOf(group),
 			CompactionOverhead: compactionOverhead,
 			Quiesce:            plan.Quiesce,
 		}); err != nil {

@@ -22,12 +22,11 @@ import (
 )
 
 const (
-	timeout      = 10 * time.Second
-	startLimit   = 60 * time.Second
-	connections  = 8
-	slots        = 256
-	keyPrefix    = "/slots/"
-	snapshotsPer = 100_000
+	timeout     = 10 * time.Second
+	startLimit  = 60 * time.Second
+	connections = 8
+	slots       = 256
+	keyPrefix   = "/slots/"
 )
 
 type system struct {
@@ -144,7 +143,7 @@ func start(dir, address string, index int, members []string, plan harness.Plan) 
 	config := embed.NewConfig()
 	config.Name = fmt.Sprintf("m%d", index)
 	config.Dir = filepath.Join(dir, "etcd")
-	config.SnapshotCount = snapshotsPer
+	config.SnapshotCount = plan.SnapshotEntries
 	config.TickMs = uint(plan.RttMs)
 	config.ElectionMs = uint(plan.RttMs * plan.ElectionRtt)
 	peer := url.URL{Scheme: "http", Host: address}

@@ -4,16 +4,25 @@ package harness
 
 // Plan is one load, as test/bench/plan.ts has it.
 type Plan struct {
-	Groups        int     `json:"groups"`
-	PayloadBytes  int     `json:"payloadBytes"`
-	InFlight      int     `json:"inFlight"`
-	ReadShare     float64 `json:"readShare"`
-	RatePerSecond float64 `json:"ratePerSecond"`
-	RttMs         int     `json:"rttMs"`
-	ElectionRtt   int     `json:"electionRtt"`
-	Quiesce       bool    `json:"quiesce"`
+	Groups          int     `json:"groups"`
+	PayloadBytes    int     `json:"payloadBytes"`
+	InFlight        int     `json:"inFlight"`
+	ReadShare       float64 `json:"readShare"`
+	RatePerSecond   float64 `json:"ratePerSecond"`
+	RttMs           int     `json:"rttMs"`
+	ElectionRtt     int     `json:"electionRtt"`
+	Quiesce         bool    `json:"quiesce"`
+	SnapshotEntries uint64  `json:"snapshotEntries"`
 	// Again is not part of the plan; set from the command.
 	Again bool `json:"-"`
+}
+
+// SnapshotEntriesOf is snapshotEntriesOf of test/bench/plan.ts.
+func (p Plan) SnapshotEntriesOf(group int) uint64 {
+	if group <= 48 {
+		return p.SnapshotEntries
+	}
+	return 10_000
 }
 
 type window struct {

@@ -22,7 +22,6 @@ import (
 const (
 	timeout      = 10 * time.Second
 	startLimit   = 60 * time.Second
-	snapshotLogs = 100_000
 	trailingLogs = 10_000
 )
 
@@ -148,7 +147,8 @@ func start(dir, address string, index int, members []string, plan harness.Plan) 
 	config.ElectionTimeout = time.Duration(plan.RttMs*plan.ElectionRtt) * time.Millisecond
 	config.HeartbeatTimeout = config.ElectionTimeout
 	config.LeaderLeaseTimeout = config.ElectionTimeout
-	config.SnapshotThreshold = snapshotLogs
+	config.SnapshotThreshold = plan.SnapshotEntries
+	config.SnapshotInterval = 500 * time.Millisecond
 	config.TrailingLogs = trailingLogs
 	config.BatchApplyCh = true
 	config.MaxAppendEntries = 1024

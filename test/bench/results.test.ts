@@ -1,0 +1,47 @@
+/** Rows that are measured one by one end in one JSON file and in the goals table. */
+import assert from "node:assert/strict";
+import { copyFile, mkdtemp, readFile, rm } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import * as path from "node:path";
+import test from "node:test";
+import { ROOT } from "./programs.js";
+import { rowJson } from "./report.js";
+import { type SavedRow, saveResults, updatePage } from "./results.js";
+import { GOAL_ROWS, rowsFor, SCENARIOS } from "./scenarios.js";
+import { unmeasured } from "./system-run.js";
+
+function row(id: string, commit: string, medians: Readonly<Record<string, number>>): SavedRow {
+  const scenario = SCENARIOS.find((one) => one.id === id) ?? assert.fail(id);
+  const figures = new Map(
+    Object.entries(medians).map(([name, median]) => [
+      name,
+      { median, min: median, max: median, measured: unmeasured() },
+    ]),
+  );
+  return { commit, ...rowJson({ scenario, figures, loadAverage: 0, runs: new Map(), errors: new Map() }, []) };
+}
+
+test("a later run replaces only its own rows, and the page names the best setup of a peer", async (t) => {
+  const folder = await mkdtemp(path.join(tmpdir(), "bench-test-"));
+  t.after(() => rm(folder, { recursive: true, force: true }));
+  await saveResults(folder, { rows: GOAL_ROWS.map((id) => row(id, "a", { ours: 0 })) });
+  const later = row("promise", "b", { ours: 4_000, "dragonboat-pebble-1": 1_000, "dragonboat-tan-2": 2_000 });
+  const rows = await saveResults(folder, { rows: [later] });
+  assert.deepEqual(
+    rows.map(({ commit }) => commit),
+    GOAL_ROWS.map((id) => (id === "promise" ? "b" : "a")),
+  );
+  const page = path.join(folder, "page.md");
+  await copyFile(path.join(ROOT, "docs", "performance.md"), page);
+  await updatePage(page, rows);
+  const text = await readFile(page, "utf8");
+  assert.ok(text.includes("| 4,000/s | dragonboat-tan-2: 2,000 | **2 [≥ 2.5]** |"), text);
+  assert.ok(text.includes("| 0 leaders |  | [≤ 0] |"), text);
+});
+
+test("a row brings the rows that it needs, and the other figures of its runs", () => {
+  assert.deepEqual(
+    rowsFor(["overload-p99"]).map(({ id }) => id),
+    ["calls-max", "overload", "overload-p99", "overload-leaders"],
+  );
+});
