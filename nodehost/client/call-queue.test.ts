@@ -1,7 +1,7 @@
 /** The queue of a call stream: which calls are sent, and which ones wait in the client. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CallQueue, type QueuedCall } from "./call-queue.js";
+import { CallQueue, type QueuedCall, WAITING_MAX } from "./call-queue.js";
 
 interface Call extends QueuedCall {
   isSettled: boolean;
@@ -10,15 +10,27 @@ interface Call extends QueuedCall {
 
 function open(calls: number, bytes = 1_000) {
   const sent: Call[] = [];
-  const queue = new CallQueue<Call>((call) => void sent.push(call));
-  queue.grant(calls, bytes);
+  const refused: string[] = [];
+  const queue = new CallQueue<Call>(
+    (call) => void sent.push(call),
+    ({ name }) => void refused.push(name),
+  );
+  queue.grant(calls, bytes, 0);
   const add = (shardId: number, count = 1, size = 1, weight = 1): Call[] =>
     Array.from({ length: count }, (_, i) => {
-      const call = { shardId, bytes: size, weight, isSettled: false, name: `${shardId}.${i}` };
+      const call = {
+        shardId,
+        bytes: size,
+        weight,
+        askedMs: 0,
+        timeoutMs: 1_000,
+        isSettled: false,
+        name: `${shardId}.${i}`,
+      };
       queue.add(call);
       return call;
     });
-  return { queue, sent, add, names: () => sent.splice(0).map(({ name }) => name) };
+  return { queue, sent, refused, add, names: () => sent.splice(0).map(({ name }) => name) };
 }
 
 test("one shard gets half of the window; the other half stays free", () => {
@@ -29,7 +41,7 @@ test("one shard gets half of the window; the other half stays free", () => {
   add(2, 3);
   assert.deepEqual(names(), ["2.0", "2.1", "2.2"], "at once: the host may have nothing to answer");
   queue.answered(stuck[0] as Call);
-  queue.grant(8, 1_000);
+  queue.grant(8, 1_000, 0);
   assert.deepEqual(names(), ["1.4"]);
 });
 
@@ -41,7 +53,7 @@ test("a batch uses the window of its commands, at most half of it, and releases 
   assert.deepEqual([names().length, queue.open, queue.waiting], [1, 8, 1]);
   queue.answered(large as Call);
   queue.answered(batch as Call);
-  queue.grant(8, 1_000);
+  queue.grant(8, 1_000, 0);
   assert.deepEqual([names().length, queue.open, queue.waiting], [1, 5, 0]);
 });
 
@@ -53,10 +65,10 @@ test("waiting shards take turns, and one call may always be open", () => {
   const order = [first as Call];
   for (let i = 0; i < 6; i++) {
     queue.answered(order.at(-1) as Call);
-    queue.grant(1, 1_000);
+    queue.grant(1, 1_000, 0);
     const [name] = names();
     assert.ok(name !== undefined);
-    order.push({ shardId: Number(name[0]), bytes: 1, weight: 1, isSettled: false, name });
+    order.push({ shardId: Number(name[0]), bytes: 1, weight: 1, askedMs: 0, timeoutMs: 1_000, isSettled: false, name });
   }
   assert.deepEqual(
     order.map(({ name }) => name),
@@ -72,7 +84,7 @@ test("a large command waits at the head until it fits, and small ones do not pas
   add(3, 1, 1);
   assert.deepEqual(names(), ["1.0"]);
   queue.answered(small as Call);
-  queue.grant(100, 10);
+  queue.grant(100, 10, 0);
   assert.deepEqual(names(), ["2.0", "3.0"]);
 });
 
@@ -83,7 +95,7 @@ test("calls that end while they wait are not sent, and release everything", () =
   for (const call of late.slice(0, 4)) call.isSettled = true;
   queue.answered(first as Call);
   names();
-  queue.grant(2, 1_000);
+  queue.grant(2, 1_000, 0);
   assert.deepEqual(names(), ["1.4"]);
   add(2, 3);
   names();
@@ -92,4 +104,22 @@ test("calls that end while they wait are not sent, and release everything", () =
     ["2.1", "2.2"],
   );
   assert.equal(queue.waiting, 0);
+});
+
+test("a burst waits as a whole up to the limit, which leaves other shards their turn", () => {
+  const { add, names, refused } = open(2);
+  add(1, WAITING_MAX + 2);
+  add(2);
+  assert.deepEqual([names(), refused], [["1.0", "2.0"], [`1.${WAITING_MAX + 1}`]]);
+});
+
+test("a shard that holds half of a large window leaves room in a smaller one", () => {
+  const { queue, add, names } = open(100);
+  const stuck = add(1, 50);
+  names();
+  queue.grant(4, 1_000, 0);
+  add(2, 3);
+  assert.deepEqual(names(), ["2.0", "2.1"]);
+  for (const call of stuck) queue.answered(call);
+  assert.equal(queue.open, 2);
 });

@@ -1,13 +1,24 @@
 /**
  * Decides when the calls of a call stream are sent. Calls beyond the window that the host grants wait here, where they
- * cost the host nothing. Shards take turns.
+ * cost the host nothing. Shards take turns. Under overload calls are refused by the time that they wait, compared with
+ * their timeout, so that the host only gets calls that it can answer in time.
  *
  * Invariant: one shard holds at most half of the window, but always one call. Calls to a shard without a quorum stay
- * open until their timeout, and must leave the rest of the window to the other shards.
+ * open until their timeout, and must leave the rest of the window to the other shards. When the window shrinks,
+ * the calls of a shard beyond its half do not count.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 
+/** A new call is refused if the first waiting call of its shard has waited for this share of the new call's timeout. */
+const WAIT_SHARE = 0.25;
+/** A call that has waited is sent only with this time left for the host, or with half of its timeout. */
+const HOST_MS = 250;
+/** Above this number of waiting calls, shards that have waiting calls get no more. */
+export const WAITING_MAX = 131_072;
+
 export interface QueuedCall {
+  readonly askedMs: number;
+  readonly timeoutMs: number;
   readonly shardId: ShardId;
   /** Size of the commands or the query. */
   readonly bytes: number;
@@ -20,11 +31,37 @@ export interface QueuedCall {
 interface Shard<Call> {
   readonly shardId: ShardId;
   open: number;
-  waiting: Call[];
+  readonly waiting: Fifo<Call>;
+}
+
+/** `Array.shift` moves all elements of a long array. */
+class Fifo<T> {
+  #in: T[] = [];
+  /** In reverse order. */
+  #out: T[] = [];
+
+  get first(): T | undefined {
+    return this.#out.length > 0 ? this.#out[this.#out.length - 1] : this.#in[0];
+  }
+
+  push(item: T): void {
+    this.#in.push(item);
+  }
+
+  shift(): T | undefined {
+    if (this.#out.length === 0) [this.#out, this.#in] = [this.#in.reverse(), this.#out];
+    return this.#out.pop();
+  }
+
+  forEach(visit: (item: T) => void): void {
+    this.#out.forEach(visit);
+    this.#in.forEach(visit);
+  }
 }
 
 export class CallQueue<Call extends QueuedCall> {
   readonly #send: (call: Call) => void;
+  readonly #refuse: (call: Call) => void;
   readonly #shards = new Map<ShardId, Shard<Call>>();
   /** Shards with waiting calls. The first one is next. */
   #turns: Shard<Call>[] = [];
@@ -32,8 +69,11 @@ export class CallQueue<Call extends QueuedCall> {
   #open = 0;
   #openBytes = 0;
   #waiting = 0;
+  /** Does not advance while calls are added, so a burst is accepted as a whole. */
+  #nowMs = 0;
 
-  constructor(send: (call: Call) => void) {
+  constructor(send: (call: Call) => void, refuse: (call: Call) => void) {
+    this.#refuse = refuse;
     this.#send = send;
   }
 
@@ -47,45 +87,77 @@ export class CallQueue<Call extends QueuedCall> {
     return this.#open;
   }
 
-  /** Sends the call, or keeps it until the window has room. */
+  /** Sends the call, keeps it until the window has room, or refuses it. */
   add(call: Call): void {
     const shard = this.#shardOf(call.shardId);
-    this.#waiting += 1;
-    if (shard.waiting.push(call) === 1) this.#turns.push(shard);
-    this.#fill();
+    const { first } = shard.waiting;
+    if (this.#waiting === 0 && this.#hasRoom(call) && this.#roomOf(shard) > 0) this.#start(shard, call);
+    else if (first !== undefined && this.#isOverloaded(first, call)) this.#refuse(call);
+    else {
+      this.#waiting += 1;
+      shard.waiting.push(call);
+      if (first !== undefined) return;
+      this.#turns.push(shard);
+      this.#fill();
+    }
   }
 
   /** The host has answered, so `call` leaves the window. */
   answered(call: Call): void {
     const shard = this.#shardOf(call.shardId);
+    this.#open -= this.#countedOf(shard);
     shard.open -= call.weight;
-    this.#open -= call.weight;
+    this.#open += this.#countedOf(shard);
     this.#openBytes -= call.bytes;
     this.#forgetIfIdle(shard);
   }
 
   /** Sets the window that the host grants, and sends the calls that fit. */
-  grant(calls: number, bytes: number): void {
+  grant(calls: number, bytes: number, nowMs: number): void {
+    const isChanged = calls !== this.#window.calls;
     this.#window = { calls, bytes };
+    if (isChanged) this.#open = [...this.#shards.values()].reduce((sum, shard) => sum + this.#countedOf(shard), 0);
+    this.advance(nowMs);
+  }
+
+  /** Must be called regularly, also while the host is silent. */
+  advance(nowMs: number): void {
+    this.#nowMs = nowMs;
     this.#fill();
   }
 
   #fill(): void {
     let skipped = 0;
     for (let shard = this.#turns[0]; shard !== undefined && skipped < this.#turns.length; shard = this.#turns[0]) {
-      const [call] = shard.waiting;
+      const call = this.#nextOf(shard);
       // A large command blocks the queue until there is room for it. Otherwise smaller ones would pass it forever.
-      if (call !== undefined && !call.isSettled && !this.#hasRoom(call)) return;
+      if (call !== undefined && !this.#hasRoom(call)) return;
       this.#turns.shift();
-      if (call !== undefined && (call.isSettled || this.#roomOf(shard) > 0)) {
+      if (call !== undefined && this.#roomOf(shard) > 0) {
         shard.waiting.shift();
         this.#waiting -= 1;
         skipped = 0;
-        if (!call.isSettled) this.#start(shard, call);
-      } else skipped += 1;
-      if (shard.waiting.length > 0) this.#turns.push(shard);
+        this.#start(shard, call);
+      } else if (call !== undefined) skipped += 1;
+      if (shard.waiting.first !== undefined) this.#turns.push(shard);
       else this.#forgetIfIdle(shard);
     }
+  }
+
+  /** The first waiting call that is still worth sending. Removes the calls before it. */
+  #nextOf({ waiting }: Shard<Call>): Call | undefined {
+    for (let call = waiting.first; call !== undefined; call = waiting.first) {
+      const leftMs = call.askedMs + call.timeoutMs - this.#nowMs;
+      if (!call.isSettled && leftMs >= Math.min(HOST_MS, call.timeoutMs / 2)) return call;
+      waiting.shift();
+      this.#waiting -= 1;
+      if (!call.isSettled) this.#refuse(call);
+    }
+    return undefined;
+  }
+
+  #isOverloaded(first: Call, call: Call): boolean {
+    return this.#waiting >= WAITING_MAX || this.#nowMs - first.askedMs > call.timeoutMs * WAIT_SHARE;
   }
 
   forEachWaiting(call: (call: Call) => void): void {
@@ -94,8 +166,10 @@ export class CallQueue<Call extends QueuedCall> {
 
   /** Removes all calls that are not sent. */
   drain(): Call[] {
-    const calls = this.#turns.flatMap(({ waiting }) => waiting);
-    for (const shard of this.#turns) shard.waiting = [];
+    const calls: Call[] = [];
+    for (const { waiting } of this.#turns) {
+      for (let call = waiting.shift(); call !== undefined; call = waiting.shift()) calls.push(call);
+    }
     this.#turns = [];
     this.#waiting = 0;
     return calls;
@@ -109,6 +183,10 @@ export class CallQueue<Call extends QueuedCall> {
     return Math.max(1, Math.ceil(this.#window.calls / 2)) - open;
   }
 
+  #countedOf(shard: Shard<Call>): number {
+    return shard.open + Math.min(0, this.#roomOf(shard));
+  }
+
   #start(shard: Shard<Call>, call: Call): void {
     call.weight = Math.min(call.weight, this.#roomOf(shard));
     shard.open += call.weight;
@@ -118,13 +196,13 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   #forgetIfIdle(shard: Shard<Call>): void {
-    if (shard.open === 0 && shard.waiting.length === 0) this.#shards.delete(shard.shardId);
+    if (shard.open === 0 && shard.waiting.first === undefined) this.#shards.delete(shard.shardId);
   }
 
   #shardOf(shardId: ShardId): Shard<Call> {
     let shard = this.#shards.get(shardId);
     if (shard === undefined) {
-      shard = { shardId, open: 0, waiting: [] };
+      shard = { shardId, open: 0, waiting: new Fifo() };
       this.#shards.set(shardId, shard);
     }
     return shard;

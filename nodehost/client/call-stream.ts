@@ -20,9 +20,9 @@ import {
   opErrorOf,
   weightOf,
 } from "../../shared/wire/index.js";
-import { CallQueue } from "./call-queue.js";
+import { CallQueue, type QueuedCall } from "./call-queue.js";
 
-/** Content of a call. The stream adds the id. */
+/** Content of a call. The stream reduces its timeout by the time that it waits in the client. */
 export type Question = Omit<CallSent, "id">;
 
 export interface CallLimit {
@@ -30,12 +30,13 @@ export interface CallLimit {
   readonly signal?: AbortSignal;
 }
 
-/** Above QUEUE_MIN waiting calls, a call that would wait longer than this is refused. */
-const QUEUE_MS = 500;
-/** This many calls may always wait, because a burst is no overload. */
-const QUEUE_MIN = 4_096;
-/** Duration over which the rate of answers is measured. */
-const RATE_MS = 125;
+/** The refusal of a call that would wait too long in this client. */
+export class BacklogError extends OpError {
+  constructor() {
+    super("DL_ERR_SYSTEM_BUSY", "more calls wait in this client than it can send within their timeout");
+  }
+}
+
 /** How often timeouts are checked. */
 const TICK_MS = 50;
 /** Streams without calls end after this time, because they would keep the process alive. */
@@ -43,35 +44,36 @@ const IDLE_MS = 1_000;
 /** Maximum size of the commands in one message. More of them go into the next message. */
 const MESSAGE_BYTES = 1024 * 1024;
 
-interface Waiting {
-  readonly shardId: ShardId;
+interface Waiting extends QueuedCall {
   readonly question: Question;
-  readonly bytes: number;
-  weight: number;
-  readonly askedMs: number;
-  readonly endMs: number;
-  readonly settle: (result: AnswerSent | OpError) => void;
+  /** The client's own time limit, a little longer than the `timeoutMs` of the host. */
+  readonly limitMs: number;
+  readonly resolve: (answer: AnswerSent) => void;
+  readonly reject: (error: OpError) => void;
+  /** Removes the listener from the caller's signal. */
+  release: (() => void) | undefined;
   isSent: boolean;
   isSettled: boolean;
   /** Data of a large answer that arrives in parts. */
-  parts: Uint8Array[];
+  parts: Uint8Array[] | undefined;
 }
 
 type Duplex = ClientDuplexStream<CallsRequestSent, CallsReplySent>;
 
 export class CallStream {
   readonly #duplex: Duplex;
-  readonly #queue = new CallQueue<Waiting>((call) => this.#send(call));
+  readonly #queue = new CallQueue<Waiting>(
+    (call) => this.#send(call),
+    (call) => this.#refuse(call),
+  );
   /** Calls that are sent and not answered, by id. */
   readonly #open = new Map<number, Waiting>();
   readonly #timer: NodeJS.Timeout;
-  #outgoing: CallSent[] = [];
+  #outgoing: Waiting[] = [];
   #outgoingBytes = 0;
   #isScheduled = false;
   #lastId = 0;
-  #answered = 0;
-  #rateSinceMs = performance.now();
-  #answersPerMs = 0;
+  #refused: Waiting[] = [];
   /** Time of the last reply. Until the first one the stream is not idle. */
   #usedMs = Number.POSITIVE_INFINITY;
   #isEnded = false;
@@ -109,32 +111,31 @@ export class CallStream {
   }
 
   /** Sends a call. Rejects with an OpError whose `outcome` says whether the call had an effect. */
-  ask(shardId: ShardId, question: Question, { timeoutMs, signal }: CallLimit): Promise<AnswerSent> {
-    if (this.#isEnded) return Promise.reject(notSent("DL_ERR_UNREACHABLE", "the connection ended"));
+  ask<T>(
+    shardId: ShardId,
+    question: Question,
+    { timeoutMs, signal }: CallLimit,
+    convert: (answer: AnswerSent) => T,
+  ): Promise<T> {
+    if (this.#isEnded) return Promise.reject(notSent("the connection ended"));
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
-    if (this.#queue.waiting >= QUEUE_MIN && this.#queue.waiting > QUEUE_MS * this.#answersPerMs) {
-      return Promise.reject(new OpError("DL_ERR_SYSTEM_BUSY", "more calls wait in this client than it can send soon"));
-    }
     return new Promise((resolve, reject) => {
-      const askedMs = performance.now();
-      const abort = (): void => settle(call, new OpError(call.isSent ? "DL_ERR_CANCELED" : "DL_ERR_ABORTED"));
       const call: Waiting = {
         shardId,
         question,
         bytes: bytesOf(question),
         weight: weightOf(question),
-        askedMs,
-        endMs: askedMs + timeoutMs,
-        settle: (result) => {
-          signal?.removeEventListener("abort", abort);
-          if (result instanceof OpError) reject(result);
-          else resolve(result);
-        },
+        askedMs: performance.now(),
+        timeoutMs: requestOf(question).timeoutMs ?? timeoutMs,
+        limitMs: timeoutMs,
+        resolve: (answer) => resolve(convert(answer)),
+        reject,
+        release: undefined,
         isSent: false,
         isSettled: false,
-        parts: [],
+        parts: undefined,
       };
-      signal?.addEventListener("abort", abort, { once: true });
+      if (signal !== undefined) cancelWith(call, signal);
       this.#queue.add(call);
     });
   }
@@ -149,21 +150,37 @@ export class CallStream {
     this.#lastId += 1;
     this.#open.set(this.#lastId, call);
     call.isSent = true;
-    this.#outgoing.push({ ...withTimeLeft(call), id: this.#lastId });
+    this.#outgoing.push(call);
     this.#outgoingBytes += call.bytes;
     if (this.#outgoingBytes >= MESSAGE_BYTES) this.#flush();
-    else if (!this.#isScheduled) {
-      this.#isScheduled = true;
-      setImmediate(() => {
-        this.#isScheduled = false;
-        this.#flush();
-      });
-    }
+    else this.#schedule();
+  }
+
+  /** Refuses at the end of the turn. Otherwise a caller that retries at once would keep all answers from arriving. */
+  #refuse(call: Waiting): void {
+    this.#refused.push(call);
+    this.#schedule();
+  }
+
+  #schedule(): void {
+    if (this.#isScheduled) return;
+    this.#isScheduled = true;
+    setImmediate(() => {
+      this.#isScheduled = false;
+      this.#flush();
+      if (this.#refused.length === 0) return;
+      // Shared, because creating an error costs more than a whole call.
+      const error = new BacklogError();
+      for (const call of this.#refused) settle(call, error);
+      this.#refused = [];
+    });
   }
 
   #flush(): void {
     if (this.#outgoing.length === 0 || this.#isEnded) return;
-    this.#duplex.write({ calls: this.#outgoing });
+    const nowMs = performance.now();
+    const firstId = this.#lastId - this.#outgoing.length + 1;
+    this.#duplex.write({ calls: this.#outgoing.map((call, i) => toWire(call, firstId + i, nowMs)) });
     this.#outgoing = [];
     this.#outgoingBytes = 0;
   }
@@ -172,13 +189,8 @@ export class CallStream {
     const nowMs = performance.now();
     this.#usedMs = nowMs;
     for (const answer of answers ?? []) this.#onAnswer(answer);
-    if (nowMs - this.#rateSinceMs >= RATE_MS) {
-      this.#answersPerMs = this.#answered / (nowMs - this.#rateSinceMs);
-      this.#answered = 0;
-      this.#rateSinceMs = nowMs;
-    }
     if (goingAway === true) this.#leave(lastId ?? 0);
-    else this.#queue.grant(windowCalls ?? 0, windowBytes ?? 0);
+    else this.#queue.grant(windowCalls ?? 0, windowBytes ?? 0, nowMs);
   }
 
   #onAnswer(answer: AnswerSent): void {
@@ -186,13 +198,13 @@ export class CallStream {
     const call = this.#open.get(id);
     if (call === undefined) return;
     const { read, error } = answer;
-    if (read?.data && (answer.more === true || call.parts.length > 0)) call.parts.push(read.data);
+    if (answer.more === true) call.parts ??= [];
+    if (read?.data) call.parts?.push(read.data);
     if (answer.more === true) return;
     this.#open.delete(id);
     this.#queue.answered(call);
-    this.#answered += 1;
     if (error) settle(call, errorFromWire(error));
-    else if (call.parts.length === 0) settle(call, answer);
+    else if (call.parts === undefined) settle(call, answer);
     else settle(call, { ...answer, read: { ...read, data: Buffer.concat(call.parts) } });
   }
 
@@ -202,7 +214,7 @@ export class CallStream {
     for (const [id, call] of this.#open) {
       if (id <= lastId) continue;
       this.#open.delete(id);
-      settle(call, notSent("DL_ERR_UNREACHABLE", "the host is closing"));
+      settle(call, notSent("the host is closing"));
     }
     this.#rejectWaiting();
   }
@@ -217,16 +229,22 @@ export class CallStream {
   }
 
   #rejectWaiting(): void {
-    for (const call of this.#queue.drain()) settle(call, notSent("DL_ERR_UNREACHABLE", "the connection ended"));
+    const error = notSent("the connection ended");
+    for (const call of this.#queue.drain()) settle(call, error);
   }
 
   #tick(): void {
     const nowMs = performance.now();
     for (const call of this.#open.values()) {
-      if (call.endMs <= nowMs) settle(call, new OpError("DL_ERR_TIMEOUT"));
+      if (!call.isSettled && call.askedMs + call.limitMs <= nowMs) settle(call, new OpError("DL_ERR_TIMEOUT"));
     }
+    this.#queue.advance(nowMs);
+    // The queue only looks at its first calls, which may have longer timeouts than those behind them.
+    let late: OpError | undefined;
     this.#queue.forEachWaiting((call) => {
-      if (call.endMs <= nowMs) settle(call, notSent("DL_ERR_TIMEOUT", "the call waited for its turn in this client"));
+      if (call.isSettled || call.askedMs + call.timeoutMs > nowMs) return;
+      late ??= new BacklogError();
+      settle(call, late);
     });
     const isIdle = this.#open.size === 0 && this.#queue.waiting === 0;
     if (isIdle && !this.#isEnded && nowMs - this.#usedMs >= IDLE_MS) {
@@ -239,22 +257,30 @@ export class CallStream {
 function settle(call: Waiting, result: AnswerSent | OpError): void {
   if (call.isSettled) return;
   call.isSettled = true;
-  call.settle(result);
+  call.release?.();
+  if (result instanceof OpError) call.reject(result);
+  else call.resolve(result);
+}
+
+function cancelWith(call: Waiting, signal: AbortSignal): void {
+  const abort = (): void => settle(call, new OpError(call.isSent ? "DL_ERR_CANCELED" : "DL_ERR_ABORTED"));
+  signal.addEventListener("abort", abort);
+  call.release = () => signal.removeEventListener("abort", abort);
+}
+
+function requestOf(question: Question): { timeoutMs?: number | null } {
+  return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};
 }
 
 /** Reduces the timeout by the time that the call has waited here. The host then stops when the caller stops waiting. */
-function withTimeLeft({ question, askedMs }: Waiting): Question {
-  const waitedMs = Math.floor(performance.now() - askedMs);
-  if (waitedMs === 0) return question;
-  const left = (timeoutMs: number | null | undefined): number => Math.max(1, (timeoutMs ?? 0) - waitedMs);
-  const { propose, proposeBatch, read, objectCall, objectList } = question;
-  if (propose) return { propose: { ...propose, timeoutMs: left(propose.timeoutMs) } };
-  if (proposeBatch) return { proposeBatch: { ...proposeBatch, timeoutMs: left(proposeBatch.timeoutMs) } };
-  if (objectCall) return { objectCall: { ...objectCall, timeoutMs: left(objectCall.timeoutMs) } };
-  if (objectList) return { objectList: { ...objectList, timeoutMs: left(objectList.timeoutMs) } };
-  return read ? { read: { ...read, timeoutMs: left(read.timeoutMs) } } : question;
+function toWire({ question, askedMs, timeoutMs }: Waiting, id: number, nowMs: number): CallSent {
+  requestOf(question).timeoutMs = Math.max(1, timeoutMs - Math.floor(nowMs - askedMs));
+  // No copy: in Node 20 each `{ ...question, id }` has a hidden class of its own, which slows down all its readers.
+  const call: CallSent = question;
+  call.id = id;
+  return call;
 }
 
-function notSent(code: "DL_ERR_UNREACHABLE" | "DL_ERR_TIMEOUT", why: string): OpError {
-  return new OpError(code, why, { outcome: "rejected" });
+function notSent(why: string): OpError {
+  return new OpError("DL_ERR_UNREACHABLE", why, { outcome: "rejected" });
 }

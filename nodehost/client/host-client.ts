@@ -17,6 +17,7 @@ import type { Membership } from "../../shared/types/membership.js";
 import type { SessionState } from "../../shared/types/session.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import {
+  type AnswerSent,
   membershipFromWire,
   NODE_HOST_SERVICE,
   nodeHostInfoFromWire,
@@ -116,20 +117,20 @@ export class HostClient {
     return answer;
   }
 
-  async #propose(
+  #propose(
     shardId: ShardId,
     command: BytesInput,
     options: ProposeOptions | undefined,
     atCommit: boolean,
   ): Promise<ProposeAnswer> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
-    const session = options?.session ?? null;
-    const request = { shardId, command: inputBytes(command, "command"), timeoutMs, session, atCommit };
-    const limit = limitOf(timeoutMs, options?.signal);
-    const { propose: reply } = await this.#link.ask(shardId, { propose: request }, limit);
-    const { value, data, index, leaderReplicaId: replicaId, leaderTerm: term } = reply ?? {};
-    const answer = { value: value ?? 0, data: ownBytes(data), index: index ?? 0 };
-    return replicaId ? { ...answer, leader: { replicaId, term: term ?? 0 } } : answer;
+    try {
+      const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+      const session = options?.session ?? null;
+      const propose = { shardId, command: inputBytes(command, "command"), timeoutMs, session, atCommit };
+      return this.#link.askFor(shardId, { propose }, limitOf(timeoutMs, options?.signal), proposeAnswerOf);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /**
@@ -152,19 +153,20 @@ export class HostClient {
    * Queries the state machine. The answer has every write that was acknowledged before the read, or `maxAgeMs` before
    * it; with `stale` it may be arbitrarily old. Undefined if the app's lookup returned nothing.
    */
-  async read(
+  read(
     shardId: ShardId,
     query: BytesInput,
     options?: ClientCallOptions & { readonly stale?: boolean; readonly maxAgeMs?: number },
   ): Promise<Uint8Array | undefined> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
-    const bytes = inputBytes(query, "query");
-    const { stale = false, maxAgeMs = 0 } = options ?? {};
-    checkUint("maxAgeMs", maxAgeMs);
-    const request = { shardId, query: bytes, timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
-    const limit = limitOf(timeoutMs, options?.signal);
-    const { read: reply } = await this.#link.ask(shardId, { read: request }, limit);
-    return reply?.found === true ? ownBytes(reply.data) : undefined;
+    try {
+      const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+      const { stale = false, maxAgeMs = 0 } = options ?? {};
+      checkUint("maxAgeMs", maxAgeMs);
+      const read = { shardId, query: inputBytes(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
+      return this.#link.askFor(shardId, { read }, limitOf(timeoutMs, options?.signal), readAnswerOf);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** Calls a command or query of an object; see ObjectClient. @internal */
@@ -178,7 +180,7 @@ export class HostClient {
     const { objectCall: reply } = await this.#link.ask(shardId, question, limitOf(timeoutMs, options?.signal));
     const { value, refusal, index, leaderReplicaId: replicaId, leaderTerm: term } = reply ?? {};
     const answer = { value: ownBytes(value), index: index ?? 0, ...(refusal ? { refusal } : {}) };
-    return replicaId ? { ...answer, leader: { replicaId, term: term ?? 0 } } : answer;
+    return replicaId ? { leader: { replicaId, term: term ?? 0 }, ...answer } : answer;
   }
 
   /** Returns keys of a shard's objects. @internal */
@@ -459,9 +461,26 @@ export class HostClient {
   }
 }
 
+function proposeAnswerOf({ propose: reply }: AnswerSent): ProposeAnswer {
+  const value = reply?.value ?? 0;
+  const data = ownBytes(reply?.data);
+  const index = reply?.index ?? 0;
+  if (!reply?.leaderReplicaId) return { value, data, index };
+  return { value, data, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm ?? 0 } };
+}
+
+function readAnswerOf({ read: reply }: AnswerSent): Uint8Array | undefined {
+  return reply?.found === true ? ownBytes(reply.data) : undefined;
+}
+
+const NOTHING = Buffer.alloc(0);
+
 /** Returns a copy. `bytes` may be part of a message with many answers, and would keep all of it in memory. */
 function ownBytes(bytes: Uint8Array | null | undefined): Buffer {
-  return Buffer.from(bytes ?? []);
+  if (!bytes?.length) return NOTHING;
+  const copy = Buffer.allocUnsafe(bytes.length);
+  copy.set(bytes);
+  return copy;
 }
 
 /** Starting and stopping a replica may take long, so these calls have no time limit by default. */

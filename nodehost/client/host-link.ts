@@ -21,7 +21,6 @@ import {
 } from "../../shared/wire/index.js";
 import { type CallLimit, CallStream, type Question } from "./call-stream.js";
 import { Newest } from "./newest.js";
-import { pause } from "./pause.js";
 
 export const DEFAULT_TIMEOUT_MS = 10_000;
 /** Milliseconds by which the client's deadline is later than the server's. The server's error says more. */
@@ -54,12 +53,23 @@ export class HostLink {
     this.#metadata = metadata;
   }
 
-  /** Sends a call that a call stream can carry, and resolves to the answer of the same kind. */
+  /** Sends a call that a call stream can carry, and resolves to the answer of the same kind. Changes `question`. */
   async ask(shardId: ShardId, question: Question, limit: CallLimit): Promise<AnswerSent> {
+    return await this.askFor(shardId, question, limit, unchanged);
+  }
+
+  /** Like `ask`, with a single promise for the converted answer. Throws DL_ERR_INVALID_ARGUMENT. */
+  askFor<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
     // The wire format would change other numbers without an error, and the call would reach another shard.
     checkUint("shardId", shardId);
-    const stream = bytesOf(question) > STREAMED_BYTES_MAX ? undefined : await this.#openStream(limit);
-    if (stream !== undefined) return await stream.ask(shardId, question, limit);
+    if (bytesOf(question) > STREAMED_BYTES_MAX) return this.#askUnary(question, limit).then(convert);
+    if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, convert);
+    return this.#openStream(limit).then(
+      (stream) => stream?.ask(shardId, question, limit, convert) ?? this.#askUnary(question, limit).then(convert),
+    );
+  }
+
+  async #askUnary(question: Question, limit: CallLimit): Promise<AnswerSent> {
     const { propose, proposeBatch, read } = question;
     if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };
     if (proposeBatch) return { proposeBatch: await this.call(NODE_HOST_SERVICE.proposeBatch, proposeBatch, limit) };
@@ -154,31 +164,37 @@ export class HostLink {
     this.#client.close();
   }
 
-  /** Undefined if the host has no call streams. */
-  async #openStream({ timeoutMs, signal }: CallLimit): Promise<CallStream | undefined> {
-    const known = this.#stream;
-    if (known !== undefined && !known.isEnded) return known;
-    await this.#ready(timeoutMs);
-    if (this.#hasNoStreams) return undefined;
+  /** Undefined if the host has no call streams. All calls of a burst wait for the same attempt to connect. */
+  #openStream({ timeoutMs, signal }: CallLimit): Promise<CallStream | undefined> {
+    if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     this.#opening ??= this.#newStream().finally(() => {
       this.#opening = undefined;
     });
-    const done = new AbortController();
-    const stop = (): void => done.abort();
-    signal?.addEventListener("abort", stop, { once: true });
-    const late = pause(timeoutMs, done.signal).then(() => {
-      if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
-      throw new OpError("DL_ERR_TIMEOUT", "the host does not answer", { outcome: "rejected" });
+    const opening = this.#opening;
+    return new Promise((resolve, reject) => {
+      const release = (): void => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", giveUp);
+      };
+      const giveUp = (): void => {
+        release();
+        reject(signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : this.#silence());
+      };
+      const timer = setTimeout(giveUp, Math.min(timeoutMs, TIMER_MS_MAX));
+      signal?.addEventListener("abort", giveUp);
+      void opening.then(resolve, reject).then(release);
     });
-    try {
-      return await Promise.race([this.#opening, late]);
-    } finally {
-      signal?.removeEventListener("abort", stop);
-      stop();
-    }
+  }
+
+  #silence(): OpError {
+    return this.#client.getChannel().getConnectivityState(false) === connectivityState.READY
+      ? new OpError("DL_ERR_TIMEOUT", "the host does not answer", { outcome: "rejected" })
+      : new OpError("DL_ERR_UNREACHABLE", this.address, { outcome: "rejected" });
   }
 
   async #newStream(): Promise<CallStream | undefined> {
+    await this.#ready(CONNECT_MS);
+    if (this.#hasNoStreams) return undefined;
     try {
       const stream = await CallStream.open(this.#client, this.#metadata.clone());
       if (this.#isClosed) stream.close();
@@ -198,6 +214,10 @@ export class HostLink {
   }
 }
 
+function unchanged(answer: AnswerSent): AnswerSent {
+  return answer;
+}
+
 /** Timeout and cancellation of one call. */
 export interface ClientCallOptions {
   /** Time limit in milliseconds. Default 10,000. */
@@ -208,8 +228,8 @@ export interface ClientCallOptions {
 /** Limits of a call that the server ends after `timeoutMs`. */
 export function limitOf(timeoutMs: number, signal?: AbortSignal): CallLimit {
   if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
-  const limit = { timeoutMs: timeoutMs + GRACE_MS };
-  return signal === undefined ? limit : { ...limit, signal };
+  const limitMs = timeoutMs + GRACE_MS;
+  return signal === undefined ? { timeoutMs: limitMs } : { timeoutMs: limitMs, signal };
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT for a number that the wire format cannot carry, or that is below `least`. */

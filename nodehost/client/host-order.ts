@@ -34,8 +34,9 @@ export class HostOrder {
   readonly #avoidedUntilMs = new Map<string, number>();
 
   /** Returns all of `hosts`, in the order in which to try them. The leader's must be the first of `hosts`. */
-  of<H extends Host>(hosts: readonly H[], from: ReadFrom): H[] {
+  of<H extends Host>(hosts: readonly H[], from: ReadFrom): readonly H[] {
     const wanted = from === "nearest" ? this.#byDistance(hosts) : from === "random" ? shuffled(hosts) : hosts;
+    if (this.#avoidedUntilMs.size === 0) return wanted;
     const isAvoided = ({ address }: Host): boolean => (this.#avoidedUntilMs.get(address) ?? 0) > performance.now();
     const avoided = wanted.filter(isAvoided);
     return [...wanted.filter((host) => !avoided.includes(host)), ...avoided];
@@ -76,6 +77,11 @@ export class HostOrder {
 
 /** Returns a shuffled copy. */
 export function shuffled<T>(items: readonly T[]): T[] {
-  const keyed = items.map((item) => ({ item, key: Math.random() }));
-  return keyed.sort((a, b) => a.key - b.key).map(({ item }) => item);
+  const result: T[] = [];
+  for (const item of items) {
+    const at = Math.floor(Math.random() * (result.length + 1));
+    result.push(result[at] ?? item);
+    result[at] = item;
+  }
+  return result;
 }

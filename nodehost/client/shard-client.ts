@@ -8,19 +8,15 @@
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { type BytesInput, inputBytes } from "../../shared/codec/input-bytes.js";
-import { isOpError, OpError } from "../../shared/errors.js";
+import type { OpError } from "../../shared/errors.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../objects/port.js";
-import {
-  type ClientCallOptions,
-  type CommitAnswer,
-  HostClient,
-  type ProposeAnswer,
-  type ProposeOptions,
-} from "./host-client.js";
+import { type Attempt, Attempts, type Hosts } from "./attempts.js";
+import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "./host-client.js";
+import { DEFAULT_TIMEOUT_MS } from "./host-link.js";
 import { HostOrder, type ReadFrom } from "./host-order.js";
-import { isElsewhere, isOfShard } from "./retry.js";
+import { isElsewhere } from "./retry.js";
 import { ShardRegistry } from "./shard-registry.js";
 import { ShardSession } from "./shard-session.js";
 import { type OpenWatch, watchShard } from "./shard-watch.js";
@@ -48,18 +44,6 @@ export interface ShardReadOptions extends ClientCallOptions {
   readonly from?: ReadFrom;
 }
 
-const DEFAULT_TIMEOUT_MS = 10_000;
-/** Pause between two rounds over all hosts. Doubles after each round. */
-const PAUSE_MS = 20;
-const PAUSE_MAX_MS = 500;
-/**
- * Pause after a "busy" answer. Doubles after each one, with up to as much again at random: clients that retry at the
- * same time would keep the shard busy.
- */
-const BUSY_PAUSE_MS = 50;
-const BUSY_PAUSE_MAX_MS = 1_000;
-/** After a "busy" answer, only every fourth round also tries the other hosts, in case only the first host is busy. */
-const BUSY_ROUNDS = 4;
 /** Time limit of one attempt within a session. Retrying is safe there, so the client moves on to another host early. */
 const SESSION_ATTEMPT_MS = 2_000;
 
@@ -73,6 +57,16 @@ export class ShardClient {
   /** Last result of `Route` for each shard, with the host that answered moved to the front. */
   readonly #addresses = new Map<ShardId, readonly string[]>();
   readonly #order = new HostOrder();
+  readonly #hosts: Hosts = {
+    isClosed: () => this.#isClosed,
+    of: (shardId, from) => this.#hostsOf(shardId, from),
+    onAnswer: (shardId, address, from) => {
+      this.#order.onAnswer(address);
+      if (from === "leader") this.#stayWith(shardId, address);
+    },
+    onUnreachable: (address) => this.#order.onUnreachable(address),
+    forget: (shardId) => this.#addresses.delete(shardId),
+  };
   #isClosed = false;
 
   /**
@@ -106,15 +100,20 @@ export class ShardClient {
    * answer gets half of the remaining time before the next one is tried. Undefined if the app's lookup returned
    * nothing.
    */
-  async read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
-    const query = inputBytes(given, "query");
-    const { stale = false, maxAgeMs = 0 } = options ?? {};
-    return await this.#try(shardId, options, {
-      call: (host, timeoutMs) => host.read(shardId, query, { ...callOf(timeoutMs, options), stale, maxAgeMs }),
-      again: (error) => error.retryable || isElsewhere(error),
-      from: options?.from ?? (stale || maxAgeMs > 0 ? "nearest" : this.#readFrom),
-      share: 0.5,
-    });
+  read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
+    try {
+      const query = inputBytes(given, "query");
+      const { stale = false, maxAgeMs = 0, signal } = options ?? {};
+      return this.#try(shardId, options, {
+        call: (host, timeoutMs) =>
+          host.read(shardId, query, signal ? { timeoutMs, stale, maxAgeMs, signal } : { timeoutMs, stale, maxAgeMs }),
+        again: isReadAgain,
+        from: options?.from ?? (stale || maxAgeMs > 0 ? "nearest" : this.#readFrom),
+        share: 0.5,
+      });
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /**
@@ -126,11 +125,10 @@ export class ShardClient {
     const silent = new SilentHosts();
     try {
       return await this.#try(shardId, options, {
-        call: async (host, leftMs) => {
+        call: async (host, timeoutMs) => {
           silent.check(host.address);
           try {
-            const limit = callOf(Math.min(leftMs, SESSION_ATTEMPT_MS), options);
-            const { leader, ...answer } = await host.callObject(call, limit);
+            const { leader, ...answer } = await host.callObject(call, callOf(timeoutMs, options));
             this.#learnLeader(shardId, leader);
             return answer;
           } catch (error) {
@@ -138,6 +136,7 @@ export class ShardClient {
             throw error;
           }
         },
+        limitMs: SESSION_ATTEMPT_MS,
         // A call is canceled only if its caller or this client gives up.
         again: (error) => (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") || isElsewhere(error),
       });
@@ -150,7 +149,7 @@ export class ShardClient {
   async listObjects(listing: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
     return await this.#try(listing.shardId, options, {
       call: (host, timeoutMs) => host.listObjects(listing, callOf(timeoutMs, options)),
-      again: (error) => error.retryable || isElsewhere(error),
+      again: isReadAgain,
       from: "random",
       share: 0.5,
     });
@@ -168,18 +167,17 @@ export class ShardClient {
     options?: ClientCallOptions & { readonly from?: ReadFrom },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
     const query = inputBytes(given, "query");
-    const again = (error: OpError): boolean => error.retryable || isElsewhere(error);
     const open = (after: Index): Promise<OpenWatch> =>
       this.#try(shardId, options, {
         call: async (host, timeoutMs) => {
           const values = host.watch(shardId, query, { ...callOf(timeoutMs, options), after });
           return { values, first: await values.next() };
         },
-        again,
+        again: isReadAgain,
         from: options?.from ?? this.#readFrom,
         share: 0.5,
       });
-    return watchShard({ open, again }, options?.signal);
+    return watchShard({ open, again: isReadAgain }, options?.signal);
   }
 
   /** Opens a session, whose proposals are retried safely until they are answered. Close it after use. */
@@ -190,10 +188,9 @@ export class ShardClient {
           this.#try(shardId, limit, { call: (host, ms) => host.openSession(shardId, callOf(ms, limit)), again }),
         propose: ({ session, command }, limit, again) =>
           this.#try(shardId, limit, {
-            call: (host, ms) => {
-              const call = callOf(Math.min(ms, SESSION_ATTEMPT_MS), limit);
-              return this.#propose(host, { shardId, command }, { ...call, session });
-            },
+            call: (host, ms) => host.propose(shardId, command, { session, ...callOf(ms, limit) }),
+            onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+            limitMs: SESSION_ATTEMPT_MS,
             again,
           }),
         close: (session, limit, again) =>
@@ -220,21 +217,22 @@ export class ShardClient {
     this.#clients.clear();
   }
 
-  async #write<Answer extends CommitAnswer>(
+  #write<Answer extends CommitAnswer>(
     shardId: ShardId,
     given: BytesInput,
     options: ClientCallOptions | undefined,
     write: (host: HostClient, command: Uint8Array, limit: ClientCallOptions) => Promise<Answer>,
   ): Promise<Answer> {
-    const command = inputBytes(given, "command");
-    return await this.#try(shardId, options, {
-      call: async (host, timeoutMs) => {
-        const answer = await write(host, command, callOf(timeoutMs, options));
-        this.#learnLeader(shardId, answer.leader);
-        return answer;
-      },
-      again: isElsewhere,
-    });
+    try {
+      const command = inputBytes(given, "command");
+      return this.#try(shardId, options, {
+        call: (host, timeoutMs) => write(host, command, callOf(timeoutMs, options)),
+        onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+        again: isElsewhere,
+      });
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** Which replica linearizable reads ask first. */
@@ -242,72 +240,28 @@ export class ShardClient {
     return this.#route instanceof ShardRegistry ? "random" : "leader";
   }
 
-  async #propose(host: HostClient, { shardId, command }: Proposal, options: ProposeOptions): Promise<ProposeAnswer> {
-    const answer = await host.propose(shardId, command, options);
-    this.#learnLeader(shardId, answer.leader);
-    return answer;
-  }
-
   #learnLeader(shardId: ShardId, leader: ProposeAnswer["leader"]): void {
     if (leader !== undefined && this.#route instanceof ShardRegistry) this.#route.learnLeader(shardId, leader);
   }
 
-  async #try<T>(shardId: ShardId, options: ClientCallOptions | undefined, attempt: Attempt<T>): Promise<T> {
-    const endMs = performance.now() + (options?.timeoutMs ?? DEFAULT_TIMEOUT_MS);
-    let last = new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${shardId}`, { outcome: "rejected" });
-    // No call is in progress here: a call that was aborted after it was sent has already thrown.
-    const checkAborted = (): void => {
-      if (options?.signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
-      if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
-    };
-    const from = attempt.from ?? "leader";
-    let busyRounds = 0;
-    for (let pauseMs = PAUSE_MS; ; pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS)) {
-      checkAborted();
-      const addresses = await this.#resolve(shardId);
-      const hosts = this.#order.of(
-        addresses.map((address) => this.host(address)),
-        from,
-      );
-      let isBusy = false;
-      let isDenied = hosts.length > 0;
-      for (const [i, host] of hosts.entries()) {
-        const leftMs = endMs - performance.now();
-        checkAborted();
-        if (leftMs <= 0) throw last;
-        try {
-          const answer = await attempt.call(host, i === hosts.length - 1 ? leftMs : leftMs * (attempt.share ?? 1));
-          this.#order.onAnswer(host.address);
-          if (from === "leader") this.#stayWith(shardId, host.address);
-          return answer;
-        } catch (error) {
-          if (!isOpError(error)) throw error;
-          if (error.code === "DL_ERR_UNREACHABLE") this.#order.onUnreachable(host.address);
-          if (!attempt.again(error)) throw error;
-          // An error of a replica of the shard says more than an error of a host without a replica.
-          if (isOfShard(error) || !isOfShard(last)) last = error;
-          isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED";
-          isBusy ||= error.code === "DL_ERR_SYSTEM_BUSY" && from === "leader";
-          // Other hosts would only forward to the same leader.
-          if (isBusy && (busyRounds + 1) % BUSY_ROUNDS !== 0) break;
-        }
-      }
-      if (isDenied) throw last;
-      busyRounds = isBusy ? busyRounds + 1 : 0;
-      if (!isBusy) this.#addresses.delete(shardId);
-      await new Promise((resolve) => setTimeout(resolve, isBusy ? busyPauseMs(busyRounds) : pauseMs));
-      if (performance.now() >= endMs) throw last;
-    }
+  #try<T>(shardId: ShardId, options: ClientCallOptions | undefined, attempt: Attempt<T>): Promise<T> {
+    return new Attempts(this.#hosts, shardId, options?.signal, attempt).run(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS);
   }
 
-  /** Addresses of the shard's hosts, the leader's first if it is known. */
-  async #resolve(shardId: ShardId): Promise<readonly string[]> {
-    if (this.#route instanceof ShardRegistry) return this.#route.addressesOf(shardId);
+  #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<Hosts["of"]> {
+    const route = this.#route;
+    if (route instanceof ShardRegistry) return this.#ordered(route.addressesOf(shardId), from);
     const known = this.#addresses.get(shardId);
-    if (known !== undefined && known.length > 0) return known;
-    const found = await this.#route(shardId);
-    this.#addresses.set(shardId, found);
-    return found;
+    if (known !== undefined && known.length > 0) return this.#ordered(known, from);
+    return Promise.resolve(route(shardId)).then((found) => {
+      this.#addresses.set(shardId, found);
+      return this.#ordered(found, from);
+    });
+  }
+
+  #ordered(addresses: readonly string[], from: ReadFrom): readonly HostClient[] {
+    const hosts = addresses.map((address) => this.host(address));
+    return this.#order.of(hosts, from);
   }
 
   /** Tries the host that answered first next time. Not used with a registry. */
@@ -318,22 +272,8 @@ export class ShardClient {
   }
 }
 
-interface Proposal {
-  readonly shardId: ShardId;
-  readonly command: Uint8Array;
-}
-
-interface Attempt<T> {
-  call(host: HostClient, timeoutMs: number): Promise<T>;
-  again(error: OpError): boolean;
-  /** Default: the leader first. */
-  readonly from?: ReadFrom;
-  /** Share of the remaining time that one host gets while there are others to try. Default 1. */
-  readonly share?: number;
-}
-
-function busyPauseMs(rounds: number): number {
-  return Math.min(BUSY_PAUSE_MS * 2 ** (rounds - 1), BUSY_PAUSE_MAX_MS) * (1 + Math.random());
+function isReadAgain(error: OpError): boolean {
+  return error.retryable || isElsewhere(error);
 }
 
 function callOf(timeoutMs: number, options: ClientCallOptions | undefined): ClientCallOptions {

@@ -72,12 +72,14 @@ export class RegistryBook {
   /** Hosts with a gRPC API and a replica that stores data, the leader's first. Empty if the shard is unknown. */
   hostsOf(shardId: ShardId): RegistryHost[] {
     const shard = this.#shards.get(shardId);
-    const replicas = (shard?.replicas ?? []).filter(({ role }) => role !== "witness");
-    const isLeader = (replicaId: ReplicaId): number => Number(replicaId === shard?.leaderReplicaId);
-    return replicas
-      .sort((a, b) => isLeader(b.replicaId) - isLeader(a.replicaId))
-      .flatMap(({ hostId }) => this.#hosts.get(hostId) ?? [])
-      .filter(({ apiAddress }) => apiAddress !== "");
+    const hosts: RegistryHost[] = [];
+    for (const { role, hostId, replicaId } of shard?.replicas ?? []) {
+      const host = this.#hosts.get(hostId);
+      if (role === "witness" || host === undefined || host.apiAddress === "") continue;
+      if (replicaId === shard?.leaderReplicaId) hosts.unshift(host);
+      else hosts.push(host);
+    }
+    return hosts;
   }
 
   /** The leader as reported by replicas; undefined if none has reported one. */

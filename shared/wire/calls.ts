@@ -31,7 +31,10 @@ interface MessageType<T> extends Decodable<T> {
 
 function codec<T>(type: MessageType<T>) {
   return {
-    serialize: (value: T): Buffer => Buffer.from(type.encode(value).finish()),
+    serialize: (value: T): Buffer => {
+      const bytes = type.encode(value).finish();
+      return Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes);
+    },
     deserialize: (bytes: Buffer): T => decodeMessage(type, bytes),
   };
 }

@@ -44,7 +44,9 @@ function readSafeUint64(this: Reader): number {
 
 /** A negative int64 has ten bytes, in two's complement. Others are encoded like a uint64. */
 function readSafeInt64(this: Reader): number {
-  const { pos } = this;
+  const { buf, pos } = this;
+  // Shorter integers need no BigInt, which is slow.
+  for (let at = pos; at < pos + 9; at++) if ((buf[at] ?? 0) < 128) return readSafeUint64.call(this);
   const value = readVarint(this);
   if (value < 1n << 63n) {
     this.pos = pos;

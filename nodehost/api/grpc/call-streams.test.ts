@@ -7,8 +7,10 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import { type AnswerSent, CALLS, type CallsReplySent } from "../../../shared/wire/index.js";
 import { createSteadyEnv } from "../../../test/kit/steady.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { HostClient } from "../../client/index.js";
+import { HostClient, ShardClient } from "../../client/index.js";
 import { CallStreams, type CallStreamsOptions } from "./call-streams.js";
+import { SLICE_CALLS, TURN_MS } from "./call-turns.js";
+import { CallWindow } from "./call-window.js";
 import { bindServer } from "./grpc-service.js";
 
 /** For calls that must not end by their timeout. */
@@ -16,7 +18,8 @@ const PATIENT = { timeoutMs: HANG_MS };
 type Calls = CallStreamsOptions["calls"];
 const WRITTEN = { value: 1, data: Buffer.from("done"), index: 7, leaderReplicaId: 0, leaderTerm: 0 };
 
-async function serve(t: TestContext, calls: Partial<Calls>) {
+/** The clock of the streams stands still unless the test gives one, so windows and turns do not depend on the machine. */
+async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0) {
   const env = createSteadyEnv();
   const limits = new CallLimits(env);
   const server = new Server(limits.serverOptions());
@@ -27,7 +30,7 @@ async function serve(t: TestContext, calls: Partial<Calls>) {
       read: () => assert.fail("no read expected"),
       ...calls,
     },
-    env,
+    env: { ...env, now },
     limits,
   });
   server.addService(
@@ -232,7 +235,7 @@ test("a call ends at its timeout or with its signal, and says whether it was sen
   const late = Array.from({ length: 520 }, () => endOf(client.propose(1, "x", { timeoutMs: 20 })));
   const waiting = endOf(client.propose(1, "x", { ...PATIENT, signal: stop.signal }));
   const ends = new Set(await Promise.all(late));
-  assert.deepEqual([...ends].sort(), ["DL_ERR_TIMEOUT rejected", "DL_ERR_TIMEOUT unknown"]);
+  assert.deepEqual([...ends].sort(), ["DL_ERR_SYSTEM_BUSY rejected", "DL_ERR_TIMEOUT unknown"]);
   stop.abort();
   assert.deepEqual([await sent, await waiting], ["DL_ERR_CANCELED unknown", "DL_ERR_ABORTED rejected"]);
   assert.match(await endOf(client.propose(1, "x", { signal: AbortSignal.abort() })), /^DL_ERR_ABORTED rejected$/);
@@ -245,4 +248,76 @@ test("an unused stream ends, so that the program can exit; the next call opens a
   await eventually("it ends", () => streams.count === 0);
   await client.propose(1, "x", PATIENT);
   assert.equal(streams.count, 1);
+});
+
+test("the event loop gets a turn between the calls of a burst, and all of them are answered", async (t) => {
+  let inTurn = 0;
+  let most = 0;
+  let nowMs = 0;
+  const { address } = await serve(
+    t,
+    {
+      proposeBatch: async () => {
+        nowMs += TURN_MS / 2;
+        inTurn += 1;
+        most = Math.max(most, inTurn);
+        if (inTurn === 1)
+          setImmediate(() => {
+            inTurn = 0;
+          });
+        return {};
+      },
+    },
+    () => nowMs,
+  );
+  const raw = new Client(address, credentials.createInsecure());
+  t.after(() => raw.close());
+  const stream = raw.makeBidiStreamRequest(CALLS.path, CALLS.requestSerialize, CALLS.responseDeserialize);
+  stream.on("error", () => {});
+  const answered: unknown[] = [];
+  stream.on("data", ({ answers }: CallsReplySent) => answered.push(...(answers ?? []).map(({ id }) => id)));
+  const commands = new Array<Uint8Array>(SLICE_CALLS).fill(new Uint8Array(0));
+  const ids = Array.from({ length: 14 }, (_, i) => 1 + i);
+  for (const part of [ids.slice(0, 7), ids.slice(7)])
+    stream.write({ calls: part.map((id) => ({ id, proposeBatch: { commands } })) });
+  await eventually("all are answered", () => answered.length === ids.length);
+  assert.equal(most, 2);
+  assert.deepEqual(answered, ids, "they start in the order of their ids, on which `lastId` relies");
+});
+
+test("ShardClient does not repeat a call that waited too long in the client", async (t) => {
+  const stuck = gate();
+  t.after(stuck.open);
+  let taken = 0;
+  const { address } = await serve(t, {
+    propose: async () => {
+      taken += 1;
+      await stuck.opened;
+      return WRITTEN;
+    },
+  });
+  const client = new ShardClient(async () => [address]);
+  t.after(() => client.close());
+  const patient = Array.from({ length: 512 }, () => client.propose(1, "x", PATIENT));
+  await eventually("the window is full", () => taken === 512);
+  const attempts = t.mock.method(client.host(address), "propose");
+  assert.equal(await endOf(client.propose(1, "x", { timeoutMs: 500 })), "DL_ERR_SYSTEM_BUSY rejected");
+  assert.equal(attempts.mock.callCount(), 1);
+  stuck.open();
+  await Promise.all([...patient, client.propose(1, "x", PATIENT)]);
+  assert.equal(taken, 513, "the refused call is never sent");
+});
+
+test("calls that stay open while the window shrinks do not make the host refuse others", async (t) => {
+  const stuck = gate();
+  t.after(stuck.open);
+  const { client } = await serve(t, {
+    propose: async ({ shardId }) => (shardId === 1 ? stuck.opened.then(() => WRITTEN) : WRITTEN),
+  });
+  const waiting = Array.from({ length: 512 }, () => client.propose(1, "x", PATIENT));
+  await client.propose(2, "x", PATIENT);
+  t.mock.method(CallWindow.prototype, "share", () => 16);
+  for (let i = 0; i < 2; i++) await client.propose(2, "x", PATIENT);
+  stuck.open();
+  await Promise.all(waiting);
 });

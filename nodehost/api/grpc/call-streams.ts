@@ -19,6 +19,7 @@ import {
   weightOf,
 } from "../../../shared/wire/calls.js";
 import { errorToWire } from "../../../shared/wire/grpc-status.js";
+import { CallTurns, SLICE_CALLS } from "./call-turns.js";
 import { CallWindow } from "./call-window.js";
 import type { ObjectService } from "./object-calls.js";
 import type { RoutedCalls } from "./routed-calls.js";
@@ -46,11 +47,13 @@ export interface CallStreamsOptions {
 export class CallStreams {
   readonly #options: CallStreamsOptions;
   readonly #window = new CallWindow();
+  readonly #turns: CallTurns;
   readonly #streams = new Set<CallStream>();
   #isClosing = false;
 
   constructor(options: CallStreamsOptions) {
     this.#options = options;
+    this.#turns = new CallTurns(options.env.now, (call) => options.env.timers.soon(call));
   }
 
   /** Number of open streams. */
@@ -60,7 +63,11 @@ export class CallStreams {
 
   /** Serves one stream until it ends. */
   serve(duplex: Duplex): void {
-    const stream = new CallStream(duplex, this.#window, this.#options, () => this.#share());
+    const stream = new CallStream(duplex, this.#options, {
+      window: this.#window,
+      turns: this.#turns,
+      share: () => this.#share(),
+    });
     this.#streams.add(stream);
     duplex.on("cancelled", () => this.#end(stream));
     duplex.on("end", () => this.#end(stream));
@@ -84,6 +91,7 @@ export class CallStreams {
 
   #share(): number {
     const nowMs = this.#options.env.now();
+    this.#window.look(nowMs);
     let active = 0;
     for (const { lastCallMs } of this.#streams) if (nowMs - lastCallMs < IDLE_MS) active += 1;
     return this.#window.share(active);
@@ -99,11 +107,21 @@ export class CallStreams {
 interface Waiting {
   readonly answer: AnswerSent;
   readonly memory: CallBytes;
+  readonly size: number;
   /** Bytes of `answer` that are sent already. */
   sent: number;
 }
 
+/** The limits that all streams of a host share. */
+interface Shared {
+  readonly window: CallWindow;
+  readonly turns: CallTurns;
+  /** The present window of one stream. */
+  readonly share: () => number;
+}
+
 class CallStream {
+  readonly #turns: CallTurns;
   readonly #duplex: Duplex;
   readonly #window: CallWindow;
   readonly #options: CallStreamsOptions;
@@ -114,6 +132,7 @@ class CallStream {
   readonly #large: Waiting[] = [];
   #open = 0;
   #lastId = 0;
+  /** The last window, or an earlier and larger one while calls beyond half of the last one are open. */
   #granted = 0;
   #isScheduled = false;
   /** The connection accepts no more data until "drain". */
@@ -123,7 +142,8 @@ class CallStream {
   #onEmpty: (() => void) | undefined;
   lastCallMs = Number.NEGATIVE_INFINITY;
 
-  constructor(duplex: Duplex, window: CallWindow, options: CallStreamsOptions, share: () => number) {
+  constructor(duplex: Duplex, options: CallStreamsOptions, { window, turns, share }: Shared) {
+    this.#turns = turns;
     this.#duplex = duplex;
     this.#window = window;
     this.#options = options;
@@ -161,62 +181,76 @@ class CallStream {
     this.#duplex.end();
   }
 
-  #take({ calls }: CallsRequestSent): void {
-    if (this.#isLeaving) return;
-    const nowMs = this.#options.env.now();
-    this.lastCallMs = nowMs;
-    for (const call of calls ?? []) {
-      this.#lastId = Math.max(this.#lastId, call.id ?? 0);
-      this.#open += 1;
-      void this.#run(call, nowMs);
-    }
+  /** Starts the calls of a message. While some wait for a later turn, the stream is paused and decodes little more. */
+  #take(message: CallsRequestSent): void {
+    const calls = message.calls ?? [];
+    let next = 0;
+    let isDone = false;
+    this.#turns.run(() => {
+      // The wait for a turn is no part of the latency, because it must not enlarge the window.
+      const sinceMs = this.#options.env.now();
+      this.lastCallMs = sinceMs;
+      let weight = 0;
+      for (let call = calls[next]; call !== undefined && !this.#isLeaving && !this.#isEnded; call = calls[++next]) {
+        if (weight >= SLICE_CALLS) return true;
+        weight += weightOf(call);
+        this.#lastId = Math.max(this.#lastId, call.id ?? 0);
+        this.#open += 1;
+        void this.#run(call, sinceMs);
+      }
+      isDone = true;
+      this.#duplex.resume();
+      return false;
+    });
+    if (!isDone) this.#duplex.pause();
   }
 
   /** Executes one call and queues its answer. Never rejects. */
   async #run(call: CallGot, sinceMs: TimeMs): Promise<void> {
     const memory = this.#memory.sibling();
+    const { calls, objects, env } = this.#options;
+    const { metadata } = this.#duplex;
+    const limit = { bytes: memory, metadata };
+    const id = call.id ?? 0;
     let answer: AnswerSent;
     try {
-      answer = await this.#answerOf(call, memory);
-      const doneMs = this.#options.env.now();
+      // Allows twice the window, because the client may not know yet that the window has shrunk.
+      if (this.#open > Math.max(1, 2 * this.#granted)) {
+        throw new OpError(
+          "DL_ERR_SYSTEM_BUSY",
+          `the client has ${this.#open} calls open and may have ${this.#granted}`,
+        );
+      }
+      memory.takeRequest(bytesOf(call));
+      if (call.propose) answer = { id, propose: await calls.propose(call.propose, limit) };
+      else if (call.read) answer = { id, read: await calls.read(call.read, limit) };
+      else if (call.proposeBatch) answer = { id, proposeBatch: await calls.proposeBatch(call.proposeBatch, limit) };
+      else if (objects && call.objectCall) answer = { id, objectCall: await objects.call(call.objectCall, metadata) };
+      else if (objects && call.objectList) answer = { id, objectList: await objects.list(call.objectList, metadata) };
+      else throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
+      const doneMs = env.now();
       this.#window.onAnswer(doneMs - sinceMs, doneMs, weightOf(call));
     } catch (error) {
       const wire = errorToWire(error);
       if (wire.code === "DL_ERR_INTERNAL") {
-        this.#options.env.logger.error({ error: errorText(error) }, "a call failed for a reason that is a bug of ours");
+        env.logger.error({ error: errorText(error) }, "a call failed for a reason that is a bug of ours");
       }
-      answer = { error: wire };
+      answer = { id, error: wire };
     }
-    answer.id = call.id ?? 0;
+    this.#queue(answer, memory);
+  }
+
+  #queue(answer: AnswerSent, memory: CallBytes): void {
     if (this.#isEnded) {
       memory.end();
       return;
     }
     const size = sizeOf(answer);
     memory.setAnswer(size);
-    const waiting = { answer, memory, sent: 0 };
+    const waiting = { answer, memory, size, sent: 0 };
     if (size > PART_BYTES && answer.read) this.#large.push(waiting);
     else this.#answers.push(waiting);
     this.#schedule();
-  }
-
-  async #answerOf(call: CallGot, memory: CallBytes): Promise<AnswerSent> {
-    // Allows twice the window, because the client may not know yet that the window has shrunk.
-    if (this.#open > Math.max(1, 2 * this.#granted)) {
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `the client has ${this.#open} calls open and may have ${this.#granted}`);
-    }
-    memory.takeRequest(bytesOf(call));
-    const { calls, objects } = this.#options;
-    const { propose, proposeBatch, read, objectCall, objectList } = call;
-    const limit = { bytes: memory, metadata: this.#duplex.metadata };
-    if (propose) return { propose: await calls.propose(propose, limit) };
-    if (proposeBatch) return { proposeBatch: await calls.proposeBatch(proposeBatch, limit) };
-    if (read) return { read: await calls.read(read, limit) };
-    if (objects !== undefined && objectCall)
-      return { objectCall: await objects.call(objectCall, this.#duplex.metadata) };
-    if (objects !== undefined && objectList)
-      return { objectList: await objects.list(objectList, this.#duplex.metadata) };
-    throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
   }
 
   /** All answers of one turn of the event loop are sent together. */
@@ -233,9 +267,9 @@ class CallStream {
     while (!this.#isFull && !this.#isEnded && this.#answers.length + this.#large.length > 0) {
       const message: AnswerSent[] = [];
       let bytes = 0;
-      for (const { answer, memory } of this.#answers) {
+      for (const { answer, memory, size } of this.#answers) {
         if (bytes > MESSAGE_BYTES) break;
-        bytes += sizeOf(answer);
+        bytes += size;
         message.push(answer);
         memory.end();
       }
@@ -265,10 +299,10 @@ class CallStream {
   }
 
   #send(answers: AnswerSent[]): void {
-    this.#granted = this.#share();
-    const leaving = this.#isLeaving ? { goingAway: true, lastId: this.#lastId } : {};
-    const window = { windowCalls: this.#granted, windowBytes: WINDOW_BYTES };
-    this.#isFull = !this.#duplex.write({ answers, ...window, ...leaving });
+    const windowCalls = this.#share();
+    this.#granted = 2 * this.#open > windowCalls ? Math.max(this.#granted, windowCalls) : windowCalls;
+    const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES };
+    this.#isFull = !this.#duplex.write(this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply);
   }
 
   #endIfEmpty(): void {

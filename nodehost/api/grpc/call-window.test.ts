@@ -7,6 +7,7 @@ import { CallWindow } from "./call-window.js";
 function run(window: CallWindow, fromMs: number, perMs: number, latencyMs: number): number {
   for (let ms = fromMs; ms < fromMs + 1_000; ms++) {
     for (let i = 0; i < perMs; i++) window.onAnswer(latencyMs, ms);
+    window.look(ms);
   }
   return fromMs + 1_000;
 }

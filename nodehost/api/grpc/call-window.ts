@@ -36,11 +36,18 @@ export class CallWindow {
   }
 
   onAnswer(latencyMs: TimeMs, nowMs: TimeMs, calls = 1): void {
-    this.#sinceMs ??= nowMs;
+    this.#sinceMs ??= nowMs - latencyMs;
     this.#answered += calls;
     this.#latencySumMs += calls * latencyMs;
-    const passedMs = nowMs - this.#sinceMs;
-    if (passedMs < LOOK_MS) return;
+  }
+
+  /**
+   * Must be called after the answers of a turn, not between them. Otherwise the rest of them would count for the next
+   * measurement, and the window would swing.
+   */
+  look(nowMs: TimeMs): void {
+    const passedMs = nowMs - (this.#sinceMs ?? nowMs);
+    if (passedMs < LOOK_MS || this.#answered === 0) return;
     this.#shortestMs = Math.min(this.#shortestMs, this.#latencySumMs / this.#answered);
     const wanted = (this.#answered / passedMs) * (2 * this.#shortestMs + WAIT_MS);
     this.#calls = Math.round(Math.min(Math.max(wanted, CALLS_MIN), CALLS_MAX));

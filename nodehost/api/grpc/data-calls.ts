@@ -104,7 +104,12 @@ export class DataCalls {
     }
     // A session may still refuse a committed command.
     const notifyCommit = atCommit === true && session.isNoOp;
-    const state = this.#host.propose(session, command ?? NOTHING, { ...callOptions(timeoutMs, limit), notifyCommit });
+    const options = callOptions(timeoutMs, limit);
+    const state = this.#host.propose(
+      session,
+      command ?? NOTHING,
+      notifyCommit ? { notifyCommit, ...options } : options,
+    );
     const outcome = await (notifyCommit ? state.committed : state.completed);
     const { result, index } = outcome.code === "committed" ? outcome : completedOf(outcome);
     const leader = this.#registry.leaderOf(shardId);
@@ -125,14 +130,18 @@ export class DataCalls {
   async read(request: ReadOnWire, limit: CallLimit): Promise<ReadReply> {
     const { consistency, timeoutMs, maxAgeMs } = request;
     const shardId = request.shardId ?? 0;
-    const options = { ...callOptions(timeoutMs, limit), maxAgeMs: maxAgeMs ?? 0 };
+    const options = maxAgeMs ? { maxAgeMs, ...callOptions(timeoutMs, limit) } : callOptions(timeoutMs, limit);
     const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndex(shardId, options);
     if (state !== undefined) completedOf(await state.completed);
     const query = request.query ?? NOTHING;
     const find = () =>
       state === undefined ? this.#host.staleRead(shardId, query) : this.#host.readLocalNode(state, query);
-    const answer = await this.#lookup(shardId, () => limit.bytes.lookUp(find));
-    return { ...foundToWire(answer), applied: this.#host.appliedIndex(shardId) };
+    try {
+      const { data, found } = foundToWire(await limit.bytes.lookUp(find));
+      return { data, found, applied: this.#host.appliedIndex(shardId) };
+    } catch (error) {
+      throw this.#lookupError(shardId, error);
+    }
   }
 
   /** Ends with an error, or when the signal of `limit` aborts. */
@@ -146,7 +155,9 @@ export class DataCalls {
     const values = watch[Symbol.asyncIterator]();
     try {
       for (;;) {
-        const { done, value: item } = await this.#lookup(shardId, () => values.next());
+        const { done, value: item } = await values.next().catch((error: unknown) => {
+          throw this.#lookupError(shardId, error);
+        });
         if (done === true) return;
         yield { ...foundToWire(item.value), index: item.index };
       }
@@ -170,23 +181,20 @@ export class DataCalls {
   }
 
   /** Errors thrown by the application's code go to the caller. The log gets their stack. */
-  async #lookup<T>(shardId: number, ask: () => T | Promise<T>): Promise<T> {
-    try {
-      return await ask();
-    } catch (error) {
-      if (isOpError(error)) throw error;
-      const text = errorText(error);
-      if (this.#lookupFailures.due(`${shardId}`)) {
-        const stack = error instanceof Error ? (error.stack ?? text) : text;
-        this.#env.logger.error({ shardId, error: stack }, "the application's lookup threw");
-      }
-      throw new OpError("DL_ERR_APP_FAILED", `shard ${shardId}: ${text}`, { cause: error });
+  #lookupError(shardId: number, error: unknown): OpError {
+    if (isOpError(error)) return error;
+    const text = errorText(error);
+    if (this.#lookupFailures.due(`${shardId}`)) {
+      const stack = error instanceof Error ? (error.stack ?? text) : text;
+      this.#env.logger.error({ shardId, error: stack }, "the application's lookup threw");
     }
+    return new OpError("DL_ERR_APP_FAILED", `shard ${shardId}: ${text}`, { cause: error });
   }
 }
 
 export function callOptions(timeoutMs: number | null | undefined, { signal }: Pick<CallLimit, "signal">): CallOptions {
-  return { ...(timeoutMs ? { timeoutMs } : {}), ...(signal === undefined ? {} : { signal }) };
+  if (signal === undefined) return timeoutMs ? { timeoutMs } : {};
+  return timeoutMs ? { timeoutMs, signal } : { signal };
 }
 
 export function completedOf(outcome: RequestResult): RequestResult {
