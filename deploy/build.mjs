@@ -79,6 +79,13 @@ async function buildGen(force) {
   renameSync(fresh, target);
 }
 
+/** Part of the generated code. Deletes only fields that are set: `delete` is slow, and each remote call has a oneof. */
+function oneOfSetter(names) {
+  return function (kept) {
+    for (const name of names) if (name !== kept && this[name] !== null) delete this[name];
+  };
+}
+
 /**
  * --force-number changes only the declared types: absent uint64 fields would still be Long objects wherever the package
  * `long` is installed. Generated code reads `$util.Long`, so it gets its own `$util` without Long; the global one of
@@ -88,7 +95,8 @@ function useNumbers(path) {
   const text = readFileSync(path, "utf8");
   const parts = text.split("$util = $protobuf.util;");
   if (parts.length !== 2) throw new Failure("pbjs writes another form of code than the one that build.mjs knows");
-  writeFileSync(path, parts.join("$util = Object.create($protobuf.util, { Long: { value: null } });"));
+  const own = `{ Long: { value: null }, oneOfSetter: { value: ${oneOfSetter} } }`;
+  writeFileSync(path, parts.join(`$util = Object.create($protobuf.util, ${own});`));
 }
 
 async function buildDist(force) {

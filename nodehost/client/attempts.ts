@@ -4,6 +4,7 @@
  * Every call passes through here, and under overload most of them are refused. So the steps are callbacks: creating or
  * throwing an error costs more than a whole call.
  */
+import { performance } from "node:perf_hooks";
 import { isOpError, OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { BacklogError } from "./call-stream.js";

@@ -5,6 +5,7 @@
  * Invariants: a call that was not sent has no effect and ends `rejected`. A call that was sent and not answered ends
  * `unknown`, unless the host says that it did not accept it.
  */
+import { performance } from "node:perf_hooks";
 import { type Client, type ClientDuplexStream, Metadata, type ServiceError } from "@grpc/grpc-js";
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -67,7 +68,7 @@ export class CallStream {
     (call) => this.#refuse(call),
   );
   /** Calls that are sent and not answered, by id. */
-  readonly #open = new Map<number, Waiting>();
+  #open = new Map<number, Waiting>();
   readonly #timer: NodeJS.Timeout;
   #outgoing: Waiting[] = [];
   #outgoingBytes = 0;
@@ -234,6 +235,9 @@ export class CallStream {
   }
 
   #tick(): void {
+    // V8 links each outgrown table of a Map to the next one. Once a table is in the old generation, that chain keeps
+    // answered calls alive until a full garbage collection. A new Map ends the chain.
+    this.#open = new Map(this.#open);
     const nowMs = performance.now();
     for (const call of this.#open.values()) {
       if (!call.isSettled && call.askedMs + call.limitMs <= nowMs) settle(call, new OpError("DL_ERR_TIMEOUT"));
