@@ -45,18 +45,36 @@ const IDLE_MS = 1_000;
 /** Maximum size of the commands in one message. More of them go into the next message. */
 const MESSAGE_BYTES = 1024 * 1024;
 
-interface Waiting extends QueuedCall {
+/**
+ * A class, not a literal: when many calls wait, V8 would allocate all objects of that literal in the old generation,
+ * also those of refused calls.
+ */
+class Waiting implements QueuedCall {
+  readonly shardId: ShardId;
   readonly question: Question;
+  readonly bytes: number;
+  weight: number;
+  readonly askedMs = performance.now();
+  readonly timeoutMs: number;
   /** The client's own time limit, a little longer than the `timeoutMs` of the host. */
   readonly limitMs: number;
-  readonly resolve: (answer: AnswerSent) => void;
-  readonly reject: (error: OpError) => void;
+  readonly end: (result: AnswerSent | OpError) => void;
   /** Removes the listener from the caller's signal. */
   release: (() => void) | undefined;
-  isSent: boolean;
-  isSettled: boolean;
+  isSent = false;
+  isSettled = false;
   /** Data of a large answer that arrives in parts. */
   parts: Uint8Array[] | undefined;
+
+  constructor(shardId: ShardId, question: Question, limitMs: number, end: Waiting["end"]) {
+    this.shardId = shardId;
+    this.question = question;
+    this.bytes = bytesOf(question);
+    this.weight = weightOf(question);
+    this.timeoutMs = requestOf(question).timeoutMs ?? limitMs;
+    this.limitMs = limitMs;
+    this.end = end;
+  }
 }
 
 type Duplex = ClientDuplexStream<CallsRequestSent, CallsReplySent>;
@@ -121,21 +139,9 @@ export class CallStream {
     if (this.#isEnded) return Promise.reject(notSent("the connection ended"));
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     return new Promise((resolve, reject) => {
-      const call: Waiting = {
-        shardId,
-        question,
-        bytes: bytesOf(question),
-        weight: weightOf(question),
-        askedMs: performance.now(),
-        timeoutMs: requestOf(question).timeoutMs ?? timeoutMs,
-        limitMs: timeoutMs,
-        resolve: (answer) => resolve(convert(answer)),
-        reject,
-        release: undefined,
-        isSent: false,
-        isSettled: false,
-        parts: undefined,
-      };
+      const call = new Waiting(shardId, question, timeoutMs, (result) =>
+        result instanceof OpError ? reject(result) : resolve(convert(result)),
+      );
       if (signal !== undefined) cancelWith(call, signal);
       this.#queue.add(call);
     });
@@ -262,8 +268,7 @@ function settle(call: Waiting, result: AnswerSent | OpError): void {
   if (call.isSettled) return;
   call.isSettled = true;
   call.release?.();
-  if (result instanceof OpError) call.reject(result);
-  else call.resolve(result);
+  call.end(result);
 }
 
 function cancelWith(call: Waiting, signal: AbortSignal): void {

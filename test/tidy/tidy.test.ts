@@ -124,7 +124,7 @@ const REAL_TIME = new Map([
   ["shared/env/real-env.ts", "is the real environment"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
-  ["nodehost/client/shard-client.ts", "runs in applications, over real connections"],
+  ["nodehost/client/attempts.ts", "runs in applications, over real connections"],
   ["nodehost/client/call-stream.ts", "runs in applications, over real connections"],
   ["nodehost/client/host-link.ts", "runs in applications, over real connections"],
   ["nodehost/client/host-order.ts", "runs in applications, over real connections"],

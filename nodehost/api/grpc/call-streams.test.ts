@@ -18,7 +18,7 @@ const PATIENT = { timeoutMs: HANG_MS };
 type Calls = CallStreamsOptions["calls"];
 const WRITTEN = { value: 1, data: Buffer.from("done"), index: 7, leaderReplicaId: 0, leaderTerm: 0 };
 
-/** The clock of the streams stands still unless the test gives one, so windows and turns do not depend on the machine. */
+/** The clock of the streams stands still by default, so windows and turns do not depend on the machine. */
 async function serve(t: TestContext, calls: Partial<Calls>, now = () => 0) {
   const env = createSteadyEnv();
   const limits = new CallLimits(env);

@@ -113,7 +113,7 @@ export class Load<Outcome> {
   }
 
   /** After a refusal or a lost leader the client pauses briefly, as a real one would. */
-  async #missed(ended: Ended, count: number): Promise<void> {
+  async #missed(ended: Exclude<Ended, "done">, count: number): Promise<void> {
     this.meter.missed(ended, count);
     await pause(AGAIN_MS);
   }

@@ -1,7 +1,6 @@
 /** Counts and latencies of one process within the measured window. Only every eighth client is timed. */
 import { build, decodeFromCompressedBase64, encodeIntoCompressedBase64, type Histogram } from "hdr-histogram-js";
 import type { Report } from "../plan.js";
-import type { Ended } from "./system.js";
 
 const LARGEST_US = 60_000_000;
 
@@ -31,7 +30,7 @@ export class Meter {
   }
 
   /** Counts operations that were refused or have failed. */
-  missed(ended: Ended, count: number): void {
+  missed(ended: "busy" | "heldBack" | "failed", count: number): void {
     if (ended === "failed") this.failed += count;
     else if (this.measuring) {
       this.shed += count;
