@@ -131,7 +131,8 @@ function chosen(flags: Flags): readonly Scenario[] {
   const own = ownRow(flags);
   if (own !== undefined) return [own];
   const ids = flags.rows ?? (flags.goals ? GOAL_ROWS : undefined);
-  return ids === undefined ? SCENARIOS.filter((s) => !flags.quick || s.quick === true) : rowsFor(ids);
+  if (ids !== undefined) return rowsFor(ids);
+  return flags.quick ? SCENARIOS.filter((s) => s.quick).map((s) => ({ ...s, warmupMs: QUICK.warmupMs })) : SCENARIOS;
 }
 
 /** The row with the systems that the options ask for. */
