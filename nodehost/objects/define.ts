@@ -133,7 +133,11 @@ export function defineObject<
     /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
     readonly args?: Args;
     readonly commands: Commands & Synchronous<Commands> & NoInfer<Checked<CommandContext<State>, Args>>;
-    readonly queries?: Queries & Synchronous<Queries> & NoInfer<Checked<QueryContext<State>, Args>>;
+    // TypeScript 5.5 needs `Methods` here to know the type of the context.
+    readonly queries?: Queries &
+      Methods<QueryContext<State>> &
+      Synchronous<Queries> &
+      NoInfer<Checked<QueryContext<State>, Args>>;
   },
 ): ObjectDefinition<State, Commands, Queries, Args> {
   const { initial, commands, queries = {}, args = {}, version = 1 } = definition;

@@ -16,10 +16,45 @@ test("npm installs the packed package into an empty folder, and its command runs
   const folder = await tempDir();
   const tarball = await pack(folder);
   writeFileSync(path.join(folder, "package.json"), JSON.stringify({ private: true }));
-  const installed = await npm(["install", ...QUIET, tarball], folder);
+  const installed = await npm(["install", ...QUIET, tarball, "typescript@5.5.4"], folder);
   assert.equal(installed.code, 0, installed.stderr);
   await tryPackage(folder);
+  await checkObjectTypes(folder);
 });
+
+const CLIENT = `import { connect } from "drumline/objects";
+import type { Account } from "./account.mjs";
+const alice = (await connect("")).object<typeof Account>("account", "alice");
+export const sum: number = (await alice.deposit(100)) + (await alice.balance());
+// @ts-expect-error a wrong argument
+await alice.deposit("100");
+// @ts-expect-error a misspelt command
+await alice.depositt(100);
+`;
+
+/** The JavaScript object of README.md gives a client its types, with TypeScript 5.5, 6 and 7. */
+async function checkObjectTypes(folder: string): Promise<void> {
+  writeFileSync(path.join(folder, "account.mjs"), /```js\n([^`]*)```/.exec(read("README.md"))?.[1] ?? "");
+  writeFileSync(path.join(folder, "client.mts"), CLIENT);
+  const compilerOptions = {
+    strict: true,
+    allowJs: true,
+    noEmit: true,
+    skipLibCheck: true,
+    module: "nodenext",
+    types: [],
+  };
+  writeFileSync(path.join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, files: ["client.mts"] }));
+  for (const [base, name] of [
+    [folder, "typescript"],
+    [ROOT, "typescript"],
+    [ROOT, "typescript-native"],
+  ] as const) {
+    const compiler = path.join(base, "node_modules", name, "bin/tsc");
+    const { code, stdout } = await run(process.execPath, [compiler, "-p", "."], folder);
+    assert.deepEqual([code, stdout], [0, ""], compiler);
+  }
+}
 
 /** Runs the installed command, a small program, and a strict type check. */
 async function tryPackage(folder: string): Promise<void> {
