@@ -39,7 +39,8 @@ function isPublic(symbol) {
 /** The name as written in source code; TypeScript reports well-known symbols as `__@asyncIterator@123`. */
 function nameOf(symbol) {
   const known = /^__@(\w+)@/.exec(symbol.name);
-  return known === null ? symbol.name : `[Symbol.${known[1]}]`;
+  if (known !== null) return `[Symbol.${known[1]}]`;
+  return /^[\w$]+$/.test(symbol.name) ? symbol.name : JSON.stringify(symbol.name);
 }
 
 /** True if this package declares the symbol, not Node or the language (such as the members of Error). */

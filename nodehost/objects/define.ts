@@ -96,8 +96,9 @@ type Remote<Definition, M> = {
   readonly [K in keyof M]: (...args: CallArguments<Definition, K, M[K]>) => Promise<AnswerOf<M[K]>>;
 };
 
-/** The answers to a watched query, for `for await`. `return()` ends the watch, also while the loop waits. */
+/** The answers to a watched query, for `for await`. */
 export interface ObjectWatch<Answer> extends AsyncIterableIterator<Answer> {
+  /** Ends the watch, also while a loop waits for its next answer. */
   return(): Promise<IteratorResult<Answer>>;
 }
 

@@ -133,7 +133,7 @@ export class Guard {
     this.#renewConnections = () => server.drain(address, OLD_CONNECTION_MS);
   }
 
-  /** Returns a server that follows the certificate files. Each of its requests must pass `admit`. */
+  /** Returns a server that follows the certificate files. Each of its requests must pass `admit`. @internal */
   httpsServer(): HttpsServer {
     const server = createServer({ ...this.#material.pem, requestCert: true, rejectUnauthorized: false });
     let before = this.#material;
@@ -147,7 +147,7 @@ export class Guard {
     return server;
   }
 
-  /** Returns the caller, and ends the response when it loses the role. Throws DL_ERR_PERMISSION_DENIED. */
+  /** Returns the caller, and ends the response when it loses the role. Throws DL_ERR_PERMISSION_DENIED. @internal */
   admit({ headers: { authorization }, socket }: IncomingMessage, response: ServerResponse, role: Role): Caller {
     const certificate = socket instanceof TLSSocket && socket.authorized ? socket.getPeerCertificate() : undefined;
     // A resumed session without a certificate counts as authorized, and has an empty one.
