@@ -66,6 +66,15 @@ export const LEVERS: readonly Mutant[] = [
     tests: ["master/plan/repair/stand-in.test.ts"],
   },
   {
+    id: "stand-in-spreads-worse",
+    file: "master/plan/repair/stand-in.ts",
+    find: "hasBetter ? undefined : best",
+    replace: "best",
+    invariant: "two voters share a zone for good, although another zone had a free host (V1)",
+    quick: false,
+    tests: ["master/plan/repair/stand-in.test.ts"],
+  },
+  {
     id: "stand-in-lags",
     file: "master/plan/repair/stand-in.ts",
     find: "return live && dataSetId",

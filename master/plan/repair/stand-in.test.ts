@@ -1,7 +1,7 @@
 /** Tests that a non-voting member takes the place of a lost voter, in the small world. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { LONG_MS, quiet, settled } from "../../../test/planner/balance-kit.js";
+import { join, LONG_MS, quiet, settled } from "../../../test/planner/balance-kit.js";
 import { STEP_MS, TIMING, World } from "../../../test/planner/planner-world.js";
 import type { ShardSpec } from "../../db/index.js";
 
@@ -69,6 +69,20 @@ test("a non-voting member whose host breaks a rule for voters does not vote", ()
   settled(world, 2 * LONG_MS);
   assert.ok(shardOf(world).membership.nonVotings.has(reader));
   assert.equal(new Set([...shardOf(world).membership.voters.values()].map(zoneOf)).size, 3);
+});
+
+test("a non-voting member votes in the zone of a voter only without a strict rule and a better host", () => {
+  const votes = (rule: string, hasFreeHost: boolean): boolean => {
+    const world = loaded(4, { nonVotings: 1, placement: [rule] }, (i) => ({ zone: `z${i % 3}` }));
+    const [reader = 0] = shardOf(world).membership.nonVotings.keys();
+    if (hasFreeHost) join(world, 5, { zone: "z2" });
+    loseVoter(world, "h2");
+    return world.runUntil(() => shardOf(world).membership.voters.has(reader), 3 * TIMING.downMs);
+  };
+  assert.deepEqual(
+    [votes("vary=zone", false), votes("vary=zone!", false), votes("vary=zone", true)],
+    [true, false, false],
+  );
 });
 
 test("M4: a non-voting member that has not caught up does not vote", () => {
