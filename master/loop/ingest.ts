@@ -250,8 +250,8 @@ export class Ingest {
 
   #discover(message: BusMessage): void {
     const { bus, deploymentId, apiAddresses, leading } = this.#options;
-    const { hostId, replyTo } = decodeDiscoverRequest(message.payload);
-    if (leading() === undefined) return;
+    const { hostId, replyTo, anyMaster } = decodeDiscoverRequest(message.payload);
+    if (leading() === undefined && !anyMaster) return;
     const takesDeltas = !(this.#incomplete.has(hostId) && this.#mayPull(hostId));
     bus.publish(replyTo, encodeDiscoverReply({ deploymentId, masters: apiAddresses(), takesDeltas }));
   }

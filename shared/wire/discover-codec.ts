@@ -1,6 +1,6 @@
 /**
- * Messages for discovery on the bus: a host without a deployment id asks, and the leading master of each deployment
- * answers.
+ * Messages for discovery on the bus: a host asks for its deployment id or for the leading master, and the masters of
+ * each deployment answer.
  */
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
@@ -11,18 +11,25 @@ import { decodeMessage } from "./safe-reader.js";
 const v1 = drumline.v1;
 const REPLY_SUBJECT = /^drumline\.discover\.[0-9a-f]{16}$/;
 
-export function encodeDiscoverRequest(hostId: string, replyTo: string): Uint8Array {
-  return v1.DiscoverRequest.encode({ hostId, replyTo }).finish();
+export interface DiscoverRequest {
+  readonly hostId: string;
+  readonly replyTo: string;
+  /** False: only the leading master answers, as all masters of version 0.1 do. */
+  readonly anyMaster: boolean;
+}
+
+export function encodeDiscoverRequest(hostId: string, replyTo: string, anyMaster = false): Uint8Array {
+  return v1.DiscoverRequest.encode({ hostId, replyTo, anyMaster }).finish();
 }
 
 /**
  * Returns the subject for the answer. Only accepts the reply subjects of discovery, so that nobody can make a master
  * publish to other subjects.
  */
-export function decodeDiscoverRequest(bytes: Uint8Array): { readonly hostId: string; readonly replyTo: string } {
-  const { hostId, replyTo } = decodeMessage(v1.DiscoverRequest, bytes);
+export function decodeDiscoverRequest(bytes: Uint8Array): DiscoverRequest {
+  const { hostId, replyTo, anyMaster } = decodeMessage(v1.DiscoverRequest, bytes);
   if (!REPLY_SUBJECT.test(replyTo)) throw new MalformedError("discovery without a reply subject");
-  return { hostId, replyTo };
+  return { hostId, replyTo, anyMaster };
 }
 
 export function encodeDiscoverReply({ deploymentId, masters, takesDeltas }: DiscoverReply): Uint8Array {

@@ -28,6 +28,13 @@ test("a new host that knows only the bus is listed by its masters", async (t) =>
   });
 });
 
+test("a new host learns its deployment from masters that have no leader yet", async (t) => {
+  const deployment = await Deployment.make(t);
+  const master = await deployment.openMaster(1);
+  const host = await open(t, { nats: deployment.broker.createBus("newcomer") });
+  assert.equal(host.identity.deploymentId, master.options.deploymentId);
+});
+
 function clientOf(getDeploymentId: () => Promise<number>): IMasterClient {
   const nothing = async (): Promise<void> => {};
   const reports = { sendNodeHostInfo: nothing, handleMasterRequests: nothing };

@@ -232,7 +232,7 @@ export async function discoverDeployment(bus: Bus, env: Env, options?: CallOptio
   const subscription = bus.subscribe(replyTo, guarded(env, onAnswer));
   try {
     await bus.ready({ timeoutMs: timeoutOf(options) });
-    bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo));
+    bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo, true));
     await new Promise<void>((resolve) => env.timers.after(DISCOVER_WAIT_MS, resolve));
   } finally {
     subscription.close();
