@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, silentLogger } from "../../../shared/env/env.js";
+import { OpError } from "../../../shared/errors.js";
 import { VirtualWorld } from "../../../test/hosts/virtual-world.js";
 import { info } from "../../../test/kit/detect/detect-fixtures.js";
 import { MasterAgent } from "./agent.js";
@@ -92,6 +93,16 @@ test("without masters it keeps trying, and logs the loss and the return once", a
   state.answer = async () => {};
   await world.run(1_500);
   assert.deepEqual(logged.slice(1), ["masters answer again"]);
+});
+
+test("a bus that is not connected is logged from the second report on", async () => {
+  const { world, agent, logged, state } = rig();
+  state.answer = () => Promise.reject(new OpError("DL_ERR_BUS_LOST"));
+  agent.start();
+  await world.run(500);
+  assert.deepEqual(logged, []);
+  await world.run(1_000);
+  assert.deepEqual(logged, ["no master answers; serving on, trying again"]);
 });
 
 test("a slow request does not delay reports, because the host would be taken for dead", async () => {

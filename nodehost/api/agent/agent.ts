@@ -3,7 +3,7 @@
  * something was done. Without masters the host continues to serve.
  */
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
-import { errorText } from "../../../shared/errors.js";
+import { errorText, isOpError } from "../../../shared/errors.js";
 import type { NodeHostInfo } from "../../../shared/types/control.js";
 import type { IMasterClient } from "./imaster-client.js";
 
@@ -91,8 +91,12 @@ export class MasterAgent {
       if (this.#lost) env.logger.info({}, "masters answer again");
       this.#lost = false;
     } catch (error) {
-      if (!this.#lost) env.logger.warn({ error: errorText(error) }, "no master answers; serving on, trying again");
-      this.#lost = true;
+      // The first report leaves while the bus is still connecting.
+      const isEarly = this.#sequence === 1 && isOpError(error) && error.code === "DL_ERR_BUS_LOST";
+      if (!this.#lost && !isEarly) {
+        env.logger.warn({ error: errorText(error) }, "no master answers; serving on, trying again");
+        this.#lost = true;
+      }
     }
     this.#handle();
   }
