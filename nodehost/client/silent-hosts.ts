@@ -1,6 +1,7 @@
 /**
  * Hosts that fell silent during one call of an object. A command that never returns, or that ends its host, would do
- * the same to the next one. So after `HOSTS_MAX` silent hosts the call is repeated on these only.
+ * the same to the next one. So after `HOSTS_MAX` silent hosts the call is repeated on these only. A host that was only
+ * late, such as a leader without a quorum, stops counting when it answers again.
  */
 import { isOpError, OpError } from "../../shared/errors.js";
 import { errorWithOutcome } from "../../shared/wire/index.js";
@@ -9,6 +10,8 @@ const HOSTS_MAX = 2;
 
 export class SilentHosts {
   readonly #addresses = new Set<string>();
+  /** Silent hosts that lost their connection. The command may have ended them, so later answers prove nothing. */
+  readonly #ended = new Set<string>();
   /** An attempt may have been applied. */
   #isUnknown = false;
 
@@ -24,9 +27,14 @@ export class SilentHosts {
   }
 
   note(address: string, error: unknown): void {
-    if (!isOpError(error) || error.outcome !== "unknown") return;
-    this.#isUnknown = true;
-    if (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_TIMEOUT") this.#addresses.add(address);
+    if (!isOpError(error)) return;
+    const { code, outcome } = error;
+    this.#isUnknown ||= outcome === "unknown";
+    if (outcome === "unknown" && (code === "DL_ERR_UNREACHABLE" || code === "DL_ERR_TIMEOUT")) {
+      this.#addresses.add(address);
+    }
+    if (code === "DL_ERR_UNREACHABLE" && this.#addresses.has(address)) this.#ended.add(address);
+    if (code === "DL_ERR_NOT_LEADER" && !this.#ended.has(address)) this.#addresses.delete(address);
   }
 
   /**

@@ -151,11 +151,11 @@ test("each transfer applies once, with two versions of Node and of the objects, 
   assert.ok(await lock("long").isHeld(), "the clock that is ahead ended no lease");
 
   const impatient = await connect(addresses, PATIENT);
-  impatient
-    .object<typeof Account>("account", "0")
-    .loop()
-    .catch(() => {});
-  const ended = await Promise.race(hosts.map((host) => host.exited.then(() => host)));
+  const looping = impatient.object<typeof Account>("account", "0").loop();
+  const ended = await Promise.race([
+    looping.then(() => assert.fail("the loop has returned")),
+    ...hosts.map((host) => host.exited.then(() => host)),
+  ]);
   impatient.close();
   assert.match(readFileSync(ended.logPath, "utf8"), /account\.loop has not returned/);
   // The call may have reached a second host.
