@@ -81,7 +81,8 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
     });
   let noRoom: (() => void) | undefined;
   const full = new Promise<void>((resolve) => {
-    noRoom = resolve;
+    // A replica that holds this function keeps all data of its start in memory, and only on-disk machines need it.
+    if (spec.kind === "onDisk") noRoom = resolve;
   });
   const replica = await engine.startReplica({ ...spec, make: noting, noRoom });
   void lost?.then(() => {

@@ -6,6 +6,7 @@
  * Invariant: a stored hash belongs to the state exactly at its mark.
  */
 import { type Entry, EntryType } from "../../shared/codec/block.js";
+import { LazyMap } from "../../shared/lazy-map.js";
 import type { Index } from "../../shared/types/ids.js";
 
 /** Command of a mark entry. */
@@ -25,7 +26,7 @@ export function isStateMark({ type, cmd }: Pick<Entry, "type" | "cmd">): boolean
 }
 
 export class StateChecks {
-  readonly #hashes = new Map<Index, string | undefined>();
+  readonly #hashes = new LazyMap<Index, string | undefined>();
 
   /** `hash` is undefined if the machine has none. */
   note(index: Index, hash: string | undefined): void {
