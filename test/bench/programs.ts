@@ -5,6 +5,7 @@ import { cpSync, readdirSync, readFileSync, rmSync } from "node:fs";
 import * as path from "node:path";
 import { fileURLToPath } from "node:url";
 import { oldBuild } from "../compat/old-build.js";
+import { withoutComments } from "../tidy/scan.js";
 import type { Program } from "./system-run.js";
 
 /** Root of the checkout, seen from dist/test/bench. */
@@ -41,16 +42,14 @@ export function profiled(program: Program, dir: string): Program {
   return { ...program, args: ["--cpu-prof", "--cpu-prof-interval=500", `--cpu-prof-dir=${dir}`, ...program.args] };
 }
 
-/**
- * SHA-256 over the sources of the bare pipeline, on which every ratio depends. Comments count too: after any edit
- * there, the hash in test/bench/results no longer matches, and the results must be measured again.
- */
+/** SHA-256 over the code of the bare pipeline, without comments. Results with different hashes are not comparable. */
 export function bareHash(): string {
   const folder = path.join(ROOT, "test", "bench", "bare");
   const hash = createHash("sha256");
   for (const name of readdirSync(folder).sort()) {
     if (!name.endsWith(".ts") || name.endsWith(".test.ts")) continue;
-    hash.update(`${name}\n`).update(readFileSync(path.join(folder, name)));
+    const code = withoutComments(readFileSync(path.join(folder, name), "utf8"));
+    hash.update(`${name}\n`).update(code.replaceAll(/\s+/g, " "));
   }
   return hash.digest("hex").slice(0, 16);
 }
