@@ -18,7 +18,7 @@ import { decodeDiscoverReply, encodeDiscoverRequest } from "../../shared/wire/in
 import type { MasterView } from "../db/index.js";
 import type { ObservationView } from "../detect/index.js";
 
-export interface BirthOptions {
+export interface BootstrapGuardOptions {
   readonly env: Env;
   readonly bus: Bus;
   readonly image: ObservationView;
@@ -33,14 +33,14 @@ interface Fence {
 }
 
 export class BootstrapGuard {
-  readonly #options: BirthOptions;
+  readonly #options: BootstrapGuardOptions;
   #reply: BusSubscription | undefined;
   /** Time since which this master has been listening without interruption; undefined: it is not listening. */
   #sinceMs: TimeMs | undefined;
   /** API addresses of other leading masters of this deployment. */
   readonly #rivals = new Set<string>();
 
-  constructor(options: BirthOptions) {
+  constructor(options: BootstrapGuardOptions) {
     this.#options = options;
   }
 

@@ -52,7 +52,7 @@ export interface MasterOptions {
   readonly dataDir: string;
   /**
    * The operator confirms that the initial masters that do not answer have never run, so that a majority can begin
-   * without them. If they did run, they and the hosts remember it, and these masters do not act (Birth).
+   * without them. If they did run, they and the hosts remember it, and these masters do not act (BootstrapGuard).
    */
   readonly assumeNew?: boolean | undefined;
   readonly timing: DetectTiming;

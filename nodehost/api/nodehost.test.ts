@@ -180,7 +180,7 @@ test("missing, misspelled and confused options are named, also for programs with
 
 test("a directory of another user is named with its owner", async () => {
   const dataDir = await tempDir();
-  // The tests may run as root, whom nothing is refused.
+  // The tests may run as root, which has all permissions.
   const refusal = Object.assign(new Error("permission denied"), { code: "EACCES", path: `${dataDir}/sub/LOCK` });
   const factories = { lock: () => Promise.reject(refusal) };
   const user = process.geteuid?.();

@@ -5,7 +5,7 @@
  */
 import type { ClientCallOptions } from "./host-client.js";
 
-/** Which replica is tried first. The others follow if it does not answer. */
+/** The replica that is tried first. The others follow if it does not answer. */
 export type ReadFrom = "leader" | "nearest" | "random";
 
 /** Age at which a measurement is repeated. It varies by ± 25 %, so that clients do not measure at the same time. */

@@ -235,7 +235,7 @@ export class ShardClient {
     }
   }
 
-  /** Which replica linearizable reads ask first. */
+  /** The replica that linearizable reads ask first. */
   get #readFrom(): ReadFrom {
     return this.#route instanceof ShardRegistry ? "random" : "leader";
   }

@@ -1,5 +1,5 @@
 /**
- * What the log keeps in memory for each replica: numbers, encoded small records, and the positions of its blocks.
+ * The log keeps this in memory for each replica: numbers, encoded small records, and the positions of its blocks.
  * Records are decoded only on request, because a host may have tens of thousands of replicas.
  *
  * Invariant: it changes only after the frame with the change is durable.

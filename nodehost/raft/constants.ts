@@ -26,4 +26,4 @@ export const SNAPSHOT_PATIENCE_TIMEOUTS = 600;
  * Extra election timeouts before a replica that avoids leadership campaigns: enough for two or three campaigns of other
  * members.
  */
-export const STAND_BACK_TIMEOUTS = 4;
+export const AVOID_LEADERSHIP_TIMEOUTS = 4;

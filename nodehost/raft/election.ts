@@ -155,7 +155,7 @@ export function handlePreVoteResp(s: RaftState, m: PreVoteRespMessage): void {
  * campaign.
  */
 export function handleTimeoutNow(s: RaftState, m: TimeoutNowMessage): void {
-  if (m.from !== s.leaderId || s.standsBack) return;
+  if (m.from !== s.leaderId || s.avoidsLeadership) return;
   if (canCampaign(s)) runForLeader(s, true);
   else if (s.isVoter) s.askedTerm = s.term;
 }

@@ -1,5 +1,5 @@
 /**
- * What a leader knows about one peer: how much of its log matches, which messages are unacknowledged, and how it gets
+ * A leader's record of one peer: how much of its log matches, which messages are unacknowledged, and how it gets
  * entries. Invariants (R14): match < next, match never decreases, and the window is exceeded by at most the one message
  * that reaches its limit.
  */

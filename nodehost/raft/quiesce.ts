@@ -128,7 +128,7 @@ export function leaderGone(s: RaftState): void {
   const candidate = preferredCandidate(s);
   wake(s);
   setLeader(s, 0);
-  if (candidate === s.id && canCampaign(s) && !s.standsBack) startElection(s);
+  if (candidate === s.id && canCampaign(s) && !s.avoidsLeadership) startElection(s);
 }
 
 /**

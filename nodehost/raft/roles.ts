@@ -6,7 +6,7 @@ import { EntryType, singleBody } from "../../shared/codec/block.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import type { ReplicaId, Term } from "../../shared/types/ids.js";
 import { appendOwn } from "./append.js";
-import { COUNTER_MAX, STAND_BACK_TIMEOUTS } from "./constants.js";
+import { AVOID_LEADERSHIP_TIMEOUTS, COUNTER_MAX } from "./constants.js";
 import { Progress } from "./progress.js";
 import { abandonPromotions, recheckPromotions } from "./promotion.js";
 import { abandonForwardedReads, abandonLeaderReads } from "./readindex.js";
@@ -16,11 +16,11 @@ import { leaderKnown } from "./transfer.js";
 
 /**
  * Sets the election deadline to a random time between T and 2T from now, later for a replica that avoids leadership
- * (`standsBack`).
+ * (`avoidsLeadership`).
  */
 export function armElection(s: RaftState, extraMs = 0): void {
   const timeoutMs = s.config.electionTimeoutMs;
-  const behindMs = s.standsBack ? STAND_BACK_TIMEOUTS * timeoutMs : 0;
+  const behindMs = s.avoidsLeadership ? AVOID_LEADERSHIP_TIMEOUTS * timeoutMs : 0;
   s.electionDeadlineMs = s.nowMs + extraMs + behindMs + timeoutMs + s.random() * timeoutMs;
 }
 

@@ -129,7 +129,7 @@ export class RaftState {
   quiesced = false;
 
   /** This replica campaigns only if no other member wins (`avoidLeadership` in timers.ts). */
-  standsBack = false;
+  avoidsLeadership = false;
   /**
    * Term in which the leader sent TimeoutNow before this replica had applied the pending membership change; 0 = none.
    * The campaign starts when the change is applied.

@@ -64,7 +64,7 @@ export function stepDown(s: RaftState): void {
  * leader on this host is better than none. A current leader keeps leading until somebody transfers its leadership.
  */
 export function avoidLeadership(s: RaftState, on: boolean): void {
-  s.standsBack = on;
+  s.avoidsLeadership = on;
   if (s.role !== "leader" && !s.quiesced) armElection(s);
 }
 

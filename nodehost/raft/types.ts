@@ -245,7 +245,7 @@ export interface Output {
 }
 
 /**
- * What this host knows about the host of another member. watching: heard from within an election timeout, and it
+ * State of the host of another member. watching: heard from within an election timeout, and it
  * monitors this host on behalf of quiesced shards. heard: it is alive, but does not monitor this host.
  */
 export type MemberHost = "watching" | "heard" | "silent";

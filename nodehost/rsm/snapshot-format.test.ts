@@ -75,7 +75,7 @@ function pattern(length: number): Uint8Array {
   return Uint8Array.from({ length }, (_, i) => (i * 31 + (i >> 8)) & 0xff);
 }
 
-/** What follows the header: its checksum, one block, the trailer. Calculated with another implementation of CRC-32. */
+/** The bytes after the header: its checksum, one block, the trailer. Calculated with another CRC-32 library. */
 const GOLDEN_REST = [
   "d3e52aa4",
   "46072753" + "0e000000" + "00000000" + "68656c6c6f20736e617073686f74",

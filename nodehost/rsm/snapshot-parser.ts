@@ -200,7 +200,7 @@ export class SnapshotParser {
     this.#next("done", 0);
   }
 
-  /** Continues the current part as a longer one: its first bytes told its length. */
+  /** Continues the current part as a longer one: its first bytes contain its length. */
   #grow(state: State, length: number): void {
     const part = new Uint8Array(Math.max(length, this.#have));
     part.set(this.#part.subarray(0, this.#have));

@@ -191,7 +191,7 @@ export interface SnapshotStore {
    * area, if there is one. DL_ERR_LOGDB_CORRUPT names file and offset.
    */
   load(meta: SnapshotMeta, onSessions?: (sessions: Uint8Array) => void): SnapshotSource;
-  /** What the snapshot says about its on-disk machine; undefined for other kinds of machine. DL_ERR_LOGDB_CORRUPT. */
+  /** Reads the header fields of an on-disk machine; undefined for other kinds. Rejects with DL_ERR_LOGDB_CORRUPT. */
   describe(meta: SnapshotMeta): Promise<DiskSnapshot | undefined>;
   /** External files of a stored snapshot in ascending order of id, checked. DL_ERR_LOGDB_CORRUPT names the file. */
   files(meta: SnapshotMeta): Promise<readonly SnapshotFileInfo[]>;

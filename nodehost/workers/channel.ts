@@ -8,7 +8,7 @@ import { type Answer, packThrown, type Thrown, unpackThrown } from "./protocol.j
 
 /** Messages between the two ends. */
 export type Message<Request> =
-  /** "live": the call can be canceled. A Thrown: it is canceled already, for this reason. */
+  /** `signal` is "live" if the call can be canceled, or the reason if it is canceled already. */
   | { readonly call: number; readonly request: Request; readonly signal: "none" | "live" | Thrown }
   | { readonly canceled: number; readonly reason: Thrown }
   | { readonly answered: number; readonly answer: Answer }

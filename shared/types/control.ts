@@ -143,7 +143,7 @@ export interface NodeHostInfo {
   readonly recoveredSequence: number;
   /** Highest durable WAL sequence. */
   readonly durableSequence: number;
-  /** Which kinds of requests the host supports: see CONTROL_LEVEL. */
+  /** The kinds of requests that the host supports: see CONTROL_LEVEL. */
   readonly controlLevel: number;
   /** Package version of the host; "0.1" if the host does not report it. */
   readonly version: string;

@@ -92,7 +92,7 @@ export class Hosts {
     }).then((found) => found.value);
   }
 
-  /** Reads the local state of host `i`, whoever leads; undefined if the key does not exist. */
+  /** Reads the local state of host `i`, which need not lead; undefined if the key does not exist. */
   async staleGet(i: number, key: string): Promise<string | undefined> {
     const answer = await this.host(i).staleRead(SHARD, encodeKvQuery({ op: "get", key: kvBytes(key) }));
     if (!(answer instanceof Uint8Array)) throw new TypeError("kv answers bytes");

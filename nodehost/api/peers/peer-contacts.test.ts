@@ -1,4 +1,4 @@
-/** Which hosts a host connects to, to test whether they can reach each other, and what it reports about them. */
+/** Tests the connections by which a host checks that it can reach its peers, and its reports about them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { PeerContacts } from "./peer-contacts.js";

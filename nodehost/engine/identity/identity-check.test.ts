@@ -1,4 +1,4 @@
-/** Which members must answer before a new replica takes part in its shard, and the effect of their answers. */
+/** Tests which members must answer before a new replica takes part, and the effect of their answers. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";

@@ -36,6 +36,6 @@ export function refusedFault(refusal: DirectoryRefusal): string {
 /** Peers refuse this data directory: it is an old copy, or another process uses it as well. */
 export interface DirectoryRefusal {
   readonly code: ErrorCode;
-  /** Which host refused it, why, and what to do. */
+  /** The host that refused it, the reason, and the remedy. */
   readonly detail: string;
 }

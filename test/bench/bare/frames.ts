@@ -10,7 +10,7 @@ export const ENTRIES_HEAD = 21;
 export const MARK_BYTES = 9;
 export const ENTRY_HEAD = 8;
 
-/** Records to one peer, as one buffer a cycle. */
+/** Collects the records of one cycle for one peer in a single buffer. */
 export class Out {
   readonly #parts: Uint8Array[] = [];
   #bytes = 0;

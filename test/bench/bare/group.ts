@@ -1,18 +1,18 @@
 /**
- * One group of the bare pipeline in one process, as its leader or as a follower: commands in blocks, what is durable
- * where, and the state machine. No terms, no votes, no recovery: what is left is what any such pipeline must do.
+ * One group of the bare pipeline in one process, as its leader or as a follower: its blocks of commands, the durable
+ * index of each process, and the state machine. It has no terms, votes or recovery.
  */
 import { SlotStore } from "../load/slots.js";
 import { ENTRY_HEAD } from "./frames.js";
 
-/** Settles one command. */
+/** Called with the result of one command. */
 export type Settle = (value: number) => void;
 interface Block {
   readonly last: number;
   readonly bytes: Buffer;
 }
 
-/** As a state machine of the library gets it. */
+/** An entry in the form that the library passes to state machines. */
 interface Entry {
   readonly index: number;
   readonly command: Uint8Array;
@@ -24,16 +24,16 @@ interface Result {
 export class Group {
   readonly id: number;
   readonly store: SlotStore;
-  /** With objects for entries and results, as a library's state machine has them. */
+  /** Uses objects for entries and results, like a state machine of the library. */
   readonly #objects: boolean;
-  /** Last index appended here, and what is known to be committed. */
+  /** Last appended index, and commit index. */
   last = 0;
   committed = 0;
   applied = 0;
-  /** Of a leader: durable here, and at both peers. */
+  /** Only on a leader: the durable index of this process and of both peers. */
   durable = 0;
   readonly acked = [0, 0, 0];
-  /** What the peers were last told. */
+  /** Commit index that was last sent to the peers. */
   toldCommit = 0;
   #blocks: Block[] = [];
   #queue: Uint8Array[] = [];
@@ -63,7 +63,7 @@ export class Group {
     return { bytes, count: this.#queue.length };
   }
 
-  /** Packs what waits into `into` at `at`, as the next block. */
+  /** Packs the waiting commands as the next block, into `into` at `at`. */
   pack(into: Buffer, at: number): void {
     const from = at;
     let to = at;
@@ -87,7 +87,7 @@ export class Group {
     this.#blocks.push({ last: this.last, bytes });
   }
 
-  /** Of a leader: an index is committed when two of three have it on disk. */
+  /** Only on a leader: an index is committed when two of three processes have it on disk. */
   count(): void {
     const [a = 0, b = 0, c = 0] = this.acked;
     this.committed = Math.max(Math.min(a, b), Math.min(b, c), Math.min(a, c));
@@ -123,7 +123,7 @@ export class Group {
     }
   }
 
-  /** In the order of the log; a follower has nobody to answer. */
+  /** Answers are in log order. A follower has no clients. */
   #answer(value: number): void {
     const settle = this.#settle[this.#settled];
     if (settle === undefined) return;

@@ -1,8 +1,8 @@
 /**
- * The bare pipeline: three processes, a TCP mesh, and a cycle: pack what waits, send it to both peers, write it (and
- * what came from the peers) with one O_DSYNC write, acknowledge, apply what two of three have. While a write is under
- * way everything gathers for the next cycle. It keeps no Raft safety at all: it is what the machine and Node allow a
- * design of this kind, and nothing may be faster than it but by doing less.
+ * The bare pipeline: three processes connected by TCP. Each cycle packs the waiting commands, sends them to both
+ * peers, writes them and the received entries with one O_DSYNC write, acknowledges, and applies the committed entries.
+ * Input that arrives during a write waits for the next cycle. It has none of Raft's safety rules, so it is an upper
+ * bound for the speed of this design on this machine.
  */
 import type { Socket } from "node:net";
 import type { Plan } from "../plan.js";
@@ -26,7 +26,7 @@ export class Pipeline {
   readonly #index: number;
   readonly #sockets = new Map<number, Socket>();
   readonly #outs = [new Out(), new Out(), new Out()];
-  /** Led groups with something to pack or to tell, and followed ones with entries not yet written. */
+  /** Led groups with commands or a commit index to send, and followed groups with unwritten entries. */
   #active = new Set<Group>();
   #received: Received[] = [];
   #receivedParts: Uint8Array[] = [];

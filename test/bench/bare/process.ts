@@ -26,7 +26,7 @@ class BareSystem implements System<number> {
     return new Promise((resolve) => this.#pipeline.propose(groupId, payload, resolve));
   }
 
-  /** One promise, with all results, as a batch of the library has. */
+  /** Returns one promise for all results, like a batch of the library. */
   putBatch(groupId: number, payloads: readonly Uint8Array[]): Promise<number> {
     return new Promise((resolve) => {
       const results: { readonly value: number }[] = [];
@@ -83,7 +83,7 @@ class BareSystem implements System<number> {
 
 const EMPTY = new Uint8Array(0);
 
-/** The lower index dials; the first byte says who does. */
+/** The process with the lower index connects, and sends its index as the first byte. */
 async function mesh(pipeline: Pipeline, accepted: Socket[], index: number, members: readonly string[]): Promise<void> {
   for (let peer = index + 1; peer < members.length; peer++) {
     const [host = "", port = ""] = (members[peer] ?? "").split(":");

@@ -1,4 +1,4 @@
-/** The disk of the bare pipeline: a zero-written file, one O_DSYNC write at a time, begun again when it is full. */
+/** The disk of the bare pipeline: a file filled with zeros, written as a ring, one O_DSYNC write at a time. */
 import { close, constants, openSync, write, writeSync } from "node:fs";
 import { crc32 } from "node:zlib";
 

@@ -30,7 +30,7 @@ export interface RestartResult {
 
 const COMMAND = new Uint8Array(16).fill(7);
 const BATCH = 100;
-/** So long that a slow machine does not cause timeouts. */
+/** Long enough that a slow machine does not cause timeouts. */
 const TIMEOUT_MS = 600_000;
 /**
  * No snapshot removes entries, so every proposal stays in the log. Shards become quiescent early, to shorten the wait.

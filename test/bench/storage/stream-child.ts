@@ -38,7 +38,7 @@ const STREAMED = 1;
 const NEIGHBOURS = Array.from({ length: 16 }, (_, i) => 2 + i);
 /** Pause between an answer and the next proposal on the same shard. */
 const PAUSE_MS = 2;
-/** So long that a slow machine does not cause timeouts. */
+/** Long enough that a slow machine does not cause timeouts. */
 const PATIENT = { timeoutMs: 600_000 };
 
 class Remote {

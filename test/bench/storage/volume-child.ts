@@ -34,7 +34,7 @@ export interface VolumeResult {
 }
 
 const SAMPLE_MS = 50;
-/** So long that a slow machine does not cause timeouts. */
+/** Long enough that a slow machine does not cause timeouts. */
 const TIMEOUT_MS = 600_000;
 
 /** The real log, with a count of the bytes it receives. */

@@ -41,7 +41,7 @@ func (m *machine) Update(entries []sm.Entry) ([]sm.Entry, error) {
 	return entries, nil
 }
 
-// Lookup answers the number of commands, or with "state" also the hash.
+// Lookup returns the number of commands, and for the query "state" also the hash.
 func (m *machine) Lookup(query interface{}) (interface{}, error) {
 	if query == nil {
 		return m.slots.Count, nil
@@ -163,7 +163,7 @@ func (s *system) Close() {
 	s.host.Close()
 }
 
-// spread hands each group to the process that shall lead it.
+// spread transfers each group to its planned leader.
 func (s *system) spread(index, processes int) error {
 	for limit := time.Now().Add(leadersLimit); ; time.Sleep(200 * time.Millisecond) {
 		missing := 0

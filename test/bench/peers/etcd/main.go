@@ -79,7 +79,7 @@ func (s *system) Counters() (int64, int64) {
 	return 0, harness.WrittenBytes()
 }
 
-// State counts writes by the revision, and hashes keys, values and their revisions as this member has them.
+// State counts writes by the revision, and hashes keys, values and their revisions on this member.
 func (s *system) State() (int64, string) {
 	ctx, cancel := s.context()
 	defer cancel()
@@ -103,7 +103,7 @@ func (s *system) Close() {
 	s.server.Close()
 }
 
-// moveLeader makes the first member the leader, as the other systems have it.
+// moveLeader makes the first member the leader, as in the other systems.
 func (s *system) moveLeader(index int) error {
 	for limit := time.Now().Add(startLimit); ; time.Sleep(100 * time.Millisecond) {
 		if leader, ok := s.firstLeads(index); ok {

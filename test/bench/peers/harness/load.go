@@ -8,10 +8,10 @@ import (
 	"github.com/HdrHistogram/hdrhistogram-go"
 )
 
-// Ended says how an operation ended; Busy = shed, certainly without effect.
+// Ended is the outcome of an operation. Busy means that it was refused without effect.
 type Ended int
 
-// The ways an operation ends.
+// Outcomes of an operation.
 const (
 	Done Ended = iota
 	Busy
@@ -26,9 +26,9 @@ const (
 	openMost   = 200_000
 )
 
-// System is what a peer's program offers to the clients.
+// System is the interface between a peer's program and the clients.
 type System interface {
-	// Led are the groups that are led here now.
+	// Led returns the groups that this process leads.
 	Led() []int
 	Put(group int, payload []byte) Ended
 	// Read is linearizable.
@@ -55,7 +55,7 @@ type load struct {
 	total     tally
 }
 
-// tally is what one client counted; clients share nothing while they run.
+// tally holds the counts of one client; clients share nothing while they run.
 type tally struct {
 	completed, failed, shed, acked int64
 	histogram                      *hdrhistogram.Histogram

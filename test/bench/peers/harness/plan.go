@@ -1,8 +1,8 @@
-// Package harness is what the programs of the benchmark's peers share: the protocol with the parent
+// Package harness holds the shared code of the benchmark's peers: the protocol with the parent
 // (test/bench/plan.ts), the clients, the state machine.
 package harness
 
-// Plan is one load, as test/bench/plan.ts has it.
+// Plan describes one load, like Plan in test/bench/plan.ts.
 type Plan struct {
 	Groups          int     `json:"groups"`
 	PayloadBytes    int     `json:"payloadBytes"`
@@ -36,7 +36,7 @@ type command struct {
 	Members []string `json:"members"`
 	Plan    Plan     `json:"plan"`
 	Window  window   `json:"window"`
-	// Again: killed before, started anew on its directory; led by whom it may.
+	// Again means that the process was killed and restarts on its directory; any member may lead.
 	Again   bool `json:"again"`
 	Without int  `json:"without"`
 }

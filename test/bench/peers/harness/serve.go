@@ -24,7 +24,7 @@ type edge struct {
 	fsyncs, walBytes int64
 }
 
-// Serve speaks with the parent until it says stop, or is gone.
+// Serve executes the commands of the parent process until it sends stop or ends.
 func Serve(address string, start Start) {
 	say(map[string]any{"kind": "listening", "address": address})
 	input := bufio.NewScanner(os.Stdin)
@@ -125,7 +125,7 @@ func rssBytes() int64 {
 	})
 }
 
-// WrittenBytes is what this process gave to the disk so far.
+// WrittenBytes returns the number of bytes that this process has written to disk.
 func WrittenBytes() int64 {
 	return field("/proc/self/io", func(text string) int64 {
 		for _, line := range strings.Split(text, "\n") {
@@ -146,7 +146,7 @@ func field(path string, parse func(string) int64) int64 {
 	return parse(string(bytes))
 }
 
-// Address is the one of the process's former life, or else one of this machine that nothing listens on.
+// Address returns the previous address of a restarted process, otherwise a free local one.
 func Address() string {
 	if len(os.Args) > 2 {
 		return os.Args[2]
@@ -154,7 +154,7 @@ func Address() string {
 	return FreeAddress()
 }
 
-// FreeAddress is one of this machine that nothing listens on.
+// FreeAddress returns a local address with a free port.
 func FreeAddress() string {
 	listener, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {

@@ -41,7 +41,7 @@ func (s *Slots) Hash() [32]byte {
 	return sum
 }
 
-// Copy fixes the state for a snapshot.
+// Copy returns a copy of the state for a snapshot.
 func (s *Slots) Copy() *Slots {
 	copied := *s
 	copied.bytes = append([]byte(nil), s.bytes...)

@@ -61,7 +61,7 @@ func (s *system) Counters() (int64, int64) {
 	return 0, harness.WrittenBytes()
 }
 
-// State is what this server's own replica of the stream holds.
+// State describes this server's replica of the stream.
 func (s *system) State() (int64, string) {
 	info, err := s.server.Jsz(&server.JSzOptions{Streams: true, Accounts: true})
 	if err != nil {
@@ -99,7 +99,7 @@ func (s *system) connect() error {
 	return nil
 }
 
-// create makes the stream, once the cluster can.
+// create retries until the cluster has created the stream.
 func (s *system) create() error {
 	var last error
 	for limit := time.Now().Add(startLimit); time.Now().Before(limit); time.Sleep(200 * time.Millisecond) {
