@@ -7,7 +7,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
-import { eventually, HANG_MS } from "../../test/kit/wait.js";
+import { eventually } from "../../test/kit/wait.js";
 import { checkExport } from "../loop/index.js";
 
 /** The error code depends on the position of the changed byte. */
@@ -23,7 +23,7 @@ describe("backups", () => {
     await d.allHealthy();
     await d.put(1, "key", "value");
     const directory = d.pathOf("backups");
-    const run = (keep: number) => d.call(MASTER_SERVICE.runBackup, { directory, keep }, HANG_MS);
+    const run = (keep: number) => d.call(MASTER_SERVICE.runBackup, { directory, keep });
     const first = await run(2);
     assert.deepEqual(
       first.entries.map((e) => [e.shardId, e.checked, e.error, (e.index ?? 0) > 0]),

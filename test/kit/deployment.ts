@@ -26,8 +26,6 @@ const DEPLOYMENT = 77;
 export const TIMING = deriveTiming(2_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 100, compactionOverhead: 10 };
 const RTT_MS = 20;
-/** Timeout of a call, measured by the steady clock; gRPC itself supports only real time. */
-const CALL_MS = 10_000;
 const PATIENT = { timeoutMs: HANG_MS };
 
 /** Errors that a call may get during an election. */
@@ -163,11 +161,11 @@ export class Deployment {
   }
 
   /** Asks the running masters in order until one answers. Rejects if the call is refused for good. */
-  call<Sent, Got>(method: Method<Sent, unknown, never, Got, false>, request: Sent, limitMs = CALL_MS): Promise<Got> {
+  call<Sent, Got>(method: Method<Sent, unknown, never, Got, false>, request: Sent): Promise<Got> {
     return eventually("a master answers", async () => {
       for (const replicaId of this.masters.keys()) {
         try {
-          return { answer: await this.callAt(replicaId, method, request, limitMs) };
+          return { answer: await this.callAt(replicaId, method, request) };
         } catch (error) {
           if (!isOpError(error)) throw error;
           if (!BETWEEN_LEADERS.includes(error.code)) return { error };
@@ -180,12 +178,7 @@ export class Deployment {
     });
   }
 
-  callAt<Sent, Got>(
-    id: number,
-    method: Method<Sent, unknown, never, Got, false>,
-    request: Sent,
-    limitMs = CALL_MS,
-  ): Promise<Got> {
+  callAt<Sent, Got>(id: number, method: Method<Sent, unknown, never, Got, false>, request: Sent): Promise<Got> {
     const running = this.masters.get(id);
     const address = running?.api.address ?? this.members[id - 1]?.apiAddress ?? "";
     let client = this.#clients.get(address);
@@ -193,10 +186,7 @@ export class Deployment {
       client = new Client(address, credentials.createInsecure(), { "grpc.max_reconnect_backoff_ms": 200 });
       this.#clients.set(address, client);
     }
-    const late = new AbortController();
-    const timer = this.#env.timers.after(limitMs, () => late.abort());
-    const options = { timeoutMs: HANG_MS, signal: late.signal };
-    return callUnary(client, method, request, options).finally(() => timer.cancel());
+    return callUnary(client, method, request, PATIENT);
   }
 
   leaderId(): Promise<number> {
