@@ -10,10 +10,12 @@ test("port triples do not overlap", async () => {
 });
 
 test("an assigned triple is not assigned again, even if nobody listens on it yet", async (t) => {
-  const draws = [0.4, 0.4, 0.4, 0.6];
-  t.mock.method(Math, "random", () => draws.shift() ?? 0.8);
+  const random = t.mock.method(Math, "random");
   const [first = 0] = await freePortTriples(1);
+  const draw = random.mock.calls.at(-1)?.result ?? assert.fail("ports are drawn at random");
+  random.mock.resetCalls();
+  random.mock.mockImplementationOnce(() => draw, 0);
   const [second = 0] = await freePortTriples(1);
+  assert.equal(random.mock.calls[0]?.result, draw);
   assert.notEqual(second, first);
-  assert.equal(draws.length, 0, "0.4 was drawn again, and refused");
 });
