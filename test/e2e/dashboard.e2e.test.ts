@@ -122,6 +122,19 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
     }
   });
 
+  it("keeps a choice that is made while the page refreshes", async () => {
+    await show("shards?sort=writes", "Shards");
+    // A refresh cancels its timer, and resets fields that do not have the focus.
+    await page.evaluate(`{
+      const field = document.querySelector("[data-param=sort]");
+      field.value = "reads";
+      field.dispatchEvent(new Event("input", { bubbles: true }));
+      field.value = "writes";
+      dispatchEvent(new Event("hashchange"));
+    }`);
+    await page.waitForURL(/#\/shards\?sort=reads$/);
+  });
+
   it("names are shown as text, whatever they contain", async () => {
     await show("shard/7", "Shard 7");
     assert.ok((await page.locator("h1").innerText()).includes(MARKUP));

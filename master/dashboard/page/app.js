@@ -1,7 +1,7 @@
 /**
  * The dashboard: shows the page given in the URL after `#`, and refreshes it every two seconds while it is visible. It
- * is read-only. master/api/dashboard-queries/dashboard-queries.ts defines the queries. If this page's master becomes unreachable, the same
- * page of another master is opened.
+ * is read-only. master/api/dashboard-queries/dashboard-queries.ts defines the queries. If this page's master becomes
+ * unreachable, the same page of another master is opened.
  */
 import { readCurve } from "./curves.js";
 import { hostPage, shardPage } from "./details.js";
@@ -37,7 +37,7 @@ const MODES = {
 };
 
 const main = document.getElementById("main");
-const state = { asking: undefined, timer: undefined, heardAtMs: 0, shown: "" };
+const state = { asking: undefined, timer: undefined, typing: undefined, heardAtMs: 0, shown: "" };
 
 function place() {
   const [path = "", query = ""] = location.hash.replace(/^#\/?/, "").split("?");
@@ -147,11 +147,15 @@ function linksToOthers() {
 function onField({ target }) {
   const { param } = target.dataset;
   if (param === undefined) return;
-  clearTimeout(state.timer);
-  state.timer = setTimeout(() => {
+  // Read at once, because a refresh may reset the field.
+  const { value } = target;
+  const page = place().name;
+  clearTimeout(state.typing);
+  state.typing = setTimeout(() => {
     const { name, id, params } = place();
-    if (target.value === "") params.delete(param);
-    else params.set(param, target.value);
+    if (name !== page) return;
+    if (value === "") params.delete(param);
+    else params.set(param, value);
     params.delete("after");
     const query = params.size === 0 ? "" : `?${params}`;
     location.replace(`#/${name}${id === "" ? "" : `/${id}`}${query}`);
