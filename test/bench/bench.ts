@@ -4,7 +4,8 @@
  */
 import { loadavg } from "node:os";
 import type { Plan, Window } from "./plan.js";
-import { FULL_SIZE, repairOnce } from "./repair/size.js";
+import { killOne } from "./repair/run.js";
+import { FULL_SIZE, measureOnce } from "./repair/size.js";
 import { familyOf, type Scenario, takes } from "./scenarios.js";
 import { type Measured, type Program, Running, unmeasured } from "./system-run.js";
 
@@ -107,7 +108,7 @@ async function runOnce(
   before: readonly Row[],
 ): Promise<Measured> {
   if (scenario.repair === true) {
-    const { p99RepairMs, p99BeforeMs, failed } = await repairOnce(FULL_SIZE, under, () => {});
+    const { p99RepairMs, p99BeforeMs, failed } = await measureOnce(killOne, FULL_SIZE, under, () => {});
     return { ...unmeasured(), p99Ms: p99RepairMs, p99BeforeMs, failed };
   }
   const window = { ...usual, warmupMs: scenario.warmupMs ?? usual.warmupMs };

@@ -77,7 +77,7 @@ export class Clients {
 
   /** Shards take turns, so that the writes are spread over time. */
   #startDue(): void {
-    const due = Math.floor((performance.now() - this.#startedMs) / this.#everyMs);
+    const due = Math.ceil((performance.now() - this.#startedMs) / this.#everyMs);
     for (; this.#started < due; this.#started += 1) {
       const shard = this.#shards[this.#started % this.#shards.length];
       if (shard === undefined) return;

@@ -4,8 +4,9 @@
  */
 import { tmpdir } from "node:os";
 import { command, positive, read } from "../../command.js";
-import type { RepairFigures } from "./run.js";
-import { FULL_SIZE, repairOnce } from "./size.js";
+import { type RestartFigures, restartAll } from "./restart.js";
+import { type Disturbance, killOne, type RepairFigures } from "./run.js";
+import { FULL_SIZE, measureOnce } from "./size.js";
 
 interface Flags {
   readonly hosts: number;
@@ -15,6 +16,7 @@ interface Flags {
   readonly writes: number;
   readonly seconds: number;
   readonly repeat: number;
+  readonly restart: boolean;
   readonly quick: boolean;
   readonly json: boolean;
 }
@@ -24,14 +26,14 @@ const QUICK = { hosts: 4, shards: 8, megabytes: 1, downAfter: 3, writes: 100, se
 /** rttMs 50 × electionTicks 10, the defaults of a host. */
 const ELECTION_TIMEOUT_MS = 500;
 
-interface Goal {
+interface Goal<Figures> {
   readonly name: string;
-  readonly of: (figures: RepairFigures) => number;
+  readonly of: (figures: Figures) => number;
   readonly unit: string;
   readonly max?: number;
 }
 
-const GOALS: readonly Goal[] = [
+const GOALS: readonly Goal<RepairFigures>[] = [
   { name: "masters know", of: (f) => f.detectedMs / 1_000, unit: "s" },
   { name: "all at strength, data caught up", of: (f) => f.repairedMs / 1_000, unit: "s", max: 30 },
   { name: "clients' p99 before", of: (f) => f.p99BeforeMs, unit: "ms" },
@@ -55,6 +57,14 @@ const GOALS: readonly Goal[] = [
   { name: "writes never acknowledged", of: (f) => f.failed, unit: "", max: 0 },
 ];
 
+const RESTART_GOALS: readonly Goal<RestartFigures>[] = [
+  { name: "all hosts restarted", of: (f) => f.restartedMs / 1_000, unit: "s" },
+  { name: "clients' p99 before", of: (f) => f.p99BeforeMs, unit: "ms" },
+  { name: "clients' p90 during the restarts", of: (f) => f.p90RestartMs, unit: "ms" },
+  { name: "clients' p99 during the restarts", of: (f) => f.p99RestartMs, unit: "ms" },
+  { name: "writes never acknowledged", of: (f) => f.failed, unit: "", max: 0 },
+];
+
 const flags = read<Flags>(
   command("bench:repair", "A host is killed: how long until all is repaired, and what clients notice")
     .option("--hosts <n>", "hosts, each its own process", positive, FULL.hosts)
@@ -69,6 +79,7 @@ const flags = read<Flags>(
       FULL.seconds,
     )
     .option("--repeat <n>", "deployments, one after the other; the medians count", positive, FULL.repeat)
+    .option("--restart", "restart all hosts one by one instead of killing one", false)
     .option("--quick", "a small one, under a minute; no goal is judged", false)
     .option("--json", "the last line is one JSON object", false),
   ({ hosts }) => (hosts < 4 ? "at least 4 hosts: three replicas need another place" : undefined),
@@ -76,21 +87,26 @@ const flags = read<Flags>(
 
 const size = flags.quick ? { ...flags, ...QUICK } : flags;
 const { hosts, shards, megabytes, downAfter, writes, repeat } = size;
-const runs: RepairFigures[] = [];
-for (let run = 1; run <= repeat; run++) {
-  const note = (text: string): void => void process.stderr.write(`${repeat === 1 ? "" : `${run}/${repeat} `}${text}\n`);
-  runs.push(await repairOnce(size, tmpdir(), note));
-}
+await (flags.restart ? report(restartAll, RESTART_GOALS) : report(killOne, GOALS));
 
-say(`${hosts} hosts, ${shards} shards × 3, ${megabytes} MB each, Down after ${downAfter} s; ${writes} writes/s`);
-for (const { name, of, unit, max } of GOALS) {
-  const values = runs.map(of).sort((a, b) => a - b);
-  const median = values[Math.floor(values.length / 2)] ?? Number.NaN;
-  const spread = repeat === 1 ? "" : ` (${values.map((value) => value.toFixed(2)).join(" ")})`;
-  const goal = flags.quick || max === undefined ? "" : `, goal ${max}: ${median <= max ? "met" : "MISSED"}`;
-  say(`${name.padEnd(40)} ${median.toFixed(2).padStart(9)} ${unit}${goal}${spread}`);
+async function report<Figures>(disturb: Disturbance<Figures>, goals: readonly Goal<Figures>[]): Promise<void> {
+  const runs: Figures[] = [];
+  for (let run = 1; run <= repeat; run++) {
+    const note = (text: string): void =>
+      void process.stderr.write(`${repeat === 1 ? "" : `${run}/${repeat} `}${text}\n`);
+    runs.push(await measureOnce(disturb, size, tmpdir(), note));
+  }
+
+  say(`${hosts} hosts, ${shards} shards × 3, ${megabytes} MB each, Down after ${downAfter} s; ${writes} writes/s`);
+  for (const { name, of, unit, max } of goals) {
+    const values = runs.map(of).sort((a, b) => a - b);
+    const median = values[Math.floor(values.length / 2)] ?? Number.NaN;
+    const spread = repeat === 1 ? "" : ` (${values.map((value) => value.toFixed(2)).join(" ")})`;
+    const goal = flags.quick || max === undefined ? "" : `, goal ${max}: ${median <= max ? "met" : "MISSED"}`;
+    say(`${name.padEnd(40)} ${median.toFixed(2).padStart(9)} ${unit}${goal}${spread}`);
+  }
+  if (flags.json) say(JSON.stringify({ hosts, shards, megabytes, downAfterMs: 1_000 * downAfter, writes, runs }));
 }
-if (flags.json) say(JSON.stringify({ hosts, shards, megabytes, downAfterMs: 1_000 * downAfter, writes, runs }));
 
 function say(text: string): void {
   process.stdout.write(`${text}\n`);

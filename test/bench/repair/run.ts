@@ -1,6 +1,6 @@
 /**
- * Measures one repair with real processes: masters, hosts with data, and clients. Kills the host that leads the most
- * shards.
+ * Sets up real processes: masters, hosts with data, and clients. Measures the repair after the host that leads the most
+ * shards is killed.
  */
 import type { Histogram } from "hdr-histogram-js";
 import { DemoCluster } from "../../../master/cli/demo/demo-cluster.js";
@@ -54,8 +54,12 @@ const LIMIT_MS = 600_000;
 /** Long, because every poll costs the hosts time. */
 const LOOK_MS = 200;
 
-export async function measureRepair(bench: RepairBench): Promise<RepairFigures> {
-  const cluster = new DemoCluster({ directory: bench.directory, downAfterMs: bench.downAfterMs });
+/** Disturbs a deployment whose clients have not started yet, and measures the effect. */
+export type Disturbance<Figures> = (bench: RepairBench, deployment: Deployment, clients: Clients) => Promise<Figures>;
+
+export async function measure<Figures>(bench: RepairBench, disturb: Disturbance<Figures>): Promise<Figures> {
+  const { directory, downAfterMs } = bench;
+  const cluster = new DemoCluster({ directory, downAfterMs, fixedHostPorts: true });
   const views = new HostViews();
   try {
     const infos = (): Promise<NodeHostInfo[]> => views.infos(cluster.liveHosts.map((host) => host.apiAddress));
@@ -70,7 +74,7 @@ export async function measureRepair(bench: RepairBench): Promise<RepairFigures> 
       bench.writesPerSecond,
     );
     try {
-      return await killOne(bench, deployment, clients);
+      return await disturb(bench, deployment, clients);
     } finally {
       await clients.stop();
       registry.close();
@@ -81,7 +85,7 @@ export async function measureRepair(bench: RepairBench): Promise<RepairFigures> 
   }
 }
 
-interface Deployment {
+export interface Deployment {
   readonly cluster: DemoCluster;
   /** Reports of all running hosts. */
   infos(): Promise<NodeHostInfo[]>;
@@ -103,7 +107,7 @@ async function startShards(bench: RepairBench, { cluster, infos }: Deployment): 
   return placed.map((voters, i) => ({ shardId: shardIds[i] ?? 0, addresses: leaderFirst(voters) }));
 }
 
-async function killOne(
+export async function killOne(
   { note, quietMs, writesPerSecond }: RepairBench,
   { cluster, infos }: Deployment,
   clients: Clients,
@@ -172,7 +176,7 @@ function atStrength(shardIds: readonly number[], infos: readonly NodeHostInfo[])
 }
 
 /** Resolves when every voter has applied at least what was committed when all shards had their voters again. */
-async function caughtUp(shardIds: readonly number[], infos: () => Promise<NodeHostInfo[]>): Promise<void> {
+export async function caughtUp(shardIds: readonly number[], infos: () => Promise<NodeHostInfo[]>): Promise<void> {
   const again = await until("all at strength again", async () => atStrength(shardIds, await infos()));
   const goals = again.map((voters) => Math.max(...voters.map(({ replica }) => replica.commit)));
   await until("all have the data", async () => {

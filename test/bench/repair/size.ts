@@ -1,18 +1,19 @@
-/** One repair of a given size, in the units of the command line and in a directory of its own. */
+/** One deployment of a given size, in the units of the command line and in a directory of its own. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { join } from "node:path";
-import { measureRepair, type RepairFigures } from "./run.js";
+import { type Disturbance, measure } from "./run.js";
 
 export const FULL_SIZE = { hosts: 5, shards: 64, megabytes: 10, downAfter: 5, writes: 128, seconds: 10 };
 
-export async function repairOnce(
+export async function measureOnce<Figures>(
+  disturb: Disturbance<Figures>,
   size: typeof FULL_SIZE,
   under: string,
   note: (text: string) => void,
-): Promise<RepairFigures> {
+): Promise<Figures> {
   const directory = await mkdtemp(join(under, "drumline-bench-repair-"));
   try {
-    return await measureRepair({
+    const bench = {
       hosts: size.hosts,
       shards: size.shards,
       bytesPerShard: 1e6 * size.megabytes,
@@ -21,7 +22,8 @@ export async function repairOnce(
       quietMs: 1_000 * size.seconds,
       directory,
       note,
-    });
+    };
+    return await measure(bench, disturb);
   } finally {
     await rm(directory, { recursive: true, force: true });
   }
