@@ -12,3 +12,9 @@ export function pushed<T>(list: readonly T[], item: T): readonly T[] {
   (list as T[]).push(item);
   return list;
 }
+
+/** Returns a copy with `item` at its end. For short lists that live long: `push` would reserve sixteen more slots. */
+export function appended<T>(list: readonly T[], item: T): T[] {
+  if (list.length === 0) return [item];
+  return list.length === 1 ? [list[0] as T, item] : list.concat([item]);
+}

@@ -83,6 +83,8 @@ export const LIMITS = {
    * Default for the snapshot bytes that a host may send per second, and the same for receiving. All streams together.
    */
   snapshotBytesPerSecond: 50_000_000,
+  /** For this long after its start a process gets leaderships only if no other can take them. */
+  coldProcessMs: 15_000,
   /** Maximum time between two syncs of an on-disk state machine. */
   machineSyncIntervalMs: 180_000,
   /** All replicas must apply the same session limits, so versions that run together must have the same values. */

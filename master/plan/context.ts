@@ -11,6 +11,8 @@ import type { PlanMemory, PlanView } from "./types.js";
 
 /** Prefix of the keys that `noteCool` writes. */
 const COOL = "cool.";
+/** From this size on, copying a shard takes longer than the membership changes of its repair. */
+const LARGE_BYTES = 4 * 1024 * 1024;
 
 export class PlanContext {
   readonly view: PlanView;
@@ -22,6 +24,8 @@ export class PlanContext {
   readonly #planned = new Map<HostId, number>();
   /** Number of open operations that add a replica to each host. */
   readonly #incoming = new Map<HostId, number>();
+  /** The repairs among them that copy a large shard. */
+  readonly #incomingLarge = new Map<HostId, number>();
   readonly #requests = new Map<HostId, number>();
   readonly #restarts = new Map<HostId, number>();
   readonly #steady = new Map<HostId, DataSetId | undefined>();
@@ -54,6 +58,7 @@ export class PlanContext {
     if (joins !== undefined) bump(this.#incoming, joins.hostId);
     if (operation.kind !== "move") {
       this.repairsOpen += 1;
+      if (joins !== undefined) this.noteCopy(operation, joins.hostId);
       return;
     }
     const leaves = targetOf(operation, "remove");
@@ -168,6 +173,15 @@ export class PlanContext {
     return this.host(hostId)?.state === "Stopping" ? "stopping" : undefined;
   }
 
+  /**
+   * True while the host's process is so new that its code is not optimised yet. It leads only if no other host can, and
+   * warms up as a follower. Hosts of version 0.1 report no uptime and count as warm.
+   */
+  isCold(hostId: HostId): boolean {
+    const uptimeMs = this.view.image.report(hostId)?.uptimeMs ?? 0;
+    return uptimeMs > 0 && uptimeMs < this.view.config.coldMs;
+  }
+
   /** Reason why an operator holds the shard; empty = it is not held. */
   holdOf(shard: ShardRecord): string {
     return shard.holdUntilMs > this.view.wallClockMs ? `held by an operator: ${shard.holdReason}` : "";
@@ -205,6 +219,20 @@ export class PlanContext {
 
   incoming(hostId: HostId): number {
     return this.#incoming.get(hostId) ?? 0;
+  }
+
+  incomingLarge(hostId: HostId): number {
+    return this.#incomingLarge.get(hostId) ?? 0;
+  }
+
+  /** False if the shard's leader reports no size. */
+  isLarge(shardId: ShardId): boolean {
+    return (this.view.image.leaderOf(shardId, this.fresh)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
+  }
+
+  /** Counts a repair that adds a replica to the host, if it copies a large shard. */
+  noteCopy({ shardId, kind }: Pick<Operation, "shardId" | "kind">, to: HostId): void {
+    if (kind !== "addWitness" && this.isLarge(shardId)) bump(this.#incomingLarge, to);
   }
 
   notePlaced(hostId: HostId): void {

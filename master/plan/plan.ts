@@ -258,7 +258,10 @@ function openWish(ctx: PlanContext, pass: ShardPass, statuses: Map<ShardId, Shar
   }
   ctx.repairsOpen += 1;
   const joins = built.steps.find((s) => s.kind === "join")?.targets[0];
-  if (joins !== undefined) ctx.noteIncoming(joins.hostId);
+  if (joins !== undefined) {
+    ctx.noteIncoming(joins.hostId);
+    ctx.noteCopy({ shardId: shard.shardId, kind: built.kind }, joins.hostId);
+  }
   settle({ doing: `opening ${built.kind}: ${wish.reason}` });
   const { lineage, configChangeIndex: cci } = facts.membership;
   const { shardId } = shard;

@@ -1,4 +1,5 @@
 /** Input and output types of the planner. They are values only; the planner keeps no state between calls. */
+import { LIMITS } from "../../shared/limits.js";
 import type { HostRequest, HostResult } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { ShardPlacement } from "../../shared/types/placement.js";
@@ -35,6 +36,8 @@ export interface PlanConfig {
    */
   readonly slowMs: number;
   readonly slowWellMs: number;
+  /** A host counts as cold for this long after its start; see `PlanContext.isCold`. */
+  readonly coldMs: number;
   /** A deleted shard is removed from shard 0 when no data of it has existed for this long. */
   readonly forgetMs: number;
 }
@@ -57,6 +60,7 @@ export function derivePlanConfig(timing: DetectTiming): PlanConfig {
     coolMs: Math.min(600_000, 2 * timing.downMs),
     slowMs: Math.min(60_000, 2 * timing.downMs),
     slowWellMs: Math.min(600_000, 6 * timing.downMs),
+    coldMs: Math.min(LIMITS.coldProcessMs, 2 * timing.downMs),
     forgetMs: Math.max(600_000, 2 * timing.downMs),
   };
 }

@@ -154,7 +154,7 @@ export class Calls {
     }
     const { request, replica } = this.#open("readIndex", shardId, options);
     if (replica === undefined) return request;
-    const isFresh = maxAgeMs > 0 && replica.reads.freshMs >= this.#env.now() - maxAgeMs;
+    const isFresh = maxAgeMs > 0 && replica.requestCounts.freshMs >= this.#env.now() - maxAgeMs;
     if (isFresh && replica.working) request.settle({ code: "completed", index: replica.rsm.applied });
     else refuse(request, replica.read(request));
     return request;

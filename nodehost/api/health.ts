@@ -38,16 +38,16 @@ export class Health {
     this.#set("drumline_leaders", "Replicas that lead", sum(leads));
     const faulty = sum(({ fault }) => Number(fault !== ""));
     this.#set("drumline_replicas_faulty", "Replicas that stopped because of a fault", faulty);
-    this.#set("drumline_replicas_resting", "Idle replicas at rest", this.#parts.engine.stats().resting);
+    this.#set("drumline_replicas_resting", "Idle replicas at rest", this.#parts.engine.hosts.resting);
     this.#set(
       "drumline_open_proposals",
       "Proposals not answered, at most",
-      sum(({ proposals }) => proposals.size),
+      sum(({ openProposals }) => openProposals),
     );
     this.#set(
       "drumline_open_reads",
       "Linearizable reads not answered",
-      sum(({ reads }) => reads.size),
+      sum(({ openReads }) => openReads),
     );
     this.#set("drumline_apply_lag_entries", "Entries committed and not applied", sum(applyLag));
     const memory = sum(({ raft }) => raft.memoryBytes);
@@ -110,7 +110,7 @@ const PER_REPLICA: readonly Series[] = [
   { name: "term", kind: "gauge", help: "Its term", of: ({ raft }) => raft.term },
   { name: "commit_index", kind: "gauge", help: "Its commit index", of: ({ raft }) => raft.commit },
   { name: "apply_lag_entries", kind: "gauge", help: "Entries committed and not applied", of: applyLag },
-  { name: "open_proposals", kind: "gauge", help: "Proposals not answered", of: ({ proposals }) => proposals.size },
+  { name: "open_proposals", kind: "gauge", help: "Proposals not answered", of: ({ openProposals }) => openProposals },
   {
     name: "campaign_launched_total",
     kind: "counter",
@@ -139,13 +139,13 @@ const PER_REPLICA: readonly Series[] = [
     name: "proposal_dropped_total",
     kind: "counter",
     help: "Proposals of this host that were certainly not appended",
-    of: ({ own }) => own.dropped.proposals,
+    of: ({ requestCounts }) => requestCounts.droppedProposals,
   },
   {
     name: "read_index_dropped_total",
     kind: "counter",
     help: "Read points of this host that were refused",
-    of: ({ own }) => own.dropped.reads,
+    of: ({ requestCounts }) => requestCounts.droppedReads,
   },
 ];
 

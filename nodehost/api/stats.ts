@@ -110,8 +110,8 @@ export function shardStats(replica: Replica, machineKind: MachineKind, nowMs: Ti
     leaseRemainingMs: Math.round(Math.min(Math.max(0, status.leaseUntilMs - nowMs), replica.electionTimeoutMs)),
     memoryBytes: status.memoryBytes,
     memoryLimited: status.memoryLimited,
-    openProposals: replica.proposals.size,
-    openReads: replica.reads.size,
+    openProposals: replica.openProposals,
+    openReads: replica.openReads,
     fault: replica.fault,
     waiting: replica.waiting,
     peers: status.peers.map((peer) => ({

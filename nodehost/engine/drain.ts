@@ -3,7 +3,7 @@
  * not for an election. A leader that cannot be moved in time steps down. From then on the replicas of this host avoid
  * leadership (`avoidLeadership` in nodehost/raft/timers.ts), until the drain ends.
  */
-import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+import type { ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import type { Replica } from "./replica.js";
 import { bestTarget } from "./requests/leader-transfer.js";
 import { RequestState } from "./requests/requests.js";
@@ -15,6 +15,8 @@ export interface DrainPorts {
   /** Times out the request at its deadline. */
   readonly watch: (request: RequestState) => void;
   readonly ready: (replica: Replica) => void;
+  /** Hosts that have just started. Their code is not optimised yet, so they would serve clients slowly. */
+  readonly cold: () => ReadonlySet<Target>;
 }
 
 /** Result for the leaderships of a host. */
@@ -43,7 +45,8 @@ export class Drain {
   /** Moves all leaderships away until `endMs`. If the caller aborts, the drain ends. */
   async begin(endMs: TimeMs, signal: AbortSignal | undefined): Promise<DrainResult> {
     if (signal?.aborted !== true) this.#avoidLeadership(true);
-    const result = await moveLeaders(this.#replicas.values(), { endMs, signal, given: new Map(), ports: this.#ports });
+    const move = { endMs, signal, given: new Map(), cold: this.#ports.cold(), ports: this.#ports };
+    const result = await moveLeaders(this.#replicas.values(), move);
     if (signal?.aborted === true) this.end();
     return result;
   }
@@ -95,15 +98,16 @@ interface Move {
   readonly signal: AbortSignal | undefined;
   /** Number of leaderships given to each host so far. */
   readonly given: Map<string, number>;
+  readonly cold: ReadonlySet<Target>;
   readonly ports: DrainPorts;
 }
 
 /** Tries one target after the other. Returns true if another replica leads. */
-async function moveOne(replica: Replica, { endMs, signal, given, ports }: Move): Promise<boolean> {
+async function moveOne(replica: Replica, { endMs, signal, given, cold, ports }: Move): Promise<boolean> {
   const tried = new Set<number>();
   while (leads(replica) && ports.now() < endMs && signal?.aborted !== true) {
     const status = replica.status();
-    const target = bestTarget(status, { tried, given });
+    const target = bestTarget(status, { tried, given, cold });
     if (target === undefined) return false;
     tried.add(target);
     const host = status.membership.voters.get(target) ?? "";

@@ -22,6 +22,7 @@ import { JobQueue } from "./job-queue.js";
 import { LeaderlessShards } from "./leaderless.js";
 import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShard } from "./ports.js";
 import { HostWatch } from "./quiesce/host-watch.js";
+import { Packing } from "./quiesce/packing.js";
 import { type ReloadableConfig, reload } from "./reload.js";
 import type { Replica, TurnPorts } from "./replica.js";
 import { LogQueries } from "./requests/log-query.js";
@@ -29,6 +30,7 @@ import { latencyMeters } from "./requests/request-latency.js";
 import { Sequences } from "./requests/request-sequences.js";
 import { expire, type RequestState } from "./requests/requests.js";
 import { ShardLocks } from "./shard-locks.js";
+import { ClientDelay } from "./snapshots/client-delay.js";
 import { RateLimit } from "./snapshots/rate-limit.js";
 import { takeSnapshot } from "./snapshots/snapshot-intake.js";
 import { StallWatch } from "./stall.js";
@@ -61,6 +63,7 @@ export class Engine {
   readonly #watched = new Set<RequestState>();
   readonly hosts: HostWatch;
   readonly #leaderless: LeaderlessShards;
+  readonly #packing = new Packing();
   readonly logQueries: LogQueries;
   readonly drain: Drain;
   #closed = false;
@@ -68,7 +71,8 @@ export class Engine {
 
   constructor(options: EngineOptions) {
     const { env, logDb, transport, snapshots, snapshotRates, incarnation, rttMs } = options;
-    this.#receiveRate = new RateLimit(env, snapshotRates.receiveBytesPerSecond);
+    const clients = new ClientDelay(env.now);
+    this.#receiveRate = new RateLimit(env, snapshotRates.receiveBytesPerSecond, clients);
     this.#options = options;
     this.#saves = new JobQueue(LIMITS.snapshotSavesBudget, env.now);
     this.logQueries = new LogQueries(logDb);
@@ -78,7 +82,8 @@ export class Engine {
     const ready = (replica: Replica): void => this.#turns.add(replica);
     this.hosts = new HostWatch(transport);
     this.#leaderless = new LeaderlessShards({ ...options, hosts: this.hosts });
-    this.drain = new Drain(this.#replicas, { now: env.now, ready, watch: (request) => this.watch(request) });
+    const cold = (): ReadonlySet<Target> => this.hosts.restartedSince(env.now() - LIMITS.coldProcessMs);
+    this.drain = new Drain(this.#replicas, { now: env.now, ready, cold, watch: (request) => this.watch(request) });
     const context: TurnContext = {
       now: env.now,
       wal: this.#wal,
@@ -99,13 +104,14 @@ export class Engine {
       beats: this.#turns.beats,
       hosts: this.hosts,
       leaderless: this.#leaderless,
-      sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond),
+      sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
+      restoreRate: new RateLimit(env, 0, clients),
       peers: options.peers,
       builder: new BlockBuilder(),
       sequences: new Sequences(),
       events: options.events ?? (() => {}),
       notifyCommit: options.notifyCommit,
-      latency: latencyMeters(env.metrics),
+      latency: latencyMeters(env.metrics, clients),
       draw: () => env.random.next(),
       lostMs: () => stall.lostMs,
       wait: (forMs) => this.pause(forMs),
@@ -202,7 +208,9 @@ export class Engine {
 
   /** Counts since the engine was created, and the number of quiesced replicas. */
   stats(): EngineStats {
-    return { ...this.#turns.counts, replicas: this.#replicas.size, resting: this.hosts.resting };
+    let packed = 0;
+    for (const replica of this.#replicas.values()) if (replica.packed) packed += 1;
+    return { ...this.#turns.counts, replicas: this.#replicas.size, resting: this.hosts.resting, packed };
   }
 
   /** Stops a replica. Its open requests end as `terminated`. Resolves when no part of the replica runs any more. */
@@ -216,7 +224,7 @@ export class Engine {
       this.#replicas.delete(shardId);
       this.#peers.ended(replica);
       replica.stop(new OpError("DL_ERR_SHARD_CLOSED", `shard ${shardId}`));
-      this.#ports.sequences.ended(replica, Math.max(replica.proposals.nextSequence, replica.reads.nextSequence));
+      this.#ports.sequences.ended(replica, replica.requestCounts.nextSequence);
       this.hosts.track(replica);
       await this.#wal.whenIdle();
       await replica.rsm.close();
@@ -434,6 +442,7 @@ export class Engine {
     this.#saves.check();
     this.#peers.tick(nowMs);
     this.#leaderless.tick(nowMs, this.#replicas.values());
+    this.#packing.tick(nowMs, this.#replicas.values());
     expire(this.#watched, nowMs);
     this.#turns.tick(nowMs);
     for (const replica of this.#slowDisk.check(this.#replicas.values(), nowMs)) this.#turns.add(replica);

@@ -73,6 +73,8 @@ export interface EngineStats {
   readonly replicas: number;
   /** Quiesced replicas: idle ones that need neither heartbeats nor timers. */
   readonly resting: number;
+  /** Those among them that have been idle for some seconds, and keep only a row of their state. */
+  readonly packed: number;
 }
 
 /** The parts of the engine that a replica and its own parts use. */
@@ -88,6 +90,7 @@ export interface ReplicaPorts {
   readonly hosts: HostWatch;
   readonly leaderless: LeaderlessShards;
   readonly sendRate: RateLimit;
+  readonly restoreRate: RateLimit;
   readonly peers: PeerMemory;
   /** One builder for all replicas. Every use is synchronous and leaves it empty. */
   readonly builder: BlockBuilder;

@@ -22,10 +22,9 @@ import { refusedFault } from "./identity/peer-memory.js";
 import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
 import type { ReplicaPorts } from "./ports.js";
 import { Watched, type WatchedReplica } from "./quiesce/host-book.js";
-import { LeaderRequests } from "./requests/leader-requests.js";
-import { ProposalBook, ReadBook } from "./requests/pending.js";
-import { formOf, ProposalQueue, witnessRefusal } from "./requests/proposal-queue.js";
-import { RequestTracker } from "./requests/request-tracker.js";
+import type { LeaderRequests } from "./requests/leader-requests.js";
+import { witnessRefusal } from "./requests/proposal-queue.js";
+import { NO_REQUESTS, type RequestCounts, RequestTracker } from "./requests/request-tracker.js";
 import type { RequestState } from "./requests/requests.js";
 import type { SnapshotOwner } from "./snapshots/snapshot-outbox.js";
 import { type RestoreOwner, Restorer } from "./snapshots/snapshot-restorer.js";
@@ -67,11 +66,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   readonly app: string;
   readonly raft: RaftCore;
   readonly rsm: ReplicaStateMachine;
-  readonly proposals: ProposalBook;
-  readonly reads: ReadBook;
-  readonly #leading: LeaderRequests;
   readonly snapshotter: Snapshotter;
-  readonly own: RequestTracker;
+  /** Undefined until the first request, and after `pack`. */
+  #requests: RequestTracker | undefined;
+  /** Valid while there is no tracker. */
+  #counts: RequestCounts;
   /** The replica is part of the next turn. */
   scheduled = false;
   armedSlot = UNARMED;
@@ -84,15 +83,15 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** Called when entries were applied, and when the replica ends. Undefined while nothing watches its state. */
   onStateChange: (() => void) | undefined;
   readonly #ports: TurnPorts;
-  readonly #queue: ProposalQueue;
   readonly #routes: Routes;
   /** Undefined when empty. Usually a step has only one message. */
   #inbox: Message[] | undefined;
   /** Reads or leader requests wait for the next step. Without them a step need not look at their queues. */
   #asked = false;
   readonly #applyLoop: ApplyLoop;
-  readonly #restorer: Restorer;
-  readonly #removalGrace: RemovalGrace;
+  /** Both are created on demand, because most replicas never need them. */
+  #restorer: Restorer | undefined;
+  #removalGrace: RemovalGrace | undefined;
   #stopped = false;
   #reportedApplied: Index;
 
@@ -104,21 +103,47 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.raft = parts.raft;
     this.rsm = parts.rsm;
     this.#ports = ports;
-    this.#restorer = new Restorer(parts.rsm, this);
     this.#applyLoop = new ApplyLoop(parts.rsm, this, ports);
-    this.#queue = new ProposalQueue(ports.builder, formOf(parts.config));
     this.#routes = new Routes(ports.send);
-    this.#removalGrace = new RemovalGrace(this, ports);
-    this.proposals = new ProposalBook(ports.sequences.first(this));
-    this.reads = new ReadBook(this.electionTimeoutMs, ports.sequences.first(this));
-    this.own = new RequestTracker(this, ports);
-    this.#leading = new LeaderRequests(this.shardId, ports.logger);
+    const nextSequence = ports.sequences.first(this);
+    this.#counts = nextSequence === NO_REQUESTS.nextSequence ? NO_REQUESTS : { ...NO_REQUESTS, nextSequence };
     this.#reportedApplied = parts.rsm.applied;
     this.snapshotter = new Snapshotter(this, ports, parts.snapshot);
   }
 
   get #name(): string {
     return `shard ${this.shardId} replica ${this.replicaId}`;
+  }
+
+  get #tracker(): RequestTracker {
+    this.#requests ??= new RequestTracker(this, this.#ports, this.#counts);
+    return this.#requests;
+  }
+
+  get #grace(): RemovalGrace {
+    this.#removalGrace ??= new RemovalGrace(this, this.#ports);
+    return this.#removalGrace;
+  }
+
+  get #restoring(): boolean {
+    return this.#restorer?.busy === true;
+  }
+
+  get requestCounts(): RequestCounts {
+    return this.#requests ?? this.#counts;
+  }
+
+  /** An upper bound; see `ProposalBook.size`. */
+  get openProposals(): number {
+    return this.#requests?.proposals.size ?? 0;
+  }
+
+  get openReads(): number {
+    return this.#requests?.reads.size ?? 0;
+  }
+
+  get packed(): boolean {
+    return this.#requests === undefined && this.raft.packed;
   }
 
   get working(): boolean {
@@ -149,7 +174,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** True if the replica takes part in the Raft protocol. It still does so for a while after its removal. */
   get #talking(): boolean {
-    return this.serving || this.#removalGrace.lingering;
+    return this.serving || this.#removalGrace?.lingering === true;
   }
 
   /**
@@ -169,6 +194,14 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** Adds this replica to the next turn. */
   ready(): void {
     this.#ports.ready(this);
+  }
+
+  /** Reduces a quiesced replica without open requests to a row of numbers. The next input restores what it needs. */
+  pack(): void {
+    if (this.scheduled || this.#requests?.idle === false || !this.raft.pack() || this.#requests === undefined) return;
+    const { nextSequence, droppedProposals, droppedReads, freshMs } = this.#requests;
+    this.#counts = { nextSequence, droppedProposals, droppedReads, freshMs };
+    this.#requests = undefined;
   }
 
   // Inputs: they only queue, and request a turn.
@@ -194,17 +227,18 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     session?: EntrySession,
   ): OpError | undefined {
     if (!this.serving) return this.whyNotWorking();
-    const refusal = witnessRefusal(this.config, type) ?? this.own.refusal(commands, this.#queue);
+    const tracker = this.#tracker;
+    const refusal = witnessRefusal(this.config, type) ?? tracker.refusal(commands);
     if (refusal !== undefined) return refusal;
-    this.#queue.add({ request, type, firstSequence: this.proposals.add(request), commands, session });
+    tracker.queue.add({ request, type, firstSequence: tracker.proposals.add(request), commands, session });
     this.ready();
     return undefined;
   }
 
   read(request: RequestState): OpError | undefined {
-    const refusal = this.serving ? this.own.readRefusal : this.whyNotWorking();
+    const refusal = this.serving ? this.#tracker.readRefusal : this.whyNotWorking();
     if (refusal !== undefined) return refusal;
-    this.reads.add(request);
+    this.#tracker.reads.add(request);
     this.#asked = true;
     this.ready();
     return undefined;
@@ -215,7 +249,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     if (!this.serving) return this.whyNotWorking();
     this.#asked = true;
     this.ready();
-    return add(this.#leading);
+    return add(this.#tracker.leading);
   }
 
   /** The condition in `hold` is met. The replica then listens for a whole election timeout before it campaigns. */
@@ -235,13 +269,13 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   /** Time at which `tick` next has something to do. */
   get deadlineMs(): TimeMs {
     const raftMs = this.#talking ? this.raft.deadlineMs : Number.POSITIVE_INFINITY;
-    return Math.min(raftMs, this.proposals.deadlineMs, this.reads.deadlineMs);
+    return this.#requests === undefined ? raftMs : Math.min(raftMs, this.#requests.deadlineMs);
   }
 
   /** Handles expired deadlines of requests and of the core. */
   tick(nowMs: TimeMs): void {
-    this.proposals.expire(nowMs);
-    if (this.reads.expire(nowMs)) this.#asked = true;
+    this.#requests?.proposals.expire(nowMs);
+    if (this.#requests?.reads.expire(nowMs) === true) this.#asked = true;
     const isDue = this.#talking && this.raft.deadlineMs <= nowMs;
     if (this.#asked || (isDue && this.#inbox !== undefined)) this.ready();
     else if (isDue) this.#ports.beats.tick(this, nowMs);
@@ -258,11 +292,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       this.#inbox = undefined;
       if (inbox !== undefined) for (const message of inbox) this.raft.receive(message, nowMs);
       this.#ports.beats.tickCore(this, nowMs);
-      if (this.#queue.waits) this.own.proposeAll(this.#queue, nowMs);
+      if (this.#requests?.queue.waits === true) this.#requests.proposeAll(nowMs);
       if (!this.#asked) return;
       this.#asked = false;
-      this.own.askRead(nowMs);
-      this.#leading.begin(this.raft, nowMs);
+      this.#tracker.askRead(nowMs);
+      this.#tracker.leading.begin(this.raft, nowMs);
     } catch (error) {
       this.fence(errorText(error));
     }
@@ -294,18 +328,18 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** Phase 3: applies entries for at most `budgetMs`. Returns true if more are waiting. */
   apply(budgetMs: number): boolean {
-    return this.working && !this.#restorer.busy && this.#applyLoop.run(budgetMs);
+    return this.working && !this.#restoring && this.#applyLoop.run(budgetMs);
   }
 
   // Results from the state machine (RsmSink).
 
   onResult(sequence: number, index: Index, result: Result): void {
-    this.own.answered(sequence);
-    this.proposals.arrive(sequence, index, result);
+    this.#requests?.answered(sequence);
+    this.#requests?.proposals.arrive(sequence, index, result);
   }
 
   onRejected(sequence: number, _index: Index, code: SessionRefusal): void {
-    this.proposals.refuse(sequence, code);
+    this.#requests?.proposals.refuse(sequence, code);
   }
 
   onConfigChange(
@@ -317,9 +351,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   ): void {
     if (!this.working) return;
     this.raft.configChangeApplied(index, membership, change);
-    if (this.own.isOwn(key)) {
-      if (refusal === undefined) this.proposals.arrive(key.sequence, index, { value: index });
-      else this.proposals.fail(key.sequence, "rejected", new OpError("DL_ERR_REJECTED", refusal));
+    if (this.#requests?.isOwn(key) === true) {
+      const { proposals } = this.#requests;
+      if (refusal === undefined) proposals.arrive(key.sequence, index, { value: index });
+      else proposals.fail(key.sequence, "rejected", new OpError("DL_ERR_REJECTED", refusal));
     }
     if (refusal !== undefined) return;
     this.#ports.events({ ...this.#event, type: "membershipChanged", configChangeIndex: index });
@@ -334,7 +369,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
    * keeps running.
    */
   fence(why: string, code: ErrorCode = "DL_ERR_REPLICA_FENCED"): void {
-    this.#removalGrace.end();
+    this.#removalGrace?.end();
     if (!this.working) return;
     this.#ports.logger.error({ shardId: this.shardId, replicaId: this.replicaId, code, why }, "replica fenced");
     this.#endAs(code === "DL_ERR_REPLICA_FENCED" ? `fenced: ${why}` : refusedFault({ code, detail: why }), code);
@@ -342,14 +377,14 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** This replica has applied its own removal. It serves no more requests, but answers its peers for a while. */
   #leave(): void {
-    this.#removalGrace.linger(this.electionTimeoutMs);
+    this.#grace.linger(this.electionTimeoutMs);
     this.#endAs("removed", FENCE_CODES.removed);
   }
 
   /** Ends all activity. Every open request ends as `terminated`. */
   stop(error: OpError): void {
     this.#stopped = true;
-    this.#removalGrace.end();
+    this.#removalGrace?.end();
     this.#failAll(error);
     this.snapshotter.cancel();
   }
@@ -365,10 +400,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   #failAll(error: OpError): void {
     this.#inbox = undefined;
-    this.#queue.clear();
-    this.proposals.failAll("terminated", error);
-    this.reads.failAll("terminated", error);
-    this.#leading.failAll("terminated", error);
+    this.#requests?.terminateAll(error);
     this.onStateChange?.();
   }
 
@@ -394,21 +426,25 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   #perform(out: Output): void {
     if (out.update !== undefined) this.#persist(out.update);
-    if (out.restore !== undefined) this.#restorer.begin(out.restore);
+    if (out.restore !== undefined) {
+      this.#restorer ??= new Restorer(this.rsm, this);
+      this.#restorer.begin(out.restore);
+    }
     this.#routes.send(this.raft.membership, out.messages);
     if (out.committed.length > 0 && this.working) {
-      this.own.committed(out.committed);
+      this.#requests?.committed(out.committed);
       this.rsm.enqueue(out.committed);
     }
-    if (out.readStates.length > 0) this.own.confirm(out.readStates, this.rsm.applied);
-    for (const dropped of out.dropped) this.own.drop(dropped);
-    this.#leading.ended(out);
+    if (out.readStates.length > 0) this.#requests?.confirm(out.readStates, this.rsm.applied);
+    for (const dropped of out.dropped) this.#tracker.drop(dropped);
+    // The tracker also logs the promotions that nobody requested.
+    if (out.transfer !== undefined || out.promotions.length > 0) this.#tracker.leading.ended(out);
     for (const request of out.snapshotRequests) this.snapshotter.send(request);
     if (out.leader !== undefined && this.working) {
       this.#ports.events({ ...this.#event, ...out.leader, type: "leaderUpdated" });
     }
     if (out.removed === undefined || !this.working) return;
-    this.#removalGrace.fence(out.removed);
+    this.#grace.fence(out.removed);
     this.#endAs(out.removed, FENCE_CODES[out.removed]);
   }
 
@@ -430,11 +466,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   onRestored(meta: SnapshotMeta): void {
     if (!this.working) return;
     this.#reportedApplied = this.rsm.applied;
-    this.own.skipped();
+    this.#requests?.skipped();
     this.raft.restored(meta);
     this.#ports.membersChanged(this, undefined);
     this.snapshotter.installed(meta);
-    this.reads.release(this.rsm.applied);
+    this.#requests?.reads.release(this.rsm.applied);
     this.onStateChange?.();
     this.ready();
   }
@@ -445,11 +481,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   onApplied(): void {
     const { applied } = this.rsm;
-    if (!this.working || applied <= this.#reportedApplied || this.#restorer.busy) return;
+    if (!this.working || applied <= this.#reportedApplied || this.#restoring) return;
     this.#reportedApplied = applied;
-    this.own.applied(this.rsm.appliedTerm);
+    this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
-    this.reads.release(applied);
+    this.#requests?.reads.release(applied);
     this.snapshotter.applied(applied);
     this.onStateChange?.();
     this.#readyForOutput();

@@ -181,6 +181,7 @@ function makeRsm(spec: MadeSpec, found: RecoveredReplica, ports: ReplicaPorts, s
     machine,
     store,
     wait,
+    pace: ports.restoreRate,
     noRoom: spec.noRoom,
     snapshotCompression,
   });

@@ -6,6 +6,7 @@
  * Invariants: ranges are sorted, disjoint and within [first, last]. In a running host they cover [first, last]
  * completely. During recovery there may be holes from missing segments, which `hole` finds at the end.
  */
+import { appended } from "../../shared/lazy-list.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 
 /** Entries [first, last] of one stored block, all of the same term. ReplicaLog clips it in place. */
@@ -67,7 +68,9 @@ export class ReplicaLog<R extends LogRange> {
   /** Adds the next block, after removing all entries from its first index on. */
   append(range: R): void {
     if (range.first <= this.#last) this.truncate(range.first);
-    this.#ranges.push(range);
+    // The logs of idle replicas often have only their first two blocks.
+    if (this.#ranges.length < 2) this.#ranges = appended(this.#ranges, range);
+    else this.#ranges.push(range);
     this.#last = range.last;
   }
 

@@ -34,11 +34,16 @@ export function setMembership(s: RaftState, membership: Membership): void {
   if (!wasVoter && s.isVoter) armElection(s);
 }
 
-/** Updates all state that is derived from the membership. */
-export function refreshMembership(s: RaftState): void {
+export function deriveFromMembership(s: RaftState): void {
   const { membership } = s;
   s.isVoter = membership.voters.has(s.id);
   s.voterIds = [...membership.voters.keys(), ...membership.witnesses.keys()];
+}
+
+/** Updates all state that depends on the membership. */
+export function refreshMembership(s: RaftState): void {
+  const { membership } = s;
+  deriveFromMembership(s);
   s.lineage = Math.max(s.lineage, membership.lineage);
   for (const id of s.joining) if (!membership.nonVotings.has(id)) s.joining.delete(id);
   if (membership.removed.has(s.id)) s.removed ??= "removed";

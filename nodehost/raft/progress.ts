@@ -4,6 +4,7 @@
  * that reaches its limit.
  */
 import type { Index, ReplicaId, TimeMs } from "../../shared/types/ids.js";
+import type { PeerStatus } from "./types.js";
 
 interface Sent {
   readonly lastIndex: Index;
@@ -103,6 +104,11 @@ export class Progress {
   /** Last contact with the peer or its host. */
   get contactMs(): TimeMs {
     return Math.max(this.lastContactMs, this.hostHeardMs);
+  }
+
+  status(active: boolean): PeerStatus {
+    const { id: replicaId, match, next, state, contactMs: lastContactMs } = this;
+    return { replicaId, match, next, state, active, lastContactMs };
   }
 
   becomeProbe(next: Index): void {

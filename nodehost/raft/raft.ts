@@ -21,8 +21,9 @@ import { heardAtRest, leaderGone, quiesce, wake, wakeForRequest } from "./quiesc
 import { localRead } from "./readindex.js";
 import { mayWait, releaseEntries } from "./replication.js";
 import { armElection, canCampaign } from "./roles.js";
+import { canPack, pack, type RaftRow, statusOfRow, unpack } from "./row.js";
 import { snapshotCreated, snapshotSent } from "./snapshots.js";
-import { RaftState } from "./state.js";
+import { logAtStart, RaftState } from "./state.js";
 import { avoidLeadership, deadlineMs, excuse, reconfigure, stepDown, tick } from "./timers.js";
 import { beginTransfer } from "./transfer.js";
 import type {
@@ -41,60 +42,69 @@ import type {
 } from "./types.js";
 
 export class Raft implements RaftCore {
-  readonly #s: RaftState;
+  /** Inputs use `#s`, which unpacks a row. Queries leave it packed. */
+  #kept: RaftState | RaftRow;
 
   constructor(deps: RaftDeps) {
-    const s = new RaftState(deps);
-    this.#s = s;
+    const s = new RaftState(deps, logAtStart(deps));
+    this.#kept = s;
     refreshMembership(s);
     s.log.commitEarlierConfigs();
     armElection(s);
   }
 
+  get #s(): RaftState {
+    if (this.#kept.packed) this.#kept = unpack(this.#kept);
+    return this.#kept;
+  }
+
   get deadlineMs(): TimeMs {
-    return deadlineMs(this.#s);
+    return this.#kept.packed ? Number.POSITIVE_INFINITY : deadlineMs(this.#kept);
   }
   get role(): RaftRole {
-    return this.#s.role;
+    return this.#kept.role;
   }
   get term(): Term {
-    return this.#s.term;
+    return this.#kept.term;
   }
   get leaderId(): ReplicaId {
-    return this.#s.leaderId;
+    return this.#kept.leaderId;
   }
   get leaderContactMs(): TimeMs {
-    return this.#s.leaderContactMs;
+    return this.#kept.leaderContactMs;
   }
   get commit(): Index {
-    return this.#s.log.commit;
+    return this.#kept.packed ? this.#kept.last : this.#kept.log.commit;
   }
   get applied(): Index {
-    return this.#s.log.applied;
+    return this.#kept.packed ? this.#kept.last : this.#kept.log.applied;
   }
   get last(): Index {
-    return this.#s.log.last;
+    return this.#kept.packed ? this.#kept.last : this.#kept.log.last;
   }
   get memoryBytes(): number {
-    return this.#s.log.busyBytes;
+    return this.#kept.packed ? 0 : this.#kept.log.busyBytes;
   }
   get leaseUntilMs(): TimeMs {
-    return leaseUntilMs(this.#s);
+    return this.#kept.packed ? this.#kept.leaseUntilMs : leaseUntilMs(this.#kept);
   }
   get promisedUntilMs(): TimeMs {
-    return this.#s.promisedUntilMs;
+    return this.#kept.promisedUntilMs;
   }
   get membership(): Membership {
-    return this.#s.membership;
+    return this.#kept.membership;
   }
   get counters(): Readonly<Counters> {
-    return this.#s.counters;
+    return this.#kept.counters;
   }
   get quiesced(): boolean {
-    return this.#s.quiesced;
+    return this.#kept.packed || this.#kept.quiesced;
+  }
+  get packed(): boolean {
+    return this.#kept.packed;
   }
   get hasOutput(): boolean {
-    return hasOutput(this.#s);
+    return !this.#kept.packed && hasOutput(this.#kept);
   }
 
   tick(nowMs: TimeMs): void {
@@ -214,6 +224,11 @@ export class Raft implements RaftCore {
     heardAtRest(this.#s, member, atMs);
   }
 
+  pack(): boolean {
+    if (!this.#kept.packed && canPack(this.#kept)) this.#kept = pack(this.#kept);
+    return this.#kept.packed;
+  }
+
   takeOutput(): Output {
     return takeOutput(this.#s);
   }
@@ -224,16 +239,12 @@ export class Raft implements RaftCore {
 
   /** One object literal without spreads, because callers ask for the status often. */
   status(): RaftStatus {
-    const s = this.#s;
+    const s = this.#kept;
+    if (s.packed) return statusOfRow(s);
     const { log } = s;
     const activeSinceMs = s.nowMs - s.config.electionTimeoutMs;
     const peers: PeerStatus[] = [];
-    for (const peer of s.peers.values()) {
-      const { id, match, next, state } = peer;
-      const { contactMs: lastContactMs } = peer;
-      const active = s.quiesced || lastContactMs >= activeSinceMs;
-      peers.push({ replicaId: id, match, next, state, active, lastContactMs });
-    }
+    for (const peer of s.peers.values()) peers.push(peer.status(s.quiesced || peer.contactMs >= activeSinceMs));
     return {
       shardId: s.shardId,
       replicaId: s.id,
@@ -262,12 +273,16 @@ export class Raft implements RaftCore {
 
   /** Internal state for invariant checks and tests. The engine must not use it. */
   inspect(): Inspection {
-    return inspect(this.#s);
+    return inspect(this.#inspected);
   }
 
   /** For tests only; see invariants.ts. */
   fingerprint(): string {
-    return fingerprint(this.#s);
+    return fingerprint(this.#inspected);
+  }
+
+  get #inspected(): RaftState {
+    return this.#kept.packed ? unpack(this.#kept) : this.#kept;
   }
 
   /** For inputs that end quiescence. */
@@ -278,7 +293,8 @@ export class Raft implements RaftCore {
 
   /** Keeps `nowMs` from going backwards. */
   #advance(nowMs: TimeMs): void {
-    if (nowMs > this.#s.nowMs) this.#s.nowMs = nowMs;
-    excuse(this.#s);
+    const s = this.#s;
+    if (nowMs > s.nowMs) s.nowMs = nowMs;
+    excuse(s);
   }
 }

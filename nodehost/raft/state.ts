@@ -71,7 +71,12 @@ export interface Promotion {
   gaveUp: boolean;
 }
 
+/** As `RaftDeps`, for a state that is given its log. */
+type StateDeps = Omit<RaftDeps, "start"> & { readonly start: Pick<RaftStart, "hardState" | "membership" | "snapshot"> };
+
 export class RaftState {
+  /** Tells the state from its row (row.ts), which must cover every field below. */
+  readonly packed = false;
   /** Only `reconfigure` replaces it. */
   config: RaftConfig;
   readonly shardId: ShardId;
@@ -83,7 +88,7 @@ export class RaftState {
   excusedMs: number;
   readonly crc32: Crc32;
   readonly log: RaftLog;
-  readonly counters: Counters = {
+  counters: Counters = {
     campaignsLaunched: 0,
     campaignsSkipped: 0,
     replicationsRejected: 0,
@@ -184,7 +189,7 @@ export class RaftState {
   readonly joining = new Set<ReplicaId>();
   /** On a leader: number of the newest lease request, and the send times of the recent ones. */
   leaseRound = 0;
-  readonly leaseAsked = new LazyMap<number, TimeMs>();
+  leaseAsked = new LazyMap<number, TimeMs>();
   /** On a leader: no lease in this term, because TimeoutNow was sent to a member. */
   leaseBarred = false;
   /** On a voter: grants no vote before this time. */
@@ -219,7 +224,7 @@ export class RaftState {
     promotions: NONE,
   };
 
-  constructor(deps: RaftDeps) {
+  constructor(deps: StateDeps, log: RaftLog) {
     const { config, start } = deps;
     this.config = config;
     this.shardId = config.shardId;
@@ -243,16 +248,7 @@ export class RaftState {
     this.membership = start.membership;
     this.lineage = start.membership.lineage;
     this.snapshot = start.snapshot;
-    this.log = new RaftLog({
-      first: start.first,
-      precedingTerm: start.precedingTerm,
-      last: start.last,
-      applied: start.applied,
-      commit: Math.max(start.hardState.commit, start.held),
-      blocks: start.blocks,
-      blocksPrecedingTerm: appliedTerm(start),
-      cacheBytesMax: config.cacheBytesMax,
-    });
+    this.log = log;
   }
 
   get busyBytesMax(): number {
@@ -269,6 +265,19 @@ export class RaftState {
     assert(index <= this.log.last, "the disk may still hold what was removed from the log");
     return this.log.term(index) ?? this.reader.term(index);
   }
+}
+
+export function logAtStart({ config, start }: RaftDeps): RaftLog {
+  return new RaftLog({
+    first: start.first,
+    precedingTerm: start.precedingTerm,
+    last: start.last,
+    applied: start.applied,
+    commit: Math.max(start.hardState.commit, start.held),
+    blocks: start.blocks,
+    blocksPrecedingTerm: appliedTerm(start),
+    cacheBytesMax: config.cacheBytesMax,
+  });
 }
 
 function appliedTerm({ applied, snapshot, first, precedingTerm }: RaftStart): Term {

@@ -374,6 +374,8 @@ export interface RaftCore {
    * calls `wake` when it is in doubt about one.
    */
   readonly quiesced: boolean;
+  /** The state is packed into a row; see `pack`. */
+  readonly packed: boolean;
   /** True if `takeOutput` has something to return. Occasionally true although the output is then empty. */
   readonly hasOutput: boolean;
   tick(nowMs: TimeMs): void;
@@ -437,6 +439,11 @@ export interface RaftCore {
    * replica. Does nothing to a replica that is not quiesced.
    */
   heardAtRest(member: ReplicaId, atMs: TimeMs): void;
+  /**
+   * Packs the state of a quiesced replica into a row, to save memory. Returns false while it has anything left to do.
+   * The next input unpacks it, queries do not.
+   */
+  pack(): boolean;
   /** Gives up leadership or candidacy: the replica becomes a follower without a leader. */
   stepDown(nowMs: TimeMs): void;
   /** With `on`, this replica campaigns only if no other member wins an election (`avoidLeadership` in timers.ts). */

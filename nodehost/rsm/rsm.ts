@@ -39,6 +39,8 @@ import {
 const DISK_FULL_RETRY_MS = 1_000;
 
 type SaveCall = Parameters<SnapshotStore["create"]>[1];
+/** Empty at the start of a replica, which neither retries nor gives way. */
+type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
 
 export class Rsm implements ReplicaStateMachine {
   enqueuedBytes = 0;
@@ -99,7 +101,7 @@ export class Rsm implements ReplicaStateMachine {
       const failure = this.#applier.fail(0, `the machine cannot be opened: ${errorText(error)}`);
       throw isOpError(error) ? error : failure;
     }
-    if (found.snapshot !== undefined) await this.#restore(found.snapshot, signal, undefined);
+    if (found.snapshot !== undefined) await this.#restore(found.snapshot, signal, {});
   }
 
   enqueue(blocks: readonly EntryBlock[]): void {
@@ -165,10 +167,10 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   restore(meta: SnapshotMeta, signal: AbortSignal): Promise<void> {
-    return this.#restore(meta, signal, this.#options.wait);
+    return this.#restore(meta, signal, this.#options);
   }
 
-  async #restore(meta: SnapshotMeta, signal: AbortSignal, wait: RsmOptions["wait"]): Promise<void> {
+  async #restore(meta: SnapshotMeta, signal: AbortSignal, how: RestoreOptions): Promise<void> {
     this.#refuseIfDown();
     assert(meta.index >= this.applied, `restore of ${meta.index} below applied ${this.applied}`); // P32
     assert(!this.#restoring, "two restores at once");
@@ -182,7 +184,7 @@ export class Rsm implements ReplicaStateMachine {
         await this.#settled();
         await this.#disk?.settled();
         this.#refuseIfDown();
-        await this.#recover(meta, job.signal, wait);
+        await this.#recover(meta, job.signal, how);
       } finally {
         this.#restoring = false;
         release();
@@ -360,10 +362,11 @@ export class Rsm implements ReplicaStateMachine {
     return disk === undefined ? undefined : { machineIndex: disk.checkpointIndex(this.applied), shrunk };
   }
 
-  async #recover(meta: SnapshotMeta, signal: AbortSignal, wait: RsmOptions["wait"]): Promise<void> {
+  async #recover(meta: SnapshotMeta, signal: AbortSignal, how: RestoreOptions): Promise<void> {
+    const { wait, pace } = how;
     for (;;) {
       try {
-        await this.#recoverOnce(meta, signal);
+        await this.#recoverOnce(meta, signal, pace);
         break;
       } catch (error) {
         if (wait === undefined || !(await saysNoRoom(error))) {
@@ -379,13 +382,14 @@ export class Rsm implements ReplicaStateMachine {
     this.#snapshotIndex = meta.index;
   }
 
-  async #recoverOnce(meta: SnapshotMeta, signal: AbortSignal): Promise<void> {
+  async #recoverOnce(meta: SnapshotMeta, signal: AbortSignal, pace: RsmOptions["pace"]): Promise<void> {
     const { machine: owned, store } = this.#options;
     let sessions: Uint8Array = new Uint8Array(0);
     const onSessions = (area: Uint8Array): void => {
       sessions = area;
     };
-    const source = new GuardedSource(store.load(meta, onSessions));
+    const stored = store.load(meta, onSessions);
+    const source = new GuardedSource(pace?.paced(stored) ?? stored);
     try {
       signal.throwIfAborted();
       if (owned.kind === "onDisk") await this.#disk?.recover(meta, source, signal);

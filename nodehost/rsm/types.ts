@@ -63,6 +63,8 @@ export interface RsmOptions {
   readonly store: SnapshotStore;
   readonly crc32: Crc32;
   readonly now: () => TimeMs;
+  /** Slows down the reading of a snapshot in `restore`. */
+  readonly pace?: { paced(chunks: SnapshotSource): SnapshotSource } | undefined;
   /** Resolves after `forMs`. Used to retry a restore that found the disk full; without it, a restore is tried once. */
   readonly wait?: (forMs: TimeMs) => Promise<void>;
   /**

@@ -73,7 +73,12 @@ test(`${SHARDS} idle shards cost nothing; those of a dead host have new leaders 
   await start(cluster);
   await world.when("all rest", () => statsOf(cluster).every(({ resting }) => resting === SHARDS), 20_000);
   await world.run(1_000);
-  t.diagnostic(`${Math.round((heapBytes() - emptyBytes) / 3 / SHARDS)} bytes of heap per idle replica`);
+  const perReplica = (): number => Math.round((heapBytes() - emptyBytes) / 3 / SHARDS);
+  const quiescedBytes = perReplica();
+  await world.when("all are packed", () => statsOf(cluster).every(({ packed }) => packed === SHARDS), 20_000);
+  const packedBytes = perReplica();
+  t.diagnostic(`${quiescedBytes} bytes of heap per quiesced replica, ${packedBytes} per packed one`);
+  assert.ok(packedBytes < quiescedBytes - 1_000, `${packedBytes} bytes, ${quiescedBytes} before packing`);
 
   const seconds = 60;
   const before = statsOf(cluster);

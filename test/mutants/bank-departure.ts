@@ -43,7 +43,7 @@ export const DEPARTURE: readonly Mutant[] = [
   {
     id: "fence-not-durable",
     file: "nodehost/engine/replica.ts",
-    find: "    this.#removalGrace.fence(out.removed);\n",
+    find: "    this.#grace.fence(out.removed);\n",
     replace: "",
     invariant: "a replica that learned that it is removed or superseded starts again after a restart",
     quick: false,

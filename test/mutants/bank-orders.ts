@@ -100,8 +100,8 @@ export const ORDERS: readonly Mutant[] = [
   {
     id: "change-answers-for-earlier-start",
     file: "nodehost/engine/replica.ts",
-    find: "    if (this.own.isOwn(key)) {\n",
-    replace: "    if (key.replicaId === this.replicaId) {\n",
+    find: "    if (this.#requests?.isOwn(key) === true) {\n",
+    replace: "    if (this.#requests !== undefined && key.replicaId === this.replicaId) {\n",
     invariant: "a membership change of an earlier start completes a request of this one (P57)",
     quick: false,
     unseen: "the change would have to meet the request of a later start that bears the same number",

@@ -65,6 +65,7 @@ export class WorldHost {
   readonly done = new Map<string, HostResult>();
   highestTerm = 0;
   diedMs = -1e9;
+  startedMs = -1e9;
   /** Number of requests that are refused as busy before one is executed. */
   refuseNext = 0;
 
@@ -89,6 +90,8 @@ export interface WorldShard {
   readonly heardMs: Map<ReplicaId, number>;
   /** Reported by its leader; undefined: its host does not measure it. */
   writesPerSecond?: number;
+  /** Reported with the load; default 1,000. */
+  sizeBytes?: number;
 }
 
 export class WorldModel {
@@ -365,6 +368,7 @@ export class WorldModel {
       controlLevel: CONTROL_LEVEL,
       version: "0.2.0",
       featureLevel: 2,
+      uptimeMs: this.nowMs - host.startedMs,
       load: { ...host.disk, replicas: clusterInfo.length, leaders: clusterInfo.filter((c) => c.isLeader).length },
     };
   }
@@ -417,7 +421,9 @@ export class WorldModel {
       fault: replica.fault,
       stateHash: "",
       waiting: replica.waiting,
-      ...(isLeader && shard.writesPerSecond !== undefined ? { load: loadOf(shard.writesPerSecond) } : {}),
+      ...(isLeader && shard.writesPerSecond !== undefined
+        ? { load: loadOf(shard.writesPerSecond, shard.sizeBytes) }
+        : {}),
       ...(replica.match === 0 ? {} : { logEnd: { index: replica.match, term: shard?.term ?? 0 } }),
     };
   }
@@ -458,8 +464,8 @@ export class WorldModel {
   }
 }
 
-function loadOf(writesPerSecond: number): ShardLoad {
-  return { writesPerSecond, readsPerSecond: 0, bytesPerSecond: 100 * writesPerSecond, sizeBytes: 1_000 };
+function loadOf(writesPerSecond: number, sizeBytes = 1_000): ShardLoad {
+  return { writesPerSecond, readsPerSecond: 0, bytesPerSecond: 100 * writesPerSecond, sizeBytes };
 }
 
 type GoOnAlone = Extract<HostAction, { readonly kind: "goOnAlone" }>;

@@ -121,6 +121,7 @@ export class World extends WorldModel {
   start(i: number, wiped = false): void {
     const host = this.host(i);
     host.up = true;
+    host.startedMs = this.nowMs;
     host.stopping = false;
     host.sequence = 0;
     host.done.clear();

@@ -64,6 +64,7 @@ export type Candidate = ShardFacts["voters"][number];
 
 export function candidates({ ctx, counts }: Round, facts: ShardFacts): Candidate[] {
   return facts.voters.filter((m) => {
+    if (ctx.isCold(m.hostId)) return false;
     return m.live && m.hostId !== facts.leader?.hostId && counts.has(m.hostId) && ctx.host(m.hostId)?.state === "Up";
   });
 }

@@ -11,6 +11,7 @@ import type { PlannedAction } from "../types.js";
 import { isFaster } from "./slow-hosts.js";
 
 const SLOW_WEIGHT = 1e9;
+const COLD_WEIGHT = 1e6;
 
 export function leaderMoves(ctx: PlanContext, facts: ShardFacts): Housekeeping {
   const { leader } = facts;
@@ -59,6 +60,10 @@ export function handOver(
   return { actions: action === undefined ? [] : [action], doing: [text], waiting: [] };
 }
 
+export function hasSuccessor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) => boolean): boolean {
+  return successor(ctx, facts, (to) => to !== facts.leader?.hostId && fits(to)) !== undefined;
+}
+
 function choiceKey(facts: ShardFacts, m: MemberFacts): string {
   return `leads.${facts.shard.shardId}.${m.replicaId}`;
 }
@@ -72,8 +77,9 @@ function successor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) =
     const state = ctx.host(m.hostId)?.state;
     if (state !== "Up" && state !== "Restarted") continue;
     if (ctx.remembers(choiceKey(facts, m))) return m;
-    // A slow host is the last choice, but better than a host that is taken out of use.
-    const leaders = ctx.leaders(m.hostId) + (ctx.slow.hosts.has(m.hostId) ? SLOW_WEIGHT : 0);
+    // A cold host is a bad choice and a slow one the last, but both are better than a host that is taken out of use.
+    const handicap = (ctx.slow.hosts.has(m.hostId) ? SLOW_WEIGHT : 0) + (ctx.isCold(m.hostId) ? COLD_WEIGHT : 0);
+    const leaders = ctx.leaders(m.hostId) + handicap;
     if (best !== undefined && leaders >= bestLeaders) continue;
     best = m;
     bestLeaders = leaders;

@@ -35,6 +35,8 @@ export type Placement =
 /** With more than `MANY_HOSTS` hosts, `ASKED_FIRST` random ones are checked first. */
 const MANY_HOSTS = 256;
 const ASKED_FIRST = 32;
+/** Share of a host's limit of incoming repairs that large shards may use. */
+const LARGE_PART = 1 / 4;
 
 /** Chooses one host for one new replica. */
 export function placeReplica(ctx: PlanContext, wish: PlacementWish): Placement {
@@ -107,8 +109,17 @@ export function whyNot(ctx: PlanContext, host: HostRecord, wish: PlacementWish):
   if (unfit !== undefined) return unfit;
   // Checked last because it is temporary: a permanent reason explains more.
   if (isTaken) return CLEARING;
-  if (wish.limited && ctx.incoming(host.hostId) >= ctx.view.db.limits.repairsPerHostMax) return BUSY;
-  return undefined;
+  return wish.limited && isBusy(ctx, host.hostId, wish) ? BUSY : undefined;
+}
+
+/**
+ * Copies to a host share its bandwidth, so more large ones at once would end no sooner. They would all end together,
+ * and their restores would stall the host's clients.
+ */
+function isBusy(ctx: PlanContext, hostId: HostId, { shardId, role }: PlacementWish): boolean {
+  const { repairsPerHostMax } = ctx.view.db.limits;
+  if (ctx.incoming(hostId) >= repairsPerHostMax) return true;
+  return ctx.incomingLarge(hostId) >= repairsPerHostMax * LARGE_PART && role !== "witness" && ctx.isLarge(shardId);
 }
 
 /** True if the host is alive and its data of the shard belongs to no member. housekeeping.ts will remove that data. */

@@ -6,11 +6,11 @@
 
 import { copyLeftMs, copyText } from "../../../shared/codec/size-text.js";
 import type { HostAction } from "../../../shared/types/control.js";
-import type { ReplicaId } from "../../../shared/types/ids.js";
+import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import { type Operation, type OperationStep, type ReplicaPlace, targetOf } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
-import { handOver } from "../balance/leader-transfers.js";
+import { handOver, hasSuccessor } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts, ShardFacts } from "../shard-status.js";
 import { advance, backoffMs, finish, requestTo, stepRequestId } from "./host-requests.js";
@@ -266,6 +266,22 @@ function handOverFirst(going: Going, leader: LeaderClaim, replicaId: ReplicaId):
   return actions.length === 0 ? undefined : { actions, doing, waiting: "the leadership is handed over first" };
 }
 
+/**
+ * The leader sends the copy, and a new leader would begin it again. So before a large copy the leadership leaves a host
+ * that is taken out of use or slow. After some time the copy begins anyway.
+ */
+function handOverBeforeCopy({ ctx, facts, operation, doing }: Going): Outcome | undefined {
+  const from = facts.leader?.hostId ?? "";
+  const why = ctx.whySheds(from) ?? (ctx.slow.hosts.has(from) ? "slow" : undefined);
+  if (why === undefined || !ctx.isLarge(facts.shard.shardId)) return undefined;
+  const fits = (hostId: HostId): boolean => why !== "slow" || !ctx.slow.hosts.has(hostId);
+  if (!hasSuccessor(ctx, facts, fits)) return undefined;
+  if (ctx.held(`lead.${operation.operationId}.${operation.step}`, ctx.view.config.retryMs * 4)) return undefined;
+  // `leaderMoves` transfers all leaderships of a host that is taken out of use.
+  const actions = why === "slow" ? handOver(ctx, facts, `host ${from} is slow`, fits).actions : [];
+  return { actions, doing, waiting: "the leadership is handed over before the copy" };
+}
+
 function join(going: Going, target: ReplicaPlace): Outcome {
   const { ctx, facts, doing } = going;
   if (!ctx.fresh(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
@@ -276,6 +292,8 @@ function join(going: Going, target: ReplicaPlace): Outcome {
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
+  const first = witness ? undefined : handOverBeforeCopy(going);
+  if (first !== undefined) return first;
   const action: HostAction = witness
     ? { kind: "joinWitness", replicaId, settings }
     : { kind: "join", replicaId, app, settings };

@@ -3,6 +3,7 @@
  * Invariant: a host is remembered only as long as a member's target refers to it, so that unknown hosts cannot fill the
  * memory.
  */
+import { NONE } from "../../../shared/lazy-list.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
 import { PULSE_GROUPS } from "../../../shared/types/pulse.js";
@@ -25,15 +26,24 @@ export interface WatchedReplica extends ReplicaKey {
   ready(): void;
 }
 
+/** One period in which a replica is quiesced. */
+export interface Rest {
+  /** The hosts whose rows contain the replica, and the targets without which its shard quiesced. */
+  hosts: readonly KnownHost[];
+  links: readonly Link[];
+  /** Managed by packing.ts. */
+  seenMs: TimeMs | undefined;
+}
+
 /** State of the host watch for one replica. */
 export class Watched {
   membership: Membership = NO_MEMBERS;
   /** The configuration of the replica allows quiescence. */
   wants = false;
   /** Members to which this leader sent Quiesce when it last quiesced. */
-  told: readonly ReplicaId[] = [];
+  told: readonly ReplicaId[] = NONE;
   /** Set while the rows contain this replica as quiesced. */
-  rest: { readonly hosts: readonly KnownHost[]; readonly links: readonly Link[] } | undefined;
+  rest: Rest | undefined;
   /** The replica is in the queue of wakes. */
   waking = false;
 }
@@ -55,6 +65,8 @@ export class KnownHost {
   readonly links = new Set<Link>();
   incarnation: number;
   heardMs: TimeMs;
+  /** Time at which this host learned of the last restart of that one. */
+  restartedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** The host sends digests, so the two hosts can monitor each other. */
   pulsing = false;
   silent = false;
@@ -161,6 +173,7 @@ export class HostBook {
     if (host === undefined || hello.incarnation.counter < host.incarnation) return undefined;
     if (hello.incarnation.counter > host.incarnation) {
       host.incarnation = hello.incarnation.counter;
+      host.restartedMs = nowMs;
       host.pulsing = false;
       this.#onLost(host);
     }

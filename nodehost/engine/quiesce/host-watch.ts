@@ -8,13 +8,14 @@
  * - A quiesced follower is in the rows of its leader's host, or is being woken.
  * - Rows change only in `track`, which runs after every turn and every heartbeat.
  */
+import { appended, NONE } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, targetOf } from "../../../shared/types/membership.js";
 import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../../shared/types/pulse.js";
 import type { MemberHost, PeerStatus, RaftStatus } from "../../raft/types.js";
 import type { Hello, Transport } from "../../transport/port.js";
-import { HostBook, type KnownHost, type Link, NO_MEMBERS, type WatchedReplica } from "./host-book.js";
+import { HostBook, type KnownHost, type Link, NO_MEMBERS, type Rest, type WatchedReplica } from "./host-book.js";
 import { groupOf } from "./quiesced-shards.js";
 
 const PULSES_PER_TIMEOUT = 5;
@@ -100,14 +101,14 @@ export class HostWatch {
 
   /** Quiesces the shard of this leader if possible. Returns whether it did. */
   rest(replica: WatchedReplica, nowMs: TimeMs): boolean {
-    const told: ReplicaId[] = [];
+    let told: readonly ReplicaId[] = NONE;
     const hostOf = (id: ReplicaId): MemberHost => {
       const host = this.#hostOf(replica, id);
       if (host === undefined || nowMs - Math.max(host.heardMs, this.#stalledMs) >= replica.electionTimeoutMs) {
         return "silent";
       }
       if (!host.pulsing) return "heard";
-      told.push(id);
+      told = appended(told, id);
       return "watching";
     };
     if (!replica.raft.quiesce(nowMs, hostOf)) return false;
@@ -162,17 +163,16 @@ export class HostWatch {
   #settle(replica: WatchedReplica): void {
     const { raft, watched, shardId, replicaId } = replica;
     const { term, leaderId } = raft;
-    const hosts: KnownHost[] = [];
-    const links: Link[] = [];
+    const rest: Rest = { hosts: NONE, links: NONE, seenMs: undefined };
     this.#resting += 1;
-    watched.rest = { hosts, links };
+    watched.rest = rest;
     if (raft.role !== "leader") {
       const host = this.#hostOf(replica, leaderId);
       // If the leader's host cannot be monitored, wake at once.
       if (host === undefined || host.silent) this.#wake(replica, host !== undefined);
       if (host === undefined) return;
       host.followed.add({ shardId, term, leaderId, memberId: replicaId }, replica, 0);
-      hosts.push(host);
+      rest.hosts = appended(rest.hosts, host);
       return;
     }
     for (const [memberId] of membersOf(watched.membership)) {
@@ -181,10 +181,10 @@ export class HostWatch {
       const host = watched.told.includes(memberId) ? this.#book.bind(link) : undefined;
       if (host === undefined) {
         link.left.add(replica);
-        links.push(link);
+        rest.links = appended(rest.links, link);
       } else {
         host.led.add({ shardId, term, leaderId, memberId }, replica, this.#sequence + 1);
-        hosts.push(host);
+        rest.hosts = appended(rest.hosts, host);
       }
     }
   }
@@ -222,6 +222,12 @@ export class HostWatch {
     const link = this.#book.link(target);
     const host = link === undefined ? undefined : this.#book.bind(link);
     return host?.heardMs ?? Number.NEGATIVE_INFINITY;
+  }
+
+  /** Targets of members whose hosts were restarted after `sinceMs`. */
+  restartedSince(sinceMs: TimeMs): Set<Target> {
+    const links = [...this.#book.links()].filter((link) => (this.#book.bind(link)?.restartedMs ?? sinceMs) > sinceMs);
+    return new Set(links.map(({ target }) => target));
   }
 
   /** Accepts a pulse. It is evaluated after the turn that handles the messages which arrived before it. */

@@ -28,6 +28,10 @@ export class LeaderRequests {
     this.#logger = logger;
   }
 
+  get idle(): boolean {
+    return this.#transfers.idle && this.#promotions.size === 0;
+  }
+
   transfer(request: RequestState, target: ReplicaId): OpError | undefined {
     return this.#transfers.add(request, target);
   }

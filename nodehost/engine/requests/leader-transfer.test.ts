@@ -38,6 +38,9 @@ test("the best target is an active, caught-up voter; shards are spread over equa
   assert.equal(bestTarget(status([peer(3), peer(2, { match: 4_500 })])), 2, "both are near enough");
   assert.equal(bestTarget(status([peer(2), peer(3)]), { given: new Map([["h2", 1]]) }), 3);
   assert.equal(bestTarget(status([peer(2), peer(3)]), { tried: new Set([2]) }), 3);
+  const cold = new Set(["h2"]);
+  assert.equal(bestTarget(status([peer(2), peer(3)]), { cold, given: new Map([["h3", 9]]) }), 3);
+  assert.equal(bestTarget(status([peer(2), peer(3, { match: 100 })]), { cold }), 2, "cold is better than far behind");
 });
 
 interface FakeRaft {

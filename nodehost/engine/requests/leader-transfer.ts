@@ -10,6 +10,10 @@ const CAUGHT_UP_ENTRIES = 1_000;
 export class TransferBook {
   #open: { readonly request: RequestState; readonly target: ReplicaId; begun: boolean } | undefined;
 
+  get idle(): boolean {
+    return this.#open === undefined;
+  }
+
   /** Queues a transfer. Refuses it while another one is open. */
   add(request: RequestState, target: ReplicaId): OpError | undefined {
     if (this.#open?.request.settled === false) return busyError();
@@ -81,6 +85,8 @@ export interface TargetChoice {
   readonly tried?: ReadonlySet<ReplicaId>;
   /** Only members on these hosts. */
   readonly among?: ReadonlySet<string>;
+  /** Members on these hosts come after all others that are as far caught up. */
+  readonly cold?: ReadonlySet<string>;
   /** Number of leaderships given to each host so far. Of equal candidates the one with the fewest wins. */
   readonly given?: ReadonlyMap<string, number>;
 }
@@ -95,8 +101,13 @@ export function bestTarget(status: RaftStatus, choice: TargetChoice = {}): Repli
     if (choice.among?.has(host) === false) continue;
     const behind = Math.max(0, status.commit - match);
     const lag = behind <= CAUGHT_UP_ENTRIES ? 0 : behind;
-    candidates.push({ replicaId, lag, given: choice.given?.get(host) ?? 0 });
+    candidates.push({
+      replicaId,
+      lag,
+      cold: Number(choice.cold?.has(host) === true),
+      given: choice.given?.get(host) ?? 0,
+    });
   }
-  candidates.sort((a, b) => a.lag - b.lag || a.given - b.given || a.replicaId - b.replicaId);
+  candidates.sort((a, b) => a.lag - b.lag || a.cold - b.cold || a.given - b.given || a.replicaId - b.replicaId);
   return candidates[0]?.replicaId;
 }

@@ -34,8 +34,10 @@ export function witnessRefusal(config: FullReplicaConfig, type: EntryType): OpEr
 const COMPRESS_BYTES_MIN = 256;
 
 /** Returns the function that compresses the blocks of the shard; undefined if they stay uncompressed. */
-export function formOf({ entryCompression }: FullReplicaConfig): ((body: BlockBody) => BlockBody) | undefined {
-  if (entryCompression === "none") return undefined;
+export function formOf(
+  config: Pick<FullReplicaConfig, "entryCompression">,
+): ((body: BlockBody) => BlockBody) | undefined {
+  if (config.entryCompression === "none") return undefined;
   return (body) => (body.bytes.length < COMPRESS_BYTES_MIN ? body : compressBody(body, compress));
 }
 

@@ -19,9 +19,15 @@ export interface LatencyMeters {
   readonly sendSnapshot: Histogram;
 }
 
-export function latencyMeters(metrics: Metrics): LatencyMeters {
+/** `clients` also gets every sample of a proposal. */
+export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
+  const propose = metrics.histogram("drumline_propose_ms", "From a turn that takes a proposal to its answer; sampled");
+  const observe = (tookMs: number): void => {
+    propose.observe(tookMs);
+    clients?.observe(tookMs);
+  };
   return {
-    propose: metrics.histogram("drumline_propose_ms", "From a turn that takes a proposal to its answer; sampled"),
+    propose: { observe },
     commit: metrics.histogram("drumline_commit_ms", "From that turn to the commit being known here; sampled"),
     apply: metrics.histogram("drumline_apply_ms", "From the commit being known to the answer; sampled"),
     readIndex: metrics.histogram("drumline_read_index_ms", "From asking for a read point to having it; sampled"),

@@ -1,11 +1,11 @@
 /** The time with which reads reach the Raft core. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { noMetrics } from "../../../shared/env/env.js";
+import { BlockBuilder } from "../../../shared/codec/block.js";
+import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
-import { ProposalBook, ReadBook } from "./pending.js";
 import { latencyMeters } from "./request-latency.js";
-import { RequestTracker } from "./request-tracker.js";
+import { NO_REQUESTS, RequestTracker } from "./request-tracker.js";
 import { RequestState } from "./requests.js";
 
 test("a lease that ends during a turn answers no read in the rest of that turn", () => {
@@ -13,15 +13,17 @@ test("a lease that ends during a turn answers no read in the rest of that turn",
   net.nowMs += T;
   const { raft } = net.elect(1);
   net.elapse(T);
-  const reads = new ReadBook(T);
   const env = { now: () => net.nowMs };
+  const replica = { shardId: SHARD, replicaId: 1, config: { entryCompression: "none" }, electionTimeoutMs: T } as const;
+  const host = { incarnation: 1, notifyCommit: false, builder: new BlockBuilder(), logger: silentLogger };
   const tracker = new RequestTracker(
-    { replicaId: 1, raft, waiting: "", proposals: new ProposalBook(), reads, snapshotter: { burden: undefined } },
-    { env, incarnation: 1, notifyCommit: false, latency: latencyMeters(noMetrics), wal: { refusal: () => undefined } },
+    { ...replica, raft, waiting: "", snapshotter: { burden: undefined } },
+    { ...host, env, latency: latencyMeters(noMetrics), wal: { refusal: () => undefined } },
+    NO_REQUESTS,
   );
   const turnMs = net.nowMs;
   const answeredAtOnce = (): number => {
-    reads.add(new RequestState("readIndex", SHARD, Number.POSITIVE_INFINITY));
+    tracker.reads.add(new RequestState("readIndex", SHARD, Number.POSITIVE_INFINITY));
     tracker.askRead(turnMs);
     return raft.takeOutput().readStates.length;
   };

@@ -1,54 +1,112 @@
 /**
- * Passes this replica's proposals and reads to the Raft core, and completes them from the core's output: committed,
- * read index confirmed, or dropped. Also samples their latency.
+ * Holds this replica's open requests, passes them to the Raft core, and completes them from the core's output:
+ * committed, read index confirmed, or dropped. Also samples their latency. A replica without requests has no tracker.
  *
  * Invariant: only request keys with this replica id and this incarnation count as the replica's own.
  */
 import type { BlockBody, EntryBlock } from "../../../shared/codec/block.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { Index, ReplicaId, RequestKey, Term, TimeMs } from "../../../shared/types/ids.js";
+import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import type { Dropped, RaftCore, ReadState } from "../../raft/types.js";
 import { plainEntriesOf } from "../../rsm/index.js";
+import type { FullReplicaConfig } from "../config.js";
 import type { ReplicaPorts } from "../ports.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 import { Admission } from "./admission.js";
-import type { ProposalBook, ReadBook } from "./pending.js";
-import type { ProposalQueue } from "./proposal-queue.js";
+import { LeaderRequests } from "./leader-requests.js";
+import { ProposalBook, ReadBook } from "./pending.js";
+import { formOf, ProposalQueue } from "./proposal-queue.js";
 import { ProposalTerms } from "./proposal-terms.js";
 import { LatencyProbe } from "./request-latency.js";
 import { dropError } from "./requests.js";
 
 export interface RequestOwner {
+  readonly shardId: ShardId;
   readonly replicaId: ReplicaId;
+  readonly config: Pick<FullReplicaConfig, "entryCompression">;
+  readonly electionTimeoutMs: number;
   readonly raft: Pick<RaftCore, "propose" | "readIndex" | "term" | "membership">;
   readonly waiting: string;
-  readonly proposals: ProposalBook;
-  readonly reads: ReadBook;
   readonly snapshotter: Pick<Snapshotter, "burden">;
 }
 
-interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit" | "latency"> {
+interface TrackerPorts extends Pick<ReplicaPorts, "incarnation" | "notifyCommit" | "latency" | "builder" | "logger"> {
   readonly env: Pick<ReplicaPorts["env"], "now">;
   readonly wal: Pick<ReplicaPorts["wal"], "refusal">;
 }
 
-export class RequestTracker {
+/** The numbers that pass from one tracker of a replica to the next. */
+export interface RequestCounts {
+  /** Higher than every sequence that was used, so that a late result completes no other request. */
+  readonly nextSequence: number;
+  /** Requests that the core dropped since the replica was started. */
+  readonly droppedProposals: number;
+  readonly droppedReads: number;
+  /** The applied state has everything that was acknowledged before this time. */
+  readonly freshMs: TimeMs;
+}
+
+export const NO_REQUESTS: RequestCounts = {
+  nextSequence: 1,
+  droppedProposals: 0,
+  droppedReads: 0,
+  freshMs: Number.NEGATIVE_INFINITY,
+};
+
+export class RequestTracker implements RequestCounts {
+  readonly proposals: ProposalBook;
+  readonly reads: ReadBook;
+  readonly queue: ProposalQueue;
+  readonly leading: LeaderRequests;
+  droppedProposals: number;
+  droppedReads: number;
   readonly #owner: RequestOwner;
   readonly #ports: TrackerPorts;
   readonly #probe: LatencyProbe;
   readonly #admission: Admission;
   readonly #handed: ProposalTerms;
-  /** Counts since the replica was started. */
-  readonly dropped = { proposals: 0, reads: 0 };
 
-  constructor(owner: RequestOwner, ports: TrackerPorts) {
+  constructor(owner: RequestOwner, ports: TrackerPorts, counts: RequestCounts) {
+    const { nextSequence } = counts;
     this.#owner = owner;
     this.#ports = ports;
+    this.proposals = new ProposalBook(nextSequence);
+    this.reads = new ReadBook(owner.electionTimeoutMs, nextSequence);
+    this.reads.freshMs = counts.freshMs;
+    this.queue = new ProposalQueue(ports.builder, formOf(owner.config));
+    this.leading = new LeaderRequests(owner.shardId, ports.logger);
+    this.droppedProposals = counts.droppedProposals;
+    this.droppedReads = counts.droppedReads;
     this.#probe = new LatencyProbe(ports.latency, ports.env.now);
-    this.#handed = new ProposalTerms(owner.proposals.nextSequence);
-    this.#admission = new Admission({ book: owner.proposals, wal: ports.wal, now: ports.env.now });
+    this.#handed = new ProposalTerms(nextSequence);
+    this.#admission = new Admission({ book: this.proposals, wal: ports.wal, now: ports.env.now });
+  }
+
+  get nextSequence(): number {
+    return Math.max(this.proposals.nextSequence, this.reads.nextSequence);
+  }
+
+  get freshMs(): TimeMs {
+    return this.reads.freshMs;
+  }
+
+  /** True if no request is open. */
+  get idle(): boolean {
+    return this.proposals.size === 0 && this.reads.size === 0 && !this.queue.waits && this.leading.idle;
+  }
+
+  /** Time at which a request may next expire. */
+  get deadlineMs(): TimeMs {
+    return Math.min(this.proposals.deadlineMs, this.reads.deadlineMs);
+  }
+
+  terminateAll(error: OpError): void {
+    this.queue.clear();
+    this.proposals.failAll("terminated", error);
+    this.reads.failAll("terminated", error);
+    this.leading.failAll("terminated", error);
   }
 
   key(sequence: number): RequestKey {
@@ -60,15 +118,17 @@ export class RequestTracker {
   }
 
   /** The reason for refusing these commands, or undefined. */
-  refusal(commands: readonly Uint8Array[], queue: ProposalQueue): OpError | undefined {
+  refusal(commands: readonly Uint8Array[]): OpError | undefined {
     return (
-      this.#dataMissing ?? this.#owner.snapshotter.burden?.refusal ?? this.#admission.refusal(commands, queue.bytes)
+      this.#dataMissing ??
+      this.#owner.snapshotter.burden?.refusal ??
+      this.#admission.refusal(commands, this.queue.bytes)
     );
   }
 
   /** The reason for refusing a read, or undefined. */
   get readRefusal(): OpError | undefined {
-    if (this.#owner.reads.size >= LIMITS.readIndexQueueMax) return new OpError("DL_ERR_SYSTEM_BUSY", "too many reads");
+    if (this.reads.size >= LIMITS.readIndexQueueMax) return new OpError("DL_ERR_SYSTEM_BUSY", "too many reads");
     return this.#dataMissing;
   }
 
@@ -83,9 +143,9 @@ export class RequestTracker {
   }
 
   /** Passes all queued proposals to the core. */
-  proposeAll(queue: ProposalQueue, nowMs: TimeMs): void {
+  proposeAll(nowMs: TimeMs): void {
     this.#admission.look(nowMs);
-    queue.pack(
+    this.queue.pack(
       (sequence) => this.key(sequence),
       (body) => this.#propose(body, nowMs),
     );
@@ -101,7 +161,7 @@ export class RequestTracker {
 
   /** Passes all queued reads to the core as one batch. */
   askRead(nowMs: TimeMs): void {
-    const sequence = this.#owner.reads.takeBatch(nowMs);
+    const sequence = this.reads.takeBatch(nowMs);
     if (sequence === 0) return;
     this.#probe.readAsked(sequence, nowMs);
     // Not `nowMs`, the start of the turn: a callback may have asked during the turn, after the lease had ended.
@@ -115,7 +175,7 @@ export class RequestTracker {
 
   committed(blocks: readonly EntryBlock[]): void {
     this.#probe.committed(blocks);
-    const { proposals } = this.#owner;
+    const { proposals } = this;
     if (!this.#ports.notifyCommit && !proposals.notifiesCommit) return;
     tellCommitted(blocks, proposals, (key) => this.isOwn(key));
   }
@@ -123,7 +183,7 @@ export class RequestTracker {
   /** An entry of `term` was applied, and with it all earlier entries. */
   applied(term: Term): void {
     const lost = this.#handed.applied(term);
-    if (lost !== undefined) this.#owner.proposals.drop(lost.firstSequence, lost.count, dropError("leaderChanged"));
+    if (lost !== undefined) this.proposals.drop(lost.firstSequence, lost.count, dropError("leaderChanged"));
   }
 
   /** A snapshot replaced entries that were not applied here. */
@@ -132,7 +192,7 @@ export class RequestTracker {
   }
 
   confirm(states: readonly ReadState[], applied: Index): void {
-    const { reads } = this.#owner;
+    const { reads } = this;
     for (const { key, index } of states) {
       this.#probe.readConfirmed(key.sequence);
       reads.confirm(key.sequence, index);
@@ -142,8 +202,8 @@ export class RequestTracker {
 
   drop({ kind, firstKey, count, reason }: Dropped): void {
     if (!this.isOwn(firstKey)) return;
-    const { proposals, reads } = this.#owner;
-    this.dropped[kind === "readIndex" ? "reads" : "proposals"] += count;
+    const { proposals, reads } = this;
+    this[kind === "readIndex" ? "droppedReads" : "droppedProposals"] += count;
     const error = dropError(reason, reason === "noLeader" ? this.#owner.waiting : "");
     if (kind === "readIndex") reads.drop(firstKey.sequence, error);
     else proposals.drop(firstKey.sequence, count, error);

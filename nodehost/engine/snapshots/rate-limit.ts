@@ -1,27 +1,35 @@
 /**
- * Limits how fast a host sends or receives snapshots, so that a replica that catches up does not take disk, network and
- * processor time from the shards that serve requests. Invariant: over any period that begins idle, the bytes that pass
- * exceed the rate by at most one chunk.
+ * Limits how fast a host sends, receives or restores snapshots, so that a replica that catches up does not take disk,
+ * network and processor time from the shards that serve requests. Invariant: over any period that begins idle, the
+ * bytes that pass exceed the rate by at most one chunk.
  */
 import type { Env } from "../../../shared/env/env.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { ClientDelay } from "./client-delay.js";
 
 /** Pause after each chunk, as a multiple of the duration of one event loop round. */
 const REST = 2;
+/** Pause after a whole chunk, as a multiple of the delay of clients. */
+const DELAY_REST = 4;
+/** Delayed clients slow a copy down by this factor at most, because a shard that lacks a replica is at risk. */
+const SLOWDOWN_MAX = 8;
 
 /**
  * All streams of one direction share the limit. It is a fixed rate, and a busy host slows down further: the longer a
- * round of its event loop takes, the longer the next chunk waits.
+ * round of its event loop takes, and the more its clients are delayed, the longer the next chunk waits.
  */
 export class RateLimit {
   readonly #env: Pick<Env, "now" | "timers">;
+  readonly #clients: Pick<ClientDelay, "copied">;
   readonly #configured: number;
   #bytesPerSecond: number;
   /** Time at which the bytes that have passed are within the rate again. */
   #freeAtMs = 0;
 
   /** `bytesPerSecond` 0: only the load of the host limits the speed. */
-  constructor(env: Pick<Env, "now" | "timers">, bytesPerSecond: number) {
+  constructor(env: Pick<Env, "now" | "timers">, bytesPerSecond: number, clients: Pick<ClientDelay, "copied">) {
     this.#env = env;
+    this.#clients = clients;
     this.#configured = bytesPerSecond;
     this.#bytesPerSecond = bytesPerSecond;
   }
@@ -46,16 +54,22 @@ export class RateLimit {
   async *paced(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const chunk of chunks) {
       await this.take(chunk.length);
-      await this.#giveWay();
+      await this.#giveWay(chunk.length);
       yield chunk;
     }
   }
 
-  async #giveWay(): Promise<void> {
+  async #giveWay(bytes: number): Promise<void> {
     const { now, timers } = this.#env;
     const beganMs = now();
     await new Promise<void>((resolve) => timers.soon(resolve));
     const nowMs = now();
-    this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + REST * (nowMs - beganMs);
+    this.#freeAtMs = Math.max(this.#freeAtMs, nowMs) + Math.max(REST * (nowMs - beganMs), this.#pauseForClients(bytes));
+  }
+
+  #pauseForClients(bytes: number): number {
+    const wantedMs = (DELAY_REST * this.#clients.copied() * bytes) / LIMITS.snapshotChunkBytes;
+    const chunkMs = (1000 * bytes) / (this.#bytesPerSecond || LIMITS.snapshotBytesPerSecond);
+    return Math.min(wantedMs, (SLOWDOWN_MAX - 1) * chunkMs);
   }
 }

@@ -33,6 +33,7 @@ import { cutOffLeadersAreSilent } from "./r29.js";
 import { idleFollowersTakeEntries } from "./r30.js";
 import { changesKeepQuorums } from "./r31.js";
 import { removedLeadersHandOver } from "./r32.js";
+import { packingKeepsState } from "./r33.js";
 
 export function createInvariants(world: World): readonly Invariant[] {
   const all = [
@@ -67,6 +68,7 @@ export function createInvariants(world: World): readonly Invariant[] {
     idleFollowersTakeEntries,
     changesKeepQuorums,
     removedLeadersHandOver,
+    packingKeepsState,
     oracle,
     requestsAreAnswered,
   ];

@@ -1,0 +1,47 @@
+/**
+ * Measures how much longer than usual the proposals of this host take while it copies snapshots. Latency covers every
+ * resource that a copy can take from clients: the event loop, the cores, the disk and the network.
+ *
+ * Invariant: the usual latency is learned only while nothing is copied, so that a long repair never becomes the norm.
+ */
+import type { TimeMs } from "../../../shared/types/ids.js";
+
+/** Proposals may take this many times the usual latency before they count as delayed. */
+const TOLERANCE = 1.5;
+/** Each sample moves the usual latency by this factor. It settles at the median, and an election hardly changes it. */
+const STEP = 1.05;
+/** Weight of the newest sample in the recent latency. */
+const WEIGHT = 0.2;
+/** A sample, and a copied chunk, count for this long. */
+const RECENT_MS = 1_000;
+/** Keeps the usual latency above 0, where multiplying would never raise it. */
+const USUAL_MS_MIN = 0.5;
+
+export class ClientDelay {
+  readonly #now: () => TimeMs;
+  #usualMs: number | undefined;
+  #recentMs = 0;
+  #sampledMs: TimeMs = Number.NEGATIVE_INFINITY;
+  #copiedMs: TimeMs = Number.NEGATIVE_INFINITY;
+
+  constructor(now: () => TimeMs) {
+    this.#now = now;
+  }
+
+  /** A proposal was answered after `tookMs`. */
+  observe(tookMs: number): void {
+    const nowMs = this.#now();
+    this.#recentMs += (tookMs - this.#recentMs) * (nowMs - this.#sampledMs > RECENT_MS ? 1 : WEIGHT);
+    this.#sampledMs = nowMs;
+    if (nowMs - this.#copiedMs <= RECENT_MS) return;
+    const usualMs = this.#usualMs ?? tookMs;
+    this.#usualMs = Math.max(USUAL_MS_MIN, tookMs > usualMs ? usualMs * STEP : usualMs / STEP);
+  }
+
+  /** A chunk was copied. Returns by how many milliseconds clients are delayed; 0 on a host without clients. */
+  copied(): number {
+    this.#copiedMs = this.#now();
+    if (this.#usualMs === undefined || this.#copiedMs - this.#sampledMs > RECENT_MS) return 0;
+    return Math.max(0, this.#recentMs - TOLERANCE * this.#usualMs);
+  }
+}
