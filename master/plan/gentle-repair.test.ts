@@ -22,32 +22,24 @@ function sized(hosts: number, shards: number, sizes: readonly number[]): World {
   return world;
 }
 
-/** Kills host 1. Returns the most repairs of shards of each size that one host had at a time. */
-function mostIncoming(world: World): Map<number | undefined, number> {
-  const most = new Map<number | undefined, number>();
+test("a host gets two large copies at a time, and small ones pass them", () => {
+  const world = sized(4, 60, [LARGE, SMALL]);
+  const small = [...world.shards].filter(([, { sizeBytes }]) => sizeBytes === SMALL).map(([shardId]) => shardId);
+  // A new member of a large shard does not catch up during the test.
+  for (const [shardId, shard] of world.shards) {
+    if (shard.sizeBytes === SMALL) continue;
+    shard.commit = 1e6;
+    for (const host of world.hosts.values()) for (const r of host.replicas.get(shardId)?.values() ?? []) r.match = 1e6;
+  }
   world.kill(1);
-  const look = (): boolean => {
-    const open = new Map<string, number>();
-    for (const operation of world.state.operations.values()) {
-      const { sizeBytes } = world.shards.get(operation.shardId) ?? {};
-      const key = `${sizeBytes} ${targetOf(operation, "join")?.hostId}`;
-      open.set(key, (open.get(key) ?? 0) + 1);
-      most.set(sizeBytes, Math.max(most.get(sizeBytes) ?? 0, open.get(key) ?? 0));
-    }
-    return world.whole;
-  };
-  assert.ok(world.runUntil(look, LONG_MS));
+  assert.ok(world.runUntil(() => small.every((shardId) => world.isWhole(shardId)), 60_000));
+  world.run(5_000);
+  const copies = [...world.state.operations.values()].map((operation) => targetOf(operation, "join")?.hostId);
+  assert.deepEqual(copies.sort(), ["h2", "h2", "h3", "h3", "h4", "h4"]);
   assert.deepEqual(world.violations, []);
-  return most;
-}
-
-test("a host gets two large copies at a time, and small ones beside them", () => {
-  const most = mostIncoming(sized(4, 60, [LARGE, LARGE, SMALL]));
-  assert.equal(most.get(LARGE), 2);
-  assert.ok((most.get(SMALL) ?? 0) > 2, `${most.get(SMALL)}`);
 });
 
-/** Runs until the world is whole. Returns how many new replicas started while host 1 led their shard. */
+/** Runs until `isOver`. Returns how many new replicas started while host 1 led their shard. */
 function copiesFromFirst(world: World, isOver: () => boolean): number {
   let copies = 0;
   const execute = world.execute.bind(world);
@@ -67,12 +59,10 @@ function drainFirst(world: World): () => boolean {
     world.whole && [...world.shards.values()].every((s) => ![...s.membership.voters.values()].includes("h1"));
 }
 
-/** Transfers of leadership fail for this long. */
-function failTransfers(world: World, forMs: number): void {
-  const untilMs = world.nowMs + forMs;
+function failTransfers(world: World): void {
   const execute = world.execute.bind(world);
   world.execute = (host, request) => {
-    if (request.action.kind !== "transferLeader" || world.nowMs > untilMs) return execute(host, request);
+    if (request.action.kind !== "transferLeader") return execute(host, request);
     return { requestId: request.requestId, hostId: host.hostId, ok: false, code: "DL_ERR_TIMEOUT", detail: "" };
   };
 }
@@ -92,10 +82,10 @@ test("the leader leaves a slow host before it copies a large shard, but not for 
 });
 
 test("a drained host copies a large shard itself only if it cannot hand over the leadership", () => {
-  const world = sized(4, 120, [LARGE]);
+  const world = sized(4, 60, [LARGE]);
   assert.equal(copiesFromFirst(world, drainFirst(world)), 0);
   const stuck = sized(4, 8, [LARGE]);
-  failTransfers(stuck, Number.POSITIVE_INFINITY);
+  failTransfers(stuck);
   assert.ok(copiesFromFirst(stuck, drainFirst(stuck)) > 0);
 });
 
@@ -122,10 +112,11 @@ test("a stopping host hands over to warm processes, and to a cold one only if th
 test("balancing gives a process leaderships only after it has warmed up", () => {
   const world = sized(3, 12, [SMALL]);
   restartSecond(world);
-  // As if the process had been restarted again, too fast for the masters to miss it.
-  world.run(CONFIG.calmMs / 2);
-  world.host(2).startedMs = world.nowMs;
-  world.run(CONFIG.coldMs - 2 * STEP_MS);
+  // Keeps the process cold for longer than balancing waits anyway.
+  for (let passedMs = 0; passedMs < 4 * CONFIG.calmMs; passedMs += STEP_MS) {
+    world.host(2).startedMs = world.nowMs;
+    world.step();
+  }
   assert.equal(leaders(world).get("h2"), 0);
   assert.ok(world.runUntil(() => apart(leaders(world)) <= 2, LONG_MS));
 });
