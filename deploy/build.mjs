@@ -74,6 +74,7 @@ async function buildGen(force) {
   await run("protobufjs-cli/bin/pbjs", [...pbjs, "--no-delimited", "--no-typeurl", "-o", js, ...protos]);
   useNumbers(js);
   await run("protobufjs-cli/bin/pbts", ["-o", join(fresh, "drumline.d.ts"), js]);
+  dropComments(js);
   writeFileSync(join(fresh, ".stamp"), stamp);
   rmSync(target, { recursive: true, force: true });
   renameSync(fresh, target);
@@ -97,6 +98,14 @@ function useNumbers(path) {
   if (parts.length !== 2) throw new Failure("pbjs writes another form of code than the one that build.mjs knows");
   const own = `{ Long: { value: null }, oneOfSetter: { value: ${oneOfSetter} } }`;
   writeFileSync(path, parts.join(`$util = Object.create($protobuf.util, ${own});`));
+}
+
+/**
+ * Only pbts needs the comments. V8 keeps the text of a module in memory, at two bytes per character if one is beyond
+ * Latin-1: 6 MB in every process.
+ */
+function dropComments(path) {
+  writeFileSync(path, readFileSync(path, "utf8").replace(/^ *\/\*\*[\s\S]*?\*\/\n|^ +/gm, ""));
 }
 
 async function buildDist(force) {

@@ -442,7 +442,7 @@ export class Engine {
     this.#saves.check();
     this.#peers.tick(nowMs);
     this.#leaderless.tick(nowMs, this.#replicas.values());
-    this.#packing.tick(nowMs, this.#replicas.values());
+    this.#packing.tick(nowMs, this.#replicas.values(), this.#turns.counts.steps);
     expire(this.#watched, nowMs);
     this.#turns.tick(nowMs);
     for (const replica of this.#slowDisk.check(this.#replicas.values(), nowMs)) this.#turns.add(replica);

@@ -11,13 +11,19 @@ const LOOK_INTERVAL_MS = 1_000;
 
 export class Packing {
   #lookMs: TimeMs = Number.NEGATIVE_INFINITY;
+  /** `steps` at the last look, if that left nothing to pack. An idle host does not look at its replicas again. */
+  #doneAtSteps: number | undefined;
 
-  tick(nowMs: TimeMs, replicas: Iterable<Replica>): void {
-    if (nowMs - this.#lookMs < LOOK_INTERVAL_MS) return;
+  /** `steps` is the number of replicas summed over all turns. */
+  tick(nowMs: TimeMs, replicas: Iterable<Replica>, steps: number): void {
+    if (nowMs - this.#lookMs < LOOK_INTERVAL_MS || steps === this.#doneAtSteps) return;
     this.#lookMs = nowMs;
+    this.#doneAtSteps = steps;
     for (const replica of replicas) {
+      if (replica.packed) continue;
+      this.#doneAtSteps = undefined;
       const { rest } = replica.watched;
-      if (rest === undefined || replica.packed) continue;
+      if (rest === undefined) continue;
       // Counted from the first look, so that quiescing need not read the clock.
       rest.seenMs ??= nowMs;
       const afterMs = Math.min(AFTER_MS_MAX, AFTER_ELECTION_TIMEOUTS * replica.electionTimeoutMs);
