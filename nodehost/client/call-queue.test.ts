@@ -123,3 +123,31 @@ test("a shard that holds half of a large window leaves room in a smaller one", (
   for (const call of stuck) queue.answered(call);
   assert.equal(queue.open, 2);
 });
+
+test("after a refusal only as many calls wait as may be open, until the overload has ended", () => {
+  const { queue, sent, refused, add } = open(8);
+  const ask = (askedMs: number, timeoutMs: number, count: number): number => {
+    queue.advance(askedMs);
+    refused.length = 0;
+    for (let i = 0; i < count; i++) {
+      queue.add({ shardId: 1, bytes: 1, weight: 1, askedMs, timeoutMs, isSettled: false, name: "" });
+    }
+    return count - refused.length;
+  };
+  /** Answers calls until only one waits. */
+  const serve = (nowMs: number): void => {
+    while (queue.waiting > 1) {
+      queue.answered(sent.shift() as Call);
+      queue.advance(nowMs);
+    }
+  };
+  add(1, 5);
+  assert.equal(ask(200, 1_000, 100), 100, "a burst");
+  assert.equal(ask(300, 1_000, 1), 0);
+  serve(300);
+  assert.equal(ask(310, 1_000, 100), 3);
+  assert.equal(ask(310, 5_000, 100), 100, "callers with more patience");
+  serve(320);
+  assert.equal(ask(559, 1_000, 3), 3);
+  assert.equal(ask(560, 1_000, 100), 100);
+});

@@ -13,6 +13,8 @@ import type { ShardId } from "../../shared/types/ids.js";
 const WAIT_SHARE = 0.25;
 /** A call that has waited is sent only with this time left for the host, or with half of its timeout. */
 const HOST_MS = 250;
+/** An overload has ended when no call of its shard was refused for this long. */
+const OVERLOAD_MS = 250;
 /** Above this number of waiting calls, shards that have waiting calls get no more. */
 export const WAITING_MAX = 131_072;
 
@@ -32,6 +34,9 @@ interface Shard<Call> {
   readonly shardId: ShardId;
   open: number;
   readonly waiting: Fifo<Call>;
+  /** The longest timeout of the calls that were refused in the current overload, and the time when that ends. */
+  refusedTimeoutMs: number;
+  overloadEndMs: number;
 }
 
 /** `Array.shift` moves all elements of a long array. */
@@ -39,6 +44,10 @@ class Fifo<T> {
   #in: T[] = [];
   /** In reverse order. */
   #out: T[] = [];
+
+  get length(): number {
+    return this.#in.length + this.#out.length;
+  }
 
   get first(): T | undefined {
     return this.#out.length > 0 ? this.#out[this.#out.length - 1] : this.#in[0];
@@ -92,7 +101,7 @@ export class CallQueue<Call extends QueuedCall> {
     const shard = this.#shardOf(call.shardId);
     const { first } = shard.waiting;
     if (this.#waiting === 0 && this.#hasRoom(call) && this.#roomOf(shard) > 0) this.#start(shard, call);
-    else if (first !== undefined && this.#isOverloaded(first, call)) this.#refuse(call);
+    else if (first !== undefined && this.#isOverloaded(shard, first, call)) this.#shed(shard, call);
     else {
       this.#waiting += 1;
       shard.waiting.push(call);
@@ -145,19 +154,33 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   /** The first waiting call that is still worth sending. Removes the calls before it. */
-  #nextOf({ waiting }: Shard<Call>): Call | undefined {
+  #nextOf(shard: Shard<Call>): Call | undefined {
+    const { waiting } = shard;
     for (let call = waiting.first; call !== undefined; call = waiting.first) {
       const leftMs = call.askedMs + call.timeoutMs - this.#nowMs;
       if (!call.isSettled && leftMs >= Math.min(HOST_MS, call.timeoutMs / 2)) return call;
       waiting.shift();
       this.#waiting -= 1;
-      if (!call.isSettled) this.#refuse(call);
+      if (!call.isSettled) this.#shed(shard, call);
     }
     return undefined;
   }
 
-  #isOverloaded(first: Call, call: Call): boolean {
-    return this.#waiting >= WAITING_MAX || this.#nowMs - first.askedMs > call.timeoutMs * WAIT_SHARE;
+  /**
+   * A long queue absorbs a burst. Under lasting overload it only adds latency, and its calls survive garbage
+   * collections just to be refused. So after a refusal the queue holds only enough calls to refill the window.
+   */
+  #isOverloaded(shard: Shard<Call>, first: Call, call: Call): boolean {
+    if (this.#waiting >= WAITING_MAX || this.#nowMs - first.askedMs > call.timeoutMs * WAIT_SHARE) return true;
+    const isShedding = this.#nowMs < shard.overloadEndMs && call.timeoutMs <= shard.refusedTimeoutMs;
+    return isShedding && shard.waiting.length >= this.#shareOfShard;
+  }
+
+  #shed(shard: Shard<Call>, call: Call): void {
+    const isLasting = this.#nowMs < shard.overloadEndMs;
+    shard.refusedTimeoutMs = isLasting ? Math.max(shard.refusedTimeoutMs, call.timeoutMs) : call.timeoutMs;
+    shard.overloadEndMs = this.#nowMs + OVERLOAD_MS;
+    this.#refuse(call);
   }
 
   forEachWaiting(call: (call: Call) => void): void {
@@ -180,7 +203,11 @@ export class CallQueue<Call extends QueuedCall> {
   }
 
   #roomOf({ open }: Shard<Call>): number {
-    return Math.max(1, Math.ceil(this.#window.calls / 2)) - open;
+    return this.#shareOfShard - open;
+  }
+
+  get #shareOfShard(): number {
+    return Math.max(1, Math.ceil(this.#window.calls / 2));
   }
 
   #countedOf(shard: Shard<Call>): number {
@@ -202,7 +229,7 @@ export class CallQueue<Call extends QueuedCall> {
   #shardOf(shardId: ShardId): Shard<Call> {
     let shard = this.#shards.get(shardId);
     if (shard === undefined) {
-      shard = { shardId, open: 0, waiting: new Fifo() };
+      shard = { shardId, open: 0, waiting: new Fifo(), refusedTimeoutMs: 0, overloadEndMs: 0 };
       this.#shards.set(shardId, shard);
     }
     return shard;

@@ -9,6 +9,24 @@ const WATCHES_TEST = "nodehost/api/state-watches.test.ts";
 
 export const CLIENTS: readonly Mutant[] = [
   {
+    id: "overload-refuses-the-patient",
+    file: "nodehost/client/call-queue.ts",
+    find: " && call.timeoutMs <= shard.refusedTimeoutMs;",
+    replace: ";",
+    invariant: "calls with a long timeout are refused because one with a short timeout was",
+    quick: false,
+    tests: ["nodehost/client/call-queue.test.ts"],
+  },
+  {
+    id: "overload-never-ends",
+    file: "nodehost/client/call-queue.ts",
+    find: "const isShedding = this.#nowMs < shard.overloadEndMs && ",
+    replace: "const isShedding = ",
+    invariant: "after one refusal the queue of a shard absorbs no burst any more",
+    quick: false,
+    tests: ["nodehost/client/call-queue.test.ts"],
+  },
+  {
     id: "unknown-write-sent-again",
     file: "nodehost/client/shard-client.ts",
     find: "      again: isElsewhere,\n",
