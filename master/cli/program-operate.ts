@@ -78,7 +78,7 @@ export function addOperateVerbs(program: Command, run: Run): void {
   planned(scheduler.command("limits"))
     .description("show or change how much the masters do at a time; applies at once, and to all masters")
     .option("--copies <number>", "copies of replicas, for repairs and for balance")
-    .option("--copies-per-host <number>", "copies to one host")
+    .option("--copies-per-host <number>", "copies to one host; a quarter of them may be repairs of 4 MiB or more")
     .option("--restarts-per-host <number>", "restarts of replicas on one host")
     .option("--requests-per-host <number>", "requests to one host")
     .option("--snapshot-bandwidth <size>", "snapshot bytes per second of each host, such as 20MB; replaces its setting")

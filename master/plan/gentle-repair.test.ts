@@ -39,6 +39,29 @@ test("a host gets two large copies at a time, and small ones pass them", () => {
   assert.deepEqual(world.violations, []);
 });
 
+test("a new member is promoted only when it has restored its copy", () => {
+  const world = sized(4, 1, [LARGE]);
+  const [shard] = world.shards.values();
+  assert.ok(shard !== undefined);
+  const voters = [...shard.membership.voters.values()];
+  const spare = [...world.hosts.values()].find(({ hostId }) => !voters.includes(hostId));
+  assert.ok(spare !== undefined);
+  world.kill(Number(voters[0]?.slice(1)));
+  assert.ok(world.runUntil(() => spare.replicas.size > 0, LONG_MS));
+  const [replica] = world.replicasOn(spare);
+  assert.ok(replica !== undefined);
+  replica.restoring = true;
+  world.run(3 * CONFIG.catchUpStallMs);
+  assert.deepEqual([...shard.membership.nonVotings.values()], [spare.hostId]);
+  assert.equal(spare.replicas.size, 1);
+  replica.restoring = false;
+  assert.ok(world.runUntil(() => world.whole, 5_000));
+  assert.deepEqual(
+    world.state.history.filter(({ state }) => state !== "done"),
+    [],
+  );
+});
+
 /** Runs until `isOver`. Returns how many new replicas started while host 1 led their shard. */
 function copiesFromFirst(world: World, isOver: () => boolean): number {
   let copies = 0;

@@ -32,7 +32,7 @@ function quietWorld(hosts: number): World {
 
 function member(replicaId: ReplicaId, role: MemberFacts["role"], live: boolean): MemberFacts {
   const base = { replicaId, hostId: `h${replicaId}`, role, live, lost: !live, leaving: false, match: 1 };
-  return { ...base, fault: "", waiting: "", condition: live ? "running" : "down" };
+  return { ...base, fault: "", waiting: "", restoring: false, condition: live ? "running" : "down" };
 }
 
 function guardFacts(voters: number, live: number, learnerLive: boolean): ShardFacts {

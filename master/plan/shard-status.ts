@@ -47,6 +47,8 @@ export interface MemberFacts {
   readonly condition: MemberCondition;
   /** It runs, the leader hears from it, and it is caught up: it counts towards a quorum (M1). */
   readonly live: boolean;
+  /** A new member that has its copy, but is not live before its state machine has read it. */
+  readonly restoring: boolean;
   /** It will not come back with its data. */
   readonly lost: boolean;
   /** Its host is draining or removed, so the member must leave it. */
@@ -160,13 +162,17 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   const caughtUp = leads || (progress !== undefined && leader !== undefined && isCaughtUp(ctx, leader, progress));
   const record = ctx.view.db.hosts.get(hostId);
   const info = ctx.view.image.replicaOn(hostId, shard.shardId, replicaId);
+  // A new member acknowledges its snapshot before it has restored it. Until then it can neither serve nor lead.
+  // A small shard is restored sooner than its host reports again.
+  const restoring = member.role === "nonVoting" && caughtUp && info?.pending === true && ctx.isLarge(shard.shardId);
   const apart = ctx.whyIsolated(hostId);
   return {
     replicaId,
     hostId,
     role: member.role,
     condition,
-    live: condition === "running" && caughtUp,
+    live: condition === "running" && caughtUp && !restoring,
+    restoring,
     lost: isLost(ctx, shard, member, condition),
     leaving: record?.draining === true || record?.removed === true,
     match: leads ? (leader?.info.commit ?? 0) : (progress?.match ?? 0),

@@ -180,4 +180,13 @@ export const BALANCES: readonly Mutant[] = [
     quick: false,
     tests: ["master/plan/gentle-repair.test.ts"],
   },
+  {
+    id: "promoted-while-restoring",
+    file: "master/plan/shard-status.ts",
+    find: " && caughtUp && !restoring,",
+    replace: " && caughtUp,",
+    invariant: "a replica that serves is replaced by one that cannot serve yet",
+    quick: false,
+    tests: ["master/plan/gentle-repair.test.ts"],
+  },
 ];

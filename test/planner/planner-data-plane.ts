@@ -39,6 +39,8 @@ export class WorldReplica {
   cci = 0;
   /** While set, its leader sends it a snapshot, and it has no entries yet. */
   copiedBytes?: number;
+  /** It has acknowledged its first snapshot, and its state machine is still reading it. */
+  restoring?: boolean;
 }
 
 export class WorldHost {
@@ -413,7 +415,7 @@ export class WorldModel {
       membership: isLeader ? m : undefined,
       configChangeIndex: isLeader ? (m?.configChangeIndex ?? 0) : replica.cci,
       lineage: m?.lineage ?? 0,
-      pending: replica.match === 0,
+      pending: replica.match === 0 || replica.restoring === true,
       incomplete: !isLeader,
       applied: replica.match,
       commit: isLeader ? shard.commit : replica.match,

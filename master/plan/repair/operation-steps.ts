@@ -310,6 +310,8 @@ function catchUp(going: Going, target: ReplicaPlace): Outcome {
   // A snapshot that is being sent is progress, too, although it only counts when it is complete.
   const copiedBytes = copy?.sentBytes ?? 0;
   const key = `catchUp.${operation.operationId}.${match}.${copiedBytes}`;
+  // A restore reports no progress. If it fails, its replica reports a fault.
+  if (member?.restoring === true) return waiting(doing, "the copy is being restored");
   if (member !== undefined && ctx.fresh(member.hostId) && ctx.held(key, ctx.view.config.catchUpStallMs)) {
     return acting(finish(ctx, operation, "failed", `no progress beyond index ${match}`), doing);
   }
