@@ -441,7 +441,7 @@ export class Engine {
     this.#pressure.check();
     this.#saves.check();
     this.#peers.tick(nowMs);
-    this.#leaderless.tick(nowMs, this.#replicas.values());
+    this.#leaderless.tick(nowMs, this.#replicas.values(), this.hosts.resting === this.#replicas.size);
     this.#packing.tick(nowMs, this.#replicas.values(), this.#turns.counts.steps);
     expire(this.#watched, nowMs);
     this.#turns.tick(nowMs);

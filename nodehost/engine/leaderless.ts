@@ -73,10 +73,14 @@ export class LeaderlessShards {
     return this.#text(status, leaderless, { nowMs, patienceMs });
   }
 
-  /** Logs shards that stay without a leader. */
-  tick(nowMs: TimeMs, replicas: Iterable<Electing>): void {
+  /** Logs shards that stay without a leader. A quiesced replica has one, so an idle host need not look. */
+  tick(nowMs: TimeMs, replicas: Iterable<Electing>, allQuiesced = false): void {
     if (nowMs - this.#lookMs < LOOK_INTERVAL_MS) return;
     this.#lookMs = nowMs;
+    if (allQuiesced) {
+      this.#loggedMs.clear();
+      return;
+    }
     let lines = 0;
     let more = 0;
     for (const replica of replicas) {
