@@ -124,7 +124,7 @@ test("a shard that holds half of a large window leaves room in a smaller one", (
   assert.equal(queue.open, 2);
 });
 
-test("after a refusal only as many calls wait as may be open, until the overload has ended", () => {
+test("after a refusal the queue is short, in proportion to the timeout, until the overload has ended", () => {
   const { queue, sent, refused, add } = open(8);
   const ask = (askedMs: number, timeoutMs: number, count: number): number => {
     queue.advance(askedMs);
@@ -145,7 +145,8 @@ test("after a refusal only as many calls wait as may be open, until the overload
   assert.equal(ask(200, 1_000, 100), 100, "a burst");
   assert.equal(ask(300, 1_000, 1), 0);
   serve(300);
-  assert.equal(ask(310, 1_000, 100), 3);
+  assert.equal(ask(310, 500, 100), 3);
+  assert.equal(ask(310, 1_000, 100), 4);
   assert.equal(ask(310, 5_000, 100), 100, "callers with more patience");
   serve(320);
   assert.equal(ask(559, 1_000, 3), 3);

@@ -15,6 +15,8 @@ const WAIT_SHARE = 0.25;
 const HOST_MS = 250;
 /** An overload has ended when no call of its shard was refused for this long. */
 const OVERLOAD_MS = 250;
+/** Half of a window takes the host about 50 ms, a tenth of this timeout. */
+const ONE_SHARE_TIMEOUT_MS = 500;
 /** Above this number of waiting calls, shards that have waiting calls get no more. */
 export const WAITING_MAX = 131_072;
 
@@ -168,12 +170,15 @@ export class CallQueue<Call extends QueuedCall> {
 
   /**
    * A long queue absorbs a burst. Under lasting overload it only adds latency, and its calls survive garbage
-   * collections just to be refused. So after a refusal the queue holds only enough calls to refill the window.
+   * collections just to be refused. So after a refusal the queue holds calls for a tenth of their timeout.
+   * With a fixed length, retrying callers with long timeouts would never get out of the overload.
    */
   #isOverloaded(shard: Shard<Call>, first: Call, call: Call): boolean {
     if (this.#waiting >= WAITING_MAX || this.#nowMs - first.askedMs > call.timeoutMs * WAIT_SHARE) return true;
     const isShedding = this.#nowMs < shard.overloadEndMs && call.timeoutMs <= shard.refusedTimeoutMs;
-    return isShedding && shard.waiting.length >= this.#shareOfShard;
+    return (
+      isShedding && shard.waiting.length >= this.#shareOfShard * Math.max(1, call.timeoutMs / ONE_SHARE_TIMEOUT_MS)
+    );
   }
 
   #shed(shard: Shard<Call>, call: Call): void {

@@ -73,7 +73,7 @@ export interface EngineStats {
   readonly replicas: number;
   /** Quiesced replicas: idle ones that need neither heartbeats nor timers. */
   readonly resting: number;
-  /** Those among them that have been idle for some seconds, and keep only a row of their state. */
+  /** Quiesced replicas that have been idle for some seconds, and keep only a row of their state. */
   readonly packed: number;
 }
 

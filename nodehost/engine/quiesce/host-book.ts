@@ -65,7 +65,7 @@ export class KnownHost {
   readonly links = new Set<Link>();
   incarnation: number;
   heardMs: TimeMs;
-  /** Time at which this host learned of the last restart of that one. */
+  /** Time at which the host's last restart at this address was noticed. */
   restartedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** The host sends digests, so the two hosts can monitor each other. */
   pulsing = false;
