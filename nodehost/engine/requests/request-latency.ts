@@ -2,13 +2,12 @@
  * Measures the latency of one replica's requests with samples: it follows one proposal and one ReadIndex batch at a
  * time, from the turn that accepts them to their answer. This costs two comparisons per answer, and nothing while there
  * are no requests. The histograms cover the whole host.
+ *
+ * Requests are answered in order, so the answer to a later one means that the sample was dropped or lost.
  */
 import { type EntryBlock, originSequence } from "../../../shared/codec/block.js";
 import type { Env, Histogram, Metrics } from "../../../shared/env/env.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-
-/** A sample without an answer after this time was dropped, or its replica lost its leader. */
-const GIVEN_UP_MS = 10_000;
 
 export interface LatencyMeters {
   readonly propose: Histogram;
@@ -53,7 +52,7 @@ export class LatencyProbe {
 
   /** A block that begins with this sequence is passed to the core. */
   proposed(sequence: number, nowMs: TimeMs): void {
-    if (this.#proposal !== 0 && nowMs - this.#proposedMs < GIVEN_UP_MS) return;
+    if (this.#proposal !== 0) return;
     this.#proposal = sequence;
     this.#proposedMs = nowMs;
     this.#committedMs = 0;
@@ -67,22 +66,25 @@ export class LatencyProbe {
   }
 
   answered(sequence: number): void {
-    if (sequence !== this.#proposal) return;
+    const sample = this.#proposal;
+    if (sequence < sample) return;
     this.#proposal = 0;
+    if (sequence !== sample) return;
     const nowMs = this.#now();
     this.#meters.propose.observe(nowMs - this.#proposedMs);
     if (this.#committedMs !== 0) this.#meters.apply.observe(nowMs - this.#committedMs);
   }
 
   readAsked(sequence: number, nowMs: TimeMs): void {
-    if (this.#read !== 0 && nowMs - this.#readMs < GIVEN_UP_MS) return;
+    if (this.#read !== 0) return;
     this.#read = sequence;
     this.#readMs = nowMs;
   }
 
   readConfirmed(sequence: number): void {
-    if (sequence !== this.#read) return;
+    const sample = this.#read;
+    if (sequence < sample) return;
     this.#read = 0;
-    this.#meters.readIndex.observe(this.#now() - this.#readMs);
+    if (sequence === sample) this.#meters.readIndex.observe(this.#now() - this.#readMs);
   }
 }
