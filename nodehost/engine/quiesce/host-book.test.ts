@@ -126,3 +126,12 @@ test("a host with a new address is a new entry, and so is another host at its ad
   assert.deepEqual(books.hosts(), ["h1", "h3"]);
   assert.deepEqual(lost, ["h1#1", "h2#1"]);
 });
+
+test("the time of a restart is recorded, at the same address and at a new one", () => {
+  const { book } = new Books();
+  book.count("h1", 1, true);
+  assert.equal(book.heard(hello("h1", "a:1", 1), 10)?.restartedMs, Number.NEGATIVE_INFINITY);
+  assert.equal(book.heard(hello("h1", "a:1", 2), 20)?.restartedMs, 20);
+  assert.equal(book.heard(hello("h1", "b:1", 3), 30)?.restartedMs, 30);
+  assert.equal(book.heard(hello("h1", "b:1", 3), 40)?.restartedMs, 30);
+});

@@ -65,7 +65,7 @@ export class KnownHost {
   readonly links = new Set<Link>();
   incarnation: number;
   heardMs: TimeMs;
-  /** Time at which the host's last restart at this address was noticed. */
+  /** Time at which the host's last restart was noticed. */
   restartedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** The host sends digests, so the two hosts can monitor each other. */
   pulsing = false;
@@ -163,17 +163,18 @@ export class HostBook {
    */
   heard(hello: Hello, nowMs: TimeMs): KnownHost | undefined {
     let host = this.#hosts.get(hello.hostId);
+    const restarted = host !== undefined && hello.incarnation.counter > host.incarnation;
     if (host !== undefined && host.address !== hello.raftAddress) {
       if (hello.incarnation.counter < host.incarnation) return undefined;
       this.#forget(host);
       host = undefined;
     }
-    const returns = host === undefined || host.silent || hello.incarnation.counter > host.incarnation;
+    const returns = host === undefined || host.silent || restarted;
     host ??= this.#meet(hello, nowMs);
     if (host === undefined || hello.incarnation.counter < host.incarnation) return undefined;
+    if (restarted) host.restartedMs = nowMs;
     if (hello.incarnation.counter > host.incarnation) {
       host.incarnation = hello.incarnation.counter;
-      host.restartedMs = nowMs;
       host.pulsing = false;
       this.#onLost(host);
     }
