@@ -66,16 +66,25 @@ function statsOf(cluster: SimCluster): EngineStats[] {
   return HOSTS.map((host) => cluster.host(host).engineStats());
 }
 
+/** `engineStats` visits every replica, so it is called every 100 ms and not after every timer, as `world.when` would. */
+async function untilAll(cluster: SimCluster, state: "resting" | "packed"): Promise<void> {
+  const endMs = cluster.world.nowMs + 20_000;
+  while (statsOf(cluster).some((stats) => stats[state] !== SHARDS)) {
+    assert.ok(cluster.world.nowMs < endMs, `not all replicas are ${state}`);
+    await cluster.world.run(100);
+  }
+}
+
 test(`${SHARDS} idle shards cost nothing; those of a dead host have new leaders in under 5 s`, async (t) => {
   const cluster = await SimCluster.open({ rttMs: RTT_MS, memoryLog: () => ({}) });
   const { world } = cluster;
   const emptyBytes = heapBytes();
   await start(cluster);
-  await world.when("all rest", () => statsOf(cluster).every(({ resting }) => resting === SHARDS), 20_000);
+  await untilAll(cluster, "resting");
   await world.run(1_000);
   const perReplica = (): number => Math.round((heapBytes() - emptyBytes) / 3 / SHARDS);
   const quiescedBytes = perReplica();
-  await world.when("all are packed", () => statsOf(cluster).every(({ packed }) => packed === SHARDS), 20_000);
+  await untilAll(cluster, "packed");
   const packedBytes = perReplica();
   t.diagnostic(`${quiescedBytes} bytes of heap per quiesced replica, ${packedBytes} per packed one`);
   assert.ok(packedBytes < quiescedBytes - 1_000, `${packedBytes} bytes, ${quiescedBytes} before packing`);
