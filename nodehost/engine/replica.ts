@@ -507,7 +507,7 @@ class Routes {
     this.#send = send;
   }
 
-  /** A message came from the host `hostId`. */
+  /** Remembers the host of a sender that the membership does not place, so that replies can reach it. */
   learn(membership: Membership, { from: peer, lineage }: Message, hostId: Target): void {
     if (lineage <= membership.lineage && targetOf(membership, peer) !== undefined) return;
     this.#strangers ??= new Map();

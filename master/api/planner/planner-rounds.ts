@@ -18,7 +18,6 @@ import { inSlices, type Sliced } from "../time-slices.js";
 import { hostList } from "../views.js";
 import { checkAnswer } from "./check-answer.js";
 
-/** Runs a planner module. */
 export interface PlannerRunner {
   /** One call at a time. The result is not checked, and may never come. */
   ask(input: PlannerInput): Promise<unknown>;
