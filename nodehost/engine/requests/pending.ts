@@ -231,7 +231,8 @@ export class ReadBook {
     const batch = this.#asked.get(sequence);
     if (batch === undefined) return;
     this.#forget(sequence);
-    this.#waiting = pushed(this.#waiting, { ...batch, index });
+    // No spread: in Node 20 each `{ ...batch, index }` has a hidden class of its own.
+    this.#waiting = pushed(this.#waiting, { requests: batch.requests, startedMs: batch.startedMs, index });
   }
 
   drop(sequence: number, error: OpError): void {
