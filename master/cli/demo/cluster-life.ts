@@ -48,6 +48,12 @@ export async function withCluster(
     void cluster.stop();
   };
   for (const signal of SIGNALS) process.on(signal, onSignal);
+  // A parent with an IPC channel takes the place of the terminal. `connected` is undefined without a channel.
+  const onDisconnect = (): void => {
+    if (!stop.signal.aborted) onSignal("SIGHUP");
+  };
+  process.on("disconnect", onDisconnect);
+  if (process.connected === false) onDisconnect();
   // If the reader of the output is gone, main.ts ends the process at once.
   const onExit = (): void => {
     cluster.kill();
@@ -65,6 +71,7 @@ export async function withCluster(
     else remove(directory);
     view.end();
     process.off("exit", onExit);
+    process.off("disconnect", onDisconnect);
     for (const signal of SIGNALS) process.off(signal, onSignal);
   }
   return code;
