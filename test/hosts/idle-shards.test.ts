@@ -66,7 +66,7 @@ function statsOf(cluster: SimCluster): EngineStats[] {
   return HOSTS.map((host) => cluster.host(host).engineStats());
 }
 
-/** `engineStats` visits every replica, so it is called every 100 ms and not after every timer, as `world.when` would. */
+/** `engineStats` visits every replica, which is too slow for `world.when`: that checks after every timer. */
 async function untilAll(cluster: SimCluster, state: "resting" | "packed"): Promise<void> {
   const endMs = cluster.world.nowMs + 20_000;
   while (statsOf(cluster).some((stats) => stats[state] !== SHARDS)) {
