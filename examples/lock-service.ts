@@ -5,7 +5,7 @@ import type { Lock } from "./lock.js";
 
 let newestToken = 0;
 
-/** The guarded resource. */
+/** The resource that the lock guards. It refuses an outdated fencing token. */
 function print(token: number): string {
   newestToken = Math.max(newestToken, token);
   return token === newestToken ? "printed" : "refused";

@@ -33,7 +33,6 @@ interface HostStateRequest extends Audit {
   readonly force: boolean;
 }
 
-/** The result of evaluating a request. */
 interface Order {
   readonly commands: readonly Command[];
   readonly plan: readonly string[];

@@ -22,7 +22,6 @@ interface Restored {
   readonly exported: Exported;
 }
 
-/** Facts about an export. */
 interface Exported {
   readonly index: number;
   readonly exportedAtMs: number;

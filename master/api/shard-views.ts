@@ -28,7 +28,7 @@ export const ROLES: Readonly<Record<Role, number>> = { voter: 1, nonVoting: 2, w
 interface ShardFilter {
   readonly unhealthyOnly: boolean;
   readonly hostId: HostId;
-  /** Empty = any. */
+  /** Empty matches every name. */
   readonly name: string;
   readonly afterShardId: ShardId;
 }

@@ -2,7 +2,6 @@
 import type { AdminClient } from "./admin-client.js";
 import type { Output } from "./output.js";
 
-/** Context of a command. */
 export interface Call {
   readonly output: Output;
   readonly configPath: string | undefined;

@@ -64,7 +64,6 @@ interface Running {
   readonly child: ChildProcess;
   readonly ready: Readonly<Record<string, unknown>>;
   readonly exited: Promise<number | null>;
-  /** Log of the process. */
   log(): string;
 }
 

@@ -90,7 +90,7 @@ const COLOURS: Readonly<Record<string, Colour>> = {
   failed: "red",
 };
 
-/** A state in its colour. */
+/** A table cell with the state, in the colour of that state. */
 export function stateCell(state: string): Cell {
   const colour = COLOURS[state];
   return colour === undefined ? state : { text: state, colour };

@@ -33,7 +33,6 @@ export interface Page {
   readonly body: Uint8Array;
 }
 
-/** The relevant parts of a request. */
 export interface PageRequest {
   readonly url?: string | undefined;
   readonly headers: IncomingHttpHeaders;

@@ -19,7 +19,7 @@ interface Period {
 
 export class EventLog {
   readonly #logger: Pick<Logger, "info" | "warn" | "error">;
-  /** By kind of event. */
+  /** Keyed by the kind of event. */
   readonly #periods = new Map<string, Period>();
   /** Undefined: another master leads and writes the events. */
   #nextSequence: number | undefined;

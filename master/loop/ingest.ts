@@ -41,7 +41,7 @@ export interface IngestOptions {
   /** Returns one page of the registry. */
   readonly registry: (afterShardId: ShardId) => RegistryView;
   readonly clock: DeploymentClock;
-  /** Hosts report often enough for it. */
+  /** Hosts choose their report interval from this time. */
   readonly downAfterMs: number;
   /** MasterView.snapshotRate, which every reply carries. */
   readonly snapshotRate: () => number;

@@ -79,7 +79,7 @@ export async function promoteMasters(store: Store): Promise<void> {
 
 export interface MasterChange {
   readonly replicaId: ReplicaId;
-  /** False: nothing has to be changed. */
+  /** False if nothing has to be changed. */
   readonly needed: boolean;
   readonly plan: readonly string[];
 }

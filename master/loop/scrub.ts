@@ -35,7 +35,7 @@ export interface ScrubFinding {
   readonly shardId: ShardId;
   readonly verdict: Exclude<Verdict["kind"], "equal">;
   readonly text: string;
-  /** 0: nothing was compared. */
+  /** 0 if nothing was compared. */
   readonly index: Index;
   readonly replicaIds: readonly ReplicaId[];
 }

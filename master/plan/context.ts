@@ -16,7 +16,7 @@ const LARGE_BYTES = 4 * 1024 * 1024;
 
 export class PlanContext {
   readonly view: PlanView;
-  /** Effective time. */
+  /** Time of the effective clock. */
   readonly nowMs: number;
   readonly seed: number;
   readonly #remembered = new Map<string, number>();

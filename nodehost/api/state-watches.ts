@@ -34,7 +34,6 @@ export interface WatchOptions extends CallOptions {
   readonly after?: Index;
 }
 
-/** One reader. */
 class Reader {
   /** Why the watch must end: an error for the reader, or "left". */
   end: OpError | "left" | undefined;

@@ -44,7 +44,7 @@ interface Shard<Call> {
 /** `Array.shift` moves all elements of a long array. */
 class Fifo<T> {
   #in: T[] = [];
-  /** In reverse order. */
+  /** The oldest items, in reverse order, so that the next one is taken with `pop`. */
   #out: T[] = [];
 
   get length(): number {

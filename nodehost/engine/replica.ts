@@ -69,7 +69,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   readonly snapshotter: Snapshotter;
   /** Undefined until the first request, and after `pack`. */
   #requests: RequestTracker | undefined;
-  /** Valid while there is no tracker. */
+  /** The counts of requests while the replica has no tracker. */
   #counts: RequestCounts;
   /** The replica is part of the next turn. */
   scheduled = false;

@@ -266,7 +266,7 @@ function checkSameBootstrap(record: BootstrapRecord, spec: StartSpec, name: stri
  * it exists. One object without closures, because a host has tens of thousands of replicas.
  */
 class ReplicaLink implements RsmSink, ReaderOwner {
-  /** Set once. */
+  /** Set once, when the replica is created. */
   replica: Replica | undefined;
 
   onResult(sequence: number, index: Index, result: Result): void {

@@ -68,7 +68,7 @@ export class TurnLoop {
     this.#pace.stop();
   }
 
-  /** An append has finished. */
+  /** Called when an append has finished. */
   appended(): void {
     this.#pace.appended();
   }

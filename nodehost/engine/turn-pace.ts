@@ -58,7 +58,7 @@ export class TurnPace {
     if (!this.#stopped) this.#next ??= this.#options.timers.soon(() => this.#run());
   }
 
-  /** An append has finished. */
+  /** Called when an append has finished. */
   appended(): void {
     this.#waitedLong = false;
     if (this.#patience !== undefined) this.begin();

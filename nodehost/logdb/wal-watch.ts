@@ -9,7 +9,7 @@
  */
 import type { Env } from "../../shared/env/env.js";
 
-/** Checks per deadline. */
+/** Number of checks within one write deadline. */
 const LOOKS = 10;
 
 export class Watch {

@@ -7,7 +7,7 @@ import type { Message } from "./tasks.js";
 import { decodeValue, encodeValue, isPlain } from "./value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "./watch-codec.js";
 
-/** Brings calls to the hosts. */
+/** Sends the calls of a handle to the hosts. */
 export interface HandleTransport {
   call(call: Message): Promise<ObjectAnswer>;
   /** Ends when the signal aborts. */

@@ -19,7 +19,7 @@ export class Outbox {
   #bytes = 0;
   lastNumber = 0;
 
-  /** By rising number. */
+  /** The messages, in rising order of their numbers. */
   get all(): ReadonlyMap<number, SentMessage> {
     return this.#messages;
   }

@@ -23,7 +23,7 @@ export interface ReplicaPort {
   readonly shardId: ShardId;
   readonly machine: ObjectMachine;
   readonly peers: ObjectPeers;
-  /** Milliseconds since 1970, whole. */
+  /** Whole milliseconds since 1970. */
   time(): number;
   /** False while the host waits to learn the time of the deployment. */
   knowsTime(): boolean;

@@ -240,7 +240,7 @@ function argumentsOf(bytes: Uint8Array, { what, kind, schemas }: Method): readon
 
 function atOnce(value: unknown, what: string): unknown {
   if (!(value instanceof Promise)) return value;
-  // Its failure would end the process.
+  // An unhandled rejection of this promise would end the process.
   value.catch(() => {});
   throw new Mistake(`${what} returned a promise, but commands and queries run at once`);
 }

@@ -70,7 +70,7 @@ function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> {
   }
   const result = schema["~standard"].validate(value);
   if (!(result instanceof Promise)) return result;
-  // Its failure would end the process.
+  // An unhandled rejection of this promise would end the process.
   result.catch(() => {});
   return { issues: [{ message: "its schema is asynchronous, but commands and queries run at once" }] };
 }

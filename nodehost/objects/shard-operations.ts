@@ -53,7 +53,7 @@ export interface ObjectShardStatus {
   /** The versions that the code of each replica has, by replica id and type. */
   readonly versions: Readonly<Record<string, Readonly<Record<string, number>>>>;
   readonly failingCount: number;
-  /** The first 100 of them. */
+  /** The first 100 failing tasks. */
   readonly failing: readonly FailingTask[];
 }
 

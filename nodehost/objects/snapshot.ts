@@ -49,7 +49,7 @@ export interface SnapshotHead {
   readonly received: ReadonlyMap<number, number>;
   /** The highest versions that have written a state. */
   readonly written: Versions;
-  /** By replica. */
+  /** Keyed by replica id. */
   readonly announced: ReadonlyMap<number, Announcement>;
 }
 

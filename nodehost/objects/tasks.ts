@@ -42,7 +42,7 @@ export class Tasks {
     this.#onAdded = onAdded;
   }
 
-  /** By rising id. */
+  /** The tasks, in rising order of their ids. */
   get all(): ReadonlyMap<number, Task> {
     return this.#tasks;
   }

@@ -27,7 +27,7 @@ export class Watchdog {
   readonly #limitMs: number;
   readonly #memory = new SharedArrayBuffer(MEMORY_BYTES);
   readonly #fields = new Int32Array(this.#memory, 0, 3);
-  /** Where the name of each command is. */
+  /** Position of each command's name. */
   readonly #names = new Map<string, number>();
   #end: number = Shared.NamesAt;
   #worker: Worker | undefined;

@@ -285,7 +285,7 @@ export class Raft implements RaftCore {
     return this.#kept.packed ? unpack(this.#kept) : this.#kept;
   }
 
-  /** For inputs that end quiescence. */
+  /** Called for inputs that end quiescence. */
   #rouse(nowMs: TimeMs): void {
     this.#advance(nowMs);
     wake(this.#s);

@@ -62,7 +62,7 @@ export interface RaftRow extends Readonly<Copied> {
   readonly lastReadRound: number;
   readonly leaseUntilMs: TimeMs;
   readonly peers: readonly Progress[];
-  /** Undefined if empty. */
+  /** Undefined if no forwarded proposal was seen. */
   readonly forwardedSeen: SeenSequences | undefined;
   readonly leaseAsked: LazyMap<number, TimeMs> | undefined;
 }

@@ -80,7 +80,7 @@ export class SimLink {
     else for (const item of items) this.#transmit([item]);
   }
 
-  /** Another transport has closed. */
+  /** Called when another transport has closed. */
   peerClosed(remote: SimStation): void {
     if (this.#remote !== remote || this.#state === "idle") return;
     const generation = this.#generation;

@@ -210,7 +210,7 @@ export class SimTransport implements Transport, SimStation {
     for (const link of this.#links.values()) link.seen(peer.hostId, peer.raftAddress);
   }
 
-  /** Another transport has closed. */
+  /** Called when another transport has closed. */
   peerClosed(remote: SimStation): void {
     for (const link of this.#links.values()) link.peerClosed(remote);
   }

@@ -44,7 +44,7 @@ export class SnapshotSender {
     this.#options = options;
   }
 
-  /** Both sides have accepted the link. */
+  /** Called when both sides have accepted the link. */
   opened(link: StreamLink): void {
     this.#link = link;
     this.#opened?.();

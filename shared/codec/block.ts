@@ -306,7 +306,7 @@ function checkOrigin(view: DataView): void {
 export class EntryCursor {
   readonly #block: EntryBlock;
   readonly #view: DataView;
-  /** Of the block's bytes. Their getters are too slow to call for each entry. */
+  /** Buffer and offset of the block's bytes, kept because their getters are too slow to call for each entry. */
   readonly #buffer: ArrayBufferLike;
   readonly #offset: number;
   /** Key of the first entry. The keys of the others are derived from it, unless they have their own. */

@@ -30,7 +30,7 @@ interface Instance {
   readySinceMs: number | undefined;
   /** Why the last start failed, if the process said so. */
   failure: Error | undefined;
-  /** Failures since it last was steady. */
+  /** Number of failures since the instance last ran steadily. */
   failures: number;
   restart: TimerHandle | undefined;
 }

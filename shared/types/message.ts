@@ -249,7 +249,7 @@ export type WireMessage = Message | HostMessage;
 /** Position, membership and file of a snapshot. */
 export interface SnapshotMeta {
   readonly shardId: ShardId;
-  /** The replica that created it. */
+  /** The replica that created the snapshot. */
   readonly replicaId: ReplicaId;
   readonly index: Index;
   readonly term: Term;

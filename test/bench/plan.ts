@@ -90,7 +90,7 @@ export type Command =
 export interface Counters {
   readonly fsyncs: number;
   readonly walBytes: number;
-  /** Ours only. */
+  /** Only Drumline reports this count. */
   readonly snapshots?: number;
 }
 

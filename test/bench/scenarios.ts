@@ -36,7 +36,7 @@ export interface Scenario {
   readonly instances?: number;
   /** Runs the deployment of `bench:repair` instead of the plan. */
   readonly repair?: boolean;
-  /** No load. */
+  /** The row runs without load. */
   readonly idle?: boolean;
   /** Time before the measured window; absent = the default of all rows. */
   readonly warmupMs?: number;

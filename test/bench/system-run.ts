@@ -44,7 +44,7 @@ export interface Measured {
   readonly shedPerSecond: number;
   /** The part of `shedPerSecond` that the client refused. */
   readonly heldBackPerSecond: number;
-  /** Ours only; see Report. */
+  /** Only Drumline reports this count; see Report. */
   readonly snapshots: number;
   readonly leadersLost: number;
   /** Only in a repair: the p99 before the host was killed. */

@@ -41,7 +41,7 @@ export interface SweptPoint {
   readonly nth: number;
   /** Number of appends acknowledged before the kill. */
   readonly acknowledged: number;
-  /** undefined = the log is as promised. */
+  /** Undefined if the log is as promised. */
   readonly problem: string | undefined;
 }
 

@@ -17,7 +17,7 @@ export interface RecordedShard {
 /** A proposal whose answer the shard still stores. */
 export interface RecordedProposal {
   readonly session: SessionState;
-  /** Base64. */
+  /** The command in Base64. */
   readonly command: string;
   /** The recorded answer. */
   readonly value: number;

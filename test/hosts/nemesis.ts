@@ -87,7 +87,7 @@ export class Nemesis {
     }
   }
 
-  /** A host reported a fatal error. */
+  /** Called when a host reports a fatal error. */
   hostFailed(machine: SimMachine, error: unknown): void {
     this.#note(`fatal on ${machine.number}: ${String(error)}`);
     if (this.#expectedFatal === 0) this.problems.push(`host ${machine.number} failed: ${String(error)}`);

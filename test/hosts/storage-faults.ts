@@ -20,7 +20,7 @@ const SPREAD_MS = LIMITS.peerBeatMs + LIMITS.peerSequenceLagMs + 500;
 const REFUSED_WITHIN_MS = 20_000;
 const STEP = { timeoutMs: 1_500 };
 
-/** Services of the nemesis. */
+/** The parts of the nemesis that storage faults use. */
 export interface StorageFaultsOptions {
   readonly cluster: SimCluster;
   readonly members: Members;

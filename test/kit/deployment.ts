@@ -56,7 +56,7 @@ export class Deployment {
     this.shards = new ShardClient((shardId) => this.#route(shardId));
   }
 
-  /** Nothing runs yet. */
+  /** Creates a deployment in which nothing runs yet. */
   static async make(t: TestContext): Promise<Deployment> {
     const ports = await freePortTriples(3);
     const members = ports.map((port, at) => memberAt(at + 1, `127.0.0.1:${port}`));

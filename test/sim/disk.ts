@@ -74,7 +74,7 @@ export interface NodeDisk extends Readonly<Pick<DurableState, "hardState" | "log
   fill(bytes: number, forMs: number): void;
   /** Ends lasting faults. */
   heal(): void;
-  /** Power loss. */
+  /** Simulates a power loss. */
   crash(): void;
   /** The damage done to the files, which a read may detect at any time. */
   readonly damaged: string | undefined;

@@ -82,7 +82,7 @@ export interface MachineState {
   readonly updates: number;
   /** Encoded as in a snapshot file. */
   readonly sessions: Uint8Array;
-  /** Only of an on-disk machine. */
+  /** Set only for an on-disk machine. */
   readonly disk?: DiskState;
 }
 

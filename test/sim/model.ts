@@ -320,7 +320,7 @@ export interface Invariant {
   onStart?(node: SimNode): void;
   /** After every input, before the output is taken: role, term and commit index are up to date, `node.view` is not. */
   afterInput?(node: SimNode): void;
-  /** After the core ran its timers. */
+  /** Called after the core has run its timers. */
   afterTick?(node: SimNode): void;
   /** After the output was taken and carried out. */
   afterOutput?(node: SimNode): void;

@@ -103,7 +103,7 @@ export class Nemesis implements NemesisPort {
     node.start();
   }
 
-  // At random times.
+  // Calls `call` at random intervals with this mean.
 
   #every(meanMs: number, call: () => void): void {
     if (meanMs === 0) return;

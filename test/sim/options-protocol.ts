@@ -12,7 +12,7 @@ export interface ProtocolOptions {
   readonly autoPromoteRounds: number;
   readonly autoPromoteLagEntries: number;
   readonly autoPromoteTimeoutMs: number;
-  /** 0 = off. */
+  /** 0 turns the memory limit off. */
   readonly maxInMemLogBytes: number;
   /** If bit n is set, node n runs with the opposite of `preVote` or `checkQuorum`. */
   readonly preVoteFlips: number;

@@ -49,7 +49,7 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly onDisk: boolean;
   readonly machineSyncMs: number;
   // sessions
-  /** 0 = none. */
+  /** Number of clients with sessions; 0 = none. */
   readonly sessionClients: number;
   /** Number of sessions that a shard keeps. With fewer sessions than clients there are evictions. */
   readonly sessionsMax: number;

@@ -66,7 +66,7 @@ export class RequestDriver implements RequestDriverPort {
     return this.#reads.size;
   }
 
-  /** The node starts. */
+  /** Called when the node starts. */
   open(): void {
     this.#proposals = new ProposalBook();
     this.#reads = this.#newReads();

@@ -36,7 +36,7 @@ export interface ImageResult {
   readonly kind: "powerLoss" | "rot";
   /** Number of acknowledged appends. */
   readonly acknowledged: number;
-  /** undefined = as promised. */
+  /** Undefined if everything is as promised. */
   readonly problem: string | undefined;
   /** Only for rot: the damage was noticed, because the bit was in use. */
   readonly noticed: boolean;

@@ -42,7 +42,7 @@ export type Fault = (typeof FAULTS)[number];
 
 export interface SystemOptions {
   readonly seed: number;
-  /** 4 to 7. */
+  /** Number of hosts, 4 to 7. */
   readonly hosts: number;
   readonly masters: number;
   /** 0 = hosts have no zones. */

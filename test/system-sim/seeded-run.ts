@@ -109,7 +109,7 @@ export class SystemRun {
     if (this.#log.length > 2 * LOG_MAX) this.#log.splice(0, LOG_MAX);
   }
 
-  /** Power loss of a machine. */
+  /** Simulates a power loss of a machine. */
   kill(number: number): void {
     this.system.crash(number);
     this.clients.died(number);

@@ -17,7 +17,6 @@ const EVENTS_MAX = 20;
 const NOTES_MAX = 20;
 const REASON_LENGTH_MAX = 200;
 
-/** General data about the masters. */
 export interface About {
   readonly deploymentId: number;
   readonly masterId: number;

@@ -39,7 +39,7 @@ export type ShardSort = keyof typeof SORTS;
 interface Wanted extends Filter {
   /** Only shards with higher ids. Has no effect with `sort`. */
   readonly after: ShardId;
-  /** Undefined: by id. */
+  /** Default: sorted by id. */
   readonly sort?: ShardSort | undefined;
   readonly limit: number;
 }

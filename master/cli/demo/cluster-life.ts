@@ -16,7 +16,7 @@ export interface ClusterLifeOptions extends Omit<ClusterOptions, "directory"> {
   readonly keep?: string | undefined;
 }
 
-/** Receives what happens at the end. */
+/** Receives the messages that are printed while the deployment stops. */
 export interface ClusterLifeView {
   phase(text: string): void;
   note(text: string): void;

@@ -18,7 +18,7 @@ const HOSTS = 3;
 const SHARDS = 4;
 const KEYSPACE = "main";
 const DOWN_AFTER_MS = 5_000;
-/** Only ends what hangs. */
+/** Limit for a start that hangs; far longer than a slow machine needs. */
 const READY_LIMIT_MS = 120_000;
 /** Pause before a host that ended by itself is started again. */
 const AGAIN_MS = 1_000;
@@ -38,7 +38,7 @@ export async function runDev(output: Output, file: string): Promise<number> {
   return await withCluster(options, view, async (cluster, stop) => {
     try {
       await start(cluster, app);
-      // The first host is the one that people are told to kill.
+      // The HTTP address is that of the last host, because the hints suggest killing the first one.
       tell(output, file, cluster, `http://127.0.0.1:${ports.at(-1)}/${KEYSPACE}`);
       const hosts = new DevHosts(cluster, output, stop);
       for (;;) {

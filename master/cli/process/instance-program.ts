@@ -7,7 +7,7 @@ import { openNodeHost, readyLine } from "./open-nodehost.js";
 import { ProcessLife } from "./process-life.js";
 import { type InstanceInput, settingsOfInstance } from "./run-instances.js";
 
-// As in main.ts.
+// grpc-js logs errors that it also throws, so its log is silenced.
 setLogVerbosity(logVerbosity.NONE);
 
 const parent = await awaitParent();
@@ -27,7 +27,7 @@ async function open(): Promise<void> {
     const host = await openNodeHost({ output: new Output(json), values: settings, life, logFields: fields, notReady });
     parent.sendReady(readyLine(json, host, fields));
   } catch (error) {
-    // Before `life` closes the channel.
+    // The failure must be sent before `life` closes the channel.
     await parent.sendFailure(error);
     throw error;
   }

@@ -62,7 +62,7 @@ export function curve({ title, text }, values, { stepMs, end }) {
   );
 }
 
-/** Steps that are shown at least. */
+/** A chart shows at least this many steps. */
 const STEPS_MIN = 10;
 
 /** Number of steps before the first report. They are left out, so that a new deployment has curves, too. */

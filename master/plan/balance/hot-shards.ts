@@ -55,7 +55,7 @@ class Efforts {
     }
   }
 
-  /** In percent of a core. */
+  /** Load of one shard, in percent of a core. */
   of(one: Led): number {
     const all = this.#requests.get(one.hostId) ?? 0;
     return all === 0 ? 0 : ((this.#percent.get(one.hostId) ?? 0) * requestsOf(one)) / all;

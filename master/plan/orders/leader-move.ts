@@ -17,7 +17,7 @@ import { changeable, type LedShard } from "./changeable.js";
 export interface OrderedLeader {
   /** The member on the named host. */
   readonly replicaId: ReplicaId;
-  /** It leads already. */
+  /** True if the member is the leader already. */
   readonly leads: boolean;
   readonly lines: readonly string[];
 }
@@ -44,7 +44,7 @@ export function orderLeader(view: PlanView, shardId: ShardId, hostId: HostId): O
   return { replicaId, leads: false, lines: [line] };
 }
 
-/** Empty = the member may lead. */
+/** The reason why the member may not lead; empty if it may. */
 export function whyNotLead(ctx: PlanContext, { shard, voters }: LedShard, target: MemberFacts): string {
   const { hostId } = target;
   if (!target.live)

@@ -95,7 +95,7 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
   return refusal;
 }
 
-/** Empty = the move need not wait. */
+/** The reason why the move must wait; empty if it need not. */
 function whyLater(ctx: PlanContext, { shard }: LedShard, victim: MemberFacts, { hostId }: HostRecord): string {
   const { shardId, failure } = shard;
   const { coolMs, retryMaxMs } = ctx.view.config;

@@ -94,7 +94,7 @@ function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveOrder): Order
   };
 }
 
-/** Empty = the move is allowed. */
+/** The reason why the move is forbidden; empty if it is allowed. */
 export function whyForbidden(ctx: PlanContext, facts: ShardFacts, victim: MemberFacts, host: HostRecord): string {
   const { shard, voters } = facts;
   const { spec, shardId, dataSets } = shard;

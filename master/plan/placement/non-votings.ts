@@ -10,7 +10,7 @@ import type { PlanContext } from "../context.js";
 import { filterText, fits, type HostFilter } from "./placement-rules.js";
 
 export interface ReaderSlot {
-  /** Shown to people. */
+  /** Name of the group in messages. */
   readonly name: string;
   readonly filters: readonly HostFilter[];
   /** The only host that can fill the slot; undefined = any host that matches the filters. */

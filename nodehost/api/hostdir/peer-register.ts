@@ -31,7 +31,6 @@ import { RowFile, type RowFileOptions } from "./row-file.js";
 export const PEERS_FILE = "peers";
 const REFUSED = "refused";
 
-/** A data set of a peer. */
 interface Known {
   readonly hostId: HostId;
   counter: number;

@@ -35,7 +35,7 @@ export class PeerContacts {
     this.#options = options;
   }
 
-  /** Takes a part of the registry. */
+  /** Applies the hosts and the removed hosts of one page of the registry. */
   learn({ hosts, removedHostIds }: Pick<RegistryView, "hosts" | "removedHostIds">): void {
     const before = this.#known.size;
     const removed = removedHostIds.filter((hostId) => this.#known.delete(hostId));

@@ -114,7 +114,7 @@ export class IdentityCheck {
     this.#dueMs = Math.min(this.#dueMs, open.retryAtMs);
   }
 
-  /** The replica has stopped or failed. */
+  /** Called when the replica has stopped or failed. */
   end(replica: Newcomer): void {
     const open = this.#open.get(replica.shardId);
     if (open?.replica !== replica) return;

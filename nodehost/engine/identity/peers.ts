@@ -51,7 +51,7 @@ export class Peers {
     }
   }
 
-  /** The replica has stopped or failed. */
+  /** Called when the replica has stopped or failed. */
   ended(replica: Replica): void {
     this.#identityCheck.end(replica);
     this.#beat.changed();

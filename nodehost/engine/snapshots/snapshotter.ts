@@ -188,7 +188,7 @@ export class Snapshotter {
     if (index > 0) this.#ports.events({ type: "logCompacted", shardId, replicaId, index });
   }
 
-  /** The configuration has changed. */
+  /** Must be called when the configuration has changed. */
   reschedule(): void {
     this.#nextAt = this.#schedule(this.#newest?.index ?? 0);
     this.#replica.ready();

@@ -14,7 +14,7 @@ interface Handover {
   readonly target: ReplicaId;
   readonly term: Term;
   readonly last: Index;
-  /** On the node's clock. */
+  /** Time on the node's clock. */
   readonly endMs: TimeMs;
 }
 
