@@ -57,7 +57,7 @@ function mapValues<A, B>(object: Readonly<Record<string, A>>, map: (value: A) =>
   return Object.fromEntries(Object.entries(object).map(([key, value]) => [key, map(value)]));
 }
 
-/** Undefined: the caller is authorised. */
+/** Undefined if the caller is authorised. */
 async function refusalBy(client: Client, method: AnyMethod): Promise<string | undefined> {
   const error: unknown = await callUnary(client, asUnary(method), {}, { timeoutMs: 20_000 }).then(
     () => undefined,

@@ -13,7 +13,7 @@ export interface Attempt {
   readonly from: HostId;
   readonly to: HostId;
   readonly connected: boolean;
-  /** It has been failing for long enough to count. */
+  /** True if the attempt has failed for long enough to count. */
   readonly failed: boolean;
   readonly why: string;
 }

@@ -39,7 +39,7 @@ export interface HostView {
   readonly ageMs: number;
   /** Effective time at which `state` was entered. */
   readonly sinceMs: number;
-  /** From its last report; undefined if there was none. */
+  /** Taken from the host's last report; undefined if there was none. */
   readonly incarnation: Incarnation | undefined;
   readonly dataSetId: DataSetId | undefined;
   /** Leaders on other hosts do not hear from it. */

@@ -24,7 +24,7 @@ export class PlanContext {
   readonly #planned = new Map<HostId, number>();
   /** Number of open operations that add a replica to each host. */
   readonly #incoming = new Map<HostId, number>();
-  /** The repairs among them that copy a large shard. */
+  /** The incoming repairs that copy a large shard. */
   readonly #incomingLarge = new Map<HostId, number>();
   readonly #requests = new Map<HostId, number>();
   readonly #restarts = new Map<HostId, number>();

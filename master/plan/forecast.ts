@@ -31,7 +31,7 @@ export interface DrainForecast {
   readonly crowded: readonly ShardId[];
   /** Replicas that each host would receive. */
   readonly arrivals: ReadonlyMap<HostId, Arrival>;
-  /** Hosts without enough disk space for them. */
+  /** Hosts without enough disk space for their new replicas. */
   readonly short: readonly HostId[];
 }
 

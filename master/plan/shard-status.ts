@@ -15,7 +15,7 @@ import type { PlanContext } from "./context.js";
 import { type Readers, readersOf } from "./placement/non-votings.js";
 
 export type MemberCondition =
-  /** It runs, and its leader hears from it. */
+  /** The member runs, and its leader hears from it. */
   | "running"
   /** Its host reports it as running, but no leader confirms it. */
   | "unconfirmed"
@@ -49,7 +49,7 @@ export interface MemberFacts {
   readonly live: boolean;
   /** A new member that has its copy, but is not live before its state machine has read it. */
   readonly restoring: boolean;
-  /** It will not come back with its data. */
+  /** The member will not come back with its data. */
   readonly lost: boolean;
   /** Its host is draining or removed, so the member must leave it. */
   readonly leaving: boolean;

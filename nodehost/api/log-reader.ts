@@ -49,7 +49,7 @@ export class LogReader {
   readonly replicaId: ReplicaId;
   readonly #context: LogReaderContext;
 
-  /** @internal DL_ERR_SHARD_NOT_FOUND, _REPLICA_FENCED. */
+  /** @internal Throws DL_ERR_SHARD_NOT_FOUND or DL_ERR_REPLICA_FENCED. */
   constructor(context: LogReaderContext, shardId: ShardId) {
     const replica = context.calls.running(shardId);
     this.shardId = shardId;

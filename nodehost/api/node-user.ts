@@ -19,7 +19,7 @@ export class NodeUser {
   readonly #calls: Calls;
   readonly #noSession: Session;
 
-  /** @internal DL_ERR_SHARD_NOT_FOUND, _REPLICA_FENCED. */
+  /** @internal Throws DL_ERR_SHARD_NOT_FOUND or DL_ERR_REPLICA_FENCED. */
   constructor(calls: Calls, shardId: ShardId) {
     const replica = calls.running(shardId);
     this.shardId = shardId;

@@ -166,7 +166,7 @@ test("a new replica catches up by a stream; neither side stores a large file", a
       assert.ok(file.length < 1_000, `${name} of host ${number} has ${file.length} bytes`);
     }
   }
-  // It restarts from its own state machine.
+  // The replica restarts from its own state machine.
   cluster.crash(3);
   await world.until(cluster.openHost(3));
   await equalStates(rig, [0, 1, 2, 3]);

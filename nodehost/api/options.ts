@@ -59,7 +59,7 @@ export interface NodeHostOptions {
   readonly apps?: readonly App[];
   /** Connects the host to masters: it reports to them and carries out their requests. Default: no masters. */
   readonly master?: MasterLink;
-  /** Limits of this host. Default: see each. */
+  /** Limits of this host; each has a default. */
   readonly limits?: HostLimits;
   /**
    * Also resolves `RequestState.committed` of proposals, before they are applied. Adds a check for each one. Default

@@ -39,7 +39,7 @@ interface Moment {
   readonly patienceMs: TimeMs;
 }
 
-/** The part of a replica that matters here. */
+/** The part of a replica that the search for leaderless shards needs. */
 export interface Electing {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;

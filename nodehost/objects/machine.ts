@@ -42,9 +42,9 @@ const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 export interface MachineListener {
   onTask(task: Task): void;
   onSent(message: SentMessage): void;
-  /** `announced` or `written` has changed. */
+  /** Called when `announced` or `written` has changed. */
   onVersions(): void;
-  /** A snapshot has replaced the whole state. */
+  /** Called when a snapshot has replaced the whole state. */
   onRestored(): void;
   onClosed(): void;
 }

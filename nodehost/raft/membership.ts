@@ -71,7 +71,7 @@ export function configChangeApplied(s: RaftState, index: Index, membership: Memb
   campaignIfAsked(s);
 }
 
-/** The state machine has restored the snapshot `meta`. */
+/** Called when the state machine has restored the snapshot `meta`. */
 export function restored(s: RaftState, meta: SnapshotMeta): void {
   if (s.restoring !== undefined && meta.index >= s.restoring.index) s.restoring = undefined;
   if (s.restoring === undefined && meta.index <= s.log.commit) s.log.appliedTo(meta.index);

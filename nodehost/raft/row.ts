@@ -56,7 +56,7 @@ export interface RaftRow extends Readonly<Copied> {
   readonly packed: true;
   readonly first: Index;
   readonly precedingTerm: Term;
-  /** Also the commit index and the applied index. */
+  /** Last index of the log, which is also the commit index and the applied index. */
   readonly last: Index;
   readonly lastTerm: Term;
   readonly lastReadRound: number;

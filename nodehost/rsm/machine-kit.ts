@@ -13,7 +13,7 @@ import { concat, Driven, type KitDisk, NEVER, type Saved, SavedFiles } from "./m
 import { DiskCheck } from "./machine-kit-disk.js";
 import type { App, MachinePlace } from "./state-machine.js";
 
-/** A violated rule of the contract, and how it showed. */
+/** A violated rule of the contract, and the symptom. */
 export interface MachineProblem {
   readonly check: "results" | "determinism" | "snapshot" | "recovery" | "point-in-time" | "restart" | "crash";
   readonly message: string;

@@ -38,7 +38,7 @@ async function start(t: TestContext, idleMax?: number) {
   };
   const env = { timers: { ...timers, every }, logger: { ...logger, warn: (fields: object) => warnings.push(fields) } };
   const limits = new CallLimits(env, new CallMemory(timers.soon, 2 * MIB), idleMax);
-  // Stands for the interceptor of a Guard.
+  // Takes the place of a Guard's interceptor.
   const interceptors: ServerInterceptor[] = [(_method, call) => new ServerInterceptingCall(call)];
   const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions({ interceptors }) });
   const proposed: number[] = [];

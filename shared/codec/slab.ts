@@ -5,7 +5,7 @@
 
 /** Longer blocks get a buffer of their own. */
 const SHARED_BYTES_MAX = 2048;
-/** One live block keeps this much in memory. */
+/** Size of a slab. One live block keeps its whole slab in memory. */
 const SLAB_BYTES = 16_384;
 
 export class Slab {

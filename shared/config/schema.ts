@@ -33,7 +33,7 @@ export const DEFAULT_APPS: readonly string[] = ["kv", "kv-disk"];
 /** Distance of each port from `ports`. */
 export const PORT_OFFSETS = { raft: 0, api: 1, http: 2 } as const;
 
-/** More than any machine has cores for. */
+/** Above the number of cores of any machine. */
 const INSTANCES_MAX = 256;
 
 const file = (what: string) => text(`expected the path of ${what}`).optional();

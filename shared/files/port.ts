@@ -44,7 +44,7 @@ export interface DiskSpace {
 
 /** A disk. Paths are absolute, errors are Node's. */
 export interface Files {
-  /** Opens a file. ENOENT, EEXIST, EISDIR. */
+  /** Opens a file. Rejects with ENOENT, EEXIST or EISDIR. */
   open(path: string, options: OpenOptions): Promise<FileHandle>;
   /** Creates the directory and missing parents. */
   makeDirectory(path: string): Promise<void>;

@@ -10,7 +10,7 @@ export interface ChildExit {
 }
 
 export interface ChildListener {
-  /** `facts`: what the program tells about itself. */
+  /** `facts` is the program's description of itself. */
   ready(facts: unknown): void;
   /** The instance did not start. Its exit follows. */
   failed(error: Error): void;

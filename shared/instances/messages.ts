@@ -12,7 +12,7 @@ export interface StartMessage {
 /** `notReady`: the instances that are not ready. Sent whenever that changes. */
 export type ToInstance = { readonly start: StartMessage } | { readonly notReady: readonly number[] };
 export type FromInstance =
-  /** `facts`: what the program tells about itself. */
+  /** `facts` is the program's description of itself. */
   { readonly event: "ready"; readonly facts: unknown } | { readonly event: "failed"; readonly failure: Failure };
 
 /** Why an instance did not start. `code` is empty for errors that are not an OpError. */

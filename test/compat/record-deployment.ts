@@ -34,7 +34,7 @@ import type {
 const NOTES = fileURLToPath(new URL("./notes-app.js", import.meta.url));
 /** Id of a shard that the masters do not manage; far above the ids that they assign. */
 const NOTES_SHARD = 1000;
-/** High, so that a busy machine causes few elections. */
+/** The tick is long, so that a busy machine causes few elections. */
 const RTT_MS = 200;
 const PATIENCE_MS = 120_000;
 const TICKS = ["--rtt-ms", String(RTT_MS)];

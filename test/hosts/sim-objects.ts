@@ -82,7 +82,7 @@ export class SimObjects {
     }
   }
 
-  /** Faults until `running` is false, then none. */
+  /** Injects faults until `running` is false, then ends them. */
   async trouble(running: () => boolean): Promise<void> {
     const {
       world: { random },

@@ -156,7 +156,7 @@ export class Deployment {
     const host = this.hosts.get(i);
     this.hosts.delete(i);
     await host?.close();
-    // So that the host can be opened again.
+    // Closes the bus, so that the host can be opened again.
     await this.#hostBuses.get(i)?.close();
   }
 

@@ -162,7 +162,7 @@ export class SimulatedWorld implements World {
     if (event.epoch !== 0 && (event.epoch !== node.epoch || !node.alive)) return true;
     if (node.frozenUntil <= this.now) return false;
     node.postponed(event.time);
-    // In steps, because a long freeze may end early.
+    // The event is postponed in steps, because a long freeze may end early.
     this.queue.postpone(event, Math.min(node.frozenUntil, this.now + 4 * this.options.electionTimeoutMs));
     return true;
   }

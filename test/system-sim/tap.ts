@@ -26,7 +26,7 @@ export interface SeenResult {
 export interface TapListeners {
   /** A master sends a request, by itself or in the answer to a report; called at each repetition too. */
   readonly onRequest: (seen: SeenRequest) => void;
-  /** A host receives a request; called each time. */
+  /** Called each time a host receives a request. */
   readonly onDelivered: (host: number, request: HostRequest) => void;
   readonly onResult: (seen: SeenResult) => void;
   /** Adds text to the trace. */

@@ -59,7 +59,7 @@ function patch(old, fresh) {
     if (old.data !== fresh.data) old.data = fresh.data;
     return;
   }
-  // Keeps what the user has opened or typed.
+  // True for a property that the user changes by opening or typing; a refresh keeps it.
   const isTheirs = (name) => (name === "open" && old.nodeName === "DETAILS") || (name === "value" && isField(old));
   for (const { name } of [...old.attributes]) {
     if (!fresh.hasAttribute(name) && !isTheirs(name)) old.removeAttribute(name);

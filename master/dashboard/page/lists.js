@@ -3,7 +3,7 @@ import { h } from "./dom.js";
 import { bytes, events, hostLink, linked, number, operation, shardLink, statePill, table, when } from "./parts.js";
 
 const HOST_STATES = ["trouble", "up", "suspect", "disconnected", "down", "maintenance", "stopping"];
-/** Orders of the shards, by the value of `sort`. */
+/** Sort orders of the shards, by the value of `sort`. */
 const SORTS = { "": "number", writes: "most writes", reads: "most reads", size: "largest" };
 const SHARD_STATES = ["trouble", "healthy", "creating", "degraded", "unavailable", "tombstoned"];
 

@@ -77,7 +77,7 @@ export function encodeRow({ index, count, hash }: Sums, incomplete: boolean): Bu
   return bytes;
 }
 
-/** DL_ERR_VERSION, DL_ERR_LOGDB_CORRUPT. */
+/** Throws DL_ERR_VERSION or DL_ERR_LOGDB_CORRUPT. */
 export function readRow(bytes: Buffer, file: string): TableRow {
   const version = bytes[0] ?? 0;
   if (version > ROW_VERSION) throw new OpError("DL_ERR_VERSION", `${file}: version ${version} of kv-disk`);

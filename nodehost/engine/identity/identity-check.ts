@@ -19,7 +19,7 @@ const LOOK_INTERVAL_MS = 50;
 const LONG_WAIT_MS = 5_000;
 const NONCE_BOUND = 2 ** 48;
 
-/** The part of a replica that matters here. */
+/** The part of a replica that the identity check needs. */
 export interface Newcomer {
   readonly shardId: ShardId;
   readonly replicaId: ReplicaId;

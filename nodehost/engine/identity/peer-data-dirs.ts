@@ -22,7 +22,6 @@ import type { ReplicaPorts } from "../ports.js";
 const NOTICE_INTERVAL_MS = 1_000;
 const NOTICES_MAX = 4_096;
 
-/** The part of a local replica that matters here. */
 export interface Resident {
   readonly replicaId: ReplicaId;
   readonly raft: { readonly membership: Pick<Membership, "lineage" | "removed"> };

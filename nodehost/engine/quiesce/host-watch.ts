@@ -212,7 +212,7 @@ export class HostWatch {
 
   // Hosts.
 
-  /** A frame or a handshake of this host has arrived. */
+  /** Called when a frame or a handshake of this host arrives. */
   heard(from: Hello, nowMs: TimeMs): void {
     this.#book.heard(from, nowMs);
   }

@@ -62,7 +62,7 @@ export class ProposalBook {
     return first;
   }
 
-  /** A command of this replica was committed. */
+  /** Called when a command of this replica was committed. */
   commit(sequence: number, index: Index): void {
     const ahead = sequence - this.#firstSequence;
     if (ahead >= 0) this.#slots[this.#head + ahead]?.commit(index);
@@ -76,7 +76,7 @@ export class ProposalBook {
     request.arrive(sequence - request.firstSequence, index, result);
   }
 
-  /** These commands were certainly not appended. */
+  /** Ends commands that were certainly not appended. */
   drop(firstSequence: number, count: number, error: OpError): void {
     const commands = new Map<RequestState, number>();
     // The range may begin long before the first open command. Only check those that can be open.
@@ -88,7 +88,7 @@ export class ProposalBook {
     for (const [request, dropped] of commands) request.drop(dropped, error);
   }
 
-  /** The client session refused the command. */
+  /** Called when the client session refuses the command. */
   refuse(sequence: number, code: SessionRefusal): void {
     const request = this.#take(sequence);
     if (code === "DL_ERR_SESSION_RESULT_LOST") {

@@ -168,7 +168,7 @@ export class RequestTracker implements RequestCounts {
     this.#owner.raft.readIndex(this.key(sequence), this.#ports.env.now());
   }
 
-  /** The state machine has applied the command. */
+  /** Called when the state machine has applied the command. */
   answered(sequence: number): void {
     this.#probe.answered(sequence);
   }

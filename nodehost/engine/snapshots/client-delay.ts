@@ -28,7 +28,7 @@ export class ClientDelay {
     this.#now = now;
   }
 
-  /** A proposal was answered after `tookMs`. */
+  /** Records a proposal that was answered after `tookMs`. */
   observe(tookMs: number): void {
     const nowMs = this.#now();
     this.#recentMs += (tookMs - this.#recentMs) * (nowMs - this.#sampledMs > RECENT_MS ? 1 : WEIGHT);

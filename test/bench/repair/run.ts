@@ -51,7 +51,7 @@ export interface RepairFigures {
 const MASTERS = 3;
 const VOTERS = 3;
 const LIMIT_MS = 600_000;
-/** Long, because every poll costs the hosts time. */
+/** The interval is long, because every poll costs the hosts time. */
 const LOOK_MS = 200;
 
 /** Disturbs a deployment whose clients have not started yet, and measures the effect. */
