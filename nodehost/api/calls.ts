@@ -148,7 +148,7 @@ export class Calls {
   }
 
   read(shardId: ShardId, options?: ReadOptions): RequestState {
-    const { maxAgeMs = 0 } = options ?? {};
+    const maxAgeMs = options?.maxAgeMs === undefined ? 0 : options.maxAgeMs;
     if (!(maxAgeMs >= 0)) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `maxAgeMs is ${String(maxAgeMs)}, expected milliseconds`);
     }

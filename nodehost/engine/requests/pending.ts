@@ -10,7 +10,7 @@ import { LazyMap } from "../../../shared/lazy-map.js";
 import type { Index, TimeMs } from "../../../shared/types/ids.js";
 import type { SessionRefusal } from "../../../shared/types/session.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { type RequestCode, type RequestState, timeoutError } from "./requests.js";
+import { type RequestCode, type RequestResult, type RequestState, timeoutError } from "./requests.js";
 
 /** Open proposals by sequence. A batch has one slot per command. */
 export class ProposalBook {
@@ -257,7 +257,8 @@ export class ReadBook {
       else {
         this.#size -= batch.requests.length;
         this.freshMs = Math.max(this.freshMs, batch.startedMs);
-        for (const request of batch.requests) request.settle({ code: "completed", index: batch.index });
+        const outcome: RequestResult = { code: "completed", index: batch.index };
+        for (const request of batch.requests) request.settle(outcome);
       }
     }
     this.#waiting = later;
