@@ -152,8 +152,10 @@ export class Calls {
     if (!(maxAgeMs >= 0)) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `maxAgeMs is ${String(maxAgeMs)}, expected milliseconds`);
     }
-    const { request, replica } = this.#open("readIndex", shardId, options);
-    if (replica === undefined) return request;
+    const request = this.#request("readIndex", shardId, options);
+    const replica = this.#find(shardId);
+    if (replica === undefined) refuse(request, this.#notHere(shardId));
+    if (replica === undefined || request.settled) return request;
     const isFresh = maxAgeMs > 0 && replica.requestCounts.freshMs >= this.#env.now() - maxAgeMs;
     if (isFresh && replica.working) request.settle({ code: "completed", index: replica.rsm.applied });
     else refuse(request, replica.read(request));

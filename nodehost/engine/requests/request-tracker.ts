@@ -129,7 +129,8 @@ export class RequestTracker implements RequestCounts {
   /** The reason for refusing a read, or undefined. */
   get readRefusal(): OpError | undefined {
     if (this.reads.size >= LIMITS.readIndexQueueMax) return new OpError("DL_ERR_SYSTEM_BUSY", "too many reads");
-    return this.#dataMissing;
+    // A read that joins a queued one has the same answer.
+    return this.reads.queued > 0 ? undefined : this.#dataMissing;
   }
 
   /**
