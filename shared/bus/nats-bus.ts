@@ -221,7 +221,6 @@ class Connector {
   }
 }
 
-/** An open connection. */
 class NatsLink implements BusLink {
   readonly frameBytesMax: number;
   readonly #connection: NatsConnection;

@@ -87,6 +87,7 @@ export const QUIESCE: readonly Mutant[] = [
     replace: "",
     invariant: "a leader that wakes steps down before any member can reply (R21)",
     quick: false,
+    tests: ["nodehost/raft/quiesce.test.ts"],
   },
   {
     id: "wake-without-heartbeat",

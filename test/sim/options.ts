@@ -9,12 +9,12 @@ import { Prng } from "./prng.js";
 export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly seed: number;
   readonly steps: number;
-  // cluster
+  // Options of the cluster.
   readonly voters: number;
   readonly learners: number;
   /** Witnesses at the start, only in shards of up to four voters. */
   readonly witnesses: number;
-  // core
+  // Options of the core.
   readonly electionTimeoutMs: number;
   readonly heartbeatIntervalMs: number;
   readonly preVote: boolean;
@@ -25,7 +25,7 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly inflightMessagesMax: number;
   readonly replicateBytesMax: number;
   readonly cacheBytesMax: number;
-  // engine
+  // Options of the engine.
   /** Probability that the output is collected late, after more inputs. */
   readonly lazyTurn: number;
   /** Probability that a read of old log entries has to be fetched first. */
@@ -33,7 +33,7 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly applyDelayMs: number;
   readonly snapshotEvery: number;
   readonly compactionOverhead: number;
-  // workload
+  // Options of the workload.
   readonly batchMax: number;
   readonly commandBytesMax: number;
   readonly proposeEveryMs: number;
@@ -44,11 +44,11 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly disturbEveryMs: number;
   /** Interval of leadership transfers, to suitable and unsuitable targets; 0 = none. */
   readonly transferEveryMs: number;
-  // state machine
+  // Options of the state machine.
   /** The state machine keeps its own state on disk. */
   readonly onDisk: boolean;
   readonly machineSyncMs: number;
-  // sessions
+  // Options of the sessions.
   /** Number of clients with sessions; 0 = none. */
   readonly sessionClients: number;
   /** Number of sessions that a shard keeps. With fewer sessions than clients there are evictions. */
@@ -62,21 +62,21 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly sessionChurn: number;
   /** Number of received answers that a client may leave unacknowledged. */
   readonly sessionLag: number;
-  // witnesses
+  // Options of the witnesses.
   /** Interval of requests that a witness must refuse; 0 = none. */
   readonly witnessEveryMs: number;
   /** Probability that such a request is a membership change, valid or not. */
   readonly witnessChange: number;
   /** Probability that a message with entries or a snapshot also reaches a member of the wrong kind (witness or not). */
   readonly misrouteChance: number;
-  // requests
+  // Options of the requests.
   /** Request timeouts are uniform up to twice this value. */
   readonly requestTimeoutMs: number;
   /** Probability that the client cancels a request. */
   readonly requestCancel: number;
   /** A request waits up to this long for the node's next step. */
   readonly stepDelayMs: number;
-  // disk
+  // Options of the disk.
   readonly diskMs: number;
   readonly diskSlowChance: number;
   readonly diskSlowMs: number;
@@ -84,7 +84,7 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly groupCommit: boolean;
   /** An append in flight survives a crash with this probability (all-or-nothing, in order). */
   readonly survive: number;
-  // storage code
+  // Options of the storage code.
   /** Runs the real log and snapshot store on simulated files, instead of the model of a disk. */
   readonly wal: boolean;
   readonly segmentBytes: number;
@@ -112,7 +112,7 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly snapshotFault: number;
   /** Maximum number of padding bytes in a snapshot file. */
   readonly snapshotPadding: number;
-  // network
+  // Options of the network.
   readonly latencyMs: number;
   readonly jitterMs: number;
   readonly tailChance: number;
@@ -123,7 +123,7 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly transferLoss: number;
   /** Probability that the sender notices a lost message (a broken connection). */
   readonly unreachableChance: number;
-  // nemesis (0 = off)
+  // Options of the nemesis (0 = off).
   readonly crashEveryMs: number;
   readonly downMs: number;
   readonly crashAll: boolean;
