@@ -17,7 +17,7 @@ export class ZoneGuard {
     this.#holdMs = holdMs;
   }
 
-  /** `counts`: by zone. The failure of a zone ends when enough of its hosts are back. */
+  /** `counts` is keyed by zone. The failure of a zone ends when enough of its hosts are back. */
   update(counts: ReadonlyMap<string, OutageCounts>, nowMs: number): void {
     let hosts = 0;
     let silent = 0;

@@ -152,6 +152,7 @@ export class Calls {
     if (!(maxAgeMs >= 0)) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `maxAgeMs is ${String(maxAgeMs)}, expected milliseconds`);
     }
+    // Repeats `#open`, to save the allocation of its result for each read.
     const request = this.#request("readIndex", shardId, options);
     const replica = this.#find(shardId);
     if (replica === undefined) refuse(request, this.#notHere(shardId));

@@ -30,7 +30,7 @@ const CHUNK_BYTES_MAX = 1024 * 1024;
 const HURRY_SEGMENTS = 2;
 /** A segment counts as shrinking if it has lost at least this part of its live bytes since the last check. */
 const PROGRESS_PART = 1 / 16;
-/** With at most this part of the oldest segment live, and a log that is far too long, it is moved without delay. */
+/** If the log is far too long, the oldest segment is moved without delay once at most this part of it is live. */
 const REST_PART = 1 / 8;
 /** Segments are moved only if this part of them becomes free space. */
 const GAIN_PART = 1 / 5;

@@ -34,8 +34,6 @@ async function copy(delayMs: number): Promise<{ receiveMs: number; restoreMs: nu
   }
   await world.until(sim.host(0).syncRequestAddNonVoting(SHARD, 2, sim.machine(1).address, 0));
   await world.until(sim.host(0).syncRequestSnapshot(SHARD, { compactionOverhead: 0 }));
-  // A proposal that is dropped for lack of a leader would be the latency sample for the next 10 s.
-  await sim.get(1, "a", CLIENTS);
   for (let i = 0; i < 50; i++) await sim.put(1, "a", "1", CLIENTS);
   diskMs += delayMs;
   const beganMs = world.nowMs;

@@ -17,7 +17,7 @@ export interface SlowDiskPorts {
   readonly appendAgeMs: () => number;
 }
 
-/** The part of a replica that a drain needs. */
+/** The part of a replica that the reaction to a slow disk needs. */
 export interface LedReplica {
   readonly shardId: ShardId;
   readonly working: boolean;

@@ -129,7 +129,7 @@ export class RequestTracker implements RequestCounts {
   /** The reason for refusing a read, or undefined. */
   get readRefusal(): OpError | undefined {
     if (this.reads.size >= LIMITS.readIndexQueueMax) return new OpError("DL_ERR_SYSTEM_BUSY", "too many reads");
-    // A read that joins a queued one has the same answer.
+    // The first read in the queue has passed this check for all that join it.
     return this.reads.queued > 0 ? undefined : this.#dataMissing;
   }
 
