@@ -8,13 +8,18 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../kit/temp.js";
 import { ROOT, read } from "../tidy/scan.js";
-import { copyCheckout, npm, npmPack, pack, run } from "./pack.js";
+import { copyCheckout, npm, npmPack, run } from "./pack.js";
 
 const QUIET = ["--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"];
 
+// The tests share one tarball, packed in a clone that was never built.
+const unbuilt = await tempDir();
+copyCheckout(unbuilt);
+const packed = await npmPack(unbuilt);
+const tarball = path.join(unbuilt, packed.filename);
+
 test("npm installs the packed package into an empty folder, and its command runs there", async () => {
   const folder = await tempDir();
-  const tarball = await pack(folder);
   writeFileSync(path.join(folder, "package.json"), JSON.stringify({ private: true }));
   const installed = await npm(["install", ...QUIET, tarball, "typescript@5.5.4"], folder);
   assert.equal(installed.code, 0, installed.stderr);
@@ -92,11 +97,8 @@ test("npm installs a clone from its git address, and builds it", async () => {
   await tryPackage(folder);
 });
 
-test("npm pack in a clone that was never built builds it first", async () => {
-  const clone = await tempDir();
-  copyCheckout(clone);
-  const { files } = await npmPack(clone);
-  assert.ok(files.some((file) => file.path === "dist/nodehost/index.js"));
+test("npm pack in a clone that was never built builds it first", () => {
+  assert.ok(packed.files.some((file) => file.path === "dist/nodehost/index.js"));
 });
 
 test("an old Node gets a message from the command", async () => {
@@ -111,7 +113,6 @@ test("an old Node gets a message from the command", async () => {
 
 test("publint reports no problems", async () => {
   const folder = await tempDir();
-  const tarball = await pack(folder);
   const tool = ["exec", "--yes", "--prefer-offline", "--package=publint@0.3.25", "--"];
   const { code, stdout, stderr } = await npm([...tool, "publint", "run", tarball, "--strict"], folder);
   assert.equal(code, 0, stdout + stderr);
@@ -120,7 +121,6 @@ test("publint reports no problems", async () => {
 
 test("types resolve for importers and bundlers, and for require of modules", async () => {
   const folder = await tempDir();
-  const tarball = await pack(folder);
   const tool = ["exec", "--yes", "--prefer-offline", "--package=@arethetypeswrong/cli@0.18.5", "--"];
   const args = ["attw", tarball, "--profile", "esm-only", "--format", "ascii", "--no-emoji"];
   const { code, stdout, stderr } = await npm([...tool, ...args], folder);

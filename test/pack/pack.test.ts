@@ -55,9 +55,11 @@ const SETTINGS = {
   files: ["consumer.ts"],
 };
 
+const tarball = await pack(await tempDir());
+
 test("the packed package is imported, required, compiled against, and its command runs", async () => {
   const folder = await tempDir();
-  const target = await installPacked(await pack(folder), folder);
+  const target = await installPacked(tarball, folder);
   writeFileSync(path.join(folder, "package.json"), JSON.stringify({ type: "module" }));
   for (const [entry, name] of ENTRIES) {
     const imported = `import(${JSON.stringify(entry)}).then((m) => console.log(typeof m.${name}))`;
@@ -118,7 +120,7 @@ test("the package has every file that its README links to, and no passwords or k
 
 test("a program runs with the packed package, and continues after a restart", async () => {
   const folder = await tempDir();
-  await installPacked(await pack(folder), folder);
+  await installPacked(tarball, folder);
   const [port] = await freePortTriples(1);
   writeFileSync(path.join(folder, "first.mjs"), programAt(`127.0.0.1:${port}`));
   for (const printed of ["1", "2"]) {
