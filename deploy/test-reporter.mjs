@@ -94,8 +94,9 @@ function reasonOf(mark) {
   return typeof mark === "string" && mark !== "" ? mark : "no reason given";
 }
 
+/** Node 20 names a test file by its absolute path, Node 24 by its relative path. */
 function isFile(data) {
-  return data.file !== undefined && data.name === data.file;
+  return data.file !== undefined && resolve(data.name) === data.file;
 }
 
 function shown(data) {
