@@ -11,11 +11,11 @@
  *
  * Test files are listed one by one (Node 20 has no globs), based on the sources, so that the output of a deleted test
  * cannot run. With DRUMLINE_TEST_NO_SKIP=1 a skipped test fails the run. `--minutes N` ends and fails a run that takes
- * longer, including installation and build.
+ * longer, including installation and build. `--node <major>` runs any of these with another Node.
  */
 import { execFile, spawn } from "node:child_process";
-import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
-import { join } from "node:path";
+import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { delimiter, dirname, join } from "node:path";
 import { parseArgs, promisify } from "node:util";
 import { Failure, listFiles, npmCommand, root } from "./build.mjs";
 
@@ -38,12 +38,11 @@ const VOLUME = /^import .* from "[./]+\/kit\/volume\.js";$/m;
 const SLOWEST = 10;
 
 export async function runTests(verb, args) {
-  const { words, budget } = optionsOf(args);
+  const { words, budget, major } = optionsOf(verb, args);
   const all = listFiles(["shared", "nodehost", "master", "test"], ".test.ts");
   const ordinary = all.filter((path) => !/\.(root|soak|registry|long)\.test\.ts$/.test(path));
   const named = (path) => words.length === 0 || words.some((word) => path.includes(word));
   let groups;
-  let node = process.execPath;
   if (verb === "test:root" || verb === "test:package") {
     const [name, ending] = verb === "test:root" ? ["root", ".root.test.ts"] : ["package", ".registry.test.ts"];
     groups = [{ name, atOnce: AT_ONCE, files: all.filter((path) => path.endsWith(ending) && named(path)) }];
@@ -51,7 +50,6 @@ export async function runTests(verb, args) {
     const long = all.filter((path) => path.endsWith(".long.test.ts") || (ordinary.includes(path) && hasVolume(path)));
     groups = [{ name: "long", atOnce: AT_ONCE, files: long.filter(named) }];
   } else if (verb === "test:node") {
-    node = await otherNode(words[0] ?? "24");
     const chosen = ordinary.filter(
       (path) => (isUnitTest(path) && !ANY_NODE.test(path)) || /\.smoke\.test\.ts$/.test(path),
     );
@@ -60,7 +58,8 @@ export async function runTests(verb, args) {
     if (words.length === 0 && !(await lint())) return 1;
     groups = groupsOf(ordinary.filter(named));
   }
-  const options = { node, budget, long: verb === "test:long" };
+  const node = major === undefined ? process.execPath : await otherNode(major);
+  const options = { node, budget, verb };
   const results = await Promise.all(
     groups.filter(({ files }) => files.length > 0).map((group) => runGroup(group, options)),
   );
@@ -72,17 +71,19 @@ function groupsOf(paths) {
   return GROUPS.map((group) => ({ ...group, files: paths.filter(group.has) }));
 }
 
-/** `budget`: seconds from the start of this process until the run is ended. */
-function optionsOf(args) {
+/** `budget` is the number of seconds from the start of this process until the run is ended. */
+function optionsOf(verb, args) {
   const { values, positionals } = parsed(args);
   const minutes = Number(values.minutes ?? Number.POSITIVE_INFINITY);
   if (!(minutes > 0)) throw new Failure(`--minutes is ${values.minutes}, expected a number above 0`, 2);
-  return { words: positionals, budget: minutes * 60 };
+  const major = values.node ?? (verb === "test:node" ? (positionals[0] ?? "24") : undefined);
+  return { words: positionals, budget: minutes * 60, major };
 }
 
 function parsed(args) {
   try {
-    return parseArgs({ args, options: { minutes: { type: "string" } }, allowPositionals: true });
+    const options = { minutes: { type: "string" }, node: { type: "string" } };
+    return parseArgs({ args, options, allowPositionals: true });
   } catch (error) {
     throw new Failure(error.message, 2);
   }
@@ -111,7 +112,7 @@ async function lint() {
   return code === 0;
 }
 
-async function runGroup({ name, files, atOnce }, { node, budget, long }) {
+async function runGroup({ name, files, atOnce }, { node, budget, verb }) {
   print(`== ${name}: ${files.length} files`);
   const folder = join(root, ".build", "test");
   mkdirSync(folder, { recursive: true });
@@ -120,8 +121,12 @@ async function runGroup({ name, files, atOnce }, { node, budget, long }) {
   const env = testEnvironment({
     DRUMLINE_TEST_SUMMARY: summary,
     DRUMLINE_TEST_FILES: `${files.length}`,
-    DRUMLINE_TEST_LONG: long ? "1" : "",
+    DRUMLINE_TEST_LONG: verb === "test:long" ? "1" : "",
   });
+  // Scripts that begin with `#!/usr/bin/env node` must run with the same Node as the tests.
+  if (node !== process.execPath) env.PATH = [dirname(node), env.PATH].join(delimiter);
+  // Only the npm registry may need the machine's extra certificates. Node 20 parses them at every start (60 ms).
+  if (verb !== "test:package") delete env.NODE_EXTRA_CA_CERTS;
   const flags = ["--test", `--test-concurrency=${atOnce}`, `--test-timeout=${FILE_TIMEOUT_MS}`];
   const reporter = ["--test-reporter=./deploy/test-reporter.mjs", "--test-reporter-destination=stdout"];
   const compiled = files.map((path) => `dist/${path.replace(/ts$/, "js")}`);
@@ -187,16 +192,20 @@ function summarize(verb, results) {
  * network. The npm package contains only the binary.
  */
 export async function otherNode(major) {
-  if (!/^\d+$/.test(major)) throw new Failure(`test:node needs a major version such as 24, got ${major}`);
+  if (!/^\d+$/.test(major)) throw new Failure(`the version of Node is ${major}, expected a major version such as 24`);
   const folder = join(root, ".build", `node-${major}`);
   const name = `node-${process.platform}-${process.arch}`;
-  const binary = join(folder, "node_modules", name, "bin", "node");
+  const binary = join(folder, "node");
   if (!existsSync(binary)) {
     mkdirSync(folder, { recursive: true });
     const version = await newestVersion(name, major);
     print(`== fetching ${name}@${version}`);
+    // Two runs may fetch at the same time, and neither may start a binary that is half written.
+    const download = mkdtempSync(join(folder, "download-"));
     const flags = ["--no-save", "--no-package-lock", "--ignore-scripts", "--no-audit", "--no-fund"];
-    await npm(["install", "--prefix", folder, ...flags, `${name}@${version}`]);
+    await npm(["install", "--prefix", download, ...flags, `${name}@${version}`]);
+    renameSync(join(download, "node_modules", name, "bin", "node"), binary);
+    rmSync(download, { recursive: true });
   }
   const { stdout } = await promisify(execFile)(binary, ["--version"]);
   print(`== with Node ${stdout.trim()}`);
