@@ -86,8 +86,8 @@ function optionsOf(command) {
   return command.options
     .filter(({ hidden }) => !hidden)
     .map(({ flags, description, defaultValue }) => {
-      const isTold = defaultValue !== undefined && defaultValue !== false && !Array.isArray(defaultValue);
-      return `- \`${flags}\`: ${description}${isTold && defaultValue !== "" ? ` (default ${defaultValue})` : ""}`;
+      const isShown = defaultValue !== undefined && defaultValue !== false && !Array.isArray(defaultValue);
+      return `- \`${flags}\`: ${description}${isShown && defaultValue !== "" ? ` (default ${defaultValue})` : ""}`;
     });
 }
 
@@ -161,9 +161,9 @@ async function metrics() {
   });
   const names = new Set(all.map(({ name }) => name));
   // If a duration is exported in both units, only the metric in seconds is listed.
-  const told = all.filter(({ name }) => !names.has(name.replace(/_ms$/, "_seconds")) || !name.endsWith("_ms"));
-  const ofReplicas = told.filter(({ name }) => name.startsWith("drumline_raftnode_"));
-  const ofHosts = told.filter((metric) => !ofReplicas.includes(metric));
+  const listed = all.filter(({ name }) => !names.has(name.replace(/_ms$/, "_seconds")) || !name.endsWith("_ms"));
+  const ofReplicas = listed.filter(({ name }) => name.startsWith("drumline_raftnode_"));
+  const ofHosts = listed.filter((metric) => !ofReplicas.includes(metric));
   const recorder = new Recorder();
   updateMasterMetrics(
     {

@@ -4,12 +4,12 @@ import { test } from "node:test";
 import { encodeKvCommand, kvApp, kvBytes } from "./apps/index.js";
 import { checkStateMachine, createMemoryLogDb, filesSuite, logDbSuite, MemoryLogStore, SimDisk } from "./testing.js";
 
-logDbSuite("memory, through the door", async () => {
+logDbSuite("memory, through the public entry point", async () => {
   const store = new MemoryLogStore();
   return { open: async () => createMemoryLogDb({ store }), cleanup: async () => {} };
 });
 
-filesSuite("SimDisk, through the door", async () => {
+filesSuite("SimDisk, through the public entry point", async () => {
   const files = new SimDisk();
   await files.makeDirectory("/d");
   return { files, root: "/d", cleanup: async () => {} };

@@ -110,7 +110,7 @@ export const LIMITS = {
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */
   objectCallsMax: 16_384,
-  /** Answers that a shard keeps for repeated calls. Above it, commands are refused until clients confirm answers. */
+  /** Size of the answers that a shard keeps for repeated calls. A full shard refuses commands until clients confirm. */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Messages that one command sends; each counts 300 bytes besides its key and arguments. */
   objectSentBytesMax: 512 * 1024,

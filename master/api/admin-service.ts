@@ -194,8 +194,8 @@ function orders(
     setScheduler: forwarder.atLeader(MASTER_SERVICE.setScheduler, leading, (r, own) => setScheduler(at(own), r)),
     changeMasters: forwarder.atLeader(MASTER_SERVICE.changeMasters, leading, (r, own) => changeMasters(at(own), r)),
     runBackup: forwarder.atLeader(MASTER_SERVICE.runBackup, leading, async ({ directory, keep, mastersOnly }) => {
-      const wish = { directory, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly };
-      const { entries, pruned, ...result } = await master.backup(wish);
+      const backupOptions = { directory, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly };
+      const { entries, pruned, ...result } = await master.backup(backupOptions);
       return { ...result, entries: [...entries], pruned: [...pruned] };
     }),
     scrub: forwarder.atLeader(MASTER_SERVICE.scrub, leading, (r, own) => scrub(at(own), r)),

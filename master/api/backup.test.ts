@@ -18,8 +18,8 @@ function isDamage(error: unknown): boolean {
 describe("backups", () => {
   it("hold every shard, can be restored, and are pruned; a damaged one is detected", async (t) => {
     const d = await Deployment.open(t, 3);
-    const wish = { key: "k", app: "kv", voters: 3, count: 2 };
-    await eventually("shards are created", () => d.call(MASTER_SERVICE.createShard, wish));
+    const request = { key: "k", app: "kv", voters: 3, count: 2 };
+    await eventually("shards are created", () => d.call(MASTER_SERVICE.createShard, request));
     await d.allHealthy();
     await d.put(1, "key", "value");
     const directory = d.pathOf("backups");

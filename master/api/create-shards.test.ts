@@ -9,10 +9,10 @@ import { createShards } from "./create-shards.js";
 const WISH = { key: "", app: "kv", name: "", voters: 3, nonVotings: 0, witnesses: 0, count: 1, shardId: 0 };
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10, compactionOverhead: 10 };
 
-function create(world: World, wish: Partial<typeof WISH> = {}) {
+function create(world: World, request: Partial<typeof WISH> = {}) {
   const master = { loop: { view: () => world.view() }, store: { view: () => world.view().db } } as unknown as Master;
   const context = { env: createRealEnv(), master, settings: SETTINGS, signal: new AbortController().signal };
-  return createShards(context, { ...WISH, placement: [], dryRun: true, settings: null, ...wish });
+  return createShards(context, { ...WISH, placement: [], dryRun: true, settings: null, ...request });
 }
 
 test("a master that has just become leader says so, instead of reporting that there are no hosts", async () => {

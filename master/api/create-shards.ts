@@ -68,23 +68,26 @@ export async function createShards(context: CreateContext, request: CreateReques
   // A repeated call is answered from the local state, so that state must be current.
   if (first !== undefined) await master.store.catchUp();
   const members = withDefaults(request, master.store.view(), first?.spec);
-  const wishes = wishesOf(request, members, settingsOf(request, context.settings));
-  checkKey(master.store.view(), request.key, wishes);
+  const shardRequests = shardRequestsOf(request, members, settingsOf(request, context.settings));
+  checkKey(master.store.view(), request.key, shardRequests);
   const reply: CreateReply = { shardIds: [], created: false, plan: quorumAdvice(members) };
-  if (request.dryRun) return { ...reply, plan: [...dryRun(viewOf(master), wishes, env), ...reply.plan] };
-  const isKnown = ({ clientKey }: Wish): boolean =>
+  if (request.dryRun) return { ...reply, plan: [...dryRun(viewOf(master), shardRequests, env), ...reply.plan] };
+  const isKnown = ({ clientKey }: ShardRequest): boolean =>
     clientKey !== "" && master.store.view().clientKeys.get(clientKey) !== undefined;
-  const commit = async ({ clientKey, spec }: Wish, places: readonly ReplicaPlace[]): Promise<ShardId> => {
+  const commit = async ({ clientKey, spec }: ShardRequest, places: readonly ReplicaPlace[]): Promise<ShardId> => {
     // The command would return the same id, but record the event `shard.created` again.
     const made = madeWith(master.store.view(), clientKey);
     if (made !== undefined && !made.tombstone && sameSpec(made.spec, spec)) return made.shardId;
     return await master.store.commit({ kind: "createShard", clientKey, spec, places, atMs: env.wallClockMs() });
   };
-  const created = wishes.some((wish) => !isKnown(wish));
-  for (const wish of wishes) {
-    if (signal.aborted) throw new OpError("DL_ERR_CANCELED", `${reply.shardIds.length} of ${wishes.length} made`);
-    const places = isKnown(wish) ? [] : placesFor(viewOf(master), wish.spec, env.random.int(0x7fffffff));
-    reply.shardIds.push(await commit(wish, places));
+  const created = shardRequests.some((shardRequest) => !isKnown(shardRequest));
+  for (const shardRequest of shardRequests) {
+    if (signal.aborted)
+      throw new OpError("DL_ERR_CANCELED", `${reply.shardIds.length} of ${shardRequests.length} made`);
+    const places = isKnown(shardRequest)
+      ? []
+      : placesFor(viewOf(master), shardRequest.spec, env.random.int(0x7fffffff));
+    reply.shardIds.push(await commit(shardRequest, places));
   }
   master.loop.poke();
   return { ...reply, created };
@@ -127,12 +130,12 @@ function viewOf(master: Master): PlanView {
   return view;
 }
 
-interface Wish {
+interface ShardRequest {
   readonly spec: ShardSpec;
   readonly clientKey: string;
 }
 
-function wishesOf(request: CreateRequest, members: ShardDefaults, settings: ReplicaSettings): Wish[] {
+function shardRequestsOf(request: CreateRequest, members: ShardDefaults, settings: ReplicaSettings): ShardRequest[] {
   const { key, app, name } = request;
   const { voters, nonVotings, witnesses, placement } = members;
   const count = request.count === 0 ? 1 : request.count;
@@ -142,16 +145,16 @@ function wishesOf(request: CreateRequest, members: ShardDefaults, settings: Repl
   if (key !== "" && !KEY.test(key)) invalid(`key is ${shown(key)}, expected 1 to 128 printable characters`);
   if (count > COUNT_MAX) invalid(`count is ${count}, expected 1 to ${COUNT_MAX}`);
   if (request.shardId !== 0) throw new OpError("DL_ERR_NOT_IMPLEMENTED", "shard ids chosen by the caller");
-  const wishes: Wish[] = [];
+  const shardRequests: ShardRequest[] = [];
   for (let n = 1; n <= count; n++) {
     const ownName = name === "" || count === 1 ? name : `${name}-${n}`;
     const clientKey = key === "" ? "" : keyOf(key, n, count);
-    wishes.push({
+    shardRequests.push({
       clientKey,
       spec: { name: ownName, app, voters, nonVotings, witnesses, placement, settings, region: "" },
     });
   }
-  return wishes;
+  return shardRequests;
 }
 
 /**
@@ -211,12 +214,15 @@ function settingsOf(request: CreateRequest, defaults: ReplicaSettings): ReplicaS
 }
 
 /** Refuses a key that was used with another count. It would create more shards instead of repeating the first call. */
-function checkKey(db: MasterView, key: string, wishes: readonly Wish[]): void {
-  const first = wishes[0];
+function checkKey(db: MasterView, key: string, shardRequests: readonly ShardRequest[]): void {
+  const first = shardRequests[0];
   if (key === "" || first === undefined || db.clientKeys.get(first.clientKey) !== undefined) return;
   for (let count = 1; count <= COUNT_MAX; count++) {
     if (!db.clientKeys.has(keyOf(key, 1, count))) continue;
-    throw new OpError("DL_ERR_SHARD_EXISTS", `key ${key} was used for ${count} shards, now for ${wishes.length}`);
+    throw new OpError(
+      "DL_ERR_SHARD_EXISTS",
+      `key ${key} was used for ${count} shards, now for ${shardRequests.length}`,
+    );
   }
 }
 
@@ -238,8 +244,8 @@ export function placesFor(view: PlanView, spec: ShardSpec, seed: number): readon
 }
 
 /** The places are examples: nothing is committed, so the placements do not take each other into account. */
-function dryRun(view: PlanView, wishes: readonly Wish[], env: Env): string[] {
-  return wishes.map(({ spec }, n) => {
+function dryRun(view: PlanView, shardRequests: readonly ShardRequest[], env: Env): string[] {
+  return shardRequests.map(({ spec }, n) => {
     const places = placesFor(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
     const name = spec.name === "" ? "" : ` (${spec.name})`;
     return `shard ${view.db.nextShardId + n}${name}: voters on ${places.join(", ")}`;

@@ -12,19 +12,19 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
   const deployment = await Deployment.open(t, 3);
   const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
   t.after(() => masters.close());
-  const wish = { app: "kv", shards: 4, ...PATIENT };
+  const request = { app: "kv", shards: 4, ...PATIENT };
   await eventually("all masters know keyspaces", async () => {
-    return (await masters.status(PATIENT)).featureLevel >= 2 && (await masters.createKeyspace("accounts", wish));
+    return (await masters.status(PATIENT)).featureLevel >= 2 && (await masters.createKeyspace("accounts", request));
   });
   const { shards } = await masters.waitForKeyspace("accounts", PATIENT);
   assert.deepEqual(
     shards.map(({ firstSlot, lastSlot }) => [firstSlot, lastSlot]),
     [0, 1, 2, 3].map((i) => [(i * SLOTS) / 4, ((i + 1) * SLOTS) / 4 - 1]),
   );
-  assert.deepEqual((await masters.createKeyspace("accounts", wish)).shards.length, 4, "a repeated call is no error");
-  await assert.rejects(masters.createKeyspace("accounts", { ...wish, shards: 5 }), codeIs("DL_ERR_KEYSPACE_EXISTS"));
-  await assert.rejects(masters.createKeyspace("b", { ...wish, app: "x" }), codeIs("DL_ERR_APP_UNKNOWN"));
-  await assert.rejects(masters.createKeyspace("", wish), codeIs("DL_ERR_INVALID_ARGUMENT", /name is ""/));
+  assert.deepEqual((await masters.createKeyspace("accounts", request)).shards.length, 4, "a repeated call is no error");
+  await assert.rejects(masters.createKeyspace("accounts", { ...request, shards: 5 }), codeIs("DL_ERR_KEYSPACE_EXISTS"));
+  await assert.rejects(masters.createKeyspace("b", { ...request, app: "x" }), codeIs("DL_ERR_APP_UNKNOWN"));
+  await assert.rejects(masters.createKeyspace("", request), codeIs("DL_ERR_INVALID_ARGUMENT", /name is ""/));
   await assert.rejects(masters.keyspace("b", PATIENT), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /"b"/));
 
   const registry = await ShardRegistry.open([deployment.hosts.get(1)?.apiAddress ?? ""], {}, PATIENT);

@@ -122,8 +122,8 @@ describe("membership of the masters", () => {
     assert.match(status.reason, /shard 0 was rebuilt \(lineage 1\)/);
     assert.equal(status.lineage, 1);
     // The next shard id is in use by a shard that was created after the backup.
-    const wish = { app: "kv", voters: 3, key: "bob" };
-    await assert.rejects(d.call(MASTER_SERVICE.createShard, wish), codeIs("DL_ERR_REJECTED"));
+    const request = { app: "kv", voters: 3, key: "bob" };
+    await assert.rejects(d.call(MASTER_SERVICE.createShard, request), codeIs("DL_ERR_REJECTED"));
     await assert.rejects(d.call(MASTER_SERVICE.deleteShard, { shardId: 1, by: "test" }), codeIs("DL_ERR_REJECTED"));
     // No request is sent to hosts, although one must be drained.
     const hostId = d.hosts.get(0)?.hostId ?? "";

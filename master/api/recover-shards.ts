@@ -44,9 +44,9 @@ export async function recoverShards(context: OrderContext, plan: Plan, request: 
   const recoveries = request.shards.length > 0 ? chosen(view, request.shards) : allLost(view, plan, notNow);
   const planHash = hashOf(view, recoveries);
   const hosts = silentHosts(view, recoveries);
-  const told = { planHash, notNow, lostHosts: hosts, plan: recoveryText(recoveries, hosts) };
+  const summary = { planHash, notNow, lostHosts: hosts, plan: recoveryText(recoveries, hosts) };
   if (request.dryRun || recoveries.length === 0) {
-    return { ...told, shards: recoveries.map((r) => toWire(r, 0)), begun: false };
+    return { ...summary, shards: recoveries.map((r) => toWire(r, 0)), begun: false };
   }
   if (request.planHash !== planHash) {
     const what = `the plan was ${JSON.stringify(request.planHash.slice(0, 64))}, it is ${planHash} now`;
@@ -65,7 +65,7 @@ export async function recoverShards(context: OrderContext, plan: Plan, request: 
   master.loop.poke();
   const { shards } = master.store.view();
   const begun = recoveries.map((r) => toWire(r, shards.get(r.loss.shardId)?.operationId ?? 0));
-  return { ...told, shards: begun, begun: true };
+  return { ...summary, shards: begun, begun: true };
 }
 
 function chosen(view: PlanView, choices: readonly Choice[]): Recovery[] {

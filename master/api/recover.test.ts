@@ -18,8 +18,8 @@ const COUNT = 2;
 const PATIENCE_MS = 60_000;
 
 async function withShards(d: Deployment): Promise<number[]> {
-  const wish = { app: "kv", voters: 3, key: "k", count: COUNT };
-  const { shardIds } = await eventually("shards are created", () => d.call(MASTER_SERVICE.createShard, wish));
+  const request = { app: "kv", voters: 3, key: "k", count: COUNT };
+  const { shardIds } = await eventually("shards are created", () => d.call(MASTER_SERVICE.createShard, request));
   await d.allHealthy();
   for (const shardId of shardIds) await d.put(shardId, "key", `value ${shardId}`);
   // Otherwise acknowledged writes might exist only on the lost hosts.

@@ -53,8 +53,8 @@ export async function restoreShards({ env, master, view }: OrderContext, plan: P
     }
   }
   const lostHosts = [...new Set(restored.flatMap(({ order }) => order.silentHosts))].sort();
-  const told = { notNow, lostHosts, plan: linesOf(restored, lostHosts) };
-  if (dryRun || restored.length === 0) return { ...told, shards: restored.map((one) => toWire(one, 0)) };
+  const summary = { notNow, lostHosts, plan: linesOf(restored, lostHosts) };
+  if (dryRun || restored.length === 0) return { ...summary, shards: restored.map((one) => toWire(one, 0)) };
   const { store } = master;
   const highest = Math.max(...restored.map(({ exported }) => exported.highest));
   if (highest >= view.db.nextReplicaId) await store.commit({ kind: "observeReplicaIds", highest });
@@ -69,7 +69,7 @@ export async function restoreShards({ env, master, view }: OrderContext, plan: P
     shards.push(toWire(one, operationId));
   }
   master.loop.poke();
-  return { ...told, shards };
+  return { ...summary, shards };
 }
 
 /** Checks the export, and reads it without changing anything. */

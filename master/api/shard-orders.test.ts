@@ -49,8 +49,8 @@ describe("commands for shards and hosts", () => {
       return faults.every((fault) => fault.startsWith("DL_ERR_HOST_REMOVED: "));
     });
     const { events } = await d.call(MASTER_SERVICE.listEvents, {});
-    const told = events.filter((e) => e.text?.includes("test (by ann@ops)")).map((e) => e.kind);
-    assert.deepEqual(told, ["host.draining", "host.removed", "host.removed"]);
+    const reported = events.filter((e) => e.text?.includes("test (by ann@ops)")).map((e) => e.kind);
+    assert.deepEqual(reported, ["host.draining", "host.removed", "host.removed"]);
   });
 
   it("maintenance: leaders leave the host; refused if a shard would lose its quorum; ended again", async (t) => {

@@ -126,7 +126,8 @@ export async function updateShard(context: OrderContext, { plan }: Leading, requ
   const isResized = spec.voters !== shard.spec.voters || spec.witnesses !== shard.spec.witnesses;
   const advice = isResized ? quorumAdvice(spec) : [];
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
-  const told = against === "" ? lines : [...lines, `${request.force ? "forced although" : "refused"}: ${against}`];
+  const explanation =
+    against === "" ? lines : [...lines, `${request.force ? "forced although" : "refused"}: ${against}`];
   if (!request.dryRun) {
     const atMs = env.wallClockMs();
     const reason = `${lines.join("; ")}: ${auditText(request)}`;
@@ -135,7 +136,7 @@ export async function updateShard(context: OrderContext, { plan }: Leading, requ
     await master.store.commit({ kind: "changeSpec", shardId, spec, revision, reason, atMs });
     master.loop.poke();
   }
-  return { shard: shardDetails(master.loop.view() ?? view, plan, shardId), plan: [...told, ...advice], against };
+  return { shard: shardDetails(master.loop.view() ?? view, plan, shardId), plan: [...explanation, ...advice], against };
 }
 
 function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {

@@ -132,9 +132,9 @@ function silentLoad(load: HostLoad, members: number): HostLoad {
 function hostOf(view: PlanView, record: HostRecord, note: string) {
   const { hostId, raftAddress, apiAddress, region, labels, apps, incarnation, dataSetId } = record;
   const seen = view.detector.hosts.get(hostId);
-  const { load: told, version, featureLevel, uptimeMs = 0 } = view.image.report(hostId) ?? NOT_HEARD;
+  const { load: reported, version, featureLevel, uptimeMs = 0 } = view.image.report(hostId) ?? NOT_HEARD;
   const members = view.db.placedCounts.get(hostId) ?? 0;
-  const load = told === undefined || seen?.fresh === true ? told : silentLoad(told, members);
+  const load = reported === undefined || seen?.fresh === true ? reported : silentLoad(reported, members);
   const inMaintenance = record.maintenanceUntilMs > view.wallClockMs;
   const reasons = [
     seen?.reason ?? "not heard since this master listens",

@@ -286,8 +286,8 @@ describe("drumline: a deployment of processes", () => {
       dryRun: false,
       plan: [],
     });
-    const wishes = ["shard create --app kv --voters 5", "shard create --app other", "shard show 7"];
-    const refusals = await Promise.all(wishes.map((wish) => command(wish.split(" "))));
+    const commandLines = ["shard create --app kv --voters 5", "shard create --app other", "shard show 7"];
+    const refusals = await Promise.all(commandLines.map((commandLine) => command(commandLine.split(" "))));
     for (const [i, code] of [/_NOT_PLACEABLE/, /_APP_UNKNOWN/, /_SHARD_NOT_FOUND/].entries()) {
       assertFails(refusals[i] as Ended, 1, code);
     }

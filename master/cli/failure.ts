@@ -10,7 +10,7 @@ export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, fa
 /** The parts of an OpError that are shown. */
 type Failure = Pick<OpError, "code" | "message" | "hint" | "outcome" | "retryable">;
 
-export interface Told {
+export interface FailureReport {
   readonly text: string;
   readonly exitCode: number;
 }
@@ -38,7 +38,7 @@ export function askedOf(program: Command, args: readonly string[]): Asked {
 }
 
 /** Undefined for an unexpected error, which is a bug. */
-export function toldOf(error: unknown, { json, helpCommand, help }: Asked): Told | undefined {
+export function failureReportOf(error: unknown, { json, helpCommand, help }: Asked): FailureReport | undefined {
   if (isOpError(error)) return { text: failureText(error, json), exitCode: exitCodeOf(error) };
   if (!(error instanceof CommanderError)) return undefined;
   if (error.exitCode === 0) return { text: "", exitCode: EXIT.ok };

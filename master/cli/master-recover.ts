@@ -79,17 +79,17 @@ async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: 
 async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<void> {
   const looked = await admin.call(MASTER_SERVICE.confirmRecovery, { dryRun: true, ...audit(flags) });
   const { deploymentId, lineage } = looked;
-  const told = { deploymentId, lineage };
+  const summary = { deploymentId, lineage };
   if (flags.dryRun === true) {
-    tell(output, { ...told, dryRun: true, plan: looked.plan });
+    tell(output, { ...summary, dryRun: true, plan: looked.plan });
     return;
   }
-  if (!output.json) tell(output, { ...told, dryRun: true, plan: looked.plan });
+  if (!output.json) tell(output, { ...summary, dryRun: true, plan: looked.plan });
   const typed =
     flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
   if (typed !== String(deploymentId)) invalid(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
   const reply = await admin.call(MASTER_SERVICE.confirmRecovery, { deploymentId, lineage, ...audit(flags) });
-  if (output.json) output.object({ ...told, confirmed: reply.confirmed, plan: reply.plan });
+  if (output.json) output.object({ ...summary, confirmed: reply.confirmed, plan: reply.plan });
   else
     output.line(
       reply.confirmed ? "confirmed: masters plan again; add others with drumline master add" : "nothing to do",

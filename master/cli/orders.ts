@@ -93,16 +93,16 @@ async function order({ output, admin }: Call, { words, wanted, flags, durationMs
   return hostIds;
 }
 
-export interface Told {
+export interface OrderResult {
   readonly plan: readonly string[];
   readonly dryRun: boolean;
   readonly [field: string]: unknown;
 }
 
 /** Prints what a command does or would do. */
-export function tell(output: Output, told: Told): void {
-  if (output.json) output.object(told);
-  else for (const line of told.plan) output.line(told.dryRun ? `would: ${line}` : line);
+export function tell(output: Output, result: OrderResult): void {
+  if (output.json) output.object(result);
+  else for (const line of result.plan) output.line(result.dryRun ? `would: ${line}` : line);
 }
 
 export async function drainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {

@@ -11,7 +11,7 @@ import type { Action, Call, Run } from "./call.js";
 import { completionScript } from "./completion.js";
 import type { CheckDiskFlags, DataFlags, ImportFlags, ReconfigureFlags, ShrinkFlags } from "./data.js";
 import { type ExportFlags, exportShard } from "./export.js";
-import { askedOf, EXIT, toldOf } from "./failure.js";
+import { askedOf, EXIT, failureReportOf } from "./failure.js";
 import type { InitFlags } from "./init.js";
 import { addKeyspaceVerbs } from "./keyspace.js";
 import type { KvCall, KvFlags, KvListFlags } from "./kv.js";
@@ -44,10 +44,10 @@ export async function runCli(args: readonly string[]): Promise<number> {
     await program.parseAsync(args, { from: "user" });
     return state.code;
   } catch (error) {
-    const told = toldOf(error, askedOf(program, args));
-    if (told === undefined) throw error;
-    process.stderr.write(told.text);
-    return told.exitCode;
+    const report = failureReportOf(error, askedOf(program, args));
+    if (report === undefined) throw error;
+    process.stderr.write(report.text);
+    return report.exitCode;
   }
 }
 

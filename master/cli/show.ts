@@ -87,8 +87,8 @@ export interface HostListFlags {
 
 export async function showHosts(output: Output, admin: AdminClient, flags: HostListFlags = {}): Promise<void> {
   const { hosts, revision } = await admin.call(MASTER_SERVICE.listHosts, {});
-  const told = hosts.map(hostFromWire);
-  const shown = await askVersions(told, admin.access);
+  const reported = hosts.map(hostFromWire);
+  const shown = await askVersions(reported, admin.access);
   if (output.json) {
     output.object({ hosts: shown, revision });
     return;

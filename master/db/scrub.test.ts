@@ -5,7 +5,7 @@ import { confirm, create, membership, withShard } from "../../test/kit/db/db-fix
 import { applyBytes, applyCommand, type Command, encodeCommand, encodeSnapshot, SnapshotDecoder } from "./index.js";
 
 const DAY_MS = 24 * 3_600_000;
-const wish = (change: Partial<Extract<Command, { kind: "quarantine" }>> = {}): Command => ({
+const request = (change: Partial<Extract<Command, { kind: "quarantine" }>> = {}): Command => ({
   kind: "quarantine",
   shardId: 1,
   replicaIds: [2],
@@ -19,7 +19,7 @@ const wish = (change: Partial<Extract<Command, { kind: "quarantine" }>> = {}): C
 
 test("a minority is quarantined, at most once a day, also after a restart", () => {
   const state = withShard();
-  assert.equal(applyBytes(state, encodeCommand(wish())).code, "ok");
+  assert.equal(applyBytes(state, encodeCommand(request())).code, "ok");
   const event = state.events.at(-1);
   assert.deepEqual([event?.kind, event?.severity, event?.subject], ["shard.diverged", "alert", "shard:1"]);
   const decoder = new SnapshotDecoder();
@@ -34,14 +34,14 @@ test("a minority is quarantined, at most once a day, also after a restart", () =
     [4, "h4"],
   ]);
   applyCommand(back, confirm(next));
-  const again = (atMs: number): string => applyCommand(back, wish({ replicaIds: [4], cci: 9, atMs })).code;
+  const again = (atMs: number): string => applyCommand(back, request({ replicaIds: [4], cci: 9, atMs })).code;
   assert.equal(again(100 + DAY_MS - 1), "DL_ERR_REJECTED");
   assert.equal(again(100 + DAY_MS), "ok");
 });
 
 test("refused: half of the voters, less than a quorum, non-members, an outdated membership", () => {
   const state = withShard();
-  const code = (change: Parameters<typeof wish>[0]): string => applyCommand(state, wish(change)).code;
+  const code = (change: Parameters<typeof request>[0]): string => applyCommand(state, request(change)).code;
   assert.equal(code({ replicaIds: [1, 2] }), "DL_ERR_UNSAFE");
   assert.equal(code({ replicaIds: [] }), "DL_ERR_INVALID_ARGUMENT");
   assert.equal(code({ replicaIds: [2, 2] }), "DL_ERR_INVALID_ARGUMENT");
@@ -62,7 +62,7 @@ test("refused: half of the voters, less than a quorum, non-members, an outdated 
 
 test("many shards that diverge at once are left alone: the app is the cause, not their states", () => {
   const state = withShard();
-  const codes = [applyCommand(state, wish()).code];
+  const codes = [applyCommand(state, request()).code];
   for (let i = 2; i <= 10; i++) {
     const { id: shardId } = applyCommand(state, create());
     applyCommand(
@@ -76,7 +76,7 @@ test("many shards that diverge at once are left alone: the app is the cause, not
         shardId,
       ),
     );
-    codes.push(applyCommand(state, wish({ shardId })).code);
+    codes.push(applyCommand(state, request({ shardId })).code);
   }
   assert.deepEqual(codes, [...Array(8).fill("ok"), "DL_ERR_REJECTED", "DL_ERR_REJECTED"]);
 });
@@ -85,9 +85,9 @@ test("after its release, the shard is left alone for the rest of the day", () =>
   const state = withShard();
   const release: Command = { kind: "releaseQuarantine", shardId: 1, reason: "an upgrade (by ann)", atMs: 200 };
   assert.equal(applyCommand(state, release).code, "DL_ERR_REJECTED");
-  applyCommand(state, wish());
+  applyCommand(state, request());
   assert.equal(applyBytes(state, encodeCommand(release)).code, "ok");
   assert.deepEqual(state.quarantines.get(1)?.replicaIds, []);
   assert.equal(state.events.at(-1)?.kind, "shard.released");
-  assert.equal(applyCommand(state, wish({ atMs: 300 })).code, "DL_ERR_REJECTED");
+  assert.equal(applyCommand(state, request({ atMs: 300 })).code, "DL_ERR_REJECTED");
 });

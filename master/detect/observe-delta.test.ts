@@ -125,12 +125,12 @@ test("steady replicas need no row while they apply entries; a lagging or silent 
     [5, { match: 0, silentMs: 0 }],
     [6, { match: 59, silentMs: 0 }],
   ] as const) {
-    const told = maker.next(report(n, troubled(n, member)))?.info.clusterInfo ?? [];
+    const reported = maker.next(report(n, troubled(n, member)))?.info.clusterInfo ?? [];
     assert.ok(
-      told.some((r) => r.shardId === 7),
+      reported.some((r) => r.shardId === 7),
       `report ${n}`,
     );
-    assert.ok(told.length < 10, `report ${n}`);
+    assert.ok(reported.length < 10, `report ${n}`);
   }
 });
 

@@ -19,7 +19,7 @@ import type { PlanView } from "../plan/index.js";
 import { checkExport } from "./restore-test.js";
 import type { Store } from "./store.js";
 
-export interface BackupWish {
+export interface BackupOptions {
   /** An absolute path. */
   readonly directory: string;
   /** Number of complete runs to keep, including this one. */
@@ -63,25 +63,25 @@ const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 /**
  * Rejects with DL_ERR_INVALID_ARGUMENT if the path is not absolute. The failure of one shard is recorded in its entry.
  */
-export async function runBackup(context: BackupContext, wish: BackupWish): Promise<BackupResult> {
+export async function runBackup(context: BackupContext, options: BackupOptions): Promise<BackupResult> {
   const { env, view } = context;
-  if (!path.isAbsolute(wish.directory)) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${wish.directory}, expected an absolute path`);
+  if (!path.isAbsolute(options.directory)) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${options.directory}, expected an absolute path`);
   }
   const files = createRealFiles();
-  const base = path.join(wish.directory, String(view.db.deploymentId));
+  const base = path.join(options.directory, String(view.db.deploymentId));
   const run = runName(Math.floor(env.wallClockMs()));
   const directory = path.join(base, run);
   await files.makeDirectory(directory);
   const entries = [await exportMasters(context, directory)];
-  const shards = wish.mastersOnly ? [] : [...view.db.shards.values()].filter((shard) => !shard.tombstone);
+  const shards = options.mastersOnly ? [] : [...view.db.shards.values()].filter((shard) => !shard.tombstone);
   for (let at = 0; at < shards.length; at += AT_ONCE) {
     const some = shards.slice(at, at + AT_ONCE);
     entries.push(...(await Promise.all(some.map(({ shardId }) => exportShard(context, directory, shardId)))));
   }
   const failed = entries.filter((entry) => entry.error !== "").length;
   await writeManifest(files, directory, { deploymentId: view.db.deploymentId, failed, entries });
-  const pruned = failed === 0 ? await prune(files, base, wish.keep) : [];
+  const pruned = failed === 0 ? await prune(files, base, options.keep) : [];
   return { directory, entries, failed, pruned };
 }
 

@@ -13,11 +13,11 @@ function events(news: EventDetector, view: PlanView, plan: Plan | undefined): st
 test("after a broker outage no shard is reported as without quorum, except those that lost it", () => {
   const world = World.ready(4, [{}, {}, {}]);
   const news = new EventDetector();
-  const told: string[] = [];
+  const reported: string[] = [];
   const run = (forMs: number): void => {
     for (let passed = 0; passed < forMs; passed += 250) {
       world.step();
-      told.push(...events(news, world.view(), world.lastPlan));
+      reported.push(...events(news, world.view(), world.lastPlan));
     }
   };
   run(10_000);
@@ -31,9 +31,9 @@ test("after a broker outage no shard is reported as without quorum, except those
   run(1_000);
   linkHosts(true);
   run(60_000);
-  const ofShards = (): string[] => told.filter((line) => line.startsWith("shard."));
+  const ofShards = (): string[] => reported.filter((line) => line.startsWith("shard."));
   assert.deepEqual(ofShards(), []);
-  assert.ok(told.includes("mode.observer "), "the outage itself is told");
+  assert.ok(reported.includes("mode.observer "), "the outage itself is told");
   const [first = "", second = ""] = world.shards.get(1)?.membership.voters.values() ?? [];
   for (const hostId of [first, second]) world.kill(Number(hostId.slice(1)));
   run(60_000);

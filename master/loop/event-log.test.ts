@@ -42,12 +42,12 @@ test("each event is one line, at the level of its severity, and only those of th
 test("thousands of shards produce a few lines and a number; other kinds are logged as usual", () => {
   const { add, write } = bench();
   write(0);
-  let told = 0;
+  let reported = 0;
   for (let n = 0; n < 50; n++) {
     for (let i = 0; i < 64; i++) add("operation.opened", `shard:${64 * n + i}`);
-    told += write(n * 100).length;
+    reported += write(n * 100).length;
   }
-  assert.equal(told, 20);
+  assert.equal(reported, 20);
   add("host.down", "h1", "warning");
   assert.deepEqual(write(10_000), ["warn host.down h1 why"]);
   assert.deepEqual(write(60_000), [`info operation.opened ${50 * 64 - 20} there were more: see drumline events`]);

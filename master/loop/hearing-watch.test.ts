@@ -16,15 +16,15 @@ test("a host that becomes Down is reported at the next tick, and once", async ()
     onStatus: () => () => {},
   };
   const detector = { downs: 0, onProbe: () => {}, onLink: () => {}, onStall: () => {}, tick: () => {} };
-  const toldMs: number[] = [];
+  const reportedMs: number[] = [];
   const times = { tickMs: 250, loopLagMs: 1_000 };
-  const onDown = () => toldMs.push(world.nowMs);
+  const onDown = () => reportedMs.push(world.nowMs);
   const watch = new SelfWatch({ env, bus, detector, deploymentId: 1, masterId: "1", ...times, onDown });
   watch.start();
   await world.run(1_100);
-  assert.deepEqual(toldMs, []);
+  assert.deepEqual(reportedMs, []);
   detector.downs = 2;
   await world.run(5_000);
-  assert.deepEqual(toldMs, [1_250]);
+  assert.deepEqual(reportedMs, [1_250]);
   watch.stop();
 });

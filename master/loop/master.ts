@@ -21,7 +21,7 @@ import {
   timingProblems,
 } from "../detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
-import { type BackupResult, type BackupWish, runBackup } from "./backup.js";
+import { type BackupOptions, type BackupResult, runBackup } from "./backup.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 import { raiseFeatureLevel } from "./feature-level.js";
 import { SelfWatch } from "./hearing-watch.js";
@@ -208,14 +208,14 @@ export class Master {
   }
 
   /** Only one backup runs at a time. Rejects with DL_ERR_NOT_LEADER, DL_ERR_SYSTEM_BUSY or DL_ERR_INVALID_ARGUMENT. */
-  async backup(wish: BackupWish): Promise<BackupResult> {
+  async backup(backupOptions: BackupOptions): Promise<BackupResult> {
     const view = this.loop.view();
     if (view === undefined) throw new OpError("DL_ERR_NOT_LEADER", `master ${this.replicaId} does not lead`);
     if (this.#backingUp) throw new OpError("DL_ERR_SYSTEM_BUSY", "a backup is being made");
     this.#backingUp = true;
     try {
       const { env } = this.options;
-      const result = await runBackup({ env, store: this.store, view, access: this.#access }, wish);
+      const result = await runBackup({ env, store: this.store, view, access: this.#access }, backupOptions);
       const { failed, directory, entries } = result;
       const text = `${directory}: ${entries.length - failed} of ${entries.length} shards`;
       const event = failed === 0 ? ({ severity: "info", event: "backup.made" } as const) : BACKUP_FAILED;

@@ -1,7 +1,7 @@
 /** Tests which parts of the registry are published, and when. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { RegistryBook } from "../../shared/registry/index.js";
+import { RegistryTable } from "../../shared/registry/index.js";
 import { create, facts, fresh, THREE } from "../../test/kit/db/db-fixtures.js";
 import { applyCommand, type Command, type MasterState } from "../db/index.js";
 import { ObservationImage } from "../detect/index.js";
@@ -43,8 +43,8 @@ test("changes: every host once, then only changes; a shard when it is created an
 test("a reader that gets all changes, or reads all pages, forgets what was removed", () => {
   const state = fresh();
   for (let i = 0; i < 600; i++) apply(state, create());
-  const heard = new RegistryBook();
-  const read = new RegistryBook();
+  const heard = new RegistryTable();
+  const read = new RegistryTable();
   const registry = new Registry();
   const hearAll = (): void => {
     for (let i = 0; i < 3; i++) heard.take(registry.turn(sourceOf(state)));
@@ -63,8 +63,8 @@ test("a reader that gets all changes, or reads all pages, forgets what was remov
   apply(state, { kind: "removeHost", hostId: "h4", reason: "", atMs: 9 });
   hearAll();
   readAll();
-  for (const book of [heard, read]) {
-    assert.equal(book.shards.size, 597);
-    assert.deepEqual([...book.hosts.keys()].sort(), ["h1", "h2", "h3"]);
+  for (const table of [heard, read]) {
+    assert.equal(table.shards.size, 597);
+    assert.deepEqual([...table.hosts.keys()].sort(), ["h1", "h2", "h3"]);
   }
 });

@@ -27,7 +27,7 @@ export interface RegistrySource {
 
 export class Registry {
   /** Host records as last published. */
-  readonly #told = new Map<HostId, HostRecord>();
+  readonly #published = new Map<HostId, HostRecord>();
   #nextHost = 0;
   #afterShardId: ShardId = 0;
   /** Shards with an open or recent operation, with their record as last published by `news`. */
@@ -36,7 +36,7 @@ export class Registry {
   /** Hosts, and shards with operations, that have changed since they were published; undefined: none. */
   news(source: RegistrySource): RegistryView | undefined {
     const { db } = source;
-    const hosts = [...db.hosts.values()].filter((host) => isNews(host, this.#told.get(host.hostId)));
+    const hosts = [...db.hosts.values()].filter((host) => isNews(host, this.#published.get(host.hostId)));
     const shards = shardsOf(source, this.#shardNews(db));
     if (hosts.length + shards.length === 0) return undefined;
     return this.#tell({ revision: db.revision, shards, ...NO_RANGE }, hosts);
@@ -58,10 +58,10 @@ export class Registry {
     const underWay = new Set([...db.operations.values()].map((operation) => operation.shardId));
     for (const shardId of underWay) if (!this.#underWay.has(shardId)) this.#underWay.set(shardId, undefined);
     const news: ShardId[] = [];
-    for (const [shardId, told] of this.#underWay) {
+    for (const [shardId, published] of this.#underWay) {
       if (news.length === SHARDS_PER_NEWS) break;
       const shard = db.shards.get(shardId);
-      if (shard !== told) {
+      if (shard !== published) {
         this.#underWay.set(shardId, shard);
         news.push(shardId);
       } else if (!underWay.has(shardId)) this.#underWay.delete(shardId);
@@ -70,7 +70,7 @@ export class Registry {
   }
 
   #tell(view: Omit<RegistryView, "hosts" | "removedHostIds">, hosts: readonly HostRecord[]): RegistryView {
-    for (const host of hosts) this.#told.set(host.hostId, host);
+    for (const host of hosts) this.#published.set(host.hostId, host);
     return { ...view, ...hostsOf(hosts) };
   }
 }
@@ -84,13 +84,13 @@ export function registryPage(source: RegistrySource, afterShardId: ShardId): Reg
   return { revision: db.revision, ...hosts, ...shardsAfter(source, afterShardId, SHARDS_PER_PAGE) };
 }
 
-function isNews(host: HostRecord, told: HostRecord | undefined): boolean {
-  if (host === told) return false;
+function isNews(host: HostRecord, published: HostRecord | undefined): boolean {
+  if (host === published) return false;
   return (
-    host.removed !== (told?.removed ?? false) ||
-    host.raftAddress !== told?.raftAddress ||
-    host.apiAddress !== told.apiAddress ||
-    host.incarnation.counter !== told.incarnation.counter
+    host.removed !== (published?.removed ?? false) ||
+    host.raftAddress !== published?.raftAddress ||
+    host.apiAddress !== published.apiAddress ||
+    host.incarnation.counter !== published.incarnation.counter
   );
 }
 

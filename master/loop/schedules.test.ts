@@ -33,8 +33,12 @@ test("a backup that was due while the event loop was busy is made afterwards", a
       return { failed: 0, directory: "" };
     };
     const master = { loop: { fence: 1 }, backup } as unknown as Master;
-    const wish = { expression: "0 3 * * *", directory: "/backups", keep: 1, mastersOnly: false };
-    const schedules = new Schedules(createRealEnv(), master, { backup: wish, balance: undefined, scrub: undefined });
+    const backupOptions = { expression: "0 3 * * *", directory: "/backups", keep: 1, mastersOnly: false };
+    const schedules = new Schedules(createRealEnv(), master, {
+      backup: backupOptions,
+      balance: undefined,
+      scrub: undefined,
+    });
     t.after(() => schedules.close());
     // Timers that are due only run at the end of this time.
     t.mock.timers.tick(30 * 60_000);

@@ -5,12 +5,12 @@
 import cron, { type ScheduledTask } from "node-cron";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import type { BackupWish } from "./backup.js";
+import type { BackupOptions } from "./backup.js";
 import type { Master } from "./master.js";
 
 export interface ScheduleOptions {
   /** Undefined: no scheduled backups. */
-  readonly backup: (BackupWish & { readonly expression: string }) | undefined;
+  readonly backup: (BackupOptions & { readonly expression: string }) | undefined;
   /** Undefined: balancing is always allowed. */
   readonly balance: { readonly expression: string; readonly lengthMs: number } | undefined;
   /** Schedule of state comparisons; undefined: only on request. */
@@ -100,10 +100,10 @@ export class Schedules {
     await this.#running;
   }
 
-  async #backup(env: Env, master: Master, wish: BackupWish): Promise<void> {
+  async #backup(env: Env, master: Master, backupOptions: BackupOptions): Promise<void> {
     if (master.loop.fence === undefined) return;
     try {
-      const { failed, directory } = await master.backup(wish);
+      const { failed, directory } = await master.backup(backupOptions);
       const level = failed === 0 ? "info" : "error";
       env.logger[level]({ directory, failed }, failed === 0 ? "backup made" : "backup has gaps: see its backup.json");
     } catch (error) {

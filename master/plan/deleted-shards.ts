@@ -14,7 +14,7 @@ const AT_ONCE = 256;
 export class Forgetting {
   readonly #ctx: PlanContext;
   readonly #shardIds: ShardId[] = [];
-  #allTold: boolean | undefined;
+  #allNotified: boolean | undefined;
 
   constructor(ctx: PlanContext) {
     this.#ctx = ctx;
@@ -24,8 +24,8 @@ export class Forgetting {
   see({ shardId, tombstone }: ShardRecord): void {
     const ctx = this.#ctx;
     if (!tombstone || !ctx.mayPlan || isSomewhere(ctx, shardId)) return;
-    this.#allTold ??= allTold(ctx);
-    if (this.#allTold && ctx.held(`forget.${shardId}`, ctx.view.config.forgetMs)) this.#shardIds.push(shardId);
+    this.#allNotified ??= allNotified(ctx);
+    if (this.#allNotified && ctx.held(`forget.${shardId}`, ctx.view.config.forgetMs)) this.#shardIds.push(shardId);
   }
 
   actions(): PlannedAction[] {
@@ -40,7 +40,7 @@ function isSomewhere({ view }: PlanContext, shardId: ShardId): boolean {
 }
 
 /** True if all hosts have listed their data. Removed hosts never return; any other host may return with its data. */
-function allTold(ctx: PlanContext): boolean {
+function allNotified(ctx: PlanContext): boolean {
   for (const { hostId, removed } of ctx.view.db.hosts.values()) {
     if (!removed && (!ctx.fresh(hostId) || ctx.view.image.dataOn(hostId, 0) === undefined)) return false;
   }

@@ -12,7 +12,7 @@ export function explainSlowHosts(view: PlanView): ReadonlyMap<HostId, string> {
 export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): readonly string[] {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined) return [`shard ${shardId} is not known`];
-  const { facts, status, wish } = passShard(new PlanContext(view, nowMs, 0), shard);
+  const { facts, status, wantedOperation } = passShard(new PlanContext(view, nowMs, 0), shard);
   const { name, app, voters, nonVotings } = shard.spec;
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
   const lines = [`${title} of app ${app}: ${status.health}, wanted ${voters} voters, ${nonVotings} non-voting`];
@@ -34,10 +34,10 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
       lines.push(`  replica ${m.replicaId} on ${m.hostId}, ${m.role}: ${words.filter((w) => w !== "").join(", ")}`);
     }
   }
-  if (wish !== undefined) {
-    const built = wish.build();
+  if (wantedOperation !== undefined) {
+    const built = wantedOperation.build();
     const text = "steps" in built ? built.steps.map((s) => s.kind).join(" → ") : built.reason;
-    lines.push(`wanted: ${wish.kind}, ${wish.reason}: ${text}`);
+    lines.push(`wanted: ${wantedOperation.kind}, ${wantedOperation.reason}: ${text}`);
   }
   if (status.doing !== "") lines.push(`doing: ${status.doing}`);
   if (status.waiting !== "") lines.push(`waiting: ${status.waiting}`);

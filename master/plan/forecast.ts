@@ -126,8 +126,8 @@ function placeAll({ ctx, held, arrivals, blocked, delayed, crowded }: Placing, m
   let worse = false;
   let isPlaced = true;
   for (const { role, hostId, replicaId } of moving) {
-    const wish = { role, shardId, spec, taken, staying, avoid: "", limited: false };
-    const placement = placeReplica(ctx, wish);
+    const request = { role, shardId, spec, taken, staying, avoid: "", limited: false };
+    const placement = placeReplica(ctx, request);
     if (!("place" in placement)) {
       isPlaced = false;
       const list = placement.temporary ? delayed : blocked;
@@ -198,14 +198,18 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
   return { lines: lines.length === 0 ? ["no member comes or goes"] : lines, against: against.join("; ") };
 }
 
-interface Told {
+interface Findings {
   readonly lines: string[];
   readonly against: string[];
 }
 
-function tellUnplaced(told: Told, what: string, { reason, temporary }: { reason: string; temporary: boolean }): void {
-  if (temporary) told.lines.push(`${what} yet: ${reason}`);
-  else told.against.push(`${what}: ${reason}`);
+function tellUnplaced(
+  findings: Findings,
+  what: string,
+  { reason, temporary }: { reason: string; temporary: boolean },
+): void {
+  if (temporary) findings.lines.push(`${what} yet: ${reason}`);
+  else findings.against.push(`${what}: ${reason}`);
 }
 
 interface Changing {
@@ -217,22 +221,22 @@ interface Changing {
 }
 
 /** Moves of the voters whose hosts the new rules do not allow. */
-function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Told {
-  const told: Told = { lines: [], against: [] };
+function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
+  const findings: Findings = { lines: [], against: [] };
   for (const { replicaId, hostId } of facts.voters) {
     const host = ctx.view.db.hosts.get(hostId);
     const others = staying.filter((other) => other !== hostId);
-    const wish = { role: "voter" as const, shardId: facts.shard.shardId, spec, taken, staying: others, avoid: "" };
-    if (host === undefined || whyUnfit(ctx, host, wish) === undefined) continue;
-    const placement = placeReplica(ctx, { ...wish, limited: false });
+    const request = { role: "voter" as const, shardId: facts.shard.shardId, spec, taken, staying: others, avoid: "" };
+    if (host === undefined || whyUnfit(ctx, host, request) === undefined) continue;
+    const placement = placeReplica(ctx, { ...request, limited: false });
     if ("place" in placement) {
       const to = placement.place.hostId;
-      told.lines.push(`voter ${replicaId} moves from ${hostId}, as to ${to}`);
+      findings.lines.push(`voter ${replicaId} moves from ${hostId}, as to ${to}`);
       taken.add(to);
       staying.splice(staying.indexOf(hostId), 1, to);
-    } else tellUnplaced(told, `voter ${replicaId} on ${hostId} breaks a rule and has no other place`, placement);
+    } else tellUnplaced(findings, `voter ${replicaId} on ${hostId} breaks a rule and has no other place`, placement);
   }
-  return told;
+  return findings;
 }
 
 /** Shards that would lose their quorum while these hosts are down. Shards without a quorum now are not included. */

@@ -36,8 +36,8 @@ export function restarts(ctx: PlanContext, shard: ShardRecord): Housekeeping {
       continue;
     }
     const text = `restarting replica ${replicaId} on ${hostId}, its data is there`;
-    const wish = { ctx, shard, hostId, replicaId, text, key: "restart" };
-    const action = repeated(wish, { kind: "restart", replicaId });
+    const request = { ctx, shard, hostId, replicaId, text, key: "restart" };
+    const action = repeated(request, { kind: "restart", replicaId });
     if (action !== undefined) actions.push(action);
     doing.push(text);
   }
@@ -57,7 +57,7 @@ function isRestartable(ctx: PlanContext, shard: ShardRecord, replicaId: ReplicaI
   return image.dataOn(hostId, shard.shardId)?.includes(replicaId) === true;
 }
 
-export interface Wish {
+export interface HousekeepingRequest {
   readonly ctx: PlanContext;
   readonly shard: ShardRecord;
   readonly hostId: HostId;
@@ -71,7 +71,7 @@ export interface Wish {
  * 8, and at each start of the host.
  */
 export function repeated(
-  { ctx, shard, hostId, replicaId, text, key }: Wish,
+  { ctx, shard, hostId, replicaId, text, key }: HousekeepingRequest,
   action: HostAction,
 ): PlannedAction | undefined {
   const incarnation = ctx.view.image.report(hostId)?.incarnation.counter ?? 0;

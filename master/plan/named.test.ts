@@ -59,17 +59,17 @@ test("NATS is down for 10 minutes: zero repairs, then and afterwards", () => {
 test("half of the hosts vanish: observe only, with an alarm; they return: everything is as before", () => {
   const world = ready(6, 6);
   const news = new EventDetector();
-  const told = (): string[] =>
+  const reported = (): string[] =>
     news.of(world.view(), plan(world.view(), world.view().detector.effectiveMs, 1)).flatMap((c) => {
       return c.kind === "appendEvent" ? [`${c.severity} ${c.event}`] : [];
     });
-  assert.deepEqual(told(), []);
+  assert.deepEqual(reported(), []);
   const from = world.commands.length;
   for (const i of [1, 2, 3]) world.kill(i);
   const seen = new Set<string>();
   for (let i = 0; i < 60; i++) {
     world.step();
-    for (const line of told()) seen.add(line);
+    for (const line of reported()) seen.add(line);
   }
   assert.ok(seen.has("alert mode.observer"), [...seen].join("; "));
   assert.ok(seen.has("warning host.disconnected"));
@@ -77,7 +77,7 @@ test("half of the hosts vanish: observe only, with an alarm; they return: everyt
   assert.deepEqual(opened(world, from), []);
   for (const i of [1, 2, 3]) world.start(i);
   assert.ok(world.runUntil(() => world.whole && world.view().detector.mode === "normal", LONG_MS));
-  assert.ok(told().includes("info mode.normal"));
+  assert.ok(reported().includes("info mode.normal"));
   assert.deepEqual(opened(world, from), []);
   quiet(world);
 });

@@ -58,12 +58,12 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   yield;
   const news = [...registrations(ctx), ...replicaIds(view)];
   yield;
-  const wanting = wishesInOrder(ctx, passes);
+  const wanting = wantedInOrder(ctx, passes);
   const opened: PlannedAction[] = [];
   // Reported replica ids above the counter are committed first. Otherwise an id could be assigned twice.
   if (replicaIds(view).length === 0) {
     for (const [i, { pass }] of wanting.entries()) {
-      opened.push(...openWish(ctx, pass, statuses));
+      opened.push(...openWanted(ctx, pass, statuses));
       // Each placement looks at all hosts.
       if (i % WISHES_PER_SLICE === 0) yield;
     }
@@ -191,8 +191,16 @@ function isSettled(ctx: PlanContext, pass: ShardPass): boolean {
 }
 
 /** True if the pass produced an action. */
-function isWanting({ confirm, wish, creates, restarts, continues, leaderMoves, zombies: stray }: ShardPass): boolean {
-  if (confirm !== undefined || wish !== undefined) return true;
+function isWanting({
+  confirm,
+  wantedOperation,
+  creates,
+  restarts,
+  continues,
+  leaderMoves,
+  zombies: stray,
+}: ShardPass): boolean {
+  if (confirm !== undefined || wantedOperation !== undefined) return true;
   return creates.length + restarts.length + continues.length + leaderMoves.length + stray.length > 0;
 }
 
@@ -225,9 +233,9 @@ function byMargin(passes: readonly ShardPass[]): ShardPass[] {
 }
 
 /** Smallest margin first, then the longest waiting time. */
-function wishesInOrder(ctx: PlanContext, passes: readonly ShardPass[]): Wanting[] {
+function wantedInOrder(ctx: PlanContext, passes: readonly ShardPass[]): Wanting[] {
   const wanting = passes
-    .filter((pass) => pass.wish !== undefined)
+    .filter((pass) => pass.wantedOperation !== undefined)
     .map((pass) => ({ pass, sinceMs: ctx.since(`want.${pass.shard.shardId}`) }));
   return wanting.sort(
     (a, b) =>
@@ -237,9 +245,9 @@ function wishesInOrder(ctx: PlanContext, passes: readonly ShardPass[]): Wanting[
   );
 }
 
-function openWish(ctx: PlanContext, pass: ShardPass, statuses: Map<ShardId, ShardStatus>): PlannedAction[] {
-  const { wish, shard, facts, status } = pass;
-  if (wish === undefined || facts === undefined) return [];
+function openWanted(ctx: PlanContext, pass: ShardPass, statuses: Map<ShardId, ShardStatus>): PlannedAction[] {
+  const { wantedOperation, shard, facts, status } = pass;
+  if (wantedOperation === undefined || facts === undefined) return [];
   const { limits } = ctx.view.db;
   const fraction = ctx.view.detector.repairFraction;
   const max = Math.max(1, Math.floor(limits.repairsMax * fraction));
@@ -248,12 +256,15 @@ function openWish(ctx: PlanContext, pass: ShardPass, statuses: Map<ShardId, Shar
     statuses.set(shard.shardId, { ...status, ...change, waiting });
   };
   if (ctx.repairsOpen >= max) {
-    settle({ waiting: `${wish.reason}; waits: ${max} repairs are going on` });
+    settle({ waiting: `${wantedOperation.reason}; waits: ${max} repairs are going on` });
     return [];
   }
-  const built = wish.build();
+  const built = wantedOperation.build();
   if (!("steps" in built)) {
-    settle({ health: built.temporary ? status.health : "unplaceable", waiting: `${wish.reason}; ${built.reason}` });
+    settle({
+      health: built.temporary ? status.health : "unplaceable",
+      waiting: `${wantedOperation.reason}; ${built.reason}`,
+    });
     return [];
   }
   ctx.repairsOpen += 1;
@@ -262,10 +273,10 @@ function openWish(ctx: PlanContext, pass: ShardPass, statuses: Map<ShardId, Shar
     ctx.noteIncoming(joins.hostId);
     ctx.noteCopy({ shardId: shard.shardId, kind: built.kind }, joins.hostId);
   }
-  settle({ doing: `opening ${built.kind}: ${wish.reason}` });
+  settle({ doing: `opening ${built.kind}: ${wantedOperation.reason}` });
   const { lineage, configChangeIndex: cci } = facts.membership;
   const { shardId } = shard;
-  const base = { operation: built.kind, shardId, reason: wish.reason, steps: built.steps };
+  const base = { operation: built.kind, shardId, reason: wantedOperation.reason, steps: built.steps };
   const command: Command = { kind: "openOperation", ...base, lineage, cci, atMs: ctx.view.wallClockMs };
-  return [commit(shardId, command, wish.reason)];
+  return [commit(shardId, command, wantedOperation.reason)];
 }

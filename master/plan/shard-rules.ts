@@ -10,7 +10,7 @@ import { leaderMoves } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, restarts, zombies } from "./housekeeping.js";
 import { filterText, fits, labelOf } from "./placement/placement-rules.js";
-import { nothing, type OpenWish, type Outcome } from "./repair/operation-outcome.js";
+import { nothing, type Outcome, type WantedOperation } from "./repair/operation-outcome.js";
 import { continueOperation } from "./repair/operation-steps.js";
 import { quarantineStops } from "./repair/quarantine.js";
 import { decide, leftOver } from "./repair/repair.js";
@@ -31,16 +31,16 @@ export interface ShardPass {
   readonly zombies: readonly PlannedAction[];
   /** Moves leaders off hosts that are taken out of use, and stops replicas that must not serve. */
   readonly leaderMoves: readonly PlannedAction[];
-  readonly wish: OpenWish | undefined;
+  readonly wantedOperation: WantedOperation | undefined;
 }
 
 // Performance, as every shard comes through here: in Node 20, adding a key to a spread object takes microseconds.
 // Adding it before the spread, or replacing an existing key, costs next to nothing.
 interface Step extends Outcome {
-  readonly wish: OpenWish | undefined;
+  readonly wantedOperation: WantedOperation | undefined;
 }
 
-const IDLE: Step = { ...nothing, wish: undefined };
+const IDLE: Step = { ...nothing, wantedOperation: undefined };
 const CONFIRM_FIRST: Step = { ...IDLE, waiting: "a newer membership is confirmed first" };
 
 const NOTHING: Omit<ShardPass, "shard" | "status"> = {
@@ -51,7 +51,7 @@ const NOTHING: Omit<ShardPass, "shard" | "status"> = {
   continues: [],
   zombies: [],
   leaderMoves: [],
-  wish: undefined,
+  wantedOperation: undefined,
 };
 
 export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
@@ -59,7 +59,7 @@ export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const restarting = detector.mayRestart ? restarts(ctx, shard) : NO_HOUSEKEEPING;
   const clearing = ctx.mayPlan ? zombies(ctx, shard) : NO_HOUSEKEEPING;
   if (shard.tombstone) return passTombstone(ctx, shard, clearing);
-  if (isUntold(ctx, shard)) return passUntold(ctx, shard, restarting);
+  if (isUnreported(ctx, shard)) return passUnreported(ctx, shard, restarting);
   const facts = shard.confirmed === undefined ? undefined : shardFacts(ctx, shard, shard.confirmed);
   const confirm = toConfirm(ctx, shard, facts);
   const step: Step = confirm === undefined ? stepOf(ctx, shard, facts) : CONFIRM_FIRST;
@@ -88,7 +88,7 @@ export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
     continues: isCreate ? [] : step.actions,
     zombies: clearing.actions,
     leaderMoves: [...handing.actions, ...stopping.actions],
-    wish: step.wish,
+    wantedOperation: step.wantedOperation,
   };
 }
 
@@ -97,7 +97,7 @@ export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
  * member. After a cold start this holds for all shards. Computing their full status would delay the processing of
  * reports.
  */
-function isUntold({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
+function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
   const { mode, mayRestart } = view.detector;
   if ((mayRestart && mode !== "warming") || confirmed === undefined) return false;
   for (const [, hostId] of membersOf(confirmed)) if (view.image.report(hostId) === undefined) return true;
@@ -105,7 +105,7 @@ function isUntold({ view }: PlanContext, { confirmed }: ShardRecord): boolean {
 }
 
 /** The only action is to restart stopped replicas whose data is on their host. */
-function passUntold(ctx: PlanContext, shard: ShardRecord, { actions, doing, waiting }: Housekeeping): ShardPass {
+function passUnreported(ctx: PlanContext, shard: ShardRecord, { actions, doing, waiting }: Housekeeping): ShardPass {
   const isLed = ctx.view.image.leaderOf(shard.shardId, ctx.fresh) !== undefined;
   const status: ShardStatus = {
     shardId: shard.shardId,
@@ -147,29 +147,29 @@ function firstMembership(ctx: PlanContext, shard: ShardRecord): ConfirmEntry["me
 function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefined): Step {
   const operation = ctx.view.db.operations.get(shard.operationId);
   if (operation?.kind === "recover" && facts !== undefined) {
-    return { wish: undefined, ...continueRecover(ctx, facts, operation) };
+    return { wantedOperation: undefined, ...continueRecover(ctx, facts, operation) };
   }
   if (operation !== undefined && facts !== undefined && isRestore(operation)) {
-    return { wish: undefined, ...continueRestore(ctx, facts, operation) };
+    return { wantedOperation: undefined, ...continueRestore(ctx, facts, operation) };
   }
   const still = ctx.mayPlan ? ctx.holdOf(shard) : ctx.restraints.join("; ");
   if (!ctx.mayPlan || (still !== "" && operation !== undefined && !goesOnWhileHeld(operation, facts))) {
     const doing = operation === undefined ? "" : `operation ${operation.operationId} ${operation.kind} is paused`;
-    return { actions: [], doing, waiting: still, wish: undefined };
+    return { actions: [], doing, waiting: still, wantedOperation: undefined };
   }
-  if (operation?.kind === "create") return { wish: undefined, ...continueCreate(ctx, shard, operation) };
+  if (operation?.kind === "create") return { wantedOperation: undefined, ...continueCreate(ctx, shard, operation) };
   if (facts === undefined) return { ...IDLE, waiting: "no leader has reported its membership yet" };
   if (facts.inconsistent !== "") return { ...IDLE, waiting: facts.inconsistent };
-  if (operation !== undefined) return { wish: undefined, ...continueOperation(ctx, facts, operation) };
+  if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };
   if (facts.leader === undefined) return { ...IDLE, waiting: noLeaderText(facts) };
   const decision = decide(ctx, facts);
   if (still !== "") {
     const clearing = leftOver(facts);
-    if ("wish" in clearing) return { ...IDLE, wish: clearing.wish };
-    const wanted = "wish" in decision ? decision.wish.reason : decision.waiting;
+    if ("wantedOperation" in clearing) return { ...IDLE, wantedOperation: clearing.wantedOperation };
+    const wanted = "wantedOperation" in decision ? decision.wantedOperation.reason : decision.waiting;
     return { ...IDLE, waiting: [wanted, still].filter((t) => t !== "").join("; ") };
   }
-  if ("wish" in decision) return { ...IDLE, wish: decision.wish };
+  if ("wantedOperation" in decision) return { ...IDLE, wantedOperation: decision.wantedOperation };
   return { ...IDLE, waiting: decision.waiting };
 }
 
@@ -206,7 +206,7 @@ function healthOf(shard: ShardRecord, facts: ShardFacts | undefined, step: Step)
   // A move changes where replicas are, not how many are live.
   const live = facts.voters.filter((m) => m.live).length;
   if (facts.operation?.kind === "move" && live >= spec.voters && missing.length === 0 && witnessed) return "healthy";
-  const idle = step.wish === undefined && step.actions.length === 0 && step.doing === "";
+  const idle = step.wantedOperation === undefined && step.actions.length === 0 && step.doing === "";
   return exact && idle && facts.members.every((m) => m.live && !m.leaving) ? "healthy" : "degraded";
 }
 

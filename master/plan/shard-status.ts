@@ -207,8 +207,9 @@ function conditionOf(
   if (info !== undefined) {
     if (info.fault !== "") return "faulty";
     // `silentMs` is as old as the leader's last report: the member may have fallen silent since.
-    const toldMs = ctx.host(leader?.hostId ?? "")?.ageMs ?? 0;
-    const heard = leads || (progress !== undefined && progress.silentMs + toldMs <= ctx.view.config.memberSilentMs);
+    const reportAgeMs = ctx.host(leader?.hostId ?? "")?.ageMs ?? 0;
+    const heard =
+      leads || (progress !== undefined && progress.silentMs + reportAgeMs <= ctx.view.config.memberSilentMs);
     return heard ? "running" : "unconfirmed";
   }
   const stored = ctx.view.image.dataOn(hostId, shard.shardId);

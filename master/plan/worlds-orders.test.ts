@@ -51,16 +51,16 @@ interface Order {
 const drainOne = (world: World): void => {
   world.commit({ kind: "drainHosts", hostIds: ["h1"], draining: true, reason: "", atMs: 1 });
 };
-const wish = (spec: Parameters<typeof specOf>[0]) => (world: World) => {
+const request = (spec: Parameters<typeof specOf>[0]) => (world: World) => {
   world.commit({ kind: "updateSpec", shardId: 1, spec: specOf(spec), atMs: 1 });
 };
 const ORDERS: readonly Order[] = [
   { name: "drain h1", spec: { voters: 3 }, give: drainOne, drained: 1, members: 3 },
-  { name: "down to one voter", spec: { voters: 3 }, give: wish({ voters: 1 }), drained: 0, members: 1 },
+  { name: "down to one voter", spec: { voters: 3 }, give: request({ voters: 1 }), drained: 0, members: 1 },
   {
     name: "a pair and a witness",
     spec: { voters: 3 },
-    give: wish({ voters: 2, witnesses: 1 }),
+    give: request({ voters: 2, witnesses: 1 }),
     drained: 0,
     members: 3,
   },

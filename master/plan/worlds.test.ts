@@ -116,8 +116,8 @@ function checkFastPath(world: World): void {
   for (const shard of view.db.shards.values()) {
     const ctx = new PlanContext(view, view.detector.effectiveMs, 1);
     const quiet = isQuiet(ctx, shard);
-    const { status, confirm, creates, restarts, continues, zombies, wish } = passShard(ctx, shard);
-    const idle = status.doing === "" && status.waiting === "" && confirm === undefined && wish === undefined;
+    const { status, confirm, creates, restarts, continues, zombies, wantedOperation } = passShard(ctx, shard);
+    const idle = status.doing === "" && status.waiting === "" && confirm === undefined && wantedOperation === undefined;
     const acts = creates.length + restarts.length + continues.length + zombies.length > 0;
     if (quiet) assert.ok(status.health === "healthy" && idle && !acts, JSON.stringify(status));
   }

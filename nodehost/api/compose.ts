@@ -25,8 +25,8 @@ import { DurableAddressBook } from "./hostdir/address-book.js";
 import { dataPaths } from "./hostdir/data-paths.js";
 import { DirectoryWatch } from "./hostdir/directory-watch.js";
 import {
+  type ExpectedIdentity,
   type HostIdentity,
-  type IdentityWish,
   lockDirectory,
   openIdentity,
   readIdentity,
@@ -73,7 +73,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     const lock = await (options.factories?.lock ?? lockDirectory)(options.dataDir);
     cleanup.last("lock", () => lock.release());
     if (options.factories?.logDb === undefined) await checkLogDirectory(files, options.dataDir);
-    const identity = await openIdentity(files, options.dataDir, await wishOf(options, files, env), env);
+    const identity = await openIdentity(files, options.dataDir, await expectedIdentityOf(options, files, env), env);
     const fatal = new FatalRelay(options);
     const logDb = await openLogDb(options, { env, files, identity, fatal });
     cleanup.add("log", () => logDb.close());
@@ -126,7 +126,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
 }
 
 /** A new directory of a host with masters belongs to their deployment. */
-async function wishOf(options: NodeHostOptions, files: Files, env: Env): Promise<IdentityWish> {
+async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: Env): Promise<ExpectedIdentity> {
   const { hostId, deploymentId, master, mutualTls, dataDir } = options;
   if (deploymentId !== undefined || master === undefined) return { hostId, deploymentId };
   if ((await readIdentity(files, dataDir)) !== undefined) return { hostId, deploymentId };
@@ -162,7 +162,7 @@ async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
 class FatalRelay {
   readonly #onFatal: (error: unknown) => void;
   #engine: Engine | undefined;
-  #told = false;
+  #isReported = false;
 
   constructor(options: NodeHostOptions) {
     this.#onFatal = options.onFatal ?? rethrowOutside;
@@ -179,8 +179,8 @@ class FatalRelay {
   };
 
   readonly tell = (error: unknown): void => {
-    if (this.#told) return;
-    this.#told = true;
+    if (this.#isReported) return;
+    this.#isReported = true;
     this.#onFatal(error);
   };
 }

@@ -26,15 +26,15 @@ test("entries stay compressed from the proposer to every log, and are applied un
   for (let i = 0; i < 9; i++) await cluster.put(i % 3, `key-${i}`, `${VALUE}${i}`);
   for (let i = 0; i < 3; i++) assert.equal(await cluster.get(i, "key-8"), `${VALUE}8`);
   for (let i = 0; i < 3; i++) assert.ok(plainIn(cluster, i) < 20, `host ${i}: ${plainIn(cluster, i)}`);
-  const told = kvPut("told", VALUE);
+  const explicit = kvPut("told", VALUE);
   const request = await eventually("a proposal is told that it is committed", async () => {
-    const asked = cluster.host(0).propose(noOpSession(SHARD), told, { timeoutMs: 30_000 });
+    const asked = cluster.host(0).propose(noOpSession(SHARD), explicit, { timeoutMs: 30_000 });
     return (await asked.committed).code === "committed" ? asked : undefined;
   });
   assert.equal((await request.completed).code, "completed");
   const last = cluster.host(0).stats(SHARD).commitIndex;
   const { entries } = await cluster.host(0).queryRaftLog(SHARD, last - 5, last + 1, LIMITS.logQueryBytesMax);
-  assert.ok(entries.some(({ cmd }) => Buffer.compare(cmd, told) === 0));
+  assert.ok(entries.some(({ cmd }) => Buffer.compare(cmd, explicit) === 0));
   // A new member that proposes uncompressed entries, and reads all entries from the logs of the others.
   const at = await cluster.leader();
   await cluster.openHost(3);

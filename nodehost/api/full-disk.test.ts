@@ -63,9 +63,9 @@ test("all disks full: elections and reads continue, each host logs it once, writ
     cluster.network.heal();
     await world.run(1_000);
   }
-  const told = (text: string): number[] => lines.map((of) => of.filter((line) => line.startsWith(text)).length);
-  assert.ok(told("the disk is full").some((count) => count === 1));
-  assert.ok(told("the disk is full").every((count) => count <= 1));
+  const reported = (text: string): number[] => lines.map((of) => of.filter((line) => line.startsWith(text)).length);
+  assert.ok(reported("the disk is full").some((count) => count === 1));
+  assert.ok(reported("the disk is full").every((count) => count <= 1));
   const fullHosts = (): number[] => HOSTS.filter((number) => cluster.host(number).getNodeHostInfo().diskFull);
   assert.ok(fullHosts().length > 0, "told in reports");
   emptyDisks(cluster);
@@ -73,7 +73,7 @@ test("all disks full: elections and reads continue, each host logs it once, writ
   assert.deepEqual(fullHosts(), []);
   await cluster.put(await cluster.leader(), "b", "2");
   assert.equal(await cluster.get(await cluster.leader(), "b"), "2");
-  assert.deepEqual(told("the disk has room again"), told("the disk is full"));
+  assert.deepEqual(reported("the disk has room again"), reported("the disk is full"));
   for (const number of HOSTS) assert.deepEqual(cluster.machine(number).fatal, []);
   await cluster.close();
 });

@@ -12,7 +12,7 @@ import type { Parts } from "./compose.js";
 export class Health {
   readonly #parts: Parts;
   /** Last values of counters that other components keep. The metrics get the difference. */
-  readonly #told = new Map<string, number>();
+  readonly #counted = new Map<string, number>();
 
   constructor(parts: Parts) {
     this.#parts = parts;
@@ -84,8 +84,8 @@ export class Health {
   }
 
   #count(name: string, help: string, value: number): void {
-    this.#parts.env.metrics.counter(name, help).add(value - (this.#told.get(name) ?? 0));
-    this.#told.set(name, value);
+    this.#parts.env.metrics.counter(name, help).add(value - (this.#counted.get(name) ?? 0));
+    this.#counted.set(name, value);
   }
 }
 

@@ -75,14 +75,14 @@ test("with notifyCommit, a commit is reported before the machine has applied it"
       await world.until(host.waitReady(SHARD));
       const one = host.propose(noOpSession(SHARD), kvPut("a", "1"));
       const batch = host.proposeBatch(noOpSession(SHARD), [kvPut("b", "1"), kvPut("c", "1")]);
-      const told: string[] = [];
+      const reported: string[] = [];
       for (const request of [one, batch]) {
-        void request.committed.then(({ code, index }) => told.push(`${request.kind} ${code} ${index > 0}`));
+        void request.committed.then(({ code, index }) => reported.push(`${request.kind} ${code} ${index > 0}`));
       }
       await world.run(500);
       assert.equal(one.settled || batch.settled, false, "the machine has not answered");
       const expected = ["propose committed true", "proposeBatch committed true"];
-      assert.deepEqual(told, notifyCommit ? expected : []);
+      assert.deepEqual(reported, notifyCommit ? expected : []);
       while (!batch.settled) {
         for (const go of release.splice(0)) go();
         await world.run(20);

@@ -21,8 +21,8 @@ async function open(options: SimClusterOptions = {}): Promise<{ cluster: SimClus
     ...silentLogger,
     warn: (fields, message) => {
       if (message !== "a shard has no leader") return;
-      const told = new Map<string, unknown>(Object.entries(fields));
-      lines.push({ host, shardId: Number(told.get("shardId")), waiting: String(told.get("waiting")) });
+      const reported = new Map<string, unknown>(Object.entries(fields));
+      lines.push({ host, shardId: Number(reported.get("shardId")), waiting: String(reported.get("waiting")) });
     },
   });
   const cluster = await SimCluster.open({ logger, ...options }, 3);

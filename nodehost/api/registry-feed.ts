@@ -6,7 +6,7 @@
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
-import { type KnownLeader, RegistryBook } from "../../shared/registry/index.js";
+import { type KnownLeader, RegistryTable } from "../../shared/registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryView } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { LeaderUpdate } from "../engine/index.js";
@@ -27,7 +27,7 @@ const OLDER_MAX = 5;
 const UNASKED_SHARDS_MAX = 10_000;
 
 export class RegistryFeed {
-  readonly #book = new RegistryBook();
+  readonly #table = new RegistryTable();
   readonly #env: Pick<Env, "logger">;
   #readPage: ReadPage | undefined;
   /** A client needs more than what was heard, so the whole registry is needed. */
@@ -47,13 +47,13 @@ export class RegistryFeed {
   /** Takes the leaders that local replicas know. Returns when the host closes. */
   async follow(leaders: AsyncIterable<LeaderUpdate>): Promise<void> {
     for await (const { shardId, leaderId, term } of leaders) {
-      this.#book.learnLeader(shardId, { replicaId: leaderId, term });
+      this.#table.learnLeader(shardId, { replicaId: leaderId, term });
     }
   }
 
   /** Leader of a shard that has a replica on this host, as far as that replica knows. */
   leaderOf(shardId: ShardId): KnownLeader | undefined {
-    return this.#book.leaderOf(shardId);
+    return this.#table.leaderOf(shardId);
   }
 
   /**
@@ -61,19 +61,19 @@ export class RegistryFeed {
    * they do not know it, or do not answer.
    */
   async hostsOf(shardId: ShardId): Promise<readonly RegistryHost[]> {
-    if (!this.#book.shards.has(shardId)) {
+    if (!this.#table.shards.has(shardId)) {
       this.#isWanted = true;
       await this.#readAll();
     }
-    return this.#book.hostsOf(shardId);
+    return this.#table.hostsOf(shardId);
   }
 
   /** Takes an update that the masters have published. */
   take(view: RegistryView): void {
-    if (!this.#isWanted && this.#book.shards.size >= UNASKED_SHARDS_MAX) return;
-    this.#older = view.revision < this.#book.revision ? this.#older + 1 : 0;
+    if (!this.#isWanted && this.#table.shards.size >= UNASKED_SHARDS_MAX) return;
+    this.#older = view.revision < this.#table.revision ? this.#older + 1 : 0;
     if (this.#older > 0 && this.#older <= OLDER_MAX) return;
-    this.#book.take(view);
+    this.#table.take(view);
     if (this.#isWanted) void this.#readAll();
   }
 
@@ -84,17 +84,17 @@ export class RegistryFeed {
   async watch(): Promise<AsyncIterable<RegistryChange>> {
     this.#isWanted = true;
     await this.#readAll();
-    return this.#book.watch();
+    return this.#table.watch();
   }
 
   close(): void {
-    this.#book.close();
+    this.#table.close();
   }
 
   /** Reads the whole registry once. After a success, the published updates are sufficient. */
   #readAll(): Promise<void> {
     const readPage = this.#readPage;
-    if (this.#book.isComplete || readPage === undefined) return Promise.resolve();
+    if (this.#table.isComplete || readPage === undefined) return Promise.resolve();
     this.#reading ??= this.#read(readPage)
       .catch((error: unknown) => {
         this.#env.logger.debug({ error: errorText(error) }, "registry not read; told is what was heard");
@@ -108,11 +108,11 @@ export class RegistryFeed {
   async #read(readPage: ReadPage): Promise<void> {
     for (let afterShardId = 0; ; ) {
       const page = await readPage(afterShardId);
-      this.#book.take(page);
+      this.#table.take(page);
       if (page.nextShardId === 0) break;
       if (page.nextShardId <= afterShardId) throw new MalformedError(`page ${page.nextShardId} after ${afterShardId}`);
       afterShardId = page.nextShardId;
     }
-    this.#book.complete();
+    this.#table.complete();
   }
 }

@@ -282,13 +282,13 @@ export class MasterClient {
     while (signal?.aborted !== true) {
       const shards = await this.#unlessSilent(() => this.shards(options));
       if (shards !== undefined) {
-        const told = new Map(shards.map((shard) => [shard.shardId, shownOf(shard)]));
-        const changed = shards.filter(({ shardId }) => known?.get(shardId) !== told.get(shardId));
-        const removedShardIds = [...(known?.keys() ?? [])].filter((shardId) => !told.has(shardId));
+        const current = new Map(shards.map((shard) => [shard.shardId, shownOf(shard)]));
+        const changed = shards.filter(({ shardId }) => known?.get(shardId) !== current.get(shardId));
+        const removedShardIds = [...(known?.keys() ?? [])].filter((shardId) => !current.has(shardId));
         if (known === undefined || changed.length + removedShardIds.length > 0) {
           yield { shards: changed, removedShardIds };
         }
-        known = told;
+        known = current;
       }
       await pause(POLL_MS, signal);
     }
@@ -528,12 +528,12 @@ export class MasterClient {
 
   async #setHosts(
     hosts: readonly string[],
-    wish: { readonly wanted: string; readonly durationMs?: number },
+    change: { readonly wanted: string; readonly durationMs?: number },
     options: HostOrderOptions | undefined,
   ): Promise<readonly string[]> {
     const ask = this.#ask(options);
     const hostIds = await hostIdsOf(ask, hosts);
-    const request = { hostIds, ...wish, force: options?.force === true, ...orderOf(options) };
+    const request = { hostIds, ...change, force: options?.force === true, ...orderOf(options) };
     return (await ask(MASTER_SERVICE.setHostState, request)).plan;
   }
 
@@ -585,9 +585,9 @@ function orderOf(options: OrderOptions | undefined) {
 function changeOf(options: ChangeShardOptions) {
   const { name, voters, nonVoters: nonVotings, witnesses, place } = options;
   const placement = place === undefined ? undefined : [...place];
-  const wishes = Object.entries({ name, voters, nonVotings, witnesses, placement }).filter(([, v]) => v !== undefined);
-  const fields = wishes.map(([field]) => field);
-  return { ...Object.fromEntries(wishes), fields, force: options.force === true, ...orderOf(options) };
+  const given = Object.entries({ name, voters, nonVotings, witnesses, placement }).filter(([, v]) => v !== undefined);
+  const fields = given.map(([field]) => field);
+  return { ...Object.fromEntries(given), fields, force: options.force === true, ...orderOf(options) };
 }
 
 /** Compares what watchers care about. The applied index is excluded, because it changes all the time. */

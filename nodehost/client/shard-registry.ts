@@ -5,7 +5,7 @@
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { type KnownLeader, RegistryBook } from "../../shared/registry/index.js";
+import { type KnownLeader, RegistryTable } from "../../shared/registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { type ClientCallOptions, HostClient } from "./host-client.js";
@@ -35,7 +35,7 @@ export class ShardRegistry {
   /** How the registry connects to hosts. A ShardClient that uses the registry connects in the same way. */
   readonly access: Access;
   readonly #seeds: readonly string[];
-  readonly #book = new RegistryBook();
+  readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
   /** Time of the hosts minus the steady clock. Until a host has sent its time, the clock of this machine counts. */
   #timeOffsetMs = Date.now() - performance.now();
@@ -71,29 +71,29 @@ export class ShardRegistry {
 
   /** Revision of the masters' registry. Grows with their decisions, but not with leader changes. */
   get revision(): number {
-    return this.#book.revision;
+    return this.#table.revision;
   }
 
   /** All hosts, by id. */
   get hosts(): ReadonlyMap<HostId, RegistryHost> {
-    return this.#book.hosts;
+    return this.#table.hosts;
   }
 
   /** All shards, by id. */
   get shards(): ReadonlyMap<ShardId, RegistryShard> {
-    return this.#book.shards;
+    return this.#table.shards;
   }
 
   /** Returns the matching shards, sorted by id: `shardsOf({ name: "orders" })`. */
   shardsOf({ name, app }: ShardFilter): RegistryShard[] {
     const fits = (shard: RegistryShard): boolean =>
       (name === undefined || shard.name === name) && (app === undefined || shard.app === app);
-    return [...this.#book.shards.values()].filter(fits).sort((a, b) => a.shardId - b.shardId);
+    return [...this.#table.shards.values()].filter(fits).sort((a, b) => a.shardId - b.shardId);
   }
 
   /** API addresses of the hosts with a replica that stores data, the leader's first. Empty if the shard is unknown. */
   addressesOf(shardId: ShardId): string[] {
-    return this.#book.hostsOf(shardId).map(({ apiAddress }) => apiAddress);
+    return this.#table.hostsOf(shardId).map(({ apiAddress }) => apiAddress);
   }
 
   /**
@@ -102,7 +102,7 @@ export class ShardRegistry {
    * ones. Ends with `close`; leave the loop with `break`.
    */
   watch(): AsyncIterable<WatchedChange> {
-    return this.#book.watch();
+    return this.#table.watch();
   }
 
   /**
@@ -135,13 +135,13 @@ export class ShardRegistry {
 
   /** Records a leader that a host reported, which is newer than what the masters know. @internal */
   learnLeader(shardId: ShardId, leader: KnownLeader): void {
-    if (this.#book.shards.has(shardId)) this.#book.learnLeader(shardId, leader);
+    if (this.#table.shards.has(shardId)) this.#table.learnLeader(shardId, leader);
   }
 
   /** Stops following. The last known state can still be read. */
   close(): void {
     this.#stop.abort();
-    this.#book.close();
+    this.#table.close();
   }
 
   /** Calls `onCurrent` when everything that a host knows is known here, too. */
@@ -162,7 +162,7 @@ export class ShardRegistry {
    * hosts.
    */
   #candidates(): readonly string[] {
-    const known = [...this.#book.hosts.values()].map((host) => host.apiAddress).filter((address) => address !== "");
+    const known = [...this.#table.hosts.values()].map((host) => host.apiAddress).filter((address) => address !== "");
     return [...new Set([...shuffled(this.#seeds), ...shuffled(known)])];
   }
 
@@ -175,14 +175,14 @@ export class ShardRegistry {
     try {
       client = new HostClient(address, this.access);
       for await (const change of client.watchRegistry({ signal: this.#stop.signal })) {
-        this.#book.apply(change);
+        this.#table.apply(change);
         if (change.timeMs) this.#timeOffsetMs = change.timeMs - performance.now();
         if (!state.isComplete) {
           for (const { hostId } of change.hosts) hostIds.add(hostId);
           for (const { shardId } of change.shards) shardIds.add(shardId);
           // Removes hosts and shards that disappeared while no host was followed. Only a host that knows everything
           // shows which ones are missing.
-          if (change.isComplete) this.#book.complete(hostIds, shardIds);
+          if (change.isComplete) this.#table.complete(hostIds, shardIds);
           state.isComplete = change.isComplete;
         }
         if (change.isCurrent) onCurrent();

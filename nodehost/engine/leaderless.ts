@@ -65,8 +65,8 @@ export class LeaderlessShards {
   why(replica: Electing): string {
     const status = replica.status();
     const { leaderless } = status;
-    const told = blockedReasonText(status);
-    if (told !== "" || leaderless === undefined) return told;
+    const reason = blockedReasonText(status);
+    if (reason !== "" || leaderless === undefined) return reason;
     const patienceMs = PATIENCE_TIMEOUTS * replica.electionTimeoutMs;
     const nowMs = this.#ports.env.now();
     if (nowMs - leaderless.sinceMs < patienceMs) return "";

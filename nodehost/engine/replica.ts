@@ -21,7 +21,7 @@ import type { ReplicaEvent } from "./events.js";
 import { refusedFault } from "./identity/peer-memory.js";
 import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
 import type { ReplicaPorts } from "./ports.js";
-import { Watched, type WatchedReplica } from "./quiesce/host-book.js";
+import { Watched, type WatchedReplica } from "./quiesce/host-table.js";
 import type { LeaderRequests } from "./requests/leader-requests.js";
 import { witnessRefusal } from "./requests/proposal-queue.js";
 import { NO_REQUESTS, type RequestCounts, RequestTracker } from "./requests/request-tracker.js";
@@ -133,7 +133,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.#requests ?? this.#counts;
   }
 
-  /** An upper bound; see `ProposalBook.size`. */
+  /** An upper bound; see `PendingProposals.size`. */
   get openProposals(): number {
     return this.#requests?.proposals.size ?? 0;
   }

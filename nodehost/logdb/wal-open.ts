@@ -198,20 +198,20 @@ class Progress {
   readonly #segments: number;
   readonly #sinceMs: number;
   #done = 0;
-  #toldMs: number;
+  #loggedMs: number;
 
   constructor(env: Pick<Env, "now" | "logger">, segments: number) {
     this.#env = env;
     this.#segments = segments;
     this.#sinceMs = env.now();
-    this.#toldMs = this.#sinceMs;
+    this.#loggedMs = this.#sinceMs;
   }
 
   /** Call it before reading each segment. */
   begins(): void {
     const nowMs = this.#env.now();
-    if (nowMs - this.#toldMs >= PROGRESS_MS) {
-      this.#toldMs = nowMs;
+    if (nowMs - this.#loggedMs >= PROGRESS_MS) {
+      this.#loggedMs = nowMs;
       const facts = { segmentsRead: this.#done, segments: this.#segments, elapsedMs: nowMs - this.#sinceMs };
       this.#env.logger.info(facts, "reading the log");
     }

@@ -131,7 +131,7 @@ test("disk space without live data is returned on request, and the log continues
   const index = await fill(db, 3, 5);
   await db.append([compacted(A, index), compacted(B, 2), compacted(C, 2)]);
   await settled();
-  const before = { used: host.disk.usedBytes, told: db.metrics().diskBytes };
+  const before = { used: host.disk.usedBytes, reported: db.metrics().diskBytes };
   host.checkpoints.fault = () => "full";
   await assert.rejects(db.returnDisk(), { code: "DL_ERR_DISK_FULL" });
   assert.equal(host.disk.usedBytes, before.used);
@@ -139,7 +139,7 @@ test("disk space without live data is returned on request, and the log continues
   await db.returnDisk();
   const { segments } = db.metrics();
   assert.ok(host.disk.usedBytes <= before.used - 2 * 128 * 1024, `${host.disk.usedBytes} of ${before.used} bytes`);
-  assert.ok(db.metrics().diskBytes < before.told);
+  assert.ok(db.metrics().diskBytes < before.reported);
   await db.returnDisk();
   await fill(db, index + 1, segments + 2);
   const text = await logText(db);
@@ -188,13 +188,13 @@ test("recovery logs its progress once per second, and nothing if it is quick", a
       if (kind === "read") host.clock.advance(readMs);
       return undefined;
     };
-    const told: unknown[] = [];
+    const reported: unknown[] = [];
     const info = (facts: object, message: string): void => {
-      if (message === "reading the log") told.push(facts);
+      if (message === "reading the log") reported.push(facts);
     };
     const { env } = host.clock;
     await host.open({ env: { ...env, logger: { ...env.logger, info } } });
-    return told;
+    return reported;
   };
   assert.deepEqual(await reading(0), []);
   assert.deepEqual(await reading(600), [

@@ -62,9 +62,9 @@ function feed(s: RaftState, peer: Progress, commitWaited: boolean): void {
   while (peer.next <= last && inflight.count < inflightMessagesMax && inflight.bytes < inflightBytesMax) {
     if (!sendReplicate(s, peer)) return;
   }
-  const toldAll = peer.next <= last || peer.commitSent >= s.log.commit;
-  if (peer.emptyDue || (!toldAll && commitWaited)) sendEmpty(s, peer);
-  else if (!toldAll) {
+  const willKnowCommit = peer.next <= last || peer.commitSent >= s.log.commit;
+  if (peer.emptyDue || (!willKnowCommit && commitWaited)) sendEmpty(s, peer);
+  else if (!willKnowCommit) {
     s.commitWaited = true;
     s.replicateDue = true;
   }

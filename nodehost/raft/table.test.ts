@@ -292,8 +292,8 @@ test("every role × message of a lower term: the sender learns the newer one, or
       const asksForNext = name === "PreVote" || name === "PreVoteResp";
       const effect = effectOf(net, node, messageOf(net, node, name, asksForNext ? -2 : -1));
       const answer = ANSWERS_TO_LOWER[name];
-      const told = answer.startsWith("drops") ? answer : `1→2 ${answer.replace(" ", ` t${term} `)}`;
-      assert.deepEqual(effect, ["1:", "counts lowerTerm", ...(answer === "" ? [] : [told])], `${role} × ${name}`);
+      const expected = answer.startsWith("drops") ? answer : `1→2 ${answer.replace(" ", ` t${term} `)}`;
+      assert.deepEqual(effect, ["1:", "counts lowerTerm", ...(answer === "" ? [] : [expected])], `${role} × ${name}`);
     }
   }
 });

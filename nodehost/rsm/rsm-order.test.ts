@@ -280,16 +280,16 @@ test("nothing is applied after close", async () => {
 test("an owner that closes it in a result callback gets no further result, and nothing more is applied", async () => {
   const { rsm, machine, sink } = memoryRig();
   await rsm.start({ snapshot: undefined, last: 0 }, NEVER);
-  const told: number[] = [];
+  const reported: number[] = [];
   sink.onResult = (_sequence, index) => {
-    told.push(index);
+    reported.push(index);
     if (index === 2) void rsm.close();
   };
   rsm.enqueue([...commands(1, 2), block(3, [{ cmd: "x3" }, { cmd: "x4" }])]);
   assert.equal(rsm.run(1_000), "idle");
   await rsm.close();
   assert.deepEqual(
-    [told, machine.applied],
+    [reported, machine.applied],
     [
       [1, 2],
       ["x1", "x2"],

@@ -114,7 +114,7 @@ export class StoredSnapshot {
         yield chunk;
       }
     } catch (error) {
-      throw this.#told(error, path);
+      throw this.#explained(error, path);
     }
     if (sum !== crc) throw new OpError(CODE, `${path} at offset 0: its checksum does not match`);
   }
@@ -126,7 +126,7 @@ export class StoredSnapshot {
     try {
       return await readFilesBlock(files, this.#file, crc32);
     } catch (error) {
-      if (!(error instanceof MalformedError)) throw this.#told(error, this.#file);
+      if (!(error instanceof MalformedError)) throw this.#explained(error, this.#file);
       throw new OpError(CODE, `${this.#file} at its end: ${error.message}`, { cause: error });
     }
   }
@@ -148,11 +148,11 @@ export class StoredSnapshot {
     try {
       yield* readChunks(this.#place.files, this.#file, LIMITS.snapshotChunkBytes);
     } catch (error) {
-      throw this.#told(error, this.#file);
+      throw this.#explained(error, this.#file);
     }
   }
 
-  #told(error: unknown, path: string): unknown {
+  #explained(error: unknown, path: string): unknown {
     return systemCode(error) === "ENOENT"
       ? new OpError(CODE, `${path} is missing`, { cause: error })
       : typedDiskError(error, path);

@@ -69,8 +69,8 @@ export async function checkDisk(options: CheckDiskOptions): Promise<CheckDiskRep
       const measurements: DiskMeasurement[] = [];
       for (const [i, writeBytes] of SIZES_BYTES.entries()) {
         const share = 1 / SIZES_BYTES.length;
-        const told = (part: number): void => progress((i + part) * share);
-        measurements.push(await measure(handle, env, { writeBytes, forMs: forMs * share, told }));
+        const onProgress = (part: number): void => progress((i + part) * share);
+        measurements.push(await measure(handle, env, { writeBytes, forMs: forMs * share, onProgress }));
       }
       return { directory, measurements, ...judge(measurements) };
     } finally {
@@ -92,10 +92,14 @@ async function zeroWrite(handle: FileHandle): Promise<void> {
 interface Task {
   readonly writeBytes: number;
   readonly forMs: number;
-  readonly told: (part: number) => void;
+  readonly onProgress: (part: number) => void;
 }
 
-async function measure(handle: FileHandle, env: Env, { writeBytes, forMs, told }: Task): Promise<DiskMeasurement> {
+async function measure(
+  handle: FileHandle,
+  env: Env,
+  { writeBytes, forMs, onProgress }: Task,
+): Promise<DiskMeasurement> {
   const bytes = new Uint8Array(writeBytes).fill(0x5a);
   const histogram = createHistogram();
   const startMs = env.now();
@@ -107,7 +111,7 @@ async function measure(handle: FileHandle, env: Env, { writeBytes, forMs, told }
     histogram.record(Math.max(1, Math.round((endMs - nowMs) * 1e6)));
     nowMs = endMs;
     writes += 1;
-    if (writes % 64 === 0) told(Math.min(1, (nowMs - startMs) / forMs));
+    if (writes % 64 === 0) onProgress(Math.min(1, (nowMs - startMs) / forMs));
   }
   const seconds = (nowMs - startMs) / 1000;
   const ms = (nanoseconds: number): number => Math.round(nanoseconds / 1e3) / 1e3;

@@ -54,8 +54,15 @@ test("a complete directory: its identity and contents are reported, nothing is c
   const [replica, more] = found.replicas;
   assert.ok(replica !== undefined && more === undefined);
   const { shardId, replicaId, app, kind, snapshotFile, damage } = replica;
-  const told = { shardId: SHARD, replicaId: 1, app: "kv", kind: "concurrent", snapshotFile: "ok", damage: undefined };
-  assert.deepEqual({ shardId, replicaId, app, kind, snapshotFile, damage }, told);
+  const expected = {
+    shardId: SHARD,
+    replicaId: 1,
+    app: "kv",
+    kind: "concurrent",
+    snapshotFile: "ok",
+    damage: undefined,
+  };
+  assert.deepEqual({ shardId, replicaId, app, kind, snapshotFile, damage }, expected);
   assert.ok(replica.snapshotIndex > 0 && replica.commit >= replica.snapshotIndex && replica.last >= replica.commit);
   assert.deepEqual([...replica.membership.voters], [[1, cluster.addresses[0]]]);
   const [segment] = found.log?.segments ?? [];

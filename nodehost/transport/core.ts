@@ -64,7 +64,7 @@ export class TransportCore {
   readonly joinBuffer = new JoinBuffer();
   readonly durableSequence: () => number;
   readonly #hello: () => LocalHello;
-  readonly #book: AddressBook;
+  readonly #addressBook: AddressBook;
   readonly #live = new Set<Closable>();
   readonly #malformedTotal: Counter;
   readonly #logRateLimit: LogRateLimit;
@@ -81,7 +81,7 @@ export class TransportCore {
     this.durableSequence = options.durableSequence;
     this.decoder = new MessageDecoder(options.env.crc32);
     this.#hello = options.hello;
-    this.#book = options.addressBook;
+    this.#addressBook = options.addressBook;
     this.#malformedTotal = options.env.metrics.counter(
       "drumline_transport_malformed_total",
       "Frames from peers refused as malformed",
@@ -122,11 +122,11 @@ export class TransportCore {
   }
 
   learn(peer: Hello): void {
-    this.#book.learn(peer.hostId, peer.raftAddress, peer.incarnation.counter);
+    this.#addressBook.learn(peer.hostId, peer.raftAddress, peer.incarnation.counter);
   }
 
   resolve(target: Target): string | undefined {
-    return isAddress(target) ? target : this.#book.resolve(target);
+    return isAddress(target) ? target : this.#addressBook.resolve(target);
   }
 
   /**

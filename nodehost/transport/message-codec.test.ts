@@ -154,11 +154,11 @@ test("pulses with a wrong number of rows, or extra bytes, are malformed", () => 
 
 test("the hello of a master has its version; others do not", () => {
   const build = { version: "0.2.0", featureLevel: 2, requiredLevel: 1 };
-  for (const told of [undefined, build, { ...build, startedAtMs: 1_700_000_000_000 }]) {
+  for (const reported of [undefined, build, { ...build, startedAtMs: 1_700_000_000_000 }]) {
     const w = new ByteWriter();
-    writeHello(w, { hello: { ...hello, build: told }, lane: Lane.Messages }, crc32);
+    writeHello(w, { hello: { ...hello, build: reported }, lane: Lane.Messages }, crc32);
     const read = readHello(new ByteReader(w.finish(), FRAME_HEADER_BYTES)).hello;
-    assert.deepEqual(read, told === undefined ? hello : { ...hello, build: told });
+    assert.deepEqual(read, reported === undefined ? hello : { ...hello, build: reported });
   }
 });
 

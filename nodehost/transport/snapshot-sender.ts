@@ -35,7 +35,7 @@ export class SnapshotSender {
   #interrupt: (() => void) | undefined;
   #opened: (() => void) | undefined;
   #drained: (() => void) | undefined;
-  #goOn: ((offset: number) => void) | undefined;
+  #onResume: ((offset: number) => void) | undefined;
   #timer: TimerHandle | undefined;
   #sentBytes = 0;
   #crcOfAll = 0;
@@ -56,19 +56,19 @@ export class SnapshotSender {
       if (error !== undefined) this.fail(error);
       else this.#succeed();
     } else if (kind === FrameKind.SnapshotGoOn) {
-      this.#toldToGoOn(decodeSnapshotGoOn(frame));
+      this.#resumeAt(decodeSnapshotGoOn(frame));
     } else if (this.#timer !== undefined) {
       this.#watch();
     }
   }
 
-  #toldToGoOn(offset: number): void {
+  #resumeAt(offset: number): void {
     const { header } = this.#options;
-    if (offset > header.snapshot.sizeBytes || (offset > 0 && this.#goOn === undefined)) {
+    if (offset > header.snapshot.sizeBytes || (offset > 0 && this.#onResume === undefined)) {
       this.fail(new OpError("DL_ERR_MALFORMED", `the receiver wants to go on at ${offset}`));
     }
-    this.#goOn?.(offset);
-    this.#goOn = undefined;
+    this.#onResume?.(offset);
+    this.#onResume = undefined;
   }
 
   drained(): void {
@@ -125,11 +125,11 @@ export class SnapshotSender {
   /** Waits for the offset at which the receiver wants the first chunk to begin. */
   async #offset(): Promise<number> {
     if (this.#over || this.#options.header.snapshot.sizeBytes === 0) return 0;
-    const told = new Promise<number>((resolve) => {
-      this.#goOn = resolve;
+    const resumeOffset = new Promise<number>((resolve) => {
+      this.#onResume = resolve;
     });
     this.#watch();
-    const offset = (await this.#wait(told)) ?? 0;
+    const offset = (await this.#wait(resumeOffset)) ?? 0;
     this.#timer?.cancel();
     this.#timer = undefined;
     this.#sentBytes = offset;

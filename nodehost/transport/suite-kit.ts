@@ -206,7 +206,7 @@ export class Recorder implements TransportHandler {
 }
 
 /** An address book in memory. */
-export class MemoryBook implements AddressBook {
+export class MemoryAddressBook implements AddressBook {
   readonly addresses = new Map<Target, string>();
 
   resolve(target: Target): string | undefined {

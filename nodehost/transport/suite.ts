@@ -37,14 +37,14 @@ function registerHandshakeTests(clusterTest: ClusterTest): void {
   clusterTest("both sides see each other's hello with the real address", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
-    c.book.addresses.delete(a.hostId);
+    c.addressBook.addresses.delete(a.hostId);
     c.send(a, b.hostId, numbered(1));
     await b.recorder.until(() => b.recorder.received.length === 1);
     assert.deepEqual(b.recorder.hellos, [a.hello]);
     assert.deepEqual(a.recorder.hellos, [b.hello]);
     assert.deepEqual(b.recorder.received[0]?.from, a.hello);
     assert.equal(b.recorder.received[0]?.durableSequence, 1001);
-    assert.equal(c.book.addresses.get(a.hostId), a.address, "the handshake feeds the address book");
+    assert.equal(c.addressBook.addresses.get(a.hostId), a.address, "the handshake feeds the address book");
     assert.notEqual(a.address.split(":")[1], "0");
   });
 
@@ -93,7 +93,7 @@ function registerHandshakeTests(clusterTest: ClusterTest): void {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
     const expected = "00000000-0000-4000-8000-000000000009";
-    c.book.addresses.set(expected, b.address);
+    c.addressBook.addresses.set(expected, b.address);
     c.send(a, expected, numbered(1));
     await a.recorder.until(() => a.recorder.unreachable.length === 1);
     assert.deepEqual(a.recorder.unreachable, [expected]);

@@ -19,7 +19,7 @@ import { DEFAULT_TRANSPORT_LIMITS, type TransportLimits } from "./limits.js";
 import { dial, Peer } from "./peer.js";
 import type { AddressBook, Hello, SnapshotHeader, SnapshotRange, Transport, TransportHandler } from "./port.js";
 import { SnapshotSender } from "./snapshot-sender.js";
-import { TlsDoor } from "./tls-door.js";
+import { TlsAcceptor } from "./tls-acceptor.js";
 import type { TransportTls } from "./tls-link.js";
 
 export interface TcpTransportOptions {
@@ -49,7 +49,7 @@ export class TcpTransport implements Transport, InboundHost {
   readonly #peers = new Map<Target, Peer>();
   readonly #inbounds = new Set<Inbound>();
   readonly #senders = new Set<SnapshotSender>();
-  readonly #door: TlsDoor | undefined;
+  readonly #acceptor: TlsAcceptor | undefined;
   #unflushed: Peer[] = [];
   #server: Server | undefined;
   #snapshotsIn = 0;
@@ -59,7 +59,8 @@ export class TcpTransport implements Transport, InboundHost {
     const { env, hello, addressBook, durableSequence, tls } = options;
     const limits = { ...DEFAULT_TRANSPORT_LIMITS, ...options.limits };
     this.core = new TransportCore({ env, limits, hello, addressBook, durableSequence, tls });
-    if (tls !== undefined) this.#door = new TlsDoor(this.core, tls, (socket, refusal) => this.#enter(socket, refusal));
+    if (tls !== undefined)
+      this.#acceptor = new TlsAcceptor(this.core, tls, (socket, refusal) => this.#enter(socket, refusal));
     this.#listenAddress = options.listenAddress;
     this.#advertiseAddress = options.advertiseAddress;
   }
@@ -75,8 +76,8 @@ export class TcpTransport implements Transport, InboundHost {
     this.core.setHandler(handler);
     const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 });
     server.maxConnections = this.core.limits.connectionsInMax;
-    const door = this.#door;
-    server.on("connection", (socket) => (door === undefined ? this.#enter(socket) : door.accept(socket)));
+    const acceptor = this.#acceptor;
+    server.on("connection", (socket) => (acceptor === undefined ? this.#enter(socket) : acceptor.accept(socket)));
     this.#server = server;
     try {
       const port = await listen(server, wanted, (error) => {
@@ -199,7 +200,7 @@ export class TcpTransport implements Transport, InboundHost {
 
   async #close(): Promise<void> {
     this.core.close();
-    this.#door?.close();
+    this.#acceptor?.close();
     for (const inbound of this.#inbounds) inbound.shutdown();
     this.#inbounds.clear();
     for (const sender of [...this.#senders]) sender.fail(new OpError("DL_ERR_CLOSED", "the transport is closed"));

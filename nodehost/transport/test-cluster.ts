@@ -4,7 +4,7 @@ import type { WireMessage } from "../../shared/types/message.js";
 import type { DetailedStats } from "./core.js";
 import type { TransportLimits } from "./limits.js";
 import type { Hello, Transport } from "./port.js";
-import { MemoryBook, numbered, Recorder } from "./suite-kit.js";
+import { MemoryAddressBook, numbered, Recorder } from "./suite-kit.js";
 import type { TcpTransportOptions } from "./tcp-transport.js";
 
 /** A transport with detailed counters. */
@@ -43,7 +43,7 @@ export interface TestHost {
 /** The hosts of one test. They are closed at its end. */
 export class Cluster {
   readonly harness: TransportHarness;
-  readonly book = new MemoryBook();
+  readonly addressBook = new MemoryAddressBook();
   readonly #transports: Transport[] = [];
 
   constructor(harness: TransportHarness) {
@@ -65,14 +65,14 @@ export class Cluster {
     const transport = this.harness.create({
       listenAddress: options.listenAddress ?? "127.0.0.1:0",
       hello: () => local,
-      addressBook: this.book,
+      addressBook: this.addressBook,
       durableSequence: () => 1000 + options.host,
       ...(options.limits === undefined ? {} : { limits: options.limits }),
     });
     this.#transports.push(transport);
     const recorder = new Recorder();
     const { raftAddress } = await transport.start(recorder);
-    this.book.addresses.set(local.hostId, raftAddress);
+    this.addressBook.addresses.set(local.hostId, raftAddress);
     return { transport, recorder, hello: { ...local, raftAddress }, hostId: local.hostId, address: raftAddress };
   }
 

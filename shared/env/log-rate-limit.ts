@@ -10,7 +10,7 @@ const KINDS_MAX = 1_000;
 
 export class LogRateLimit {
   readonly #now: () => TimeMs;
-  readonly #told = new Map<string, TimeMs>();
+  readonly #loggedAtMs = new Map<string, TimeMs>();
 
   constructor(now: () => TimeMs) {
     this.#now = now;
@@ -19,10 +19,10 @@ export class LogRateLimit {
   /** Returns true if a line of this kind should be written now. */
   due(kind: string): boolean {
     const now = this.#now();
-    const last = this.#told.get(kind);
+    const last = this.#loggedAtMs.get(kind);
     if (last !== undefined && now - last < EVERY_MS) return false;
-    if (this.#told.size >= KINDS_MAX) this.#told.clear();
-    this.#told.set(kind, now);
+    if (this.#loggedAtMs.size >= KINDS_MAX) this.#loggedAtMs.clear();
+    this.#loggedAtMs.set(kind, now);
     return true;
   }
 }

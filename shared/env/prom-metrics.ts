@@ -21,9 +21,9 @@ class InSeconds extends Histogram {
   }
 
   override async get(): Promise<Values> {
-    const told = await this.#ms.get();
-    const values = told.values.map(({ metricName = "", labels, value, ...rest }) => {
-      const part = metricName.slice(told.name.length);
+    const inMs = await this.#ms.get();
+    const values = inMs.values.map(({ metricName = "", labels, value, ...rest }) => {
+      const part = metricName.slice(inMs.name.length);
       const { le } = labels;
       return {
         ...rest,
@@ -32,7 +32,7 @@ class InSeconds extends Histogram {
         value: part === "_sum" ? value / MS_PER_SECOND : value,
       };
     });
-    return { ...told, name: this.#name, values };
+    return { ...inMs, name: this.#name, values };
   }
 
   /** Called by a registry that renders its text. */

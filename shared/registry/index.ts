@@ -1,2 +1,2 @@
 /** Public API of the registry that hosts and clients keep. */
-export { type KnownLeader, RegistryBook } from "./book.js";
+export { type KnownLeader, RegistryTable } from "./registry-table.js";

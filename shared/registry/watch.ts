@@ -88,8 +88,8 @@ export class RegistryWatch implements AsyncIterator<WatchedChange> {
     const skipped = this.#skipped;
     this.#skipped = 0;
     // The reader's copy is complete only when it has received everything.
-    const told = { isCurrent, isComplete: isCurrent && isComplete, skipped };
-    return { revision, hosts, removedHostIds, shards, removedShardIds, ...told };
+    const status = { isCurrent, isComplete: isCurrent && isComplete, skipped };
+    return { revision, hosts, removedHostIds, shards, removedShardIds, ...status };
   }
 }
 

@@ -16,7 +16,7 @@ after(() => ca.remove());
 const good = ca.issue("good");
 const HOUR_MS = 3_600_000;
 
-function told(): { readonly lines: string[]; readonly logger: Logger } {
+function recordingLogger(): { readonly lines: string[]; readonly logger: Logger } {
   const lines: string[] = [];
   const note = (fields: object, text: string): void => void lines.push(`${text} ${JSON.stringify(fields)}`);
   return { lines, logger: { ...silentLogger, info: note, warn: note, error: note } };
@@ -73,7 +73,7 @@ test("invalid certificate files are refused with their name and the valid form",
 });
 
 test("renewed files are loaded; half of a renewal, and an expiry that is near, are logged once", async () => {
-  const { lines, logger } = told();
+  const { lines, logger } = recordingLogger();
   const files = ca.issue("renewed");
   const clock = { ms: Date.now() };
   const certificates = openCertificates(files, "host", { ...createRealEnv(), logger, wallClockMs: () => clock.ms });
@@ -109,7 +109,7 @@ test("renewed files are loaded; half of a renewal, and an expiry that is near, a
 });
 
 test("files that could not be used are retried: after a corrected mode, or when the clock has caught up", async () => {
-  const { lines, logger } = told();
+  const { lines, logger } = recordingLogger();
   const clock = { ms: Date.now() };
   const env = { ...createRealEnv(), logger, wallClockMs: () => clock.ms };
   const [revoked, fresh] = ["r".repeat(32), "f".repeat(32)];
@@ -146,7 +146,7 @@ test("files that could not be used are retried: after a corrected mode, or when 
 });
 
 test("a private key that others can read is reported at the start, and when its mode changes", async () => {
-  const { lines, logger } = told();
+  const { lines, logger } = recordingLogger();
   const files = ca.issue("open-key");
   const env = { ...createRealEnv(), logger };
   chmodSync(files.keyFile, 0o640);
@@ -162,7 +162,7 @@ test("a private key that others can read is reported at the start, and when its 
 
 /** Logs of opening these files as a host that peers reach as `name`. */
 function doubts(files: typeof good, name: string): string[] {
-  const { lines, logger } = told();
+  const { lines, logger } = recordingLogger();
   openCertificates(files, "host", { ...createRealEnv(), logger }, name);
   return lines.map((line) => line.replace(/ \{.*/, ""));
 }

@@ -107,9 +107,9 @@ export function opErrorOf(error: ServiceError): OpError {
 
 type ErrorOnWire = { readonly [K in "code" | "outcome" | "detail"]?: string | null };
 
-export function errorFromWire(told: ErrorOnWire, cause?: unknown): OpError {
-  const { code = "", detail } = told;
-  const outcome = outcomeFrom(told.outcome ?? "");
+export function errorFromWire(received: ErrorOnWire, cause?: unknown): OpError {
+  const { code = "", detail } = received;
+  const outcome = outcomeFrom(received.outcome ?? "");
   const options = cause === undefined ? { outcome } : { outcome, cause };
   if (code !== null && isErrorCode(code)) return new OpError(code, detail ? detail : undefined, options);
   // A newer server may have codes that this client does not know.

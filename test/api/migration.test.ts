@@ -15,9 +15,9 @@ const rows = [...page.matchAll(/^\| (`.*) \| (.*) \|$/gm)].map(([, theirs = "", 
 
 /** Types, classes and constants of the package, with their members, as docs/api.txt lists them. */
 function exported(): Map<string, Set<string>> {
-  const [, door = "", testing = ""] = read("docs/api.txt").split(/^== drumline(?:\/client)?$/m);
+  const [, entryPoint = "", testing = ""] = read("docs/api.txt").split(/^== drumline(?:\/client)?$/m);
   const found = new Map<string, Set<string>>();
-  for (const block of `${door}${testing.split("== drumline/testing")[1] ?? ""}`.split("\n\n")) {
+  for (const block of `${entryPoint}${testing.split("== drumline/testing")[1] ?? ""}`.split("\n\n")) {
     const [head = "", ...members] = block.trim().split("\n");
     const [, name] = /^(?:class|interface|type|const|function) (\w+)/.exec(head) ?? [];
     if (name === undefined) continue;

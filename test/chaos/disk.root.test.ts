@@ -204,7 +204,7 @@ class BigWriter {
   }
 
   /**
-   * Writes until one is refused. The first proposal that meets the full disk may only time out; later ones are refused.
+   * Writes until the host refuses a proposal. The first one that meets the full disk may only time out.
    */
   async untilRefused(): Promise<string> {
     for (;;) {

@@ -100,8 +100,8 @@ export class LoadedCluster implements Checked {
     await this.limit.until("all hosts up", async () => {
       return (await control.hosts()).filter((row) => row.state === "up").length === hosts;
     });
-    const wish = { key: "e2e", app, voters: VOTERS, count };
-    this.shardIds = await this.limit.until("the shards are created", () => control.createShards(wish));
+    const request = { key: "e2e", app, voters: VOTERS, count };
+    this.shardIds = await this.limit.until("the shards are created", () => control.createShards(request));
     await awaitStrength(this.shardIds, this);
   }
 

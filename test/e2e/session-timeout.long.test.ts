@@ -15,8 +15,8 @@ test("with --session-timeout an unused session expires, and withSession opens an
   await cluster.startBroker();
   await cluster.startMasters(1);
   await cluster.startHosts(1);
-  const wish = { key: "e2e", app: "kv", voters: 1, count: 1 };
-  const [shardId = 0] = await limit.until("a shard is created", () => cluster.control.createShards(wish));
+  const request = { key: "e2e", app: "kv", voters: 1, count: 1 };
+  const [shardId = 0] = await limit.until("a shard is created", () => cluster.control.createShards(request));
   const [host] = cluster.hosts;
   assert.ok(host !== undefined);
   const client = new ShardClient(async () => [host.apiAddress]);

@@ -76,7 +76,7 @@ test("an order that contradicts time, and a wrong result of the machine, are fou
   h.append("a;", "ok");
   h.append("b;", "ok");
   assert.match(h.problems("b;a;").join(), /ended before it began/);
-  const told = made();
-  told.append("a;", "ok", 4);
-  assert.match(told.problems("a;").join(), /told length 4, it is 2/);
+  const reported = made();
+  reported.append("a;", "ok", 4);
+  assert.match(reported.problems("a;").join(), /told length 4, it is 2/);
 });

@@ -8,7 +8,7 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import type { CertificateFiles } from "../../shared/tls/index.js";
 
-export interface Wish {
+export interface IssueOptions {
   /** In the syntax of `openssl req -subj`. */
   readonly subject?: string;
   /** Subject alternative names. Default: 127.0.0.1 and localhost. */
@@ -40,8 +40,8 @@ export class TestCa {
   }
 
   /** Issues a certificate with its key; by default one for a host. */
-  issue(name: string, wish: Wish = {}): CertificateFiles {
-    const { subject = `/CN=${name}`, names = NAMES, usage = HOST, days = 30 } = wish;
+  issue(name: string, options: IssueOptions = {}): CertificateFiles {
+    const { subject = `/CN=${name}`, names = NAMES, usage = HOST, days = 30 } = options;
     const [certFile, keyFile, request, extensions] = ["crt", "key", "csr", "ext"].map((e) => this.path(`${name}.${e}`));
     if (certFile === undefined || keyFile === undefined) throw new TypeError("no files");
     this.#serial += 1;

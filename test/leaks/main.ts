@@ -18,7 +18,7 @@ const { rounds, shards: shardsPerRound } = read<Flags>(
 const report = await startAndStop({
   rounds,
   shardsPerRound,
-  told: ({ number, heapBytes }) => say(`round ${number}: ${(heapBytes / 1024 / 1024).toFixed(1)} MiB`),
+  onRound: ({ number, heapBytes }) => say(`round ${number}: ${(heapBytes / 1024 / 1024).toFixed(1)} MiB`),
 });
 const more = report.rounds.flatMap(({ resources }) => grown(report.before.resources, resources));
 const left = grown(report.initial, report.closed);

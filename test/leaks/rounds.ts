@@ -16,8 +16,7 @@ import { eventually } from "../kit/wait.js";
 export interface RoundsOptions {
   readonly rounds: number;
   readonly shardsPerRound: number;
-  /** Called after each round. */
-  readonly told?: (round: Round) => void;
+  readonly onRound?: (round: Round) => void;
 }
 
 /** Measurements after all shards of a round are gone. */
@@ -54,7 +53,7 @@ const PATIENCE = { timeoutMs: 120_000 };
 /** A write whose leader is deposed before the commit stays open until its deadline, so the deadline is short. */
 const TRY = { timeoutMs: 5_000 };
 
-export async function startAndStop({ rounds, shardsPerRound, told }: RoundsOptions): Promise<RoundsReport> {
+export async function startAndStop({ rounds, shardsPerRound, onRound }: RoundsOptions): Promise<RoundsReport> {
   const directory = await mkdtemp(path.join(tmpdir(), "drumline-leaks-"));
   const initial = resources();
   const hosts: NodeHost[] = [];
@@ -70,7 +69,7 @@ export async function startAndStop({ rounds, shardsPerRound, told }: RoundsOptio
       await startShards(hosts, shards);
       await stopShards(hosts, shards);
       const round = await quiet(before, number);
-      told?.(round);
+      onRound?.(round);
       seen.push(round);
     }
     const measured = seen.slice(WARM_UP_ROUNDS).map(({ heapBytes }) => heapBytes);

@@ -29,7 +29,7 @@ export const INSTANCES: readonly Mutant[] = [
   {
     id: "busy-machine-not-waited-for",
     file: "master/plan/placement/placement.ts",
-    find: "const better = wish.limited ? ",
+    find: "const better = request.limited ? ",
     replace: "const better = soon.length < 0 ? ",
     invariant: "two voters share a machine, because the hosts of another one were at their limit of repairs",
     quick: false,
@@ -38,7 +38,7 @@ export const INSTANCES: readonly Mutant[] = [
   {
     id: "newcomer-after-shared-machine",
     file: "master/plan/placement/placement.ts",
-    find: "      matesOf(ctx, host, wish.staying),\n",
+    find: "      matesOf(ctx, host, request.staying),\n",
     replace: "",
     invariant: "two voters share a machine, because another host joined a moment ago",
     quick: false,
@@ -47,7 +47,7 @@ export const INSTANCES: readonly Mutant[] = [
   {
     id: "non-voting-members-share-machine",
     file: "master/plan/placement/placement.ts",
-    find: "      matesOf(ctx, host, wish.taken),\n",
+    find: "      matesOf(ctx, host, request.taken),\n",
     replace: "",
     invariant: "two non-voting members share a machine while another one has room",
     quick: false,

@@ -59,7 +59,7 @@ export const LEVERS: readonly Mutant[] = [
   {
     id: "stand-in-breaks-rule",
     file: "master/plan/repair/stand-in.ts",
-    find: "return whyUnfit(ctx, host, wish) === undefined;",
+    find: "return whyUnfit(ctx, host, request) === undefined;",
     replace: "return true;",
     invariant: "a non-voting member gets a vote on a host where the rules allow no voter",
     quick: false,

@@ -405,7 +405,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "old-data-forbids-drain",
     file: "master/plan/placement/placement.ts",
-    find: "if (isTaken && !isClearing(ctx, host.hostId, wish)) return",
+    find: "if (isTaken && !isClearing(ctx, host.hostId, request)) return",
     replace: "if (isTaken) return",
     invariant: "data that is about to be removed prevents a drain",
     quick: false,
@@ -433,7 +433,7 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "old-word-taken-for-new",
     file: "master/plan/shard-status.ts",
-    find: "progress.silentMs + toldMs <=",
+    find: "progress.silentMs + reportAgeMs <=",
     replace: "progress.silentMs <=",
     invariant: "masters count a member that may have been silent since its leader's last report",
     quick: false,

@@ -26,8 +26,8 @@ export const PLANNER: readonly Mutant[] = [
   {
     id: "two-on-one-host",
     file: "master/plan/placement/placement.ts",
-    find: "const isTaken = wish.taken.has(host.hostId);",
-    replace: "const isTaken = wish.taken.size < 0;",
+    find: "const isTaken = request.taken.has(host.hostId);",
+    replace: "const isTaken = request.taken.size < 0;",
     invariant: "a host that has a member of the shard is chosen for another one, so that the repair never ends (V1)",
     quick: false,
     system: true,

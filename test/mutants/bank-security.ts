@@ -1,13 +1,13 @@
 /** Planted bugs in authentication and authorization. No simulation uses certificates, so unit tests must catch them. */
 import type { Mutant } from "./mutant.js";
 
-const DOOR = "nodehost/transport/tls-door.ts";
+const ACCEPTOR = "nodehost/transport/tls-acceptor.ts";
 const TLS = ["nodehost/transport/tls-transport.test.ts"];
 
 export const SECURITY: readonly Mutant[] = [
   {
     id: "stranger-let-in",
-    file: DOOR,
+    file: ACCEPTOR,
     find: "if (!socket.authorized) {",
     replace: "if (socket.destroyed) {",
     invariant: "a peer with an expired certificate, or one of another CA, takes part",
@@ -16,7 +16,7 @@ export const SECURITY: readonly Mutant[] = [
   },
   {
     id: "ended-certificate-resumed",
-    file: DOOR,
+    file: ACCEPTOR,
     find: "if (hasExpired(certificate, env)) {",
     replace: "if (hasExpired(certificate, { wallClockMs: () => 0 })) {",
     invariant: "a host with an expired certificate takes part with an earlier TLS session",
@@ -25,7 +25,7 @@ export const SECURITY: readonly Mutant[] = [
   },
   {
     id: "client-taken-for-host",
-    file: DOOR,
+    file: ACCEPTOR,
     find: "if (isHostCertificate(certificate)) return undefined;",
     replace: "if (certificate.raw !== undefined) return undefined;",
     invariant: "a client certificate for the API is accepted for Raft",

@@ -7,7 +7,7 @@ import type { Mutant } from "./mutant.js";
 const WATCH = "nodehost/engine/quiesce/host-watch.ts";
 const HOSTS = "test/hosts/quiesce.test.ts";
 const MEMBERS = "test/hosts/rest-members.test.ts";
-const BOOK = "nodehost/engine/quiesce/host-book.test.ts";
+const TABLE = "nodehost/engine/quiesce/host-table.test.ts";
 const BUSY = "the shards of seeded runs are in use and never quiescent";
 const ROWS = "nodehost/engine/quiesce/quiesced-shards.test.ts";
 
@@ -24,23 +24,23 @@ export const WATCHES: readonly Mutant[] = [
   },
   {
     id: "restarted-host-unnoticed",
-    file: "nodehost/engine/quiesce/host-book.ts",
+    file: "nodehost/engine/quiesce/host-table.ts",
     find: "      host.pulsing = false;\n      this.#onLost(host);\n",
     replace: "      host.pulsing = false;\n",
     invariant: "a restarted host is not noticed, so that its quiescent shards have no leader",
     quick: false,
     unseen: BUSY,
-    tests: [BOOK],
+    tests: [TABLE],
   },
   {
     id: "earlier-host-heard",
-    file: "nodehost/engine/quiesce/host-book.ts",
+    file: "nodehost/engine/quiesce/host-table.ts",
     find: "host === undefined || hello.incarnation.counter < host.incarnation",
     replace: "host === undefined",
     invariant: "a late frame of an earlier start counts as a sign of life of this one",
     quick: false,
     unseen: BUSY,
-    tests: [BOOK],
+    tests: [TABLE],
   },
   {
     id: "digest-not-compared",
@@ -84,13 +84,13 @@ export const WATCHES: readonly Mutant[] = [
   },
   {
     id: "hello-is-no-return",
-    file: "nodehost/engine/quiesce/host-book.ts",
+    file: "nodehost/engine/quiesce/host-table.ts",
     find: "    if (returns) this.#onReturned(host);\n",
     replace: "",
     invariant: "a quiescent shard does not notice that a member's host returned with an empty directory",
     quick: false,
     unseen: BUSY,
-    tests: [BOOK],
+    tests: [TABLE],
   },
   {
     id: "returned-host-unnoticed",

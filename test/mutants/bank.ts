@@ -2,7 +2,6 @@
 
 import { BALANCES } from "./bank-balance.js";
 import { BIRTHS } from "./bank-birth.js";
-import { BOOKS } from "./bank-books.js";
 import { CLIENTS } from "./bank-clients.js";
 import { DISK } from "./bank-disk.js";
 import { HISTORY } from "./bank-history.js";
@@ -14,6 +13,7 @@ import { MACHINES } from "./bank-machines.js";
 import { MASTERS } from "./bank-masters.js";
 import { OBJECTS } from "./bank-objects.js";
 import { ORDERS } from "./bank-orders.js";
+import { PENDING } from "./bank-pending.js";
 import { PLANNER } from "./bank-planner.js";
 import { PROTOCOL } from "./bank-protocol.js";
 import { QUIESCE } from "./bank-quiesce.js";
@@ -387,7 +387,7 @@ export const MUTANTS: readonly Mutant[] = [
   ...PROTOCOL,
   ...HISTORY,
   ...ORDERS,
-  ...BOOKS,
+  ...PENDING,
   ...SESSION_MUTANTS,
   ...DISK,
   ...LEVERS,

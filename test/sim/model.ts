@@ -197,7 +197,7 @@ export interface Pulse {
 
 export interface PulsePort {
   /** The members that this node told to become quiescent the last time. */
-  readonly told: ReadonlySet<ReplicaId>;
+  readonly notified: ReadonlySet<ReplicaId>;
   onPulse(pulse: Pulse): void;
 }
 

@@ -31,7 +31,7 @@ export interface FaultOptions {
   readonly siegeOnLead: number;
   readonly siegeOnCommit: number;
   readonly siegeOnTransfer: number;
-  // Isolated members and isolated leaders (isolatedMembers.ts).
+  // Isolated members and isolated leaders (isolated-members.ts).
   readonly isolateMemberEveryMs: number;
   readonly loneLeaderEveryMs: number;
   // Links (link-nemesis.ts).

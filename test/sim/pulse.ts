@@ -24,7 +24,7 @@ export class PulseWatch implements PulsePort {
   readonly #everyMs: number;
   readonly #heard = new Map<ReplicaId, Heard>();
   /** Members that this leader told to become quiescent. */
-  #told = new Set<ReplicaId>();
+  #notified = new Set<ReplicaId>();
   /**
    * Nodes whose last pulse did not match. One mismatch proves nothing: in the simulator a pulse can overtake the
    * message that explains it, which it cannot on a real connection.
@@ -47,8 +47,8 @@ export class PulseWatch implements PulsePort {
     });
   }
 
-  get told(): ReadonlySet<ReplicaId> {
-    return this.#told;
+  get notified(): ReadonlySet<ReplicaId> {
+    return this.#notified;
   }
 
   #hostOf(id: ReplicaId): MemberHost {
@@ -61,9 +61,9 @@ export class PulseWatch implements PulsePort {
   rest(): void {
     const { core, world } = this.#node;
     if (core?.role !== "leader" || world.options.quiesceAfterMs === 0) return;
-    const told = new Set([...this.#heard.keys()].filter((id) => this.#hostOf(id) === "watching"));
+    const notified = new Set([...this.#heard.keys()].filter((id) => this.#hostOf(id) === "watching"));
     if (!core.quiesce(this.#node.clock(), (id) => this.#hostOf(id))) return;
-    this.#told = told;
+    this.#notified = notified;
     world.ledger.rests += 1;
   }
 
@@ -86,7 +86,7 @@ export class PulseWatch implements PulsePort {
     const leads = core.quiesced && core.role === "leader";
     for (const to of world.nodes.keys()) {
       if (to === node.id) continue;
-      const claim = leads && this.#told.has(to) ? core.term : 0;
+      const claim = leads && this.#notified.has(to) ? core.term : 0;
       const pulse = { from: node.id, epoch: node.epoch, claim };
       world.network.carry(node.id, to, (receiver) => receiver.pulse?.onPulse(pulse));
     }
@@ -122,10 +122,10 @@ export class PulseWatch implements PulsePort {
     if (heard !== undefined && epoch < heard.epoch) return;
     this.#heard.set(from, { epoch, atMs: nowMs, silent: false });
     if (heard !== undefined && heard.epoch !== 0 && epoch > heard.epoch) this.#lost(from);
-    if (core.role === "leader" && this.#told.has(from)) core.heardAtRest(from, nowMs);
+    if (core.role === "leader" && this.#notified.has(from)) core.heardAtRest(from, nowMs);
     // The member is reachable (again) and does not know that the others are quiescent.
     const member = roleOf(core.membership, from) !== undefined;
-    if (member && core.role === "leader" && !this.#told.has(from)) core.wake(nowMs);
+    if (member && core.role === "leader" && !this.#notified.has(from)) core.wake(nowMs);
     const believed = core.quiesced && core.role === "follower" && core.leaderId === from ? core.term : 0;
     if (believed === claim) {
       this.#doubted.delete(from);

@@ -6,8 +6,8 @@
  * A crash answers no request: the next start begins with empty tables.
  */
 
-import { TransferBook } from "../../nodehost/engine/requests/leader-transfer.js";
-import { ProposalBook, ReadBook } from "../../nodehost/engine/requests/pending.js";
+import { PendingTransfers } from "../../nodehost/engine/requests/leader-transfer.js";
+import { PendingProposals, PendingReads } from "../../nodehost/engine/requests/pending.js";
 import { ProposalQueue } from "../../nodehost/engine/requests/proposal-queue.js";
 import { dropError, type RequestKind, RequestState, timeoutError } from "../../nodehost/engine/requests/requests.js";
 import type { Dropped, ReadState, TransferResult } from "../../nodehost/raft/types.js";
@@ -25,9 +25,9 @@ export class RequestDriver implements RequestDriverPort {
   readonly #node: SimNode;
   readonly #random: Prng;
   readonly #builder = new BlockBuilder();
-  #proposals = new ProposalBook();
-  #reads: ReadBook;
-  #transfers = new TransferBook();
+  #proposals = new PendingProposals();
+  #reads: PendingReads;
+  #transfers = new PendingTransfers();
   #queue: ProposalQueue;
   /** Next proposal sequence of this start; all lower ones are used. */
   #nextSequence = 1;
@@ -54,8 +54,8 @@ export class RequestDriver implements RequestDriverPort {
     return new ProposalQueue(this.#builder, (body) => compressBody(body, compress, Number.NEGATIVE_INFINITY));
   }
 
-  #newReads(): ReadBook {
-    return new ReadBook(this.#node.world.options.electionTimeoutMs);
+  #newReads(): PendingReads {
+    return new PendingReads(this.#node.world.options.electionTimeoutMs);
   }
 
   get openProposals(): number {
@@ -68,9 +68,9 @@ export class RequestDriver implements RequestDriverPort {
 
   /** Called when the node starts. */
   open(): void {
-    this.#proposals = new ProposalBook();
+    this.#proposals = new PendingProposals();
     this.#reads = this.#newReads();
-    this.#transfers = new TransferBook();
+    this.#transfers = new PendingTransfers();
     this.#queue = this.#newQueue();
     this.#nextSequence = 1;
     this.#lastRead = undefined;

@@ -115,7 +115,7 @@ export class SnapshotStreams {
         throw new Violation("W2", `node ${to.id} lands snapshot ${meta.index}, which was changed on the way`);
       } else {
         this.#world.ambush.occasion(to, "atSnapshot4");
-        this.#told(landing, landed);
+        this.#report(landing, landed);
       }
       sent(landed !== undefined);
     });
@@ -125,7 +125,7 @@ export class SnapshotStreams {
    * Delivers InstallSnapshot inside the receiver's process. A crash loses the message and the file, which no record
    * names yet.
    */
-  #told({ from, to: receiver, request: { to, term } }: Landing, snapshot: SnapshotMeta): void {
+  #report({ from, to: receiver, request: { to, term } }: Landing, snapshot: SnapshotMeta): void {
     const { queue, now, checks } = this.#world;
     const { lineage } = snapshot.membership;
     const type = MessageType.InstallSnapshot;

@@ -94,8 +94,8 @@ test("P48: a flipped bit anywhere is reported by name, or changes nothing", asyn
   t.after(() => opener.stop());
   copy(top, place);
   const sound = await opener.open(place, "walk");
-  assert.deepEqual(sound.told, []);
-  const told = { log: 0, checkpoint: 0, snapshot: 0 };
+  assert.deepEqual(sound.reported, []);
+  const reported = { log: 0, checkpoint: 0, snapshot: 0 };
   for (const { kind, file, offset, bit, live } of places(top)) {
     copy(top, place);
     flip(join(place, file), offset, bit);
@@ -103,20 +103,23 @@ test("P48: a flipped bit anywhere is reported by name, or changes nothing", asyn
     const found = await opener.open(place, kind === "checkpoint" ? "walk" : "-").catch((error: unknown) => {
       throw new Error(where, { cause: error });
     });
-    if (found.told.length > 0) {
-      told[kind] += 1;
+    if (found.reported.length > 0) {
+      reported[kind] += 1;
       assert.ok(
-        found.told.some((text) => MESSAGE[kind].test(text)),
-        `${where}: ${found.told.join("; ")}`,
+        found.reported.some((text) => MESSAGE[kind].test(text)),
+        `${where}: ${found.reported.join("; ")}`,
       );
     } else {
       assert.equal(found.content, sound.content, `${where}: different, and nothing is said`);
       assert.ok(!live, `${where}: in use, and nothing is said`);
     }
   }
-  t.diagnostic(`told: ${JSON.stringify(told)} of ${JSON.stringify(PLACES)}`);
-  assert.equal(told.snapshot, PLACES.snapshot);
-  assert.ok(told.log > PLACES.log / 4 && told.log < PLACES.log && told.checkpoint > 0, JSON.stringify(told));
+  t.diagnostic(`told: ${JSON.stringify(reported)} of ${JSON.stringify(PLACES)}`);
+  assert.equal(reported.snapshot, PLACES.snapshot);
+  assert.ok(
+    reported.log > PLACES.log / 4 && reported.log < PLACES.log && reported.checkpoint > 0,
+    JSON.stringify(reported),
+  );
 });
 
 test("P48: a damaged row of the checkpoint store is reported with file and key, damaged pages with file", async (t) => {
@@ -131,7 +134,7 @@ test("P48: a damaged row of the checkpoint store is reported with file and key, 
     const copied = Buffer.from(bytes);
     change(copied);
     writeFileSync(join(place, rows), copied);
-    return (await opener.open(place, "walk")).told.join("; ");
+    return (await opener.open(place, "walk")).reported.join("; ");
   };
   // LMDB keeps older copies of a row beside the current one.
   const { dataSetId } = JSON.parse(readFileSync(join(top, "host.json"), "utf8"));
@@ -177,11 +180,11 @@ test("P48: a flipped bit in a kv-disk table is reported by file, or changes noth
   };
   restore();
   const sound = await opener.open(place, "machine");
-  assert.deepEqual(sound.told, []);
+  assert.deepEqual(sound.reported, []);
   const pages = readFileSync(join(top, "data.mdb"));
   const written = Array.from(pages.keys()).filter((offset) => pages[offset] !== 0);
   const { int } = seededRandom(SEED);
-  let told = 0;
+  let reported = 0;
   for (let i = 0; i < MACHINE_PLACES; i++) {
     restore();
     const offset = written[int(written.length)] ?? 0;
@@ -191,13 +194,13 @@ test("P48: a flipped bit in a kv-disk table is reported by file, or changes noth
     const found = await opener.open(place, "machine").catch((error: unknown) => {
       throw new Error(where, { cause: error });
     });
-    if (found.told.length === 0) {
+    if (found.reported.length === 0) {
       assert.equal(found.content, sound.content, `${where}: different, and nothing is said`);
       continue;
     }
-    told += 1;
-    assert.match(found.told.join("; "), /data\.mdb/, where);
+    reported += 1;
+    assert.match(found.reported.join("; "), /data\.mdb/, where);
   }
-  t.diagnostic(`told: ${told} of ${MACHINE_PLACES}`);
-  assert.ok(told > MACHINE_PLACES / 8, `${told}`);
+  t.diagnostic(`told: ${reported} of ${MACHINE_PLACES}`);
+  assert.ok(reported > MACHINE_PLACES / 8, `${reported}`);
 });

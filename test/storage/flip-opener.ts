@@ -20,7 +20,7 @@ export interface Opened {
   /** Digest of everything that was recovered. */
   readonly content: string;
   /** Reported damage. A damaged part never runs as if it were intact. */
-  readonly told: readonly string[];
+  readonly reported: readonly string[];
 }
 
 export type OpenMode = "walk" | "-" | "machine";
@@ -44,11 +44,11 @@ async function open(dataDir: string, walk: boolean): Promise<Opened> {
   try {
     const { removed, incomplete } = logDb.recovery();
     const replicas = logDb.list().present.flatMap((key) => logDb.state(key) ?? []);
-    const told = incomplete === undefined ? [] : [incomplete];
+    const reported = incomplete === undefined ? [] : [incomplete];
     const content: unknown[] = [removed];
     const inOrder = [...replicas].sort((a, b) => a.shardId - b.shardId);
-    for (const replica of inOrder) content.push(await look(replica, { logDb, paths, told }));
-    return { content: JSON.stringify(content), told };
+    for (const replica of inOrder) content.push(await look(replica, { logDb, paths, reported }));
+    return { content: JSON.stringify(content), reported };
   } finally {
     await logDb.close();
   }
@@ -57,13 +57,13 @@ async function open(dataDir: string, walk: boolean): Promise<Opened> {
 interface Looking {
   readonly logDb: WalLogDb;
   readonly paths: { readonly snapshots: string };
-  readonly told: string[];
+  readonly reported: string[];
 }
 
-async function look(replica: RecoveredReplica, { logDb, paths, told }: Looking): Promise<unknown> {
+async function look(replica: RecoveredReplica, { logDb, paths, reported }: Looking): Promise<unknown> {
   const { shardId, replicaId, hardState, first, last, precedingTerm, snapshot, damage } = replica;
   if (damage !== undefined) {
-    told.push(damage);
+    reported.push(damage);
     return { shardId, replicaId, damaged: true };
   }
   const hash = createHash("sha256");
@@ -79,7 +79,7 @@ async function look(replica: RecoveredReplica, { logDb, paths, told }: Looking):
       for await (const bytes of store.load(snapshot, (sessions) => hash.update(sessions))) hash.update(bytes);
     }
   } catch (error) {
-    told.push(errorText(error));
+    reported.push(errorText(error));
   }
   return {
     shardId,
@@ -103,7 +103,7 @@ async function openMachine(directory: string): Promise<Opened> {
       hash.update(bytes);
     };
     await machine.saveSnapshot(machine.prepareSnapshot(), { write }, new AbortController().signal);
-    return { content: JSON.stringify([index, machine.getHash(), hash.digest("hex")]), told: [] };
+    return { content: JSON.stringify([index, machine.getHash(), hash.digest("hex")]), reported: [] };
   } finally {
     await machine.close();
   }
@@ -112,6 +112,6 @@ async function openMachine(directory: string): Promise<Opened> {
 for await (const line of createInterface({ input: process.stdin })) {
   const [directory = "", mode] = line.split(" ");
   const opening = mode === "machine" ? openMachine(directory) : open(directory, mode === "walk");
-  const opened = await opening.catch((error: unknown): Opened => ({ content: "", told: [errorText(error)] }));
+  const opened = await opening.catch((error: unknown): Opened => ({ content: "", reported: [errorText(error)] }));
   process.stdout.write(`${JSON.stringify(opened)}\n`);
 }

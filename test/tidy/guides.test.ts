@@ -34,7 +34,7 @@ export declare const app: App;`,
 export declare const Machine: new (shardId: number, replicaId: number) => StateMachine;`,
 };
 
-function door(name: string): string {
+function entryPoint(name: string): string {
   return fileURLToPath(new URL(`../../nodehost/${name}.d.ts`, import.meta.url));
 }
 
@@ -60,12 +60,12 @@ test("the code of the guides compiles", () => {
       types: ["node"],
       typeRoots: [join(ROOT, "node_modules/@types")],
       paths: {
-        drumline: [door("index")],
-        "drumline/client": [door("client/index")],
-        "drumline/kv": [door("kv")],
-        "drumline/objects": [door("objects/index")],
-        "drumline/objects/testing": [door("objects/testing")],
-        "drumline/testing": [door("testing")],
+        drumline: [entryPoint("index")],
+        "drumline/client": [entryPoint("client/index")],
+        "drumline/kv": [entryPoint("kv")],
+        "drumline/objects": [entryPoint("objects/index")],
+        "drumline/objects/testing": [entryPoint("objects/testing")],
+        "drumline/testing": [entryPoint("testing")],
       },
       skipLibCheck: true,
     });

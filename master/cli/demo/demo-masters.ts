@@ -18,7 +18,7 @@ export type OperationRow = ReplyOf<typeof MASTER_SERVICE.listOperations>["operat
 
 export type EventRow = ReplyOf<typeof MASTER_SERVICE.listEvents>["events"][number];
 
-export interface ShardWish {
+export interface ShardsRequest {
   readonly key: string;
   readonly app: string;
   readonly voters: number;
@@ -57,8 +57,8 @@ export class MasterControl {
   }
 
   /** Resolves to the ids. Idempotent by key. The timeout is long because shards are created one after another. */
-  async createShards(wish: ShardWish): Promise<number[]> {
-    return (await this.#call(MASTER_SERVICE.createShard, wish, CREATE_MS)).shardIds;
+  async createShards(wanted: ShardsRequest): Promise<number[]> {
+    return (await this.#call(MASTER_SERVICE.createShard, wanted, CREATE_MS)).shardIds;
   }
 
   close(): void {

@@ -143,8 +143,8 @@ export class DemoStory {
     const seesHosts = async (): Promise<boolean> =>
       (await control.hosts()).filter((h) => h.state === "up").length === hosts;
     await this.#limit.until("the masters see all hosts up", seesHosts, { limitMs: START_LIMIT_MS, everyMs: 100 });
-    const wish = { key: "demo", app: "kv", voters, count };
-    const create = async (): Promise<number[]> => await control.createShards(wish);
+    const request = { key: "demo", app: "kv", voters, count };
+    const create = async (): Promise<number[]> => await control.createShards(request);
     this.#shardIds = await this.#limit.until("the shards are created", create, {
       limitMs: START_LIMIT_MS,
       everyMs: 200,

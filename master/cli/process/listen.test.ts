@@ -47,12 +47,12 @@ for (const kind of ["master", "nodehost"]) {
     const masters = kind === "master" ? ["--masters", `${TOLD}:${port}`] : [];
     const args = ["--host", TOLD, "--listen-host", "127.0.0.1", "--ports", String(port), ...masters];
     const { raftAddress, apiAddress, httpAddress } = await (await start(t, kind, args)).ready();
-    const told = [raftAddress, apiAddress, httpAddress];
+    const reported = [raftAddress, apiAddress, httpAddress];
     assert.deepEqual(
-      told,
+      reported,
       [0, 1, 2].map((offset) => `${TOLD}:${port + offset}`),
     );
-    for (const address of told) {
+    for (const address of reported) {
       assert.deepEqual([await isBound(address, "127.0.0.1"), await isBound(address, TOLD)], [true, false], address);
     }
   });

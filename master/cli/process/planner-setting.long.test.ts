@@ -37,8 +37,8 @@ test("plan says that the module is missing, then what it wants in vain; then its
   const masters = new MasterClient(apiAddress);
   t.after(() => masters.close());
   await host("a");
-  const wish = { app: "kv", key: "k", voters: 1, place: ["balance=planner"], ...PATIENT };
-  await eventually("the host takes a shard", () => masters.createShard(wish).catch(() => undefined), HANG_MS);
+  const request = { app: "kv", key: "k", voters: 1, place: ["balance=planner"], ...PATIENT };
+  await eventually("the host takes a shard", () => masters.createShard(request).catch(() => undefined), HANG_MS);
   const planSays = (text: RegExp) => {
     const plan = () => promisify(execFile)(process.execPath, [MAIN, "--master", apiAddress, "--timeout", "2m", "plan"]);
     return eventually(`plan says ${text}`, async () => text.test((await plan()).stdout), HANG_MS);

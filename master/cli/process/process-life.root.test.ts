@@ -37,10 +37,10 @@ for (const [name, prefix] of [
     const command = ['ulimit -c 0; exec "$@"', "sh", ...prefix, ...node];
     const child = spawn("sh", ["-c", ...command], { stdio: ["ignore", "ignore", "pipe"] });
     t.after(() => child.kill("SIGKILL"));
-    const told: Buffer[] = [];
-    child.stderr.on("data", (chunk: Buffer) => told.push(chunk));
+    const reported: Buffer[] = [];
+    child.stderr.on("data", (chunk: Buffer) => reported.push(chunk));
     const [code, signal] = await once(child, "exit");
-    assert.match(Buffer.concat(told).toString(), /^drumline: DL_ERR_STORAGE_FAILED: a write hangs\n/);
+    assert.match(Buffer.concat(reported).toString(), /^drumline: DL_ERR_STORAGE_FAILED: a write hangs\n/);
     assert.ok(signal !== null || code > 128, `${code} ${signal}`);
   });
 }

@@ -178,9 +178,9 @@ function masterPages(all: readonly MasterMember[], raftAddress: string, httpAddr
 
 function schedulesOf(values: MasterConfig): ScheduleOptions {
   const { backupDir, backupSchedule, backupKeep, balanceWindow, balanceWindowLength, scrubSchedule } = values;
-  const wish = { expression: backupSchedule, keep: backupKeep, mastersOnly: false };
+  const backup = { expression: backupSchedule, keep: backupKeep, mastersOnly: false };
   return {
-    backup: backupDir === undefined ? undefined : { ...wish, directory: backupDir },
+    backup: backupDir === undefined ? undefined : { ...backup, directory: backupDir },
     balance: balanceWindow === undefined ? undefined : { expression: balanceWindow, lengthMs: balanceWindowLength },
     scrub: scrubSchedule,
   };

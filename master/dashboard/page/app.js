@@ -101,12 +101,12 @@ function showPage(page, where, answers) {
 function showHead({ mode, reason, masters: all, masterId }) {
   const [level, text] = MODES[mode] ?? ["idle", mode];
   const reachable = all.filter((master) => master.reachable).length;
-  const told = all.map((m) => `${m.raftAddress}${m.isLeader ? " leads" : m.reachable ? "" : " is not reachable"}`);
+  const lines = all.map((m) => `${m.raftAddress}${m.isLeader ? " leads" : m.reachable ? "" : " is not reachable"}`);
   show(
     document.getElementById("mode"),
     h(
       "a",
-      { href: "#/masters", title: told.join("\n"), class: "quiet" },
+      { href: "#/masters", title: lines.join("\n"), class: "quiet" },
       `master ${masterId} leads, ${reachable} of ${all.length} reachable`,
     ),
     h("span", { title: reason }, pill(level, text)),

@@ -74,7 +74,7 @@ const PARTS = [
 /** The explanation of the shard's state. The most useful lines come first. */
 function why({ shard, planned, names }) {
   const lines = shard.reason.split("\n");
-  const told = PARTS.flatMap(([start, title]) => {
+  const described = PARTS.flatMap(([start, title]) => {
     return lines
       .filter((line) => line.startsWith(start))
       .map((line) => [h("dt", {}, title), h("dd", {}, linked(line.replace(/^[a-z]+: /, ""), names))]);
@@ -83,12 +83,12 @@ function why({ shard, planned, names }) {
     const whom = hostId === "" ? "recorded by the masters" : ["asked of ", hostLink(hostId, names)];
     return [h("dt", {}, kind), h("dd", {}, whom, reason !== "" && [": ", linked(reason, names)])];
   });
-  const nothing = told.length + asked.length === 0;
+  const nothing = described.length + asked.length === 0;
   return h(
     "section",
     { class: `why ${levelOf(shard.state)}` },
     nothing && h("p", {}, icon("ok"), " It is as wanted: there is nothing to do."),
-    h("dl", {}, told, asked),
+    h("dl", {}, described, asked),
     h("details", {}, h("summary", {}, "All the masters know"), h("pre", {}, linked(shard.reason, names))),
   );
 }

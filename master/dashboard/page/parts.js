@@ -117,9 +117,9 @@ export const shardLink = (shardId, name) =>
   h("a", { href: `#/shard/${shardId}` }, `shard\u00a0${shardId}`, name && ` ${name}`);
 
 /** Adds links to a text from the masters: host ids become addresses, and hosts and shards become links. */
-export function linked(told, names) {
+export function linked(message, names) {
   // Rule numbers such as (D8) are only useful for readers of the code.
-  const text = told.replaceAll(/ \(D\d+\)/g, "");
+  const text = message.replaceAll(/ \(D\d+\)/g, "");
   const parts = [];
   let at = 0;
   for (const match of text.matchAll(/[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}|\bshard (\d+)\b/g)) {
@@ -189,14 +189,14 @@ export function events(list, { head, names }) {
   if (list.length === 0) return h("p", { class: "quiet" }, "Nothing has happened yet.");
   const rows = [...list].reverse().map(({ sequence, wallClockMs, severity, kind, shardId, hostId, text }) => {
     const subject = hostId in names ? hostLink(hostId, names) : shardId > 0 && shardLink(shardId);
-    const told = h("span", {}, subject, " ", linked(text, names));
+    const message = h("span", {}, subject, " ", linked(text, names));
     return h(
       "li",
       { "data-key": `e${sequence}` },
       icon(levelOf(severity)),
       when(wallClockMs, head),
       h("code", {}, kind),
-      told,
+      message,
     );
   });
   return h("ol", { class: "events" }, rows);

@@ -75,8 +75,8 @@ export function give(round: Round, facts: ShardFacts, to: Candidate, why: string
   if (!ctx.takeTransfer(from, to.hostId)) return false;
   const { shard } = facts;
   const text = `replica ${to.replicaId} on ${to.hostId} is to lead: ${why}`;
-  const wish = { ctx, shard, hostId: from, replicaId: to.replicaId, text, key: "balance" };
-  const action = repeated(wish, { kind: "transferLeader", replicaId: to.replicaId });
+  const request = { ctx, shard, hostId: from, replicaId: to.replicaId, text, key: "balance" };
+  const action = repeated(request, { kind: "transferLeader", replicaId: to.replicaId });
   if (action === undefined) return false;
   actions.push(action);
   done.add(shard.shardId);

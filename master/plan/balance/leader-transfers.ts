@@ -48,15 +48,15 @@ export function handOver(
   const { leader, shard } = facts;
   if (leader === undefined) return NO_HOUSEKEEPING;
   const { hostId } = leader;
-  const told = (text: string): Housekeeping => ({ actions: [], doing: [], waiting: [text] });
+  const waitingFor = (text: string): Housekeeping => ({ actions: [], doing: [], waiting: [text] });
   const target = successor(ctx, facts, (to) => to !== hostId && fits(to));
-  if (target === undefined) return told(`${why}, and no other voter may lead`);
-  if (!ctx.takeTransfer(hostId, target.hostId)) return told(`${why}; others hand over the leadership first`);
+  if (target === undefined) return waitingFor(`${why}, and no other voter may lead`);
+  if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor(`${why}; others hand over the leadership first`);
   const { replicaId } = target;
   const text = `${why}: replica ${replicaId} on ${target.hostId} is to lead`;
   ctx.since(choiceKey(facts, target));
-  const wish = { ctx, shard, hostId, replicaId, text, key: "lead" };
-  const action = repeated(wish, { kind: "transferLeader", replicaId });
+  const request = { ctx, shard, hostId, replicaId, text, key: "lead" };
+  const action = repeated(request, { kind: "transferLeader", replicaId });
   return { actions: action === undefined ? [] : [action], doing: [text], waiting: [] };
 }
 

@@ -37,7 +37,7 @@ function led(world: World): Map<string, number> {
   return count;
 }
 
-function told(world: World): string {
+function reported(world: World): string {
   return world.lastPlan?.notDone.map((r) => r.text).join("; ") ?? "";
 }
 
@@ -51,7 +51,10 @@ test("leaders leave a host that is slow for long, replicas stay; after its recov
     world.runUntil(() => led(world).get("h1") === 0, LONG_MS),
     JSON.stringify([...led(world)]),
   );
-  assert.match(told(world), /host h1 is to lead nothing, it is slow: a write of its log takes 400 ms, 4 ms elsewhere/);
+  assert.match(
+    reported(world),
+    /host h1 is to lead nothing, it is slow: a write of its log takes 400 ms, 4 ms elsewhere/,
+  );
   assert.match(explainSlowHosts(world.view()).get("h1") ?? "", /400 ms/);
   const { length } = world.transfers;
   world.run(LONG_MS);
@@ -79,7 +82,7 @@ test("if all hosts, or too many, are equally slow, leaders stay, and the reason 
   pace(world, 400, 420, 3, 4);
   world.run(LONG_MS);
   assert.equal(world.transfers.length, length);
-  assert.match(told(world), /2 of 4 hosts are slow: leaders stay where they are/);
+  assert.match(reported(world), /2 of 4 hosts are slow: leaders stay where they are/);
 });
 
 test("a host at the threshold does not change its state all the time", () => {

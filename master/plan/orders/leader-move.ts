@@ -84,8 +84,8 @@ export function orderedLeaders(ctx: PlanContext): Ordered {
     const why = whyNotLead(ctx, facts, target);
     if (why !== "") notDone.push({ shardId, text: `${text}: ${why}` });
     if (why !== "" || !ctx.takeTransfer(hostId, target.hostId)) continue;
-    const wish = { ctx, shard: facts.shard, hostId, replicaId, text, key: "order" };
-    const action = repeated(wish, { kind: "transferLeader", replicaId });
+    const request = { ctx, shard: facts.shard, hostId, replicaId, text, key: "order" };
+    const action = repeated(request, { kind: "transferLeader", replicaId });
     if (action !== undefined) actions.push(action);
   }
   return { actions, notDone };

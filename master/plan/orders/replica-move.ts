@@ -109,8 +109,8 @@ export function whyForbidden(ctx: PlanContext, facts: ShardFacts, victim: Member
   const taken = hostsHolding(ctx, facts);
   if (taken.has(host.hostId)) return `${host.hostId} holds a replica of the shard, or data of a former one`;
   const staying = stayingHosts(facts, victim);
-  const wish = { role, shardId, spec, taken, staying, avoid: "", limited: false };
-  const unfit = whyNot(ctx, host, wish);
+  const request = { role, shardId, spec, taken, staying, avoid: "", limited: false };
+  const unfit = whyNot(ctx, host, request);
   if (unfit !== undefined) return `${host.hostId} is ${unfit}`;
   return role === "nonVoting" && !isWantedThere(ctx, facts, victim, host) ? `no rule wants it on ${host.hostId}` : "";
 }

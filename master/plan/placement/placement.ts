@@ -11,7 +11,7 @@ import { isLow } from "./disk-room.js";
 import type { ReaderSlot } from "./non-votings.js";
 import { filterText, fits, labelOf } from "./placement-rules.js";
 
-export interface PlacementWish {
+export interface PlacementRequest {
   readonly shardId: ShardId;
   readonly spec: ShardSpec;
   readonly role: Role;
@@ -39,8 +39,8 @@ const ASKED_FIRST = 32;
 const LARGE_PART = 1 / 4;
 
 /** Chooses one host for one new replica. */
-export function placeReplica(ctx: PlanContext, wish: PlacementWish): Placement {
-  const near = ctx.hosts.length > MANY_HOSTS ? bestOfSome(ctx, wish) : undefined;
+export function placeReplica(ctx: PlanContext, request: PlacementRequest): Placement {
+  const near = ctx.hosts.length > MANY_HOSTS ? bestOfSome(ctx, request) : undefined;
   if (near !== undefined) return placeOn(near);
   const rejected = new Map<string, number>();
   const candidates: HostRecord[] = [];
@@ -48,7 +48,7 @@ export function placeReplica(ctx: PlanContext, wish: PlacementWish): Placement {
   const soon: HostRecord[] = [];
   let temporary = false;
   for (const host of ctx.hosts) {
-    const reason = whyNot(ctx, host, wish);
+    const reason = whyNot(ctx, host, request);
     if (reason === undefined) {
       candidates.push(host);
       continue;
@@ -57,10 +57,10 @@ export function placeReplica(ctx: PlanContext, wish: PlacementWish): Placement {
     if (PASSING.has(reason)) temporary = true;
     rejected.set(reason, (rejected.get(reason) ?? 0) + 1);
   }
-  const best = choose(ctx, wish, candidates);
+  const best = choose(ctx, request, candidates);
   if (best !== undefined) {
-    const mates = matesOf(ctx, best.host, wish.staying);
-    const better = wish.limited ? soon.find((host) => matesOf(ctx, host, wish.staying) < mates) : undefined;
+    const mates = matesOf(ctx, best.host, request.staying);
+    const better = request.limited ? soon.find((host) => matesOf(ctx, host, request.staying) < mates) : undefined;
     if (better === undefined) return placeOn(best.host);
     return { reason: `waiting for ${better.hostId}: the others share a machine with a member`, temporary: true };
   }
@@ -73,13 +73,13 @@ export function placeReplica(ctx: PlanContext, wish: PlacementWish): Placement {
  * The least loaded of a few random hosts is nearly as good as the least loaded of all, and after a host failure many
  * replicas need a place at once. Returns undefined unless the best host is ideal; then all hosts are checked.
  */
-function bestOfSome(ctx: PlanContext, wish: PlacementWish): HostRecord | undefined {
+function bestOfSome(ctx: PlanContext, request: PlacementRequest): HostRecord | undefined {
   const some: HostRecord[] = [];
   for (let i = 0; i < ASKED_FIRST; i++) {
-    const host = ctx.hosts[ctx.pick(wish.shardId, ctx.hosts.length, wish.taken.size * ASKED_FIRST + i)];
-    if (host !== undefined && whyNot(ctx, host, wish) === undefined) some.push(host);
+    const host = ctx.hosts[ctx.pick(request.shardId, ctx.hosts.length, request.taken.size * ASKED_FIRST + i)];
+    if (host !== undefined && whyNot(ctx, host, request) === undefined) some.push(host);
   }
-  const best = choose(ctx, wish, some);
+  const best = choose(ctx, request, some);
   return best?.isIdeal === true ? best.host : undefined;
 }
 
@@ -93,37 +93,37 @@ const CLEARING = "still hold data that is being removed";
 const PASSING: ReadonlySet<string> = new Set([BUSY, CLEARING, "suspect", "restarted", "unknown"]);
 
 /** Why a host cannot take a replica of this shard; undefined = it can. */
-export function whyNot(ctx: PlanContext, host: HostRecord, wish: PlacementWish): string | undefined {
+export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementRequest): string | undefined {
   if (host.removed) return "removed";
-  const isTaken = wish.taken.has(host.hostId);
-  if (isTaken && !isClearing(ctx, host.hostId, wish)) return "already hold a replica or its data";
+  const isTaken = request.taken.has(host.hostId);
+  if (isTaken && !isClearing(ctx, host.hostId, request)) return "already hold a replica or its data";
   if (!host.admitted) return "not admitted";
   if (host.draining) return "draining";
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
   if (state === "Isolated") return "not reached by their peers";
   if (state !== "Up") return state.toLowerCase();
   if (ctx.host(host.hostId)?.dataSetId !== host.dataSetId) return "with an unregistered data set";
-  if (wish.role !== "witness" && !host.apps.includes(wish.spec.app)) return `without app ${wish.spec.app}`;
-  if (wish.spec.region !== "" && host.region !== wish.spec.region) return `outside region ${wish.spec.region}`;
-  const unfit = whyUnfit(ctx, host, wish);
+  if (request.role !== "witness" && !host.apps.includes(request.spec.app)) return `without app ${request.spec.app}`;
+  if (request.spec.region !== "" && host.region !== request.spec.region) return `outside region ${request.spec.region}`;
+  const unfit = whyUnfit(ctx, host, request);
   if (unfit !== undefined) return unfit;
   // Checked last because it is temporary: a permanent reason explains more.
   if (isTaken) return CLEARING;
-  return wish.limited && isBusy(ctx, host.hostId, wish) ? BUSY : undefined;
+  return request.limited && isBusy(ctx, host.hostId, request) ? BUSY : undefined;
 }
 
 /**
  * Copies to a host share its bandwidth, so more large ones at once would end no sooner. They would all end together,
  * and their restores would stall the host's clients.
  */
-function isBusy(ctx: PlanContext, hostId: HostId, { shardId, role }: PlacementWish): boolean {
+function isBusy(ctx: PlanContext, hostId: HostId, { shardId, role }: PlacementRequest): boolean {
   const { repairsPerHostMax } = ctx.view.db.limits;
   if (ctx.incoming(hostId) >= repairsPerHostMax) return true;
   return ctx.incomingLarge(hostId) >= repairsPerHostMax * LARGE_PART && role !== "witness" && ctx.isLarge(shardId);
 }
 
 /** True if the host is alive and its data of the shard belongs to no member. housekeeping.ts will remove that data. */
-function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: PlacementWish): boolean {
+function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: PlacementRequest): boolean {
   const shard = ctx.view.db.shards.get(shardId);
   if (shard === undefined || staying.includes(hostId) || !ctx.fresh(hostId)) return false;
   return !placesOf(shard, ctx.view.db.operations.get(shard.operationId)).has(hostId);
@@ -133,7 +133,7 @@ function isClearing(ctx: PlanContext, hostId: HostId, { shardId, staying }: Plac
 export function whyUnfit(
   ctx: PlanContext,
   host: HostRecord,
-  { spec, role, slot, staying }: Pick<PlacementWish, "spec" | "role" | "slot" | "staying">,
+  { spec, role, slot, staying }: Pick<PlacementRequest, "spec" | "role" | "slot" | "staying">,
 ): string | undefined {
   if (slot?.hostId !== undefined && slot.hostId !== host.hostId) return `other than the one to cover`;
   if (slot !== undefined && !fits(host, slot.filters)) return `without ${filterText(slot.filters)}`;
@@ -165,18 +165,18 @@ interface Choice {
   readonly isIdeal: boolean;
 }
 
-function choose(ctx: PlanContext, wish: PlacementWish, candidates: readonly HostRecord[]): Choice | undefined {
+function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonly HostRecord[]): Choice | undefined {
   let best: HostRecord[] = [];
   let bestRank: readonly number[] = [];
   for (const host of candidates) {
-    const spread = spreadCost(ctx, wish, host.hostId);
+    const spread = spreadCost(ctx, request, host.hostId);
     const rank = [
-      host.hostId === wish.avoid ? 1 : 0,
-      matesOf(ctx, host, wish.staying),
+      host.hostId === request.avoid ? 1 : 0,
+      matesOf(ctx, host, request.staying),
       // The host joined a moment ago. It will soon be known whether its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
       ...spread,
-      matesOf(ctx, host, wish.taken),
+      matesOf(ctx, host, request.taken),
       Number(isLow(ctx, host.hostId)),
       ctx.load(host.hostId),
     ];
@@ -186,7 +186,7 @@ function choose(ctx: PlanContext, wish: PlacementWish, candidates: readonly Host
       bestRank = rank;
     } else if (order === 0) best.push(host);
   }
-  const host = best[best.length === 0 ? 0 : ctx.pick(wish.shardId, best.length)];
+  const host = best[best.length === 0 ? 0 : ctx.pick(request.shardId, best.length)];
   return host === undefined ? undefined : { host, isIdeal: bestRank.slice(0, -1).every((cost) => cost === 0) };
 }
 
@@ -201,10 +201,10 @@ export function compareRanks(a: readonly number[], b: readonly number[]): number
 /** Costs of a host next to the members that stay: placement rules in their order, then machine, zone and region. */
 export function spreadCost(
   ctx: PlanContext,
-  wish: Pick<PlacementWish, "spec" | "role" | "staying">,
+  request: Pick<PlacementRequest, "spec" | "role" | "staying">,
   hostId: HostId,
 ): readonly number[] {
-  const { spec, role, staying } = wish;
+  const { spec, role, staying } = request;
   const costs: number[] = [];
   const host = ctx.view.db.hosts.get(hostId);
   const ruled = role === "voter" && spec.placement.length > 0 ? ctx.rules(spec) : undefined;
@@ -256,8 +256,16 @@ export function placeShard(
   for (let i = 0; i < spec.voters; i++) {
     const staying = places.map((p) => p.hostId);
     const shardId = ctx.view.db.nextShardId;
-    const wish = { shardId, spec, role: "voter" as const, taken: new Set(staying), staying, avoid: "", limited: false };
-    const placement = placeReplica(ctx, wish);
+    const request = {
+      shardId,
+      spec,
+      role: "voter" as const,
+      taken: new Set(staying),
+      staying,
+      avoid: "",
+      limited: false,
+    };
+    const placement = placeReplica(ctx, request);
     if (!("place" in placement)) return { reason: `${i} of ${spec.voters} voters placed; ${placement.reason}` };
     places.push(placement.place);
     ctx.notePlaced(placement.place.hostId);

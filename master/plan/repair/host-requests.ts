@@ -9,7 +9,7 @@ import type { Command, Operation } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 
-export interface RequestWish {
+export interface HostRequestSpec {
   readonly hostId: HostId;
   readonly shardId: ShardId;
   /** 0: not part of an operation (restart, zombie, leadership transfer). */
@@ -20,25 +20,25 @@ export interface RequestWish {
 }
 
 /** Undefined if the host has not reported, or has reached its limit of requests in this pass. */
-export function requestTo(ctx: PlanContext, wish: RequestWish): PlannedAction | undefined {
-  const report = ctx.view.image.report(wish.hostId);
-  if (report === undefined || !ctx.takeRequest(wish.hostId)) return undefined;
+export function requestTo(ctx: PlanContext, wanted: HostRequestSpec): PlannedAction | undefined {
+  const report = ctx.view.image.report(wanted.hostId);
+  if (report === undefined || !ctx.takeRequest(wanted.hostId)) return undefined;
   const request: HostRequest = {
-    requestId: wish.requestId,
-    operationId: wish.operationId,
-    shardId: wish.shardId,
+    requestId: wanted.requestId,
+    operationId: wanted.operationId,
+    shardId: wanted.shardId,
     fence: {
       deploymentId: ctx.view.db.deploymentId,
       masterLineage: ctx.view.masterLineage,
       masterTerm: ctx.view.masterTerm,
-      hostId: wish.hostId,
+      hostId: wanted.hostId,
       incarnation: report.incarnation.counter,
       dataSetId: report.dataSetId,
       ttlMs: ctx.view.config.requestTtlMs,
     },
-    action: wish.action,
+    action: wanted.action,
   };
-  return { kind: "request", shardId: wish.shardId, hostId: wish.hostId, request, reason: wish.reason };
+  return { kind: "request", shardId: wanted.shardId, hostId: wanted.hostId, request, reason: wanted.reason };
 }
 
 /** Repetitions within one attempt have the same id, so a host that gets several of them executes the request once. */

@@ -22,7 +22,7 @@ export function waiting(doing: string, text: string): Outcome {
 }
 
 /** An operation that the shard needs. Shards with the smallest margin get theirs first, within the limits. */
-export interface OpenWish {
+export interface WantedOperation {
   readonly kind: OperationKind;
   readonly reason: string;
   /** Called when the operation is opened, because the choice of a host depends on earlier decisions. */

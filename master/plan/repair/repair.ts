@@ -11,16 +11,16 @@ import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import type { OperationKind, OperationStep, ReplicaPlace, StepKind } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { crowdingOf, type Placement, type PlacementWish, placeReplica } from "../placement/placement.js";
+import { crowdingOf, type Placement, type PlacementRequest, placeReplica } from "../placement/placement.js";
 import { hostsHolding, type MemberFacts, type ShardFacts } from "../shard-status.js";
 import { backoffMs } from "./host-requests.js";
-import type { OpenWish } from "./operation-outcome.js";
+import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
 import { standIn } from "./stand-in.js";
 
 export type Decision =
-  | { readonly wish: OpenWish }
+  | { readonly wantedOperation: WantedOperation }
   /** Something is needed but cannot be done now; empty = nothing is needed. */
   | { readonly waiting: string };
 
@@ -133,7 +133,7 @@ function removing(facts: ShardFacts, victim: MemberFacts, reason: string): Decis
   const refusal = guardStep(facts, { kind: "remove", replicaId: victim.replicaId });
   if (refusal !== undefined) return { waiting: `not removing replica ${victim.replicaId}: ${refusal}` };
   const steps = [step("remove", placeOf(facts, victim))];
-  return { wish: { kind: "remove", reason, build: () => ({ kind: "remove", steps }) } };
+  return { wantedOperation: { kind: "remove", reason, build: () => ({ kind: "remove", steps }) } };
 }
 
 interface Need {
@@ -153,7 +153,7 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
       return { waiting: `${reason}; trying again later, operation ${failure.operationId} failed: ${failure.reason}` };
     }
   }
-  const build: OpenWish["build"] = () => {
+  const build: WantedOperation["build"] = () => {
     const taken = hostsHolding(ctx, facts);
     const votes = kind !== "addNonVoting" && kind !== "addWitness";
     const adopted = votes ? (adoptable(facts) ?? (victim?.lost ? standIn(ctx, facts, victim) : undefined)) : undefined;
@@ -161,25 +161,25 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
     if (adopted !== undefined) return { kind, steps: stepsFor(kind, placeOf(facts, adopted), old) };
     const stay = [...facts.voters, ...facts.witnesses].filter((m) => m !== victim && !m.lost).map((m) => m.hostId);
     const role: Role = kind === "addNonVoting" ? "nonVoting" : kind === "addWitness" ? "witness" : "voter";
-    const wish = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying: stay, limited: true };
-    const placement = placeFirst(ctx, facts, { ...wish, avoid: failure?.hostId ?? "" });
+    const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying: stay, limited: true };
+    const placement = placeFirst(ctx, facts, { ...request, avoid: failure?.hostId ?? "" });
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old) };
     if (placement.temporary || old === undefined || !makesRoom(facts, victim)) return placement;
     return { kind: "remove", steps: [step("remove", old)] };
   };
-  return { wish: { kind, reason, build } };
+  return { wantedOperation: { kind, reason, build } };
 }
 
 /** Fills the first slot for which a host is available, so that one group without hosts does not block the others. */
-function placeFirst(ctx: PlanContext, facts: ShardFacts, wish: PlacementWish): Placement {
-  const slots = wish.role === "nonVoting" ? facts.readers.missing : [];
+function placeFirst(ctx: PlanContext, facts: ShardFacts, request: PlacementRequest): Placement {
+  const slots = request.role === "nonVoting" ? facts.readers.missing : [];
   let first: Placement | undefined;
   for (const slot of slots) {
-    const placement = placeReplica(ctx, { ...wish, slot });
+    const placement = placeReplica(ctx, { ...request, slot });
     if ("place" in placement) return placement;
     first ??= placement;
   }
-  return first ?? placeReplica(ctx, wish);
+  return first ?? placeReplica(ctx, request);
 }
 
 /** Non-voting members that fill no slot. */

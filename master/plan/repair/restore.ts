@@ -35,7 +35,7 @@ export interface RestoreOrder {
   readonly silentHosts: readonly HostId[];
 }
 
-export interface RestoreWish {
+export interface RestoreInput {
   readonly shardId: ShardId;
   /** Directory of the export, as hosts see it. Must match `SOURCE`. */
   readonly from: string;
@@ -47,7 +47,7 @@ export interface RestoreWish {
  * Throws DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN, DL_ERR_REJECTED if a member with data exists,
  * DL_ERR_SHARD_NOT_READY if that is not known yet, and DL_ERR_NOT_PLACEABLE.
  */
-export function orderRestore(view: PlanView, { shardId, from, why }: RestoreWish): RestoreOrder {
+export function orderRestore(view: PlanView, { shardId, from, why }: RestoreInput): RestoreOrder {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone || shard.confirmed === undefined) {
@@ -66,8 +66,8 @@ export function orderRestore(view: PlanView, { shardId, from, why }: RestoreWish
   if (loss.allLost === undefined) throw new OpError(loss.code, loss.text);
   const facts = shardFacts(ctx, shard, shard.confirmed);
   const taken = hostsHolding(ctx, facts);
-  const wish = { role: "voter", shardId, spec: shard.spec, taken, staying: [], avoid: "", limited: false } as const;
-  const placement = placeReplica(ctx, wish);
+  const request = { role: "voter", shardId, spec: shard.spec, taken, staying: [], avoid: "", limited: false } as const;
+  const placement = placeReplica(ctx, request);
   if (!("place" in placement)) throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${placement.reason}`);
   const { place } = placement;
   const steps = [{ kind: "goOnAlone", targets: [{ ...place, replicaId: NEW_REPLICA }] }] as const;

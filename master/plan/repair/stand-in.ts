@@ -17,10 +17,10 @@ export function standIn(ctx: PlanContext, facts: ShardFacts, lost: MemberFacts):
   const { spec } = facts.shard;
   if (ctx.rules(spec).groups.length > 0) return undefined;
   const staying = [...facts.voters, ...facts.witnesses].filter((m) => m !== lost && !m.lost).map((m) => m.hostId);
-  const wish = { spec, role: "voter", staying } as const;
-  const costOf = ({ hostId }: Placed): readonly number[] => spreadCost(ctx, wish, hostId);
+  const request = { spec, role: "voter", staying } as const;
+  const costOf = ({ hostId }: Placed): readonly number[] => spreadCost(ctx, request, hostId);
   const best = facts.nonVotings
-    .filter((m) => isUsable(ctx, facts, m) && fitsRules(ctx, m, wish))
+    .filter((m) => isUsable(ctx, facts, m) && fitsRules(ctx, m, request))
     .sort((a, b) => compareRanks(costOf(a), costOf(b)) || b.match - a.match || a.replicaId - b.replicaId)[0];
   if (best === undefined) return undefined;
   const isFree = ({ hostId }: Placed): boolean =>
@@ -29,7 +29,7 @@ export function standIn(ctx: PlanContext, facts: ShardFacts, lost: MemberFacts):
     !facts.members.some((m) => m.hostId === hostId);
   const cost = costOf(best);
   const hasBetter = ctx.hosts.some(
-    (host) => isFree(host) && compareRanks(costOf(host), cost) < 0 && fitsRules(ctx, host, wish),
+    (host) => isFree(host) && compareRanks(costOf(host), cost) < 0 && fitsRules(ctx, host, request),
   );
   return hasBetter ? undefined : best;
 }
@@ -39,9 +39,9 @@ function isUsable(ctx: PlanContext, { shard }: ShardFacts, { hostId, replicaId, 
   return live && dataSetId !== undefined && ctx.steadyDataSet(hostId) === dataSetId && ctx.host(hostId)?.state === "Up";
 }
 
-function fitsRules(ctx: PlanContext, { hostId }: Placed, wish: Parameters<typeof whyUnfit>[2]): boolean {
+function fitsRules(ctx: PlanContext, { hostId }: Placed, request: Parameters<typeof whyUnfit>[2]): boolean {
   const host = ctx.view.db.hosts.get(hostId);
-  const { region } = wish.spec;
+  const { region } = request.spec;
   if (host === undefined || (region !== "" && host.region !== region)) return false;
-  return whyUnfit(ctx, host, wish) === undefined;
+  return whyUnfit(ctx, host, request) === undefined;
 }

@@ -18,37 +18,37 @@ async function disk(): Promise<SimDisk> {
 }
 
 async function opened(files: Files): Promise<DurableAddressBook> {
-  const book = new DurableAddressBook(files, "/d", silentLogger);
-  await book.open();
-  return book;
+  const addressBook = new DurableAddressBook(files, "/d", silentLogger);
+  await addressBook.open();
+  return addressBook;
 }
 
 test("an address resolves to itself, a host id to its last known address, or to nothing", async () => {
-  const book = await opened(await disk());
-  assert.equal(book.resolve("example:7500"), "example:7500");
-  assert.equal(book.resolve(A), undefined);
-  book.learn(A, "one:1", 1);
-  assert.equal(book.resolve(A), "one:1");
+  const addressBook = await opened(await disk());
+  assert.equal(addressBook.resolve("example:7500"), "example:7500");
+  assert.equal(addressBook.resolve(A), undefined);
+  addressBook.learn(A, "one:1", 1);
+  assert.equal(addressBook.resolve(A), "one:1");
 });
 
 test("a later start changes the address of a host, an earlier one does not", async () => {
-  const book = await opened(await disk());
-  book.learn(A, "one:1", 5);
-  book.learn(A, "two:2", 4);
-  assert.equal(book.resolve(A), "one:1");
-  book.learn(A, "two:2", 5);
-  assert.equal(book.resolve(A), "two:2");
-  book.learn(A, "three:3", 6);
-  assert.equal(book.resolve(A), "three:3");
+  const addressBook = await opened(await disk());
+  addressBook.learn(A, "one:1", 5);
+  addressBook.learn(A, "two:2", 4);
+  assert.equal(addressBook.resolve(A), "one:1");
+  addressBook.learn(A, "two:2", 5);
+  assert.equal(addressBook.resolve(A), "two:2");
+  addressBook.learn(A, "three:3", 6);
+  assert.equal(addressBook.resolve(A), "three:3");
 });
 
 test("learned addresses survive a crash after close has resolved", async () => {
   const files = await disk();
-  const book = await opened(files);
-  book.learn(A, "one:1", 1);
-  book.learn(B, "two:2", 1);
-  book.learn(A, "three:3", 2);
-  await book.close();
+  const addressBook = await opened(files);
+  addressBook.learn(A, "one:1", 1);
+  addressBook.learn(B, "two:2", 1);
+  addressBook.learn(A, "three:3", 2);
+  await addressBook.close();
   files.crash(() => 0.9);
   const again = await opened(files);
   assert.equal(again.resolve(A), "three:3");
@@ -59,28 +59,28 @@ test("learned addresses survive a crash after close has resolved", async () => {
 
 test("a change right after a write is written as well", async () => {
   const files = await disk();
-  const book = await opened(files);
-  book.learn(A, "one:1", 1);
+  const addressBook = await opened(files);
+  addressBook.learn(A, "one:1", 1);
   // Makes another change at every microtask of the first write, and around its end.
   for (let i = 2; i < 60; i++) {
-    book.learn(A, `at:${i}`, i);
+    addressBook.learn(A, `at:${i}`, i);
     await Promise.resolve();
   }
-  await book.close();
+  await addressBook.close();
   assert.equal((await opened(files)).resolve(A), "at:59");
 });
 
 test("a failed write loses nothing in memory, and the next change is written", async () => {
   const files = await disk();
-  const book = await opened(files);
+  const addressBook = await opened(files);
   files.fault = ({ kind }) => (kind === "write" ? "EIO" : undefined);
-  book.learn(A, "one:1", 1);
-  await book.close();
-  assert.equal(book.resolve(A), "one:1");
+  addressBook.learn(A, "one:1", 1);
+  await addressBook.close();
+  assert.equal(addressBook.resolve(A), "one:1");
   assert.equal((await opened(files)).resolve(A), undefined);
   files.fault = undefined;
-  book.learn(B, "two:2", 1);
-  await book.close();
+  addressBook.learn(B, "two:2", 1);
+  await addressBook.close();
   assert.equal((await opened(files)).resolve(A), "one:1");
 });
 
@@ -98,8 +98,8 @@ test("a damaged file is discarded, and invalid entries are skipped", async () =>
   }
   const good = { raftAddress: "one:1", incarnation: 1 };
   await write(JSON.stringify({ [A]: good, [B]: { raftAddress: 5, incarnation: 1 }, nobody: good }));
-  const book = await opened(files);
-  assert.equal(book.resolve(A), "one:1");
-  assert.equal(book.resolve(B), undefined);
+  const addressBook = await opened(files);
+  assert.equal(addressBook.resolve(A), "one:1");
+  assert.equal(addressBook.resolve(B), undefined);
   assert.ok((await readWhole(files, "/d/addresses.json")).length > 0);
 });

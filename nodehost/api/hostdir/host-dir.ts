@@ -103,19 +103,24 @@ export async function readIdentity(files: Files, dataDir: string): Promise<Ident
   return checkIdentity(parsed, file);
 }
 
-export interface IdentityWish {
+export interface ExpectedIdentity {
   readonly hostId: HostId | undefined;
   readonly deploymentId: number | undefined;
 }
 
 /** Reads or creates the identity, increments the incarnation, and makes it durable. */
-export async function openIdentity(files: Files, dataDir: string, wish: IdentityWish, env: Env): Promise<HostIdentity> {
+export async function openIdentity(
+  files: Files,
+  dataDir: string,
+  expected: ExpectedIdentity,
+  env: Env,
+): Promise<HostIdentity> {
   const found = await readIdentity(files, dataDir);
-  if (found !== undefined) checkWish(found, wish, dataDir);
+  if (found !== undefined) checkExpected(found, expected, dataDir);
   const next: IdentityFile = {
     version: 1,
-    hostId: found?.hostId ?? wish.hostId ?? env.random.uuid(),
-    deploymentId: found?.deploymentId ?? wish.deploymentId ?? 1,
+    hostId: found?.hostId ?? expected.hostId ?? env.random.uuid(),
+    deploymentId: found?.deploymentId ?? expected.deploymentId ?? 1,
     dataSetId: found?.dataSetId ?? env.random.uuid(),
     incarnation: (found?.incarnation ?? 0) + 1,
   };
@@ -171,12 +176,15 @@ function checkIdentity(parsed: unknown, file: string): IdentityFile {
   return { version: 1, hostId, dataSetId, deploymentId, incarnation };
 }
 
-function checkWish(found: IdentityFile, wish: IdentityWish, dataDir: string): void {
-  if (wish.hostId !== undefined && wish.hostId !== found.hostId) {
-    throw new OpError("DL_ERR_HOST_MISMATCH", `${dataDir} belongs to host ${found.hostId}, expected ${wish.hostId}`);
+function checkExpected(found: IdentityFile, expected: ExpectedIdentity, dataDir: string): void {
+  if (expected.hostId !== undefined && expected.hostId !== found.hostId) {
+    throw new OpError(
+      "DL_ERR_HOST_MISMATCH",
+      `${dataDir} belongs to host ${found.hostId}, expected ${expected.hostId}`,
+    );
   }
-  if (wish.deploymentId !== undefined && wish.deploymentId !== found.deploymentId) {
-    const what = `${dataDir} belongs to deployment ${found.deploymentId}, expected ${wish.deploymentId}`;
+  if (expected.deploymentId !== undefined && expected.deploymentId !== found.deploymentId) {
+    const what = `${dataDir} belongs to deployment ${found.deploymentId}, expected ${expected.deploymentId}`;
     throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
   }
 }

@@ -9,7 +9,7 @@
  * (row-file.ts):
  *   host <dataSetId>           JSON: hostId, counter, nonce, raftAddress, sequence
  *   replica <shard> <replica>  <dataSetId> <lineage>
- *   unproven <shard> <replica> a replica of this host that may not take part yet (engine/introductions.ts)
+ *   unproven <shard> <replica> a replica of this host that may not take part yet (identity-check.ts)
  *   refused                    JSON: code, detail. Peers have refused this directory; permanent
  */
 import type { Env, TimerHandle } from "../../../shared/env/env.js";

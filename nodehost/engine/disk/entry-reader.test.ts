@@ -13,11 +13,11 @@ const KEY = { shardId: 7, replicaId: 3 };
 async function setup(blocks: readonly EntryBlock[]) {
   const db = createMemoryLogDb();
   await db.append([{ ...KEY, bootstrap: BOOTSTRAP, blocks, hardState: hard(1, 0) }]);
-  const told = { fetched: 0, errors: [] as unknown[], reads: 0 };
+  const reported = { fetched: 0, errors: [] as unknown[], reads: 0 };
   const counting: LogDb = Object.create(db, {
     read: {
       value: (...args: Parameters<LogDb["read"]>) => {
-        told.reads += 1;
+        reported.reads += 1;
         return db.read(...args);
       },
     },
@@ -25,11 +25,11 @@ async function setup(blocks: readonly EntryBlock[]) {
   });
   const reader = new AsyncLogReader(counting, KEY, {
     entriesFetched: () => {
-      told.fetched += 1;
+      reported.fetched += 1;
     },
-    readFailed: (error) => told.errors.push(error),
+    readFailed: (error) => reported.errors.push(error),
   });
-  return { db, reader, told };
+  return { db, reader, reported };
 }
 
 function ranges(found: readonly EntryBlock[] | "pending" | "compacted"): unknown {
@@ -37,12 +37,12 @@ function ranges(found: readonly EntryBlock[] | "pending" | "compacted"): unknown
 }
 
 test("the first request starts one read, the next one after it gets the entries", async () => {
-  const { reader, told } = await setup([makeBlock(7, 1, 1, { count: 3 }), makeBlock(7, 4, 2, { count: 2 })]);
+  const { reader, reported } = await setup([makeBlock(7, 1, 1, { count: 3 }), makeBlock(7, 4, 2, { count: 2 })]);
   assert.equal(reader.slice(2, 5, 1_000_000), "pending");
   assert.equal(reader.slice(2, 5, 1_000_000), "pending");
-  assert.equal(told.reads, 1);
+  assert.equal(reported.reads, 1);
   await settle();
-  assert.equal(told.fetched, 1);
+  assert.equal(reported.fetched, 1);
   assert.deepEqual(ranges(reader.slice(2, 5, 1_000_000)), [
     [2, 3, 1],
     [4, 5, 2],
@@ -58,13 +58,13 @@ test("fetched entries are limited to the requested range", async () => {
 });
 
 test("entries that were rewritten after the read are not returned (P27)", async () => {
-  const { db, reader, told } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
+  const { db, reader, reported } = await setup([makeBlock(7, 1, 1, { count: 5 })]);
   reader.slice(2, 5, 1_000_000);
   await settle();
   await db.append([{ ...KEY, blocks: [makeBlock(7, 4, 3, { count: 1 })], hardState: hard(3, 3) }]);
   assert.equal(reader.slice(2, 4, 1_000_000), "pending");
   await settle();
-  assert.equal(told.fetched, 2);
+  assert.equal(reported.fetched, 2);
   assert.deepEqual(ranges(reader.slice(2, 4, 1_000_000)), [
     [2, 3, 1],
     [4, 4, 3],
@@ -83,10 +83,10 @@ test("compacted entries are reported as such, before and after a read (P29)", as
 });
 
 test("a range that disappears before it is read is requested again, without an error", async () => {
-  const { reader, told } = await setup([makeBlock(7, 1, 1, { count: 3 })]);
+  const { reader, reported } = await setup([makeBlock(7, 1, 1, { count: 3 })]);
   assert.equal(reader.slice(2, 9, 1_000_000), "pending");
   await settle();
-  assert.deepEqual([told.fetched, told.errors.length], [1, 0]);
+  assert.deepEqual([reported.fetched, reported.errors.length], [1, 0]);
   assert.equal(reader.slice(2, 3, 1_000_000), "pending");
   await settle();
   assert.deepEqual(ranges(reader.slice(2, 3, 1_000_000)), [[2, 3, 1]]);

@@ -18,7 +18,7 @@ export interface FullDiskPorts {
 export class FullDisk {
   readonly #ports: FullDiskPorts;
   readonly #gauge: Gauge;
-  #told = false;
+  #reportedFull = false;
 
   constructor(ports: FullDiskPorts) {
     this.#ports = ports;
@@ -30,8 +30,8 @@ export class FullDisk {
   check(): void {
     const { wal, logger } = this.#ports;
     const isFull = wal.refusesWrites;
-    if (isFull === this.#told) return;
-    this.#told = isFull;
+    if (isFull === this.#reportedFull) return;
+    this.#reportedFull = isFull;
     this.#gauge.set(isFull ? 1 : 0);
     if (isFull) logger.warn({ code: "DL_ERR_DISK_FULL" }, "the disk is full: writes are refused until there is room");
     else logger.info({}, "the disk has room again: writes go on");

@@ -160,7 +160,7 @@ class Sink implements StateMachine {
 }
 
 test("a log with far too many segments accepts no proposals until there is space", () => {
-  const told: boolean[] = [];
+  const reported: boolean[] = [];
   const state: { segments: number } = { segments: LIMITS.logSegmentsBusy };
   const metrics = () => ({
     appends: 0,
@@ -176,7 +176,7 @@ test("a log with far too many segments accepts no proposals until there is space
     logger: silentLogger,
     now: () => 0,
     replica: () => undefined,
-    crowded: (c) => told.push(c),
+    crowded: (c) => reported.push(c),
   });
   const look = (segments: number): void => {
     state.segments = segments;
@@ -185,11 +185,11 @@ test("a log with far too many segments accepts no proposals until there is space
   look(LIMITS.logSegmentsBusy);
   look(LIMITS.logSegmentsBusy + 1);
   look(LIMITS.logSegmentsBusy);
-  assert.deepEqual(told, [false, true, false]);
+  assert.deepEqual(reported, [false, true, false]);
 
   const queue = new WalQueue(logDb, () => undefined);
   assert.equal(queue.refusal(), undefined);
   queue.crowded = true;
-  const book = { answered: 0, size: 0 };
-  assert.equal(new Admission({ book, wal: queue, now: () => 0 }).refusal([], 0)?.code, "DL_ERR_SYSTEM_BUSY");
+  const proposals = { answered: 0, size: 0 };
+  assert.equal(new Admission({ proposals, wal: queue, now: () => 0 }).refusal([], 0)?.code, "DL_ERR_SYSTEM_BUSY");
 });

@@ -4,7 +4,7 @@ import type { Index } from "../../../shared/types/ids.js";
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { ReplicaPorts } from "../ports.js";
 
-export interface CompactionWish extends ReplicaKey {
+export interface CompactionRequest extends ReplicaKey {
   /** Index of the first entry in the log. */
   readonly first: Index;
 }
@@ -13,8 +13,8 @@ export interface CompactionWish extends ReplicaKey {
  * For a replica without entries to compact: earlier compactions may still have left unused disk space. Resolves to the
  * last index that those removed. Rejects with DL_ERR_REJECTED if there was no unused space either.
  */
-export async function returnDiskOnly({ logDb }: ReplicaPorts, wish: CompactionWish): Promise<Index> {
-  const { shardId, replicaId, first } = wish;
+export async function returnDiskOnly({ logDb }: ReplicaPorts, request: CompactionRequest): Promise<Index> {
+  const { shardId, replicaId, first } = request;
   const before = logDb.metrics().diskBytes;
   await logDb.returnDisk();
   if (logDb.metrics().diskBytes < before) return first - 1;

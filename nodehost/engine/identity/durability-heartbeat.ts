@@ -16,7 +16,7 @@ export class DurabilityHeartbeat {
   readonly #transport: Transport;
   readonly #targets = new Set<Target>();
   #stale = true;
-  #toldSequence = -1;
+  #sentSequence = -1;
   #nextMs: TimeMs = 0;
 
   constructor(logDb: LogDb, transport: Transport) {
@@ -32,10 +32,10 @@ export class DurabilityHeartbeat {
   tick(nowMs: TimeMs, replicas: Iterable<Replica>): void {
     if (nowMs < this.#nextMs) return;
     const sequence = this.#logDb.durableSequence();
-    if (sequence <= this.#toldSequence && !this.#stale) return;
+    if (sequence <= this.#sentSequence && !this.#stale) return;
     if (this.#stale) this.#collect(replicas);
     this.#stale = false;
-    this.#toldSequence = sequence;
+    this.#sentSequence = sequence;
     this.#nextMs = nowMs + LIMITS.peerBeatMs;
     for (const target of this.#targets) this.#transport.beat(target);
     this.#transport.flush();

@@ -63,7 +63,7 @@ interface Introduction {
   answers: number;
   retryAtMs: TimeMs;
   tries: number;
-  told: boolean;
+  isReported: boolean;
 }
 
 export interface IntroductionsOptions {
@@ -185,7 +185,7 @@ export class IdentityCheck {
         continue;
       }
       if (open.kind === "again" && nowMs - open.sinceMs >= open.replica.electionTimeoutMs) this.#admit(open);
-      if (open.kind !== "free" && !open.told && nowMs - open.sinceMs >= LONG_WAIT_MS) this.#tell(open);
+      if (open.kind !== "free" && !open.isReported && nowMs - open.sinceMs >= LONG_WAIT_MS) this.#tell(open);
       if (open.retryAtMs <= nowMs) this.#ask(open);
       else this.#plan(open);
     }
@@ -195,7 +195,7 @@ export class IdentityCheck {
     const nonce = 1 + Math.floor(this.#options.ports.env.random.next() * (NONCE_BOUND - 1));
     const untried = new Set(waiting.keys());
     const sinceMs = this.#now();
-    const counts = { needed: 0, answers: 0, retryAtMs: sinceMs, tries: 0, told: false };
+    const counts = { needed: 0, answers: 0, retryAtMs: sinceMs, tries: 0, isReported: false };
     const added: Introduction = { replica, kind, nonce, sinceMs, waiting, untried, ...counts };
     this.#open.set(replica.shardId, added);
     if (kind === "again") this.#asking += 1;
@@ -233,7 +233,7 @@ export class IdentityCheck {
   #plan(open: Introduction): void {
     let dueMs = open.retryAtMs;
     if (open.kind === "again") dueMs = Math.min(dueMs, open.sinceMs + open.replica.electionTimeoutMs);
-    if (open.kind !== "free" && !open.told) dueMs = Math.min(dueMs, open.sinceMs + LONG_WAIT_MS);
+    if (open.kind !== "free" && !open.isReported) dueMs = Math.min(dueMs, open.sinceMs + LONG_WAIT_MS);
     this.#dueMs = Math.min(this.#dueMs, dueMs);
   }
 
@@ -275,7 +275,7 @@ export class IdentityCheck {
   }
 
   #tell(open: Introduction): void {
-    open.told = true;
+    open.isReported = true;
     const { shardId, replicaId, hold } = open.replica;
     const todo = "start those hosts; only if this replica certainly never ran before, start it with assumeNew";
     this.#options.ports.logger.warn({ shardId, replicaId, hold, todo }, "a new replica may not take part yet");

@@ -15,7 +15,7 @@ import { type Membership, membersOf, targetOf } from "../../../shared/types/memb
 import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../../shared/types/pulse.js";
 import type { MemberHost, PeerStatus, RaftStatus } from "../../raft/types.js";
 import type { Hello, Transport } from "../../transport/port.js";
-import { HostBook, type KnownHost, type Link, NO_MEMBERS, type Rest, type WatchedReplica } from "./host-book.js";
+import { HostTable, type KnownHost, type Link, NO_MEMBERS, type Rest, type WatchedReplica } from "./host-table.js";
 import { groupOf } from "./quiesced-shards.js";
 
 const PULSES_PER_TIMEOUT = 5;
@@ -51,7 +51,7 @@ interface Wake {
  */
 export class HostWatch {
   readonly #transport: Pick<Transport, "pulse" | "hostAt">;
-  readonly #book: HostBook;
+  readonly #table: HostTable;
   readonly #received: { readonly host: KnownHost; readonly pulse: HostPulse }[] = [];
   /** Hosts that sent a digest, although this host knows of no shard that the two share. */
   readonly #strangers = new Set<HostId>();
@@ -70,7 +70,7 @@ export class HostWatch {
 
   constructor(transport: Pick<Transport, "pulse" | "hostAt">) {
     this.#transport = transport;
-    this.#book = new HostBook(
+    this.#table = new HostTable(
       (target) => transport.hostAt(target),
       (host) => this.#wakeAll(host),
       (host) => this.#wakeLeft(host),
@@ -101,18 +101,18 @@ export class HostWatch {
 
   /** Quiesces the shard of this leader if possible. Returns whether it did. */
   rest(replica: WatchedReplica, nowMs: TimeMs): boolean {
-    let told: readonly ReplicaId[] = NONE;
+    let notified: readonly ReplicaId[] = NONE;
     const hostOf = (id: ReplicaId): MemberHost => {
       const host = this.#hostOf(replica, id);
       if (host === undefined || nowMs - Math.max(host.heardMs, this.#stalledMs) >= replica.electionTimeoutMs) {
         return "silent";
       }
       if (!host.pulsing) return "heard";
-      told = appended(told, id);
+      notified = appended(notified, id);
       return "watching";
     };
     if (!replica.raft.quiesce(nowMs, hostOf)) return false;
-    replica.watched.told = told;
+    replica.watched.notified = notified;
     return true;
   }
 
@@ -129,7 +129,7 @@ export class HostWatch {
       if (host !== undefined) raft.heardAtRest(raft.leaderId, host.rightMs[groupOf(shardId)] ?? 0);
       return;
     }
-    for (const id of watched.told) {
+    for (const id of watched.notified) {
       const host = this.#hostOf(replica, id);
       if (host !== undefined) raft.heardAtRest(id, host.heardMs);
     }
@@ -144,7 +144,7 @@ export class HostWatch {
 
   #peerAtRest(replica: WatchedReplica, peer: PeerStatus): PeerStatus {
     const { watched } = replica;
-    const host = watched.told.includes(peer.replicaId) ? this.#hostOf(replica, peer.replicaId) : undefined;
+    const host = watched.notified.includes(peer.replicaId) ? this.#hostOf(replica, peer.replicaId) : undefined;
     if (watched.rest === undefined || host === undefined) return { ...peer, active: false };
     return { ...peer, lastContactMs: Math.max(peer.lastContactMs, host.heardMs), active: !host.silent };
   }
@@ -154,8 +154,8 @@ export class HostWatch {
     const wants = replica.config.quiesce;
     if (wants) this.#shortestTimeoutMs = Math.min(this.#shortestTimeoutMs, electionTimeoutMs);
     this.#longestTimeoutMs = Math.max(this.#longestTimeoutMs, electionTimeoutMs);
-    for (const target of targetsOf(membership, replicaId)) this.#book.count(target, 1, wants);
-    for (const target of targetsOf(watched.membership, replicaId)) this.#book.count(target, -1, watched.wants);
+    for (const target of targetsOf(membership, replicaId)) this.#table.count(target, 1, wants);
+    for (const target of targetsOf(watched.membership, replicaId)) this.#table.count(target, -1, watched.wants);
     watched.membership = membership;
     watched.wants = wants;
   }
@@ -178,7 +178,7 @@ export class HostWatch {
     for (const [memberId] of membersOf(watched.membership)) {
       const link = memberId === replicaId ? undefined : this.#linkOf(replica, memberId);
       if (link === undefined) continue;
-      const host = watched.told.includes(memberId) ? this.#book.bind(link) : undefined;
+      const host = watched.notified.includes(memberId) ? this.#table.bind(link) : undefined;
       if (host === undefined) {
         link.left.add(replica);
         rest.links = appended(rest.links, link);
@@ -202,39 +202,39 @@ export class HostWatch {
 
   #linkOf(replica: WatchedReplica, id: ReplicaId): Link | undefined {
     const target = targetOf(replica.raft.membership, id);
-    return target === undefined ? undefined : this.#book.link(target);
+    return target === undefined ? undefined : this.#table.link(target);
   }
 
   #hostOf(replica: WatchedReplica, id: ReplicaId): KnownHost | undefined {
     const link = this.#linkOf(replica, id);
-    return link === undefined ? undefined : this.#book.bind(link);
+    return link === undefined ? undefined : this.#table.bind(link);
   }
 
   // Hosts.
 
   /** Called when a frame or a handshake of this host arrives. */
   heard(from: Hello, nowMs: TimeMs): void {
-    this.#book.heard(from, nowMs);
+    this.#table.heard(from, nowMs);
   }
 
   /** Time of the last contact with the host of this member; -Infinity if there was none. */
   heardMs(target: Target): TimeMs {
-    const link = this.#book.link(target);
-    const host = link === undefined ? undefined : this.#book.bind(link);
+    const link = this.#table.link(target);
+    const host = link === undefined ? undefined : this.#table.bind(link);
     return host?.heardMs ?? Number.NEGATIVE_INFINITY;
   }
 
   /** Targets of members whose hosts were restarted after `sinceMs`. */
   restartedSince(sinceMs: TimeMs): Set<Target> {
-    const links = [...this.#book.links()].filter((link) => (this.#book.bind(link)?.restartedMs ?? sinceMs) > sinceMs);
+    const links = [...this.#table.links()].filter((link) => (this.#table.bind(link)?.restartedMs ?? sinceMs) > sinceMs);
     return new Set(links.map(({ target }) => target));
   }
 
   /** Accepts a pulse. It is evaluated after the turn that handles the messages which arrived before it. */
   pulse(from: Hello, pulse: HostPulse, nowMs: TimeMs): void {
-    const host = this.#book.heard(from, nowMs);
+    const host = this.#table.heard(from, nowMs);
     if (host !== undefined) this.#received.push({ host, pulse });
-    else if (pulse.kind === "digest" && !this.#book.knows(from.hostId)) this.#strangers.add(from.hostId);
+    else if (pulse.kind === "digest" && !this.#table.knows(from.hostId)) this.#strangers.add(from.hostId);
   }
 
   /**
@@ -244,7 +244,7 @@ export class HostWatch {
   tick(nowMs: TimeMs, stalled: boolean): boolean {
     const intervalMs = this.#shortestTimeoutMs / PULSES_PER_TIMEOUT;
     if (stalled) this.#stalledMs = nowMs;
-    for (const host of this.#book.hosts()) {
+    for (const host of this.#table.hosts()) {
       const sinceMs = Math.max(host.heardMs, this.#stalledMs);
       if (host.silent || nowMs - sinceMs <= this.#longestTimeoutMs + intervalMs) continue;
       host.silent = true;
@@ -254,10 +254,10 @@ export class HostWatch {
     this.#pulsedMs = nowMs;
     this.#sequence += 1;
     let sent = false;
-    for (const link of this.#book.links()) {
-      const host = this.#book.bind(link);
-      if (link.wanting === 0 || host?.told === this.#sequence) continue;
-      if (host !== undefined) host.told = this.#sequence;
+    for (const link of this.#table.links()) {
+      const host = this.#table.bind(link);
+      if (link.wanting === 0 || host?.notified === this.#sequence) continue;
+      if (host !== undefined) host.notified = this.#sequence;
       const { count, sums } = host?.led ?? { count: 0, sums: NO_SUMS };
       const digest = { kind: "digest", sequence: this.#sequence, count, sums: sums.slice() } as const;
       this.#transport.pulse(link.target, digest);

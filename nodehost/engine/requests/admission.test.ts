@@ -9,60 +9,60 @@ const WINDOW_MS = 125;
 
 /** A replica that answers `perSecond` commands per second and has `size` open ones. */
 function replica(perSecond: number, size: number) {
-  const book = { answered: 0, size: 0 };
+  const proposals = { answered: 0, size: 0 };
   let nowMs = 1_000_000;
-  const admission = new Admission({ book, wal: { refusal: () => undefined }, now: () => nowMs });
+  const admission = new Admission({ proposals, wal: { refusal: () => undefined }, now: () => nowMs });
   const turns = (forMs: number): void => {
     for (let i = 0; i < forMs; i++) turn(1, perSecond / 1000);
   };
   const turn = (tookMs: number, answered: number): void => {
     nowMs += tookMs;
-    book.answered += answered;
+    proposals.answered += answered;
     admission.look(nowMs);
   };
   const rest = (forMs: number): void => {
     nowMs += forMs;
   };
   assert.equal(admission.refusal(COMMAND, 0), undefined);
-  book.size = size;
-  return { book, turns, turn, rest, refusal: () => admission.refusal(COMMAND, 0) };
+  proposals.size = size;
+  return { proposals, turns, turn, rest, refusal: () => admission.refusal(COMMAND, 0) };
 }
 
 test("open commands are limited to twice the number answered in an eighth of a second", () => {
-  const { book, turns, refusal } = replica(40_000, 100_000);
+  const { proposals, turns, refusal } = replica(40_000, 100_000);
   assert.equal(refusal(), undefined, "nothing is known yet");
   turns(2 * WINDOW_MS);
   const busy = refusal();
   assert.deepEqual([busy?.code, busy?.outcome, busy?.retryable], ["DL_ERR_SYSTEM_BUSY", "rejected", true]);
   assert.equal(refusal(), busy, "one error for all of a window");
-  book.size = 10_000;
+  proposals.size = 10_000;
   assert.equal(refusal()?.code, "DL_ERR_SYSTEM_BUSY");
-  book.size = 9_999;
+  proposals.size = 9_999;
   assert.equal(refusal(), undefined);
 });
 
 test("a slow replica accepts a thousand; a burst is accepted whole after a pause, and before the first leader", () => {
-  const { book, turns, rest, refusal } = replica(1_000, 1_023);
+  const { proposals, turns, rest, refusal } = replica(1_000, 1_023);
   turns(2 * WINDOW_MS);
   assert.equal(refusal(), undefined);
-  book.size = 1_024;
+  proposals.size = 1_024;
   assert.equal(refusal()?.code, "DL_ERR_SYSTEM_BUSY");
   rest(1_001);
   assert.equal(refusal()?.code, "DL_ERR_SYSTEM_BUSY", "what is open is no rest");
-  book.size = 0;
+  proposals.size = 0;
   assert.equal(refusal(), undefined);
-  book.size = 50_000;
+  proposals.size = 50_000;
   assert.equal(refusal(), undefined);
 
   const waiting = replica(0, 50_000);
   waiting.turns(2 * WINDOW_MS);
   assert.equal(waiting.refusal(), undefined);
-  waiting.book.size = LIMITS.pendingRequestsMax;
+  waiting.proposals.size = LIMITS.pendingRequestsMax;
   assert.equal(waiting.refusal()?.code, "DL_ERR_SYSTEM_BUSY");
 });
 
 test("a host with long turns keeps refusing, even if some turns complete nothing", () => {
-  const { book, turns, turn, refusal } = replica(40_000, 10_000);
+  const { proposals, turns, turn, refusal } = replica(40_000, 10_000);
   turns(2 * WINDOW_MS);
   for (let i = 0; i < 40; i++) {
     assert.equal(refusal()?.code, "DL_ERR_SYSTEM_BUSY", `turn ${i}`);
@@ -70,6 +70,6 @@ test("a host with long turns keeps refusing, even if some turns complete nothing
   }
   for (let i = 0; i < 16; i++) turn(400, 0);
   assert.equal(refusal()?.code, "DL_ERR_SYSTEM_BUSY");
-  book.size = 9_999;
+  proposals.size = 9_999;
   assert.equal(refusal(), undefined);
 });

@@ -6,7 +6,7 @@ import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
 import type { WalQueue } from "../wal-queue.js";
-import type { ProposalBook } from "./pending.js";
+import type { PendingProposals } from "./pending.js";
 
 const WINDOW_MS = 125;
 /** Minimum number of turns per measurement. An overloaded host has long turns, and answers only in some of them. */
@@ -21,7 +21,7 @@ const STALE_MS = 1_000;
 const OPEN_MIN = 1024;
 
 export interface AdmissionParts {
-  readonly book: Pick<ProposalBook, "answered" | "size">;
+  readonly proposals: Pick<PendingProposals, "answered" | "size">;
   readonly wal: Pick<WalQueue, "refusal">;
   readonly now: () => TimeMs;
 }
@@ -52,7 +52,7 @@ export class Admission {
     this.#lastTurnMs = nowMs;
     const passedMs = nowMs - this.#sinceMs;
     if (passedMs < WINDOW_MS || this.#turns < WINDOW_TURNS) return;
-    const lately = ((this.#parts.book.answered - this.#answeredBefore) * WINDOW_MS) / passedMs;
+    const lately = ((this.#parts.proposals.answered - this.#answeredBefore) * WINDOW_MS) / passedMs;
     this.#begin(nowMs, lately === 0 ? this.#openMax : Math.max(OPEN_MIN, HEADROOM * lately));
   }
 
@@ -61,7 +61,7 @@ export class Admission {
     this.#busy = undefined;
     this.#sinceMs = nowMs;
     this.#turns = 0;
-    this.#answeredBefore = this.#parts.book.answered;
+    this.#answeredBefore = this.#parts.proposals.answered;
   }
 
   /**
@@ -74,11 +74,11 @@ export class Admission {
       const what = `command of ${command.length} bytes, at most ${LIMITS.commandBytesMax}`;
       return new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
     }
-    const { book, wal, now } = this.#parts;
+    const { proposals, wal, now } = this.#parts;
     const ofLog = wal.refusal();
     if (ofLog !== undefined) return ofLog;
     if (queuedBytes >= LIMITS.proposalQueueBytesMax) return new OpError("DL_ERR_SYSTEM_BUSY", "the queue is full");
-    const { size } = book;
+    const { size } = proposals;
     if (size + commands.length > LIMITS.pendingRequestsMax) {
       return new OpError("DL_ERR_SYSTEM_BUSY", `${size} requests are open`);
     }

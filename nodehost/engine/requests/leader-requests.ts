@@ -8,7 +8,7 @@ import { OpError } from "../../../shared/errors.js";
 import { LazyMap } from "../../../shared/lazy-map.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
 import type { Output, PromotionEnd, PromotionPolicy, PromotionRefusal, RaftCore } from "../../raft/types.js";
-import { notLeaderError, TransferBook } from "./leader-transfer.js";
+import { notLeaderError, PendingTransfers } from "./leader-transfer.js";
 import type { RequestCode, RequestState } from "./requests.js";
 
 interface OpenPromotion {
@@ -20,7 +20,7 @@ interface OpenPromotion {
 export class LeaderRequests {
   readonly #shardId: ShardId;
   readonly #logger: Logger;
-  readonly #transfers = new TransferBook();
+  readonly #transfers = new PendingTransfers();
   readonly #promotions = new LazyMap<ReplicaId, OpenPromotion>();
 
   constructor(shardId: ShardId, logger: Logger) {

@@ -1,4 +1,4 @@
-/** TransferBook, the choice of a transfer target, and SlowDisk, which moves leaderships away from a slow disk. */
+/** PendingTransfers, the choice of a transfer target, and SlowDisk, which moves leaderships away from a slow disk. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Logger } from "../../../shared/env/env.js";
@@ -6,7 +6,7 @@ import { OpError } from "../../../shared/errors.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { PeerStatus, RaftStatus, TransferRefusal } from "../../raft/types.js";
 import { type LedReplica, SlowDisk } from "../disk/slow-disk.js";
-import { bestTarget, TransferBook } from "./leader-transfer.js";
+import { bestTarget, PendingTransfers } from "./leader-transfer.js";
 import { RequestState } from "./requests.js";
 
 const T = 100;
@@ -146,16 +146,16 @@ test("a host that is faster in one shard counts as faster in all of them", () =>
 
 test("an aborted transfer says whether the target may still take over", () => {
   const end = (asked: boolean): RequestState => {
-    const book = new TransferBook();
+    const transfers = new PendingTransfers();
     const request = new RequestState("transfer", 1, 1_000);
-    assert.equal(book.add(request, 2), undefined);
-    const second = book.add(new RequestState("transfer", 1, 1_000), 3);
+    assert.equal(transfers.add(request, 2), undefined);
+    const second = transfers.add(new RequestState("transfer", 1, 1_000), 3);
     assert.equal(second?.code, "DL_ERR_SYSTEM_BUSY");
-    book.ended({ target: 2, outcome: "done", reason: undefined, asked, leaderId: 3, term: 9 });
+    transfers.ended({ target: 2, outcome: "done", reason: undefined, asked, leaderId: 3, term: 9 });
     assert.equal(request.settled, false, "the end of one that was begun by somebody else");
-    book.begin({ ...fakeReplica([]).raft, leaderId: 1 } as never, 0);
+    transfers.begin({ ...fakeReplica([]).raft, leaderId: 1 } as never, 0);
     assert.equal(request.handedOver, true);
-    book.ended({ target: 2, outcome: "aborted", reason: "timeout", asked, leaderId: 1, term: 2 });
+    transfers.ended({ target: 2, outcome: "aborted", reason: "timeout", asked, leaderId: 1, term: 2 });
     return request;
   };
   for (const asked of [false, true]) {

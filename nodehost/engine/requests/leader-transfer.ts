@@ -7,7 +7,7 @@ import type { RequestCode, RequestState } from "./requests.js";
 /** A voter that is at most this many entries behind the commit index can catch up during a transfer. */
 const CAUGHT_UP_ENTRIES = 1_000;
 
-export class TransferBook {
+export class PendingTransfers {
   #open: { readonly request: RequestState; readonly target: ReplicaId; begun: boolean } | undefined;
 
   get idle(): boolean {

@@ -13,7 +13,7 @@ import type { Result } from "../../rsm/state-machine.js";
 import { type RequestCode, type RequestResult, type RequestState, timeoutError } from "./requests.js";
 
 /** Open proposals by sequence. A batch has one slot per command. */
-export class ProposalBook {
+export class PendingProposals {
   #slots: (RequestState | undefined)[] = [];
   /** Position in the array of the first slot that may be open. */
   #head = 0;
@@ -171,7 +171,7 @@ interface WaitingReads extends ReadBatch {
  * Open linearizable reads. They are first queued, then requested from the core (one ReadIndex per batch), and then wait
  * until the read index is applied.
  */
-export class ReadBook {
+export class PendingReads {
   /** A batch is requested again if it has no response after this time. */
   readonly #retryMs: number;
   #earliestMs: TimeMs = Number.POSITIVE_INFINITY;

@@ -16,7 +16,7 @@ import type { ReplicaPorts } from "../ports.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 import { Admission } from "./admission.js";
 import { LeaderRequests } from "./leader-requests.js";
-import { ProposalBook, ReadBook } from "./pending.js";
+import { PendingProposals, PendingReads } from "./pending.js";
 import { formOf, ProposalQueue } from "./proposal-queue.js";
 import { ProposalTerms } from "./proposal-terms.js";
 import { LatencyProbe } from "./request-latency.js";
@@ -56,8 +56,8 @@ export const NO_REQUESTS: RequestCounts = {
 };
 
 export class RequestTracker implements RequestCounts {
-  readonly proposals: ProposalBook;
-  readonly reads: ReadBook;
+  readonly proposals: PendingProposals;
+  readonly reads: PendingReads;
   readonly queue: ProposalQueue;
   readonly leading: LeaderRequests;
   droppedProposals: number;
@@ -72,8 +72,8 @@ export class RequestTracker implements RequestCounts {
     const { nextSequence } = counts;
     this.#owner = owner;
     this.#ports = ports;
-    this.proposals = new ProposalBook(nextSequence);
-    this.reads = new ReadBook(owner.electionTimeoutMs, nextSequence);
+    this.proposals = new PendingProposals(nextSequence);
+    this.reads = new PendingReads(owner.electionTimeoutMs, nextSequence);
     this.reads.freshMs = counts.freshMs;
     this.queue = new ProposalQueue(ports.builder, formOf(owner.config));
     this.leading = new LeaderRequests(owner.shardId, ports.logger);
@@ -81,7 +81,7 @@ export class RequestTracker implements RequestCounts {
     this.droppedReads = counts.droppedReads;
     this.#probe = new LatencyProbe(ports.latency, ports.env.now);
     this.#handed = new ProposalTerms(nextSequence);
-    this.#admission = new Admission({ book: this.proposals, wal: ports.wal, now: ports.env.now });
+    this.#admission = new Admission({ proposals: this.proposals, wal: ports.wal, now: ports.env.now });
   }
 
   get nextSequence(): number {
@@ -217,7 +217,7 @@ export class RequestTracker implements RequestCounts {
  */
 function tellCommitted(
   blocks: readonly EntryBlock[],
-  proposals: ProposalBook,
+  proposals: PendingProposals,
   isOwn: (key: RequestKey) => boolean,
 ): void {
   for (const block of blocks) {

@@ -49,7 +49,7 @@ export class RequestState {
   readonly count: number;
   /** @internal Set when the request is passed to the Raft core. From then on the outcome of an abort is unknown. */
   handedOver = false;
-  /** @internal Sequence of its first command; set by ProposalBook. */
+  /** @internal Sequence of its first command; set by PendingProposals. */
   firstSequence = 0;
   /**
    * @internal An earlier attempt under the same session series ended with an unknown outcome. A refusal of this attempt

@@ -101,8 +101,8 @@ async function startShards(bench: RepairBench, { cluster, infos }: Deployment): 
   await until("all hosts are up", async () => {
     return (await control.hosts()).filter((row) => row.state === "up").length === hosts;
   });
-  const wish = { key: "bench", app: "kv", voters: VOTERS, count };
-  const shardIds = await until("shards are created", () => control.createShards(wish));
+  const request = { key: "bench", app: "kv", voters: VOTERS, count };
+  const shardIds = await until("shards are created", () => control.createShards(request));
   const placed = await until("all at strength", async () => atStrength(shardIds, await infos()));
   return placed.map((voters, i) => ({ shardId: shardIds[i] ?? 0, addresses: leaderFirst(voters) }));
 }

@@ -25,7 +25,7 @@ import { restIsEarned } from "./r21.js";
 import { promotionsAreEarned } from "./r22.js";
 import { memoryIsBounded } from "./r23.js";
 import { leasesExclude } from "./r24.js";
-import { lowerTermsAreTold } from "./r25.js";
+import { lowerTermsAreAnswered } from "./r25.js";
 import { lateCampaignsAreRepeated } from "./r26.js";
 import { refusalsReachOwners } from "./r27.js";
 import { candidatesAskForCommits } from "./r28.js";
@@ -60,7 +60,7 @@ export function createInvariants(world: World): readonly Invariant[] {
     promotionsAreEarned,
     memoryIsBounded,
     leasesExclude,
-    lowerTermsAreTold,
+    lowerTermsAreAnswered,
     lateCampaignsAreRepeated,
     refusalsReachOwners,
     candidatesAskForCommits,

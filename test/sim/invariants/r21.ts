@@ -27,7 +27,7 @@ interface Life {
 export function restIsEarned(world: World): Invariant {
   const lives = new Map<ReplicaId, Life>();
   /** Term and index of every Quiesce ever sent, by receiver. */
-  const told = new Set<string>();
+  const notified = new Set<string>();
   const lifeOf = (node: SimNode): Life => {
     let life = lives.get(node.id);
     if (life === undefined) {
@@ -45,7 +45,7 @@ export function restIsEarned(world: World): Invariant {
     onSend(node, message) {
       const isContact = message.type === MessageType.Heartbeat || message.type === MessageType.Replicate;
       if (isContact) lives.get(node.id)?.waiting.delete(message.to);
-      if (message.type === MessageType.Quiesce) told.add(`${message.to} ${message.term} ${message.index}`);
+      if (message.type === MessageType.Quiesce) notified.add(`${message.to} ${message.term} ${message.index}`);
     },
     afterInput(node) {
       const { core } = node;
@@ -55,7 +55,7 @@ export function restIsEarned(world: World): Invariant {
       life.resting = core.quiesced;
       if (core.quiesced) {
         if (!rested && core.role === "leader") mayLead(world, node);
-        else if (!rested) mayFollow(node, told);
+        else if (!rested) mayFollow(node, notified);
         const change = rested ? undefined : unappliedChange(world, node);
         if (change !== undefined)
           throw new Violation("R21", `node ${node.id} rests with the change ${change} unapplied`);
@@ -63,7 +63,7 @@ export function restIsEarned(world: World): Invariant {
       } else if (rested) {
         hasTime(node);
         if (core.role === "leader") {
-          const waiting = new Set(node.pulse.told);
+          const waiting = new Set(node.pulse.notified);
           Object.assign(life, { wokeMs: node.clock(), wokeTerm: core.term, waiting, overdue: false });
         }
       }
@@ -97,15 +97,15 @@ function mayLead(world: World, node: SimNode): void {
   const { core, view, disk } = node;
   if (core === undefined) return;
   const who = `leader ${node.id} rests`;
-  const { told } = node.pulse;
+  const { notified } = node.pulse;
   const { voters, witnesses } = core.membership;
   const counting = [...voters.keys(), ...witnesses.keys()];
-  const resting = counting.filter((id) => id === node.id || told.has(id));
+  const resting = counting.filter((id) => id === node.id || notified.has(id));
   if (resting.length * 2 <= counting.length) throw new Violation("R21", `${who} without a quorum`);
   if (core.commit !== view.last || disk.log.last !== view.last) {
     throw new Violation("R21", `${who} with commit ${core.commit}, durable ${disk.log.last} of ${view.last}`);
   }
-  for (const id of told) {
+  for (const id of notified) {
     const other = world.node(id)?.disk;
     if (other === undefined || roleOf(core.membership, id) === undefined) continue;
     if (other.hardState.term > core.term) continue;
@@ -115,10 +115,10 @@ function mayLead(world: World, node: SimNode): void {
   }
 }
 
-function mayFollow(node: SimNode, told: ReadonlySet<string>): void {
+function mayFollow(node: SimNode, notified: ReadonlySet<string>): void {
   const { core } = node;
   if (core === undefined) return;
-  if (told.has(`${node.id} ${core.term} ${core.last}`)) return;
+  if (notified.has(`${node.id} ${core.term} ${core.last}`)) return;
   throw new Violation("R21", `node ${node.id} rests in term ${core.term} at ${core.last}, which nobody told it`);
 }
 

@@ -9,7 +9,7 @@ import { type Invariant, type SimNode, Violation, type World } from "../model.js
 /** Messages whose answer contains the receiver's term. */
 const ANSWERED: readonly number[] = [MessageType.Vote, MessageType.PreVote, MessageType.Heartbeat];
 
-export function lowerTermsAreTold(_world: World): Invariant {
+export function lowerTermsAreAnswered(_world: World): Invariant {
   /** The highest term in which each node sent a message since its start. */
   const spokenIn = new Map<number, number>();
   /** Nodes that each node still has to answer. */

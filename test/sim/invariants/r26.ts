@@ -9,18 +9,18 @@ import { protocolConfig } from "../options-protocol.js";
 
 export function lateCampaignsAreRepeated(world: World): Invariant {
   /** The node that is just learning of a newer term. */
-  let told: { readonly node: SimNode; readonly term: number } | undefined;
+  let notified: { readonly node: SimNode; readonly term: number } | undefined;
   return {
     id: "R26",
     text: "whose campaign was late asks again within two heartbeats",
     onDeliver(node, message) {
-      told = isNewsOfTerm(node, message) ? { node, term: message.term } : undefined;
+      notified = isNewsOfTerm(node, message) ? { node, term: message.term } : undefined;
     },
     afterInput(node) {
       const { core } = node;
-      if (told?.node !== node || core === undefined) return;
-      const { term } = told;
-      told = undefined;
+      if (notified?.node !== node || core === undefined) return;
+      const { term } = notified;
+      notified = undefined;
       // The node ignored the message, for example because its sender is removed.
       if (core.term !== term || !protocolConfig(world.options, node.id).preVote) return;
       world.ledger.faults.add("lateCampaigns");

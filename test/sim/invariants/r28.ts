@@ -40,9 +40,10 @@ export function candidatesAskForCommits(world: World): Invariant {
       if (message.type === MessageType.CommitNews) owed.get(node.id)?.delete(message.to);
     },
     afterOutput(node) {
-      const [untold] = owed.get(node.id) ?? [];
+      const [unnotified] = owed.get(node.id) ?? [];
       owed.delete(node.id);
-      if (untold !== undefined) throw new Violation("R28", `node ${node.id} asks for votes and not ${untold} for more`);
+      if (unnotified !== undefined)
+        throw new Violation("R28", `node ${node.id} asks for votes and not ${unnotified} for more`);
     },
   };
 }

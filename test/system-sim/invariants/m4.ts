@@ -12,7 +12,7 @@ import type { Invariant, Sight } from "./invariant.js";
 
 export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
   /** By shard: each specified number of voters, and the last time it was specified. */
-  const wishes = new Map<ShardId, Map<number, number>>();
+  const requests = new Map<ShardId, Map<number, number>>();
   /** Time at which each replica became a member. Ids are never reused. */
   const memberSinceMs = new Map<ReplicaId, TimeMs>();
   const hasData = (shardId: ShardId, replicaId: ReplicaId, number: number): boolean => {
@@ -24,8 +24,8 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
   const note = (): void => {
     for (const master of system.masters.values()) {
       for (const { shardId, spec } of master.store.view().shards.values()) {
-        const wish = wishes.get(shardId) ?? new Map<number, number>();
-        wishes.set(shardId, wish.set(spec.voters, system.world.nowMs));
+        const asked = requests.get(shardId) ?? new Map<number, number>();
+        requests.set(shardId, asked.set(spec.voters, system.world.nowMs));
       }
     }
   };
@@ -35,7 +35,7 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
    */
   const wanted = (shardId: ShardId, operation: Operation | undefined): number => {
     const sinceMs = (operation?.createdAtMs ?? system.world.nowMs) - system.timing.downMs;
-    const lately = [...(wishes.get(shardId) ?? [])].filter(([, untilMs]) => untilMs >= sinceMs);
+    const lately = [...(requests.get(shardId) ?? [])].filter(([, untilMs]) => untilMs >= sinceMs);
     return Math.min(...lately.map(([voters]) => voters));
   };
   return {

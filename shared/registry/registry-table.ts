@@ -17,7 +17,7 @@ export interface KnownLeader {
 
 const NOBODY: KnownLeader = { replicaId: 0, term: 0 };
 
-export class RegistryBook {
+export class RegistryTable {
   readonly #hosts = new Map<HostId, RegistryHost>();
   readonly #shards = new Map<ShardId, RegistryShard>();
   /** Leaders reported by replicas, also of shards that are not in the registry yet. */
@@ -135,8 +135,8 @@ export class RegistryBook {
     for (const shard of shards) this.#putShard(shard);
   }
 
-  #putShard(told: RegistryShard): void {
-    const { shardId, leaderReplicaId, leaderTerm, replicas } = told;
+  #putShard(reported: RegistryShard): void {
+    const { shardId, leaderReplicaId, leaderTerm, replicas } = reported;
     const known = this.#shards.get(shardId);
     const candidates: readonly KnownLeader[] = [
       { replicaId: leaderReplicaId, term: leaderTerm },
@@ -145,8 +145,8 @@ export class RegistryBook {
     ];
     const members = candidates.filter(({ replicaId }) => replicas.some((replica) => replica.replicaId === replicaId));
     const leader = members.reduce((best, next) => (next.term > best.term ? next : best), NOBODY);
-    const isAsTold = leader.replicaId === leaderReplicaId && leader.term === leaderTerm;
-    const shard = isAsTold ? told : { ...told, leaderReplicaId: leader.replicaId, leaderTerm: leader.term };
+    const isAsReported = leader.replicaId === leaderReplicaId && leader.term === leaderTerm;
+    const shard = isAsReported ? reported : { ...reported, leaderReplicaId: leader.replicaId, leaderTerm: leader.term };
     if (isSame(known, shard)) return;
     // Share one string per host id instead of one per replica, which would be most of the memory of a large registry.
     const idOf = (hostId: HostId): HostId => this.#hosts.get(hostId)?.hostId ?? hostId;

@@ -3,7 +3,7 @@ import type { Mutant } from "./mutant.js";
 
 const TESTS = ["nodehost/engine/requests/pending.test.ts", "nodehost/engine/requests/requests.test.ts"];
 
-export const BOOKS: readonly Mutant[] = [
+export const PENDING: readonly Mutant[] = [
   {
     id: "sequences-begin-again",
     file: "nodehost/engine/requests/request-sequences.ts",

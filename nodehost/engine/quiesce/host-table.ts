@@ -41,7 +41,7 @@ export class Watched {
   /** The configuration of the replica allows quiescence. */
   wants = false;
   /** Members to which this leader sent Quiesce when it last quiesced. */
-  told: readonly ReplicaId[] = NONE;
+  notified: readonly ReplicaId[] = NONE;
   /** Set while the rows contain this replica as quiesced. */
   rest: Rest | undefined;
   /** The replica is in the queue of wakes. */
@@ -71,7 +71,7 @@ export class KnownHost {
   pulsing = false;
   silent = false;
   /** Sequence of the last digest that was sent to this host. */
-  told = 0;
+  notified = 0;
   /** Quiesced shards led here with a member on that host, and quiesced shards led there with a member here. */
   readonly led = new RestRows<WatchedReplica>();
   readonly followed = new RestRows<WatchedReplica>();
@@ -93,7 +93,7 @@ export class KnownHost {
 }
 
 /** A member's target is a host id or an address, so several targets can be the same host. */
-export class HostBook {
+export class HostTable {
   readonly #links = new Map<Target, Link>();
   readonly #hosts = new Map<HostId, KnownHost>();
   readonly #hostAt: (target: Target) => HostId | undefined;

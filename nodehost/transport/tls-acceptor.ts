@@ -13,7 +13,7 @@ import { SPEAKS_NO_TLS, TLS_HANDSHAKE, type TransportTls } from "./tls-link.js";
 /** Takes an accepted socket. If `refusal` is set, the peer only gets this error. */
 export type Enter = (socket: Socket, refusal: OpError | undefined) => void;
 
-export class TlsDoor {
+export class TlsAcceptor {
   readonly #core: TransportCore;
   readonly #enter: Enter;
   readonly #server: Server;
