@@ -12,7 +12,6 @@ import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { LogDb, LogUpdate, ReplicaKey } from "../logdb/port.js";
 import type { HasRoom } from "../logdb/types.js";
 
-/** Options of one update. */
 export interface AppendOptions {
   /** Called instead of `durable` if the append failed for good, or if `refuseWhenFull` applies. */
   readonly failed?: (error: unknown) => void;
@@ -323,7 +322,7 @@ export class WalQueue {
   }
 }
 
-/** True if the update must not wait for a full disk. Its callers are notified then. */
+/** Returns true if a caller set `refuseWhenFull`, after failing all callers of the update with DL_ERR_DISK_FULL. */
 function refused({ asked }: Waiting): boolean {
   if (!asked.some((a) => a.options.refuseWhenFull === true)) return false;
   for (const { options } of asked) options.failed?.(new OpError("DL_ERR_DISK_FULL"));

@@ -13,7 +13,7 @@ const CLOSE_MS = 60_000;
 /** Timers of the environment do not keep the process alive, so this one does while no instance runs. */
 const KEEP_ALIVE_MS = 2 ** 30;
 
-/** Options of `startInstances`. */
+/** The module that `startInstances` runs, and in how many processes. */
 export interface InstancesOptions {
   /**
    * Module of the application. Each process loads it and calls its export `start` with an `Instance`. The function

@@ -35,7 +35,7 @@ export class BlockList {
   push(block: EntryBlock): void {
     const newest = this.newest;
     assert(newest === undefined || newest.last + 1 === block.first, "blocks of the log are contiguous");
-    // The first `push` would reserve seventeen slots.
+    // An array literal saves memory: on the first `push`, V8 would reserve 17 slots.
     if (this.#blocks.length === 0) this.#blocks = [block];
     else this.#blocks.push(block);
   }
@@ -72,7 +72,7 @@ export class BlockList {
     }
   }
 
-  /** Position of the block that contains `index`. One must. */
+  /** Position of the block that contains `index`, which must be in the list. */
   find(index: Index): number {
     const blocks = this.#blocks;
     let low = this.#head;

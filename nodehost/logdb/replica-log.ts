@@ -68,7 +68,7 @@ export class ReplicaLog<R extends LogRange> {
   /** Adds the next block, after removing all entries from its first index on. */
   append(range: R): void {
     if (range.first <= this.#last) this.truncate(range.first);
-    // The logs of idle replicas often have only their first two blocks.
+    // `appended` reserves no spare slots, which saves memory: idle replicas often have only two blocks.
     if (this.#ranges.length < 2) this.#ranges = appended(this.#ranges, range);
     else this.#ranges.push(range);
     this.#last = range.last;

@@ -377,7 +377,7 @@ export class WalLog implements WalLogDb {
       try {
         await this.#start.segments.commit(this.#takeRows());
       } catch (error) {
-        // The log's frames contain the same information.
+        // A full disk is harmless here: recovery finds the same information in the log's frames.
         if (isOpError(error)) this.#env.logger.warn({ error: errorText(error) }, "no room for rows at close");
         else this.#fail(error);
       }

@@ -179,7 +179,8 @@ async function recover(opening: Opening, rows: ReadonlyMap<string, Uint8Array>):
   merge.finish();
   await makeTrue(opening, found);
   const incomplete = merge.incomplete ?? textOf(rows.get(INCOMPLETE_ROW));
-  // Must precede the new segment, whose checkpoint declares all replicas known: the next start would believe it.
+  // Commit this row before a new segment begins: its checkpoint frame claims to list all replicas, so without the row
+  // the next start would take the log for complete.
   if (incomplete !== undefined && !rows.has(INCOMPLETE_ROW)) {
     await segments.commit([{ key: INCOMPLETE_ROW, value: new TextEncoder().encode(incomplete) }]);
   }

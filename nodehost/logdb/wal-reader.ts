@@ -39,7 +39,7 @@ export async function readBlocks(
     ranges.push(range);
     bytes += range.length;
   }
-  // Fix the clips before the read: a truncation meanwhile must not change the requested range.
+  // Copy the bounds before the read, because a concurrent truncation clips the ranges in place.
   const clips = ranges.map((range) => ({
     first: Math.max(range.first, wanted.first),
     last: Math.min(range.last, wanted.last),

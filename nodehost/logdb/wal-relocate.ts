@@ -156,7 +156,7 @@ export class Relocator {
     return false;
   }
 
-  /** Records which segments changed. All of them, because the segments shrink at the same time. */
+  /** Records when the live bytes of each segment last changed. Covers all segments, because they shrink together. */
   #look(): void {
     const { env, used } = this.#ports;
     const nowMs = env.now();

@@ -50,7 +50,7 @@ interface Gap {
   readonly where: string;
   /** Damaged frames in it that still have a readable header, by sequence. */
   readonly named: Map<number, { readonly kind: FrameKind; readonly toc: readonly TocEntry[] | undefined }>;
-  /** Data is lost, whatever follows. */
+  /** A segment is missing or short, or the log ends below its floor, so the gap cannot be a torn write. */
   certain: boolean;
   remains: { readonly segment: Segment; readonly at: number }[];
 }

@@ -20,7 +20,10 @@ const RESERVE_BYTES_MAX = 256 * 1024;
 const SEAL_BYTES = frameLayout(0, 0).totalBytes;
 const FRAME_BYTES_MAX = 1024 * 1024 * 1024;
 const PREPARE_RETRY_MS = 1000;
-/** Part of the last segment that a full disk has space for. It is kept for terms, votes and entries in flight. */
+/**
+ * Fraction of the current segment that is reserved for terms, votes and entries in flight while the disk has no space
+ * for the next segment.
+ */
 const KEPT_PART = 1 / 4;
 const KEPT_BYTES_MAX = 4 * 1024 * 1024;
 

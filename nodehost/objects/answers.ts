@@ -16,7 +16,7 @@ const ANSWER_BYTES = 200;
 
 interface Client {
   confirmed: number;
-  /** Latest time of all calls of this client. Until then `confirmed` is needed to refuse late attempts. */
+  /** Highest `latestMs` of this client's calls. Until that time `confirmed` is needed to refuse late attempts. */
   latestMs: number;
   /** By rising number. Most calls come in this order, which makes an array cheaper than a map. */
   answers: AnsweredCall[];
@@ -91,7 +91,7 @@ export class Answers {
     }
   }
 
-  /** Sets the time of a restored state. It removes nothing, because the other replicas do not either. */
+  /** Sets the time of a restored state. Expired answers stay, so that the state equals that of other replicas. */
   startAt(timeMs: number): void {
     this.#timeMs = timeMs;
   }

@@ -36,7 +36,7 @@ export interface CommandContext<State> extends QueryContext<State> {
 type Method<Context> = (context: Context, ...args: never[]) => unknown;
 type Methods<Context> = Readonly<Record<string, Method<Context>>>;
 
-/** Commands and queries run at once, so a method that returns a promise does not compile. */
+/** Commands and queries run synchronously, so a method that returns a promise does not compile. */
 type Synchronous<M> = {
   readonly [K in keyof M]: M[K] extends (...args: never[]) => never
     ? M[K]

@@ -97,7 +97,6 @@ function structuredCloneOf(value: Item): Item {
   return JSON.parse(JSON.stringify(value));
 }
 
-/** Like a command, so that the type of the state is known. */
 function run(state: Tree, steps: readonly [string, number][]): void {
   for (const [name, n] of steps) STEPS[name]?.(state as State, n);
 }

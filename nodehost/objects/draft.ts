@@ -210,7 +210,7 @@ class Part implements ProxyHandler<Tree> {
   readonly proxy: Tree;
   /** Made before the first change. Its untouched values are those of `original`. */
   copy: Tree | undefined;
-  /** Keys of values that the command may have changed within. */
+  /** Keys whose values the command has read, and so may have modified in place. */
   read: Set<string> | undefined;
   readonly #draft: Draft;
 
@@ -239,7 +239,7 @@ class Part implements ProxyHandler<Tree> {
     return this.#draft.shown(value);
   }
 
-  /** Moves elements without looking at each of them: queues in a state may be long. */
+  /** Fast `shift`, `unshift` and `splice`, which bypass the proxy's traps: a queue in a state may be long. */
   #quick(key: string | symbol): unknown {
     const shown = (value: unknown): unknown =>
       typeof value === "object" && value !== null ? this.#draft.shown(value) : value;

@@ -24,9 +24,12 @@ import { ALARM, type Task } from "./tasks.js";
 const TURN_MS = 5;
 /** An entry is proposed when its outcomes reach this size. */
 const ENTRY_BYTES = 256 * 1024;
-/** Commands of one object in an entry. */
+/** Maximum number of commands of one object in one entry. */
 const CALLS_MAX = 512;
-/** An outcome that never fits points to an error; normally the second attempt does. */
+/**
+ * Maximum runs of a command whose outcome the state machine rejects as stale. The second run normally succeeds, so
+ * reaching this limit points to a bug.
+ */
 const RUNS_MAX = 20;
 const CLIENT_CHARS_MAX = 64;
 const SWEEP_MS = 100;
@@ -47,7 +50,7 @@ interface Pending {
   readonly deadlineMs: number;
   readonly resolve: (answer: ObjectAnswer) => void;
   readonly reject: (error: OpError) => void;
-  /** False from its answer on, or when its caller has given up. */
+  /** False once it is settled: answered, failed, canceled or timed out. */
   open: boolean;
   /** Set while its outcome is proposed. */
   answer: Answer | undefined;
@@ -104,16 +107,17 @@ export class Executor {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId}`);
     }
     if (this.#replica.machine.answers.bytes > LIMITS.objectAnswersBytesMax) {
-      // Answers expire by the time of the entries, and commands bring no more of these.
+      // Stored answers expire only when an entry advances the shard's time. Commands are refused here, so propose an
+      // empty entry.
       if (this.#proposed.size === 0) this.#propose([], now);
       throw new OpError("DL_ERR_SYSTEM_BUSY", `clients have not confirmed enough answers of shard ${shardId}`);
     }
     return this.#enqueue(this.#queueOf(call), { call, id, method }, this.#replica.env.now() + timeoutMs, signal);
   }
 
-  /** Settles when none of the tasks waits here any more. Rejects if the outcome of one may not be applied. */
+  /** Settles when all tasks have settled. Rejects if the outcome of any task may not have been applied. */
   async runTasks(tasks: readonly Task[]): Promise<void> {
-    // With one deadline for all, no message outlives one that was before it.
+    // All tasks share one deadline, so that a message cannot run after an earlier one has timed out.
     const deadlineMs = this.#replica.env.now() + OWN_REQUEST.timeoutMs;
     const results = await Promise.allSettled(tasks.map((task) => this.#enqueue(this.#queueOf(task), task, deadlineMs)));
     for (const result of results) if (result.status === "rejected") throw result.reason;
@@ -268,7 +272,7 @@ export class Executor {
     const definition = run.machine.definitions.get(task.type);
     const method = definition && this.#application.methods(definition).get(task.name);
     if (method === undefined) return failure(`the module has no ${task.type}.${task.name || "alarm"}`);
-    // Unlike a call, a task is in the log, and would end the host after each restart.
+    // A task is in the log, unlike a call, so a method that hangs would kill the host again after each restart.
     if (this.#application.hasHung(method)) {
       return failure(`${method.what} did not return and ended this host: correct it and restart the host`);
     }
@@ -311,7 +315,7 @@ export class Executor {
     this.#replica.env.logger.warn(fields, `an alarm or message ${what}`);
   }
 
-  /** The commands run again, before those that came later. */
+  /** Requeues the commands of a stale outcome ahead of later ones, or fails them after `RUNS_MAX` runs. */
   #again(group: Group): void {
     const { calls, queue } = group;
     for (const pending of calls) pending.answer = undefined;
@@ -341,7 +345,7 @@ export class Executor {
     if (open) this.#settle(pending, new OpError(code, "call" in work ? work.method.what : work.type, { outcome }));
   }
 
-  /** Commands without an answer. */
+  /** Commands and tasks that are queued or proposed. Some may be settled already. */
   *#open(): Iterable<Pending> {
     for (const { waiting } of this.#ready) yield* waiting;
     for (const groups of this.#proposed) for (const { calls, queue } of groups) yield* [...calls, ...queue.waiting];

@@ -54,7 +54,7 @@ function watchOf(query: Message, transport: HandleTransport): ObjectWatch<unknow
   const answers = read();
   const watch: ObjectWatch<unknown> = {
     next: () => answers.next(),
-    // A generator that waits for a change would only return after it.
+    // Abort first: a generator that waits for a change would not handle `return` until that change arrives.
     return: () => {
       left.abort();
       return answers.return(undefined);

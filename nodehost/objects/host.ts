@@ -16,13 +16,13 @@ import type { ObjectPeers, ReplicaPort } from "./replica-port.js";
 import { Application } from "./run.js";
 import { Watchdog } from "./watchdog.js";
 
-/** Options of `objectApp`. */
+/** Replaces the scheduling of an `objectApp` in simulations. */
 export interface ObjectAppOptions {
   /** Resolves after one turn of the event loop. For simulated time. */
   readonly giveWay?: () => Promise<void>;
 }
 
-/** Options of `objectCalls`. */
+/** Error reporting, command time limit and message routing for all objects of a host. */
 export interface ObjectCallsOptions {
   /** Tells callers the text of the application's exceptions. For development. Default false. */
   readonly showErrors?: boolean;

@@ -38,7 +38,7 @@ function tagOf(value: Plain): string | undefined {
 }
 
 function revive(json: unknown, depth: number): unknown {
-  // A line of an export has the state one level down.
+  // One extra level, because a line of an export wraps the state in a record.
   if (depth > DEPTH_MAX + 1) throw new Error(`it is nested deeper than ${DEPTH_MAX} levels`);
   const inner = (item: unknown): unknown => revive(item, depth + 1);
   if (Array.isArray(json)) return json.map(inner);

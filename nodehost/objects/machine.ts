@@ -38,7 +38,7 @@ const ALL_APPLIED: Result = { value: 0 };
 export const OUTCOMES_MAX = 255;
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
-/** Follows a machine from its own host. The calls come while an entry is applied, so they only take note. */
+/** Observes the local state machine. Its methods run while an entry is applied, so they must only record work. */
 export interface MachineListener {
   onTask(task: Task): void;
   onSent(message: SentMessage): void;
@@ -199,7 +199,7 @@ export class ObjectMachine implements ConcurrentStateMachine {
       this.#written.set(type, version);
       this.listener?.onVersions();
     }
-    // Texts that are in memory already are used again.
+    // Reuse the existing strings for type and key, to save memory.
     const names = before ?? { type: this.#shared(type), key };
     return { type: names.type, key: names.key, state, revision: this.#index, version, size, hash: undefined };
   }

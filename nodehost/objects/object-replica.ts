@@ -59,7 +59,7 @@ export class ObjectReplica {
     this.review();
   }
 
-  /** Looks for work. Call it after each change of the leader. */
+  /** Decides again whether this replica runs the commands. Call it after each change of the leader. */
   review(): void {
     this.#role.review();
   }
@@ -138,7 +138,7 @@ export class ObjectReplica {
     const stored = machine.find(call.type, call.key);
     const subject = { machine, now: shardTime(this.#replica), state: () => stateOf(stored, method.definition) };
     const refusal = tooNew(stored, method.definition);
-    // With this code the client asks the other replicas.
+    // DL_ERR_VERSION makes the client try the other replicas.
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
     const result = resultOf(this.#application.run(method, call, subject).answer, machine.index);
     if (result instanceof OpError) throw result;

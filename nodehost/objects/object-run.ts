@@ -124,7 +124,7 @@ export class ObjectRun implements Subject {
     const isNew =
       this.#effect === EffectKind.None ? this.#state !== this.stored?.state : this.#effect === EffectKind.Removed;
     let size = this.#size + (changes?.length ?? 0);
-    // The sum never shrinks, so it is measured when it reaches the limit.
+    // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
       size = encodeValue(changes === undefined ? this.#state : applyChanges(this.#state, changes), "state").length;
     }

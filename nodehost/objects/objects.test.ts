@@ -91,7 +91,7 @@ test("whatever an application throws fails its own call only", async () => {
       fail(_, index: number) {
         throw thrown[index];
       },
-      // A program in JavaScript may do that.
+      // Without type checks, a JavaScript program can pass a code that is not a string.
       refuse: () => Promise.reject(new Refusal(5 as unknown as string)) as unknown as number,
       count: ({ state }) => ++state.n,
     },

@@ -70,7 +70,7 @@ export interface ObjectListing {
 /** Marks the state machine of an object shard, for code that does not load objects. */
 export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 
-/** Options of a watch that arrives as bytes. */
+/** Position and caller for `ObjectCalls.watch`, besides its time limit and cancellation. */
 export interface ObjectWatchOptions extends CallOptions {
   /** Index of the last answer that the reader has seen. */
   readonly after?: Index;

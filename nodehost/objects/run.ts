@@ -251,7 +251,7 @@ function encoded(value: unknown, what: string, writer: ValueWriter): Uint8Array 
   throw new Mistake(`${what} has ${bytes.length} bytes, at most ${LIMITS.objectCallBytesMax}`);
 }
 
-/** An application may throw values that have no text. */
+/** `String` throws for some values that an application may throw, such as objects without a prototype. */
 function textOf(thrown: unknown): string {
   try {
     return String(thrown);
@@ -260,7 +260,7 @@ function textOf(thrown: unknown): string {
   }
 }
 
-/** Says so if a newer version wrote the state: older code never runs on it. */
+/** Returns an error text if a newer version wrote the state, because older code must never run on it. */
 export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefinition): string | undefined {
   if (stored === undefined || stored.version <= version) return undefined;
   return `version ${stored.version} wrote ${name} ${JSON.stringify(stored.key)}, and this host has version ${version}`;

@@ -13,7 +13,10 @@ import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import { WorkerLoop } from "./worker-loop.js";
 
 const ROUND_MS = 1_000;
-/** Rounds are counted instead of time, so that a pause of the leader or a lost quorum ends no rollback. */
+/**
+ * Rounds without an announcement after which the leader drops a replica's versions. Counting rounds instead of time
+ * keeps a stalled leader or a lost quorum from ending the chance to roll back.
+ */
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
 
@@ -126,7 +129,10 @@ export class RunnerRole {
   }
 }
 
-/** True if code with versions `a` runs commands rather than code with `b`: it knows all states, and is the older. */
+/**
+ * True if code with versions `a` takes precedence over code with `b` as the runner: `a` can read all written states,
+ * and `b` either cannot or is newer.
+ */
 function goesFirst(a: Versions, b: Versions, written: Versions): boolean {
   return !hasLower(a, written) && (hasLower(b, written) || (hasLower(a, b) && !hasLower(b, a)));
 }

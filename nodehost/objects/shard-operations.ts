@@ -103,7 +103,7 @@ async function resultOf(replica: ReplicaPort, name: string, argument: unknown, o
   return records.length - (await commit(replica, encodeEntry(0, outcomes), options.timeoutMs)).value;
 }
 
-/** Stores messages of another shard, or of this one. It may be repeated. */
+/** Stores messages of another shard, or of this one. Idempotent. */
 export async function deliver(replica: ReplicaPort, entry: Uint8Array): Promise<void> {
   if (readKind(new ValueReader(entry)) !== EntryKind.Messages) throw invalid("the delivery holds no messages");
   if (replica.machine.tasks.messageBytes > LIMITS.objectMessagesBytesMax) {

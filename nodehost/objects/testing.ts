@@ -59,7 +59,9 @@ export class TestObjects {
     } while (this.#nowMs < endMs);
   }
 
-  /** One object, as a client with the name `caller` has it. Exceptions of commands reject with their text. */
+  /**
+   * Returns the handle of one object, whose calls are made as `caller`. Exceptions of commands reject with their text.
+   */
   object<Definition extends ObjectDefinition>(
     definition: Definition,
     key: string,

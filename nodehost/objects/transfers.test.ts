@@ -18,7 +18,7 @@ import { decodeWatchAnswer, encodeWatchQuery } from "./watch-codec.js";
 
 const START = 100;
 const ACCOUNTS = Array.from({ length: 100 }, (_, i) => `${i}`);
-/** Half of the transfers use these, so that commands meet. */
+/** Half of the transfers use these accounts, so that commands contend for the same objects. */
 const BUSY = ["0", "4", "5"];
 
 interface Change {
@@ -49,7 +49,7 @@ const Account = defineObject("account", {
       wakeAt(state.dueMs);
     },
   },
-  // It changes nothing, so the revision does not keep it from counting twice.
+  // The alarm leaves the state unchanged, so the revision check cannot be what prevents a second run.
   alarm({ state, key, now, send }) {
     send(Account, "bell", "deposit", now < state.dueMs ? `${key}, early` : key, key, 0);
   },

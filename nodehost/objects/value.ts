@@ -29,7 +29,7 @@ const Tag = {
   Set: 15,
 } as const;
 
-/** Also ends the search in a value that contains itself. */
+/** Maximum nesting of a value. It also stops the encoding of a cyclic value. */
 export const DEPTH_MAX = 100;
 /** Up to these lengths a loop is faster than a call into the runtime. */
 const SHORT_TEXT = 24;
@@ -118,7 +118,7 @@ export class ValueWriter {
     this.#bytes.writeUInt32LE(this.#length - start, start - 4);
   }
 
-  /** Begins with the parts of an object or array. */
+  /** Enters an object or array. Throws if it is nested deeper than `DEPTH_MAX`. */
   enter(): void {
     if (this.#depth === DEPTH_MAX) throw this.#refusal(`is nested deeper than ${DEPTH_MAX} levels, or in itself`);
     this.#depth += 1;

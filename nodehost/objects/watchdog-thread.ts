@@ -3,7 +3,7 @@ import { writeFileSync, writeSync } from "node:fs";
 import { workerData } from "node:worker_threads";
 import { Shared, type WatchdogData } from "./watchdog.js";
 
-/** Looks per time limit. A process that was suspended for long has missed looks, and is not taken to hang. */
+/** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
 const LOOKS = 10;
 const STDERR = 2;
 

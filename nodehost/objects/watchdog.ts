@@ -17,7 +17,7 @@ export interface WatchdogData {
   readonly memory: SharedArrayBuffer;
   readonly limitMs: number;
   readonly file: string;
-  /** Names that the file had at the start. They are written again, or two commands would take turns. */
+  /** Names in the file at the start. They are written again, or two hanging commands would kill the host in turn. */
   readonly hung: readonly string[];
 }
 
@@ -64,7 +64,7 @@ export class Watchdog {
     this.#worker ??= this.#start();
     const bytes = Buffer.from(what).subarray(0, NAME_BYTES_MAX);
     const at = this.#end;
-    // Thousands of commands share the last name that fits.
+    // The shared memory is full, which takes thousands of names. Report further commands under the last name.
     if (at + 1 + bytes.length > MEMORY_BYTES) return [...this.#names.values()].at(-1) ?? 0;
     const memory = new Uint8Array(this.#memory);
     memory[at] = bytes.length;

@@ -1,4 +1,4 @@
-/** The time with which reads reach the Raft core. */
+/** RequestTracker passes reads to the Raft core with the current time, so that an expired lease answers none. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { BlockBuilder } from "../../../shared/codec/block.js";

@@ -129,7 +129,7 @@ export class RequestTracker implements RequestCounts {
   /** The reason for refusing a read, or undefined. */
   get readRefusal(): OpError | undefined {
     if (this.reads.size >= LIMITS.readIndexQueueMax) return new OpError("DL_ERR_SYSTEM_BUSY", "too many reads");
-    // The first read in the queue has passed this check for all that join it.
+    // Reads that join a queued batch skip this check: the first read of the batch has passed it.
     return this.reads.queued > 0 ? undefined : this.#dataMissing;
   }
 

@@ -12,7 +12,7 @@ const TOLERANCE = 1.5;
 const STEP = 1.05;
 /** Weight of the newest sample in the recent latency. */
 const WEIGHT = 0.2;
-/** A sample, and a copied chunk, count for this long. */
+/** Time for which a latency sample stays valid, and for which the host counts as copying after a chunk. */
 const RECENT_MS = 1_000;
 /** Keeps the usual latency above 0, where multiplying would never raise it. */
 const USUAL_MS_MIN = 0.5;

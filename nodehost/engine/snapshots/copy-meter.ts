@@ -15,7 +15,7 @@ export class CopyMeter {
     this.#beganMs = now();
   }
 
-  /** Passes on the chunks of a snapshot from this position. */
+  /** Yields `chunks` and counts their bytes. `position` is the offset of the first chunk in the snapshot. */
   async *count(chunks: AsyncIterable<Uint8Array>, position = 0): AsyncGenerator<Uint8Array> {
     this.#firstByte = position;
     this.#sentBytes = position;

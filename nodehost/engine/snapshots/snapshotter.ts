@@ -15,7 +15,7 @@ import { returnDiskOnly } from "../disk/return-disk.js";
 import type { ReplicaPorts } from "../ports.js";
 import { SnapshotOutbox, type SnapshotOwner } from "./snapshot-outbox.js";
 
-/** Options of one snapshot. */
+/** Overrides the log compaction for one requested snapshot, or exports that snapshot. */
 export interface SnapshotOptions {
   /** Number of entries covered by the snapshot that stay in the log, instead of the configured overhead. */
   readonly compactionOverhead?: number;

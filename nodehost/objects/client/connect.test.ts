@@ -27,7 +27,7 @@ class Objects {
   readonly balances = new Map<string, number>();
   readonly answers = new Map<string, ObjectAnswer>();
   readonly calls: { readonly host: number; readonly call: ObjectCall }[] = [];
-  /** Is called before a call is applied, and after. An error that it throws is that of the call. */
+  /** Called before and after a call is applied. If it throws, the call fails with that error. */
   fault: (host: number, when: "before" | "after") => void = () => {};
 
   of(host: number): ObjectCalls {

@@ -23,7 +23,7 @@ const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
 const PAGE_KEYS = 1_000;
 
-/** Options of `connect`. */
+/** Keyspace, time limit and credentials of a connection made by `connect`. */
 export interface ConnectOptions extends ClientAccess {
   /** Name of the keyspace that has the objects. Default: the only one of the deployment. */
   readonly keyspace?: string;
@@ -110,7 +110,7 @@ export class ObjectClient {
     return await Promise.all(
       (await this.#shardIds()).map(async (shardId) => {
         const status = await this.#operate(shardId, "status", undefined);
-        // A shard remembers the versions of a removed replica until they are in its way.
+        // Filter out removed replicas: a shard keeps their versions unless they stop the leader from running commands.
         const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
         return {
           ...status,

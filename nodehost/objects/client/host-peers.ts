@@ -34,7 +34,7 @@ export class HostPeers implements ObjectPeers {
 
   shardOf(from: ShardId, key: string): ShardId | undefined {
     if (this.#host.options.master === undefined) return from;
-    // The caller asks again, and logs if that takes long.
+    // A failed connection is ignored here: the caller retries, and logs if it keeps failing.
     if (this.#connection === undefined) this.connection().catch(() => {});
     return this.#connection?.slots.beside(from, slotOf(key));
   }

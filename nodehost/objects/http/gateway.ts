@@ -24,7 +24,7 @@ import type { CallId, ObjectAnswer, ObjectCall } from "../port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../watch-codec.js";
 import { failureOf, HttpError, readCall } from "./request.js";
 
-/** Options of `serveObjects`. */
+/** Address and time limit of the HTTP server that `serveObjects` starts. */
 export interface ServeObjectsOptions {
   /** `host:port` to listen on; port 0 = any free port. */
   readonly address: string;
@@ -32,9 +32,9 @@ export interface ServeObjectsOptions {
   readonly timeoutMs?: number;
 }
 
-/** Proxies close a stream that is silent for longer. */
+/** Interval of keepalives on an event stream, because proxies close idle connections. */
 const KEEPALIVE_MS = 15_000;
-/** Calls that are read or under way. It bounds the memory of their bodies. */
+/** Maximum number of concurrent calls, including those still being read. Bounds the memory of their bodies. */
 const CALLS_MAX = 1_024;
 const HEADERS = { "cache-control": "no-store", "x-content-type-options": "nosniff" };
 
@@ -112,7 +112,7 @@ class Gateway {
     if (origin !== undefined && origin.replace(/^https?:\/\//, "") !== host) {
       throw new HttpError(403, `Origin is ${origin}, expected none or that of ${host}: foreign pages may not call`);
     }
-    // With TLS the browser has checked the name.
+    // With TLS the browser has checked the host name against the certificate, which prevents DNS rebinding.
     if (this.#guard !== undefined || isOwnName(host, this.#names)) return;
     throw new HttpError(421, `Host is ${host}, expected an address, a name without dots, or the name of this host`);
   }
@@ -131,13 +131,16 @@ class Gateway {
     }
   }
 
-  /** The same on every host. It includes the caller, so that nobody gets the answer of another. */
+  /**
+   * Derives the call id from an Idempotency-Key, so that every host recognizes a retry. The id includes the caller, so
+   * that no caller gets another one's answer.
+   */
   #idOf({ caller, type, key, name }: ObjectCall, idempotencyKey: string): CallId {
     if (idempotencyKey === "") throw invalid("Idempotency-Key is empty, expected a new UUID for each command");
     const client = createHash("sha256")
       .update(JSON.stringify([caller, type, key, name, idempotencyKey]))
       .digest("base64url");
-    // A repetition that begins in the last moment must find the answer, too.
+    // Add the timeout, so that a retry that starts just before the key expires still finds the stored answer.
     const latestMs =
       this.#host.time() + LIMITS.objectCallLatestMs + Math.min(this.#timeoutMs, LIMITS.objectCallLatestMs / 2);
     return { client, number: 1, latestMs, confirmed: 0 };

@@ -28,7 +28,7 @@ export class HttpError extends OpError {
 export async function readCall(request: IncomingMessage): Promise<HttpCall> {
   const { method, url = "" } = request;
   if (method !== "GET" && method !== "POST") throw new HttpError(405, `method is ${method}, expected GET or POST`);
-  // `URL` would resolve the keys "." and "..".
+  // Split by hand, because `URL` would treat the object keys "." and ".." as relative path segments.
   const [path = "", search = ""] = url.split(/\?(.*)/s);
   const [, keyspace = "", type = "", key = "", name = "", ...more] = path.split("/").map(unescaped);
   if (type === "" || name === "" || more.length > 0) {
@@ -50,7 +50,7 @@ function unescaped(segment: string): string {
   }
 }
 
-/** Foreign pages may post forms and plain text without asking the server first, but not JSON. */
+/** Accepts only JSON, against CSRF: browsers post forms and plain text cross-origin without a CORS preflight. */
 async function bodyOf(request: IncomingMessage): Promise<string> {
   const type = request.headers["content-type"] ?? "missing";
   if (!/^application\/json\s*(;|$)/i.test(type))
