@@ -54,7 +54,7 @@ async function assertRefused({ cluster, faults }: Watched, number: number, code:
   assert.equal(await cluster.get(others[1] ?? 0, "after"), code);
 }
 
-/** Advice for the operator: remove the lost member, and add one with a new id on the same host. */
+/** Follows the advice to operators: removes the lost member, and adds one with a new id on the same host. */
 async function replace(cluster: SimCluster, number: number): Promise<void> {
   const { world } = cluster;
   const leader = cluster.host(await cluster.leader());

@@ -105,7 +105,9 @@ function progressOf({ snapshotter }: Replica, peer: PeerStatus, nowMs: TimeMs): 
   return copy === undefined ? progress : { ...progress, copy };
 }
 
-/** Adds the load of the shards that are led here, and with it the estimated size of copies of on-disk machines. */
+/**
+ * Adds the load of a shard that is led here. Its size serves as the estimate for snapshot transfers of unknown size.
+ */
 function withLoad(row: ClusterInfo, loads: Pick<ShardLoads, "of">): ClusterInfo {
   const load = row.isLeader ? loads.of(row.shardId) : undefined;
   if (load === undefined) return row;

@@ -142,7 +142,7 @@ test("invalid options and arguments name the field, the value and the valid valu
   assert.equal(outcome.error?.code, "DL_ERR_SHARD_NOT_FOUND");
 });
 
-/** Calls as programs without types make them. */
+/** Calls a method without type checks, as plain JavaScript can. */
 function untyped(target: object, method: string, ...args: readonly unknown[]): Promise<unknown> {
   return Promise.resolve().then(() => Reflect.apply(Reflect.get(target, method), target, args));
 }

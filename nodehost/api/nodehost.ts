@@ -1,6 +1,6 @@
 /**
- * NodeHost, the main class of the library: opens a host and closes it. Its other calls are in HostCalls, which
- * the host's services import without a circle.
+ * NodeHost, the main class of the library: opens a host and closes it. Its other calls are in HostCalls, which the
+ * host's services use without an import cycle.
  *
  * Invariants: if `open` fails, it releases everything that it opened; `close` runs once and answers all open requests.
  */

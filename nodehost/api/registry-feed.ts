@@ -22,7 +22,7 @@ const OLDER_MAX = 5;
 
 /**
  * Maximum number of shards that a host without clients stores, about 5 MB. They serve clients that connect while the
- * masters are away.
+ * masters are unreachable.
  */
 const UNASKED_SHARDS_MAX = 10_000;
 
@@ -30,7 +30,7 @@ export class RegistryFeed {
   readonly #table = new RegistryTable();
   readonly #env: Pick<Env, "logger">;
   #readPage: ReadPage | undefined;
-  /** A client needs more than what was heard, so the whole registry is needed. */
+  /** Set once a client needs the whole registry, not only the published updates that this host has received. */
   #isWanted = false;
   #reading: Promise<void> | undefined;
   #older = 0;

@@ -118,8 +118,8 @@ async function restartAll(host: HostCalls, apps: ReadonlyMap<string, App>, env: 
 }
 
 /**
- * Only obeys codes that say that the directory is outdated or copied, or that this host was removed. A removed host
- * continues as long as a replica runs here, because its shard may need it.
+ * Handles a master's refusal. The directory is refused only if it is outdated or copied, or if this host was removed. A
+ * removed host continues as long as a replica runs here, because its shard may need it.
  */
 function refuseDirectory({ env, refuse, host }: ServicesContext, code: string, detail: string): void {
   if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {

@@ -50,7 +50,7 @@ export class SessionExpiry {
       if (sessionAges === undefined || sessionAges.size === 0 || !replica.serving) continue;
       const { leaderId, last, role } = replica.status();
       const isBehind = applied < Math.min(last, this.#agedAt.get(replica) ?? 0);
-      // Clients cannot use a shard without a leader, and entries that wait to be applied may be uses.
+      // Sessions do not age without a leader, when clients cannot use them, or while unapplied entries may use them.
       if (leaderId === 0 || isBehind) continue;
       this.#agedAt.set(replica, last);
       sessionAges.age();

@@ -174,7 +174,7 @@ test("automatic snapshots of equally busy shards are spread over different index
     for (let n = 0; n < 130; n++) await host.syncPropose(noOpSession(shardId), kvPut("key", "value"), SLOW);
   }
   await eventually("every shard has a snapshot", () => first.size === shards.length);
-  // Each snapshot is due at a random entry from 75 to 125. Eight random values are not within a range of five.
+  // Each snapshot is due at a random entry from 75 to 125. Eight such values almost certainly span five or more.
   const indexes = [...first.values()];
   assert.ok(Math.min(...indexes) >= 75, `${indexes}`);
   assert.ok(Math.max(...indexes) - Math.min(...indexes) >= 5, `${indexes}`);

@@ -18,7 +18,7 @@ import {
 } from "../rsm/index.js";
 import { checkMembers, checkTarget, shown } from "./options.js";
 
-/** Delay before such a restart. It doubles while the disk is still full at the same entry. */
+/** Delay before a restart after a full disk. It doubles while the disk is still full at the same entry. */
 const NO_ROOM_RETRY_MS = 1_000;
 const NO_ROOM_RETRY_MS_MAX = 15_000;
 
@@ -81,7 +81,7 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
     });
   let noRoom: (() => void) | undefined;
   const full = new Promise<void>((resolve) => {
-    // A replica that holds this function keeps all data of its start in memory, and only on-disk machines need it.
+    // Only on-disk machines need `noRoom`, and holding it keeps the whole closure of this start in memory.
     if (spec.kind === "onDisk") noRoom = resolve;
   });
   const replica = await engine.startReplica({ ...spec, make: noting, noRoom });

@@ -85,7 +85,7 @@ test("a slow reader gets the newest value", async () => {
 test("a replica that hears no leader ends its watches; the leader goes on", async () => {
   const { sim, follower } = await cluster();
   const readers = sim.machines.map(({ number }) => follow(sim.host(number)));
-  // An idle shard has no heartbeats, and its readers stay.
+  // An idle shard sends no heartbeats, which must not end its watches.
   await sim.world.run(20 * ELECTION_MS);
   assert.deepEqual(
     readers.map(({ end }) => end),

@@ -5,8 +5,8 @@
  * Invariants:
  * - A reader never goes back in time. The first value is a linearizable read, and the others come from the same start
  *   of the same replica, whose state only moves forward.
- * - A reader does not keep old state for current: a replica that has not heard a leader for an election timeout ends
- *   its watches.
+ * - A reader does not mistake stale state for current: a replica that has not heard from a leader for an election
+ *   timeout ends its watches.
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -100,7 +100,8 @@ export class StateWatches {
         const values = this.#read(reader, { shardId, query }, options);
         return {
           next: () => values.next(),
-          // `values` only ends by itself, because it may be waiting for a change.
+          // `values.return` alone would queue behind a pending `next` that waits for a change, so stop the reader
+          // first.
           return: () => {
             reader.stop("left");
             return values.return(undefined);
@@ -196,7 +197,7 @@ export class StateWatches {
 /** Different from every answer of a state machine. */
 const NOTHING = Symbol("nothing");
 
-/** An object may be the same one with another content, so only bytes and primitive values can be equal. */
+/** An object may have been mutated in place, so only bytes and primitive values can count as unchanged. */
 function isSame(value: unknown, last: unknown): boolean {
   if (value instanceof Uint8Array) return last instanceof Uint8Array && Buffer.compare(value, last) === 0;
   return (typeof value !== "object" || value === null) && value === last;

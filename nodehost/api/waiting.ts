@@ -5,7 +5,7 @@ import { MachineFailure } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
 import { timeoutOf } from "./options.js";
 
-/** Time that canceled work has to end by itself. */
+/** Grace period for canceled work to end, before the caller stops waiting for it. */
 const GIVE_UP_MS = 1_000;
 
 /**

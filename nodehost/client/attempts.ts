@@ -60,7 +60,7 @@ export class Attempts<T> {
   #last: OpError | undefined;
   #rounds = 0;
   #busyRounds = 0;
-  /** In this round, a host was busy; all hosts denied access. */
+  /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access. */
   #isBusy = false;
   #isDenied = false;
 

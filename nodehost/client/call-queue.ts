@@ -11,13 +11,16 @@ import type { ShardId } from "../../shared/types/ids.js";
 
 /** A new call is refused if the first waiting call of its shard has waited for this share of the new call's timeout. */
 const WAIT_SHARE = 0.25;
-/** A call that has waited is sent only with this time left for the host, or with half of its timeout. */
+/** A queued call is refused unless this much of its timeout is left for the host, or half of it if that is less. */
 const HOST_MS = 250;
 /** An overload has ended when no call of its shard was refused for this long. */
 const OVERLOAD_MS = 250;
-/** Half of a window takes the host about 50 ms, a tenth of this timeout. */
+/**
+ * Under overload a shard may queue half a window of calls (about 50 ms of the host's work) for each multiple of this
+ * value in their timeout, so a call waits for about a tenth of its timeout.
+ */
 const ONE_SHARE_TIMEOUT_MS = 500;
-/** Above this number of waiting calls, shards that have waiting calls get no more. */
+/** With this many waiting calls in total, new calls are refused for every shard that already has one waiting. */
 export const WAITING_MAX = 131_072;
 
 export interface QueuedCall {
@@ -26,7 +29,7 @@ export interface QueuedCall {
   readonly shardId: ShardId;
   /** Size of the commands or the query. */
   readonly bytes: number;
-  /** Calls that it uses of the window: one for each command of a batch, up to the limit of its shard. */
+  /** Slots of the window that the call occupies: one for each command of a batch, up to the limit of its shard. */
   weight: number;
   /** The caller already has its result, so the call is not sent any more. */
   readonly isSettled: boolean;
@@ -41,7 +44,7 @@ interface Shard<Call> {
   overloadEndMs: number;
 }
 
-/** `Array.shift` moves all elements of a long array. */
+/** A queue of two stacks, because `Array.shift` moves all elements of a long array. */
 class Fifo<T> {
   #in: T[] = [];
   /** The oldest items, in reverse order, so that the next one is taken with `pop`. */

@@ -338,7 +338,7 @@ export class HostClient {
     for (const { replicaId: id } of initial) checkUint("replicaId", id);
     const request = {
       ...{ shardId, replicaId, app: app ?? "", initial, join, witness: isWitness },
-      // Hosts of version 0.1 only know these four, and 0 as their default.
+      // Hosts of version 0.1 read only these four settings, and take 0 to mean the default.
       settings: {
         electionTicks: uintOrNone(settings.electionTicks),
         heartbeatTicks: uintOrNone(settings.heartbeatTicks),
@@ -488,7 +488,9 @@ function unlimited(options: ClientCallOptions | undefined): ReturnType<typeof li
   return limitOf(options?.timeoutMs ?? Number.POSITIVE_INFINITY, options?.signal);
 }
 
-/** Other values are only in the JSON of the request, where the host refuses them. */
+/**
+ * Returns 0 for a missing or invalid value. The host still sees an invalid one in the JSON `config`, and refuses it.
+ */
 function uintOrNone(value: number | undefined): number {
   return isSafeUint(value) ? value : 0;
 }

@@ -23,7 +23,7 @@ import { type CallLimit, CallStream, type Question } from "./call-stream.js";
 import { Newest } from "./newest.js";
 
 export const DEFAULT_TIMEOUT_MS = 10_000;
-/** Milliseconds by which the client's deadline is later than the server's. The server's error says more. */
+/** Margin of the client's deadline over the server's, so that the server's more specific error arrives first. */
 const GRACE_MS = 250;
 /** Time limit for connecting. A host whose machine is down does not refuse connections, it just does not respond. */
 const CONNECT_MS = 3_000;
@@ -53,14 +53,14 @@ export class HostLink {
     this.#metadata = metadata;
   }
 
-  /** Sends a call that a call stream can carry, and resolves to the answer of the same kind. Changes `question`. */
+  /** Sends a call that a call stream can carry, and resolves to the answer of the same kind. Mutates `question`. */
   async ask(shardId: ShardId, question: Question, limit: CallLimit): Promise<AnswerSent> {
     return await this.askFor(shardId, question, limit, unchanged);
   }
 
   /** Like `ask`, with a single promise for the converted answer. Throws DL_ERR_INVALID_ARGUMENT. */
   askFor<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
-    // The wire format would change other numbers without an error, and the call would reach another shard.
+    // The wire format would silently alter an invalid id, and the call would reach another shard.
     checkUint("shardId", shardId);
     if (bytesOf(question) > STREAMED_BYTES_MAX) return this.#askUnary(question, limit).then(convert);
     if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, convert);
@@ -74,7 +74,7 @@ export class HostLink {
     if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };
     if (proposeBatch) return { proposeBatch: await this.call(NODE_HOST_SERVICE.proposeBatch, proposeBatch, limit) };
     if (read) return { read: await this.call(NODE_HOST_SERVICE.read, read, limit) };
-    // Calls of objects have no method of their own.
+    // Calls of objects have no unary gRPC method, so they need a call stream.
     throw new OpError("DL_ERR_NOT_IMPLEMENTED", `${this.address} has a version without objects`);
   }
 

@@ -103,7 +103,7 @@ export interface MoveReplicaOptions extends OrderOptions {
   readonly force?: boolean;
 }
 
-/** How much the masters do at a time. */
+/** Limits on the concurrent work of the masters, and on the rate of snapshot transfers. */
 export interface WorkLimits {
   /** Copies of replicas in the deployment, for repairs and for balance. Default 64. */
   readonly copies: number;
@@ -318,7 +318,7 @@ export class MasterClient {
 
   /**
    * Changes the desired members or placement of all shards that match the selection. Changes none of them if one change
-   * would be refused. After an error, the same call continues.
+   * would be refused. After an error, repeat the call to change the remaining shards.
    */
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
     const changed = await changeShards(this.#ask(options), selection, changeOf(options));
@@ -468,14 +468,14 @@ export class MasterClient {
     return await this.#setHosts(hosts, { wanted: "removed" }, options);
   }
 
-  /** Returns how much the masters do at a time. */
+  /** Returns the limits on the concurrent work of the masters. */
   async limits(options?: ClientCallOptions): Promise<WorkLimits> {
     return await this.setLimits({}, options);
   }
 
   /**
-   * Changes how much the masters do at a time, for example to slow repairs down at peak hours. Applies at once. Limits
-   * that are absent stay as they are. Resolves to all limits.
+   * Changes the limits on the concurrent work of the masters, for example to slow repairs down at peak hours. Applies
+   * at once. Limits that are absent stay as they are. Resolves to all limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
     const request = { limits, reset: options?.reset === true, ...orderOf(options) };
@@ -590,7 +590,7 @@ function changeOf(options: ChangeShardOptions) {
   return { ...Object.fromEntries(given), fields, force: options.force === true, ...orderOf(options) };
 }
 
-/** Compares what watchers care about. The applied index is excluded, because it changes all the time. */
+/** Key by which `watchShards` detects changes. It omits the applied index, which changes all the time. */
 function shownOf(shard: ManagedShard): string {
   return JSON.stringify({ ...shard, replicas: shard.replicas.map((replica) => ({ ...replica, applied: 0 })) });
 }

@@ -1,4 +1,4 @@
-/** A place for one item: a newer one replaces it until it is read. */
+/** A buffer for one item: a newer item replaces an unread one. */
 export class Newest<Item> {
   #item: { readonly item: Item } | undefined;
   #end: { readonly error?: unknown } | undefined;

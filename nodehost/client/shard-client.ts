@@ -33,7 +33,7 @@ export interface ShardReadOptions extends ClientCallOptions {
   /** Reads what the replica has applied so far, however old, without a quorum. Default false: a linearizable read. */
   readonly stale?: boolean;
   /**
-   * Allows an answer that lacks the writes of the last milliseconds. A replica then needs a quorum only once in this
+   * Allows an answer that is stale by at most this many milliseconds. A replica then needs a quorum only once in this
    * time. Default 0.
    */
   readonly maxAgeMs?: number;

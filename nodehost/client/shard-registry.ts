@@ -37,7 +37,7 @@ export class ShardRegistry {
   readonly #seeds: readonly string[];
   readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
-  /** Time of the hosts minus the steady clock. Until a host has sent its time, the clock of this machine counts. */
+  /** The hosts' wall clock minus the monotonic clock. Until a host has sent its time, the local wall clock is used. */
   #timeOffsetMs = Date.now() - performance.now();
   #lastError: OpError;
 
@@ -180,8 +180,8 @@ export class ShardRegistry {
         if (!state.isComplete) {
           for (const { hostId } of change.hosts) hostIds.add(hostId);
           for (const { shardId } of change.shards) shardIds.add(shardId);
-          // Removes hosts and shards that disappeared while no host was followed. Only a host that knows everything
-          // shows which ones are missing.
+          // Removes hosts and shards that disappeared while no host was followed. Only a host with the complete
+          // registry shows which ones are missing.
           if (change.isComplete) this.#table.complete(hostIds, shardIds);
           state.isComplete = change.isComplete;
         }

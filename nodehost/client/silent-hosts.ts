@@ -1,7 +1,7 @@
 /**
- * Hosts that fell silent during one call of an object. A command that never returns, or that ends its host, would do
- * the same to the next one. So after `HOSTS_MAX` silent hosts the call is repeated on these only. A host that was only
- * late, such as a leader without a quorum, stops counting when it answers again.
+ * Tracks the hosts that stopped responding during one call of an object. A command that hangs or crashes its host would
+ * do the same to the next host, so after `HOSTS_MAX` silent hosts the call is retried only on those. A host that was
+ * only late, such as a leader without a quorum, stops counting when it answers again.
  */
 import { isOpError, OpError } from "../../shared/errors.js";
 import { errorWithOutcome } from "../../shared/wire/index.js";
@@ -10,7 +10,7 @@ const HOSTS_MAX = 2;
 
 export class SilentHosts {
   readonly #addresses = new Set<string>();
-  /** Silent hosts that lost their connection. The command may have ended them, so later answers prove nothing. */
+  /** Silent hosts that lost their connection. The command may have crashed them, so later answers prove nothing. */
   readonly #ended = new Set<string>();
   /** An attempt may have been applied. */
   #isUnknown = false;
@@ -43,7 +43,7 @@ export class SilentHosts {
    */
   explain(error: unknown): unknown {
     if (!this.#isUnknown || !isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
-    // The last error is often that of a host which only does not lead.
+    // The last error often only says that a host is not the leader, so name the silent hosts at `HOSTS_MAX`.
     return this.#addresses.size < HOSTS_MAX ? errorWithOutcome(error, "unknown") : this.#tooMany();
   }
 }

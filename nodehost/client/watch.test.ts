@@ -28,7 +28,7 @@ test("the client goes on when the replica that it watches goes away, and no read
   })();
   await eventually("the present value", () => seen.length > 0);
   for (let i = 1; i <= 3; i++) {
-    // Each replica in turn: one of them has the watch.
+    // Stop each replica in turn, because any of them may serve the watch.
     await cluster.host(i - 1).stopShard(SHARD);
     await insist(() => client.propose(SHARD, kvPut("a", `${i}`), PATIENT));
     await eventually(`value ${i}`, () => seen.at(-1) === i);
@@ -49,7 +49,7 @@ test("a reader that is slow gets the newest value, not all of them", async (t) =
   const other = client.watch(SHARD, GET, PATIENT);
   assert.equal(numberOf((await watch.next()).value?.value), 0);
   for (let i = 1; i <= 100; i++) await client.propose(SHARD, kvPut("a", `${i}`), PATIENT);
-  // Once this reader has the last value, the slow one has it, too, or soon.
+  // Once the second watch has the last value, that value has reached the slow watch, too, or soon will.
   for await (const { value } of other) if (numberOf(value) === 100) break;
   const values: number[] = [];
   for await (const { value } of watch) {

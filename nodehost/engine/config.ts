@@ -238,7 +238,10 @@ function checkField(name: string, value: unknown, min: number, expected: string)
   throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is ${String(value)}, expected ${expected}`);
 }
 
-/** Entries serve as heartbeats for a third of an election timeout (raft/replication.ts). The pulse takes over then. */
+/**
+ * Entries serve as heartbeats for a third of an election timeout (raft/replication.ts). By default a shard quiesces
+ * before that ends, so the pulses between hosts replace its heartbeats.
+ */
 function defaultQuiesceTicks({ electionTicks = 10, heartbeatTicks = 1, leaseRead }: ReplicaConfig): number {
   if (leaseRead === true) return Math.ceil(electionTicks / 2);
   return Math.max(1, Math.floor(electionTicks / 3) - heartbeatTicks);

@@ -9,7 +9,7 @@ import { quorumSize, targetOf } from "../../shared/types/membership.js";
 import { blockedReasonText } from "../raft/index.js";
 import type { Leaderless, RaftStatus } from "../raft/types.js";
 
-/** Number of election timeouts without a leader, or without an answer of a member, that are not worth reporting. */
+/** A missing leader or a silent member is reported only after this many election timeouts. */
 const PATIENCE_TIMEOUTS = 3;
 /** A shard without a leader is logged after `LONG_MS`, and then every `REPEAT_MS`. */
 const LONG_MS = 5_000;

@@ -86,7 +86,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   readonly #routes: Routes;
   /** Undefined when empty. Usually a step has only one message. */
   #inbox: Message[] | undefined;
-  /** Reads or leader requests wait for the next step. Without them a step need not look at their queues. */
+  /** True if reads or leader requests wait for the next step. Otherwise a step skips their queues. */
   #asked = false;
   readonly #applyLoop: ApplyLoop;
   /** Both are created on demand, because most replicas never need them. */
@@ -206,7 +206,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   // Inputs: they only queue, and request a turn.
 
-  /** Accepts a message from a peer. It is dropped if the inbox is full, because peers repeat what matters. */
+  /** Accepts a message from a peer. It is dropped if the inbox is full, because Raft tolerates message loss. */
   deliver(message: Message, fromHost: string, nowMs: TimeMs): void {
     const inbox = this.#inbox;
     if (!this.#talking || (inbox !== undefined && inbox.length >= LIMITS.inboxMessagesMax)) return;

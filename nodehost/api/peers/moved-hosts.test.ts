@@ -1,6 +1,6 @@
 /**
- * A later start at another address: a host that has moved is accepted after some seconds, a copy beside the original
- * never.
+ * Tests a known data directory that starts at another address: a host that has moved is accepted after some seconds,
+ * and a copy is refused while the original runs.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

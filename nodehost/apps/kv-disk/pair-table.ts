@@ -132,7 +132,7 @@ export class PairTable implements KvPairs {
     return busy.catch((error: unknown) => (isDiskFull(error) ? undefined : Promise.reject(error)));
   }
 
-  /** Resolves when everything applied before the call is durable. DL_ERR_DISK_FULL. */
+  /** Resolves when everything applied before the call is durable. Rejects with DL_ERR_DISK_FULL. */
   async flush(): Promise<void> {
     const wanted = this.#index;
     while (this.#flushedIndex < wanted) {

@@ -30,7 +30,7 @@ export interface OpenTable {
   close(): Promise<void>;
 }
 
-/** Removes the remains of an incomplete restore. DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION. */
+/** Removes the remains of an incomplete restore. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
 export async function openTable(directory: string): Promise<OpenTable> {
   const file = join(directory, "data.mdb");
   const mark = join(directory, "in-use");

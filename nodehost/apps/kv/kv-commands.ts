@@ -33,7 +33,6 @@ const NOTHING = new Uint8Array(0);
 
 export interface KvReader {
   get(key: string): { readonly value: string } | undefined;
-  /** Number of pairs. */
   readonly size: number;
   /** Keys in byte order, beginning with `first`. */
   keysFrom(first: string): Iterable<string>;
@@ -141,7 +140,7 @@ function compareFailed(found: string | undefined): Result {
   return { value: KvStatus.CompareFailed, data: byteValues(found) };
 }
 
-/** Has a buffer of its own instead of a part of Node's pool. */
+/** The result has its own buffer, not a slice of Node's shared pool. */
 function byteValues(text: string): Uint8Array {
   const bytes = Buffer.alloc(text.length);
   bytes.write(text, "latin1");

@@ -37,7 +37,7 @@ function shortSegments(dir: string, bytes: number): LogDbFactory {
       onFatal,
       checkpointStore,
       segmentSizes,
-      // Small segments fill much faster than those for which the default patience is chosen.
+      // The default `patienceMs` suits full-size segments, which fill much more slowly than these.
       relocation: { above: LIMITS.logSegmentsRelocate, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs: 20 },
     });
   };

@@ -14,7 +14,7 @@ import type { Replica } from "../replica.js";
 import { bringsEntries } from "./full-disk.js";
 import { fairShare } from "./log-share.js";
 
-/** Enough to always have another snapshot job ready when one ends. */
+/** Replicas that are asked to compact at a time: enough to have another snapshot job ready when one ends. */
 const AT_ONCE = 2 * LIMITS.snapshotSavesBudget;
 /** Delay after a failed snapshot, doubled after each further failure. */
 const RETRY_MS = 1_000;
@@ -174,7 +174,9 @@ export class LogPressure {
     for (const replica of replicas) this.#blame(replica);
   }
 
-  /** Records on the replica how it affects the log. */
+  /**
+   * Sets or clears `snapshotter.burden`: why the replica keeps the log from shrinking, and the error for its writes.
+   */
   #blame(replica: Replica): void {
     const { shardId, snapshotter } = replica;
     const isHeavy = this.#heavy.has(replica);

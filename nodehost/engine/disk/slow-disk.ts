@@ -8,7 +8,7 @@ import { targetOf } from "../../../shared/types/membership.js";
 import type { RaftCore } from "../../raft/types.js";
 import { bestTarget } from "../requests/leader-transfer.js";
 
-/** An append counts as hanging when it is this many times older than tolerated. */
+/** An append counts as hanging when its age exceeds this multiple of `#patienceMs`. */
 const HANGS_PATIENCES = 20;
 
 export interface SlowDiskPorts {
@@ -64,8 +64,8 @@ export class SlowDisk {
       return [];
     }
     const all = [...replicas];
-    // After a stall of this process it is not known which hosts were ahead at half time. If the append hangs, any host
-    // that is ahead later will do.
+    // After a stall of this process it is not known which hosts were ahead at half of `#patienceMs`. If the append
+    // hangs, any host that is ahead later will do.
     if (ageMs > HANGS_PATIENCES * this.#patienceMs) this.#faster = hostsAhead(all);
     else this.#faster ??= ageMs <= this.#patienceMs ? hostsAhead(all) : new Set();
     if (ageMs <= this.#patienceMs) return [];

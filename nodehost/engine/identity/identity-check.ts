@@ -128,7 +128,7 @@ export class IdentityCheck {
     const open = this.#open.get(answer.shardId);
     const isAsked = open?.replica === replica && open.nonce === answer.nonce && open.waiting.has(answer.from);
     if (answer.verdict === "known") {
-      // Nonce 0 is no answer to a question: the peer has refused a message, because it remembers the replica on another
+      // Nonce 0 marks an unsolicited reply: the peer has refused a message, because it remembers the replica on another
       // directory.
       if (isAsked || answer.nonce === 0) this.#refuse(replica, from, "knows it on another data directory");
       return;

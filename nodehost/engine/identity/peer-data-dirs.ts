@@ -151,7 +151,7 @@ export class PeerDataDirs {
         for (const each of held) this.#options.deliver(from, each);
       },
       (error: unknown) => {
-        // Treat them as lost messages: peers repeat what matters.
+        // Treat them as lost messages: Raft tolerates message loss.
         this.#held.delete(key);
         logger.warn({ shardId, replicaId, error: errorText(error) }, "messages of a new peer dropped");
       },

@@ -31,7 +31,7 @@ export interface Rest {
   /** The hosts whose rows contain the replica, and the targets without which its shard quiesced. */
   hosts: readonly KnownHost[];
   links: readonly Link[];
-  /** Managed by packing.ts. */
+  /** Time at which packing.ts first saw the replica quiesced. */
   seenMs: TimeMs | undefined;
 }
 

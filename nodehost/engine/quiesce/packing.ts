@@ -11,7 +11,7 @@ const LOOK_INTERVAL_MS = 1_000;
 
 export class Packing {
   #lookMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** `steps` at the last look, if that left nothing to pack. An idle host does not look at its replicas again. */
+  /** `steps` at the last scan, if all replicas were packed then. An idle host skips further scans. */
   #doneAtSteps: number | undefined;
 
   /** `steps` is the number of replicas summed over all turns. */
@@ -24,7 +24,7 @@ export class Packing {
       this.#doneAtSteps = undefined;
       const { rest } = replica.watched;
       if (rest === undefined) continue;
-      // Counted from the first look, so that quiescing need not read the clock.
+      // Counted from the first scan, so that quiescing need not read the clock.
       rest.seenMs ??= nowMs;
       const afterMs = Math.min(AFTER_MS_MAX, AFTER_ELECTION_TIMEOUTS * replica.electionTimeoutMs);
       if (nowMs - rest.seenMs >= afterMs) replica.pack();

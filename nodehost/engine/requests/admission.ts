@@ -15,8 +15,8 @@ const HEADROOM = 2;
 /** After an idle period of this length the last measurement is no longer valid. */
 const STALE_MS = 1_000;
 /**
- * Lower bound of the limit. If answers are slow because of the disk or a distant member, few commands are answered per
- * window, and the limit would be too low.
+ * Lower bound of the limit on open commands. If answers are slow because of the disk or a distant member, few commands
+ * are answered per window, and the limit would be too low.
  */
 const OPEN_MIN = 1024;
 
@@ -82,7 +82,7 @@ export class Admission {
     if (size + commands.length > LIMITS.pendingRequestsMax) {
       return new OpError("DL_ERR_SYSTEM_BUSY", `${size} requests are open`);
     }
-    // Only while nothing is open: an overloaded host may also accept no commands for this long.
+    // Reset the measurement only if no command is open: an overloaded host may also accept none for `STALE_MS`.
     if (size === 0 && now() - this.#lastTurnMs > STALE_MS) this.#begin(now(), LIMITS.pendingRequestsMax);
     if (size < this.#openMax) return undefined;
     this.#busy ??= new OpError("DL_ERR_SYSTEM_BUSY", `${size} requests are open, more than can be answered soon`);

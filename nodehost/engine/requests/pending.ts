@@ -41,7 +41,7 @@ export class PendingProposals {
     return this.#nextSequence - this.#firstSequence;
   }
 
-  /** A request may wait for the commit of a command. */
+  /** True if an open request may be waiting for a commit notification. */
   get notifiesCommit(): boolean {
     return this.#firstSequence < this.#notifyBefore;
   }
