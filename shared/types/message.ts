@@ -172,7 +172,7 @@ export interface QuiesceMessage extends Header<typeof MessageType.Quiesce> {
 }
 
 /**
- * Sent with the refusal of a vote: the sender's log ends here, which is newer than the candidate's. Only for diagnosis.
+ * Sent with a refused vote: the end of the sender's log, which is ahead of the candidate's. Only for diagnosis.
  */
 export interface LogAheadMessage extends Header<typeof MessageType.LogAhead> {
   readonly lastIndex: Index;
@@ -261,7 +261,7 @@ export interface SnapshotMeta {
   readonly directory: string;
 }
 
-/** True for a snapshot of a witness, or for one: it has position and membership, but no state, sessions or file. */
+/** True for a snapshot taken by or sent to a witness: position and membership, but no state, sessions or file. */
 export function isWitnessSnapshot(meta: SnapshotMeta): boolean {
   return meta.sizeBytes === 0;
 }

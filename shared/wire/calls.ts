@@ -20,7 +20,7 @@ export function bytesOf({ propose, proposeBatch, read, objectCall }: Omit<CallSe
   return (propose?.command?.length ?? 0) + (read?.query?.length ?? 0) + (objectCall?.args?.length ?? 0);
 }
 
-/** How many calls of the window it takes: a batch takes one for each command. */
+/** Number of slots that a call occupies in the window of open calls: one, or one per command of a batch. */
 export function weightOf({ proposeBatch }: Omit<CallSent, "id">): number {
   return Math.max(1, proposeBatch?.commands?.length ?? 1);
 }

@@ -158,7 +158,6 @@ export const MASTER_SERVICE = {
   }),
 };
 
-/** Information for a handler about its call. */
 export interface CallContext {
   /** Aborts when the caller cancels, or when its deadline has passed. */
   readonly signal: AbortSignal;
@@ -255,8 +254,8 @@ function serveStream(handler: AnyHandler, failed: Failed, limits: Limits): handl
 }
 
 /**
- * Resolves when the reply has left this process, or when the caller is gone. So nothing old waits for a slow reader
- * when the handler has something newer.
+ * Resolves when the reply has left this process, or when the caller is gone. Waiting for this applies
+ * backpressure, so that outdated replies do not queue up for a slow reader.
  */
 function sent(
   call: { write(reply: unknown, done: () => void): unknown },

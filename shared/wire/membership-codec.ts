@@ -36,7 +36,7 @@ export function membersToWire(members: ReadonlyMap<ReplicaId, Target>): drumline
   return [...members].map(([replicaId, target]) => ({ replicaId, target }));
 }
 
-/** Throws for a replica id that occurs twice. `known` has the ids of other member lists, and gets these ones. */
+/** Throws for a replica id that occurs twice. `known` has the ids of other member lists; new ids are added to it. */
 export function membersFromWire(
   members: readonly drumline.v1.Member.$Properties[] | null | undefined,
   known: Set<ReplicaId> = new Set(),

@@ -266,7 +266,7 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
   };
 }
 
-/** Masters also pass it on to clients. */
+/** Decodes the load of a shard, as hosts report it and as masters forward it to clients. */
 export function shardLoadFromWire(m: drumline.v1.ShardLoad.$Properties): ShardLoad {
   return {
     writesPerSecond: uint(m.writesPerSecond, "writesPerSecond"),

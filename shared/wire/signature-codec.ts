@@ -30,7 +30,7 @@ const PART_BYTES_MAX = 64 * 1024;
 
 /** Returns the message with its signature. */
 export function withSignature(message: Uint8Array, signature: ControlSignature): Uint8Array {
-  // Must not be 0, because the encoder omits fields that are 0.
+  // `length` is a placeholder, overwritten below. It must not be 0, because the encoder omits fields that are 0.
   const part = v1.SignedPart.encode({
     signature: { ...signature, certificates: [...signature.certificates], length: 1 },
   }).finish();

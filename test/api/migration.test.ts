@@ -9,7 +9,7 @@ import { read } from "../tidy/scan.js";
 import { COUNTERPARTS } from "./dragonboat-names.js";
 
 const page = read("docs/migrating-from-dragonboat.md");
-/** Names in backquotes of a cell. */
+/** The backquoted names in a cell of a Markdown table. */
 const namesIn = (cell: string): string[] => [...cell.matchAll(/`([^`]+)`/g)].map(([, name = ""]) => name);
 const rows = [...page.matchAll(/^\| (`.*) \| (.*) \|$/gm)].map(([, theirs = "", ours = ""]) => ({ theirs, ours }));
 

@@ -22,7 +22,7 @@ const CLIENTS = 256;
 const TEXT_CHARS = 128;
 const ROUNDS = 5;
 const ROUND_MS = 3_000;
-/** The compiler needs this long on cores that four processes share. */
+/** The JIT compiler needs this long to optimize the hot paths when four processes share the cores. */
 const WARMUP_MS = 8_000;
 const MANY = 1_000_000;
 const PATIENT = { timeoutMs: 120_000 };

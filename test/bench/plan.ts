@@ -142,7 +142,7 @@ export function leaderOf(groupId: number, processes: number): number {
   return (groupId - 1) % processes;
 }
 
-/** Thousands of groups get only a few commands each in a run. Only the first ones take snapshots that often. */
+/** Only the first `DEFAULT_PLAN.groups` groups use the plan's snapshot interval; the others use the default one. */
 export function snapshotEntriesOf(plan: Plan, groupId: number): number {
   return (groupId <= DEFAULT_PLAN.groups ? plan : DEFAULT_PLAN).snapshotEntries;
 }

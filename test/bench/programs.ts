@@ -21,7 +21,7 @@ function nodeProgram(name: string): Program {
 
 export const OURS = nodeProgram("ours");
 export const BARE = nodeProgram("bare");
-/** Ours with one host on each machine, in a row where ours has more. */
+/** Drumline with one host per machine: the baseline of rows that run several `instances`. */
 export const ONE_HOST = { ...OURS, name: "one host" };
 
 /** Name of the released build in results. */

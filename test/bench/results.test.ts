@@ -1,4 +1,4 @@
-/** Rows that are measured one by one end in one JSON file and in the goals table. */
+/** Rows from separate benchmark runs are merged into one JSON file and into the goals table. */
 import assert from "node:assert/strict";
 import { copyFile, mkdtemp, readFile, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

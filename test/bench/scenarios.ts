@@ -102,7 +102,7 @@ function goals(bare: number | undefined, dragonboat: number | undefined): Goal[]
 export const WITH_GROUPS = ["ours", "bare", ...DRAGONBOAT];
 /** With one command at a time it takes long until the code has run often enough to be optimized. */
 const SLOW_WARMUP_MS = 10_000;
-/** With many groups: heartbeats as in Dragonboat's examples, and time to become quiescent. */
+/** Rows with many groups warm up until the groups are quiescent, and use the RTT of Dragonboat's examples. */
 const REST_WARMUP_MS = 15_000;
 const MANY_RTT_MS = 200;
 /**

@@ -23,7 +23,8 @@ const SCRIPT = fileURLToPath(new URL("./wal-script.js", import.meta.url));
 /** Minimum number of points for each kind of call, if it occurs that often. */
 const POINTS_PER_CALL = 2;
 /**
- * Only this part of the calls is used: idle times, and so the number of seals, vary, and the last calls may not occur.
+ * Kill points lie in this leading fraction of the calls. The number of seals varies with idle times, so the last calls
+ * may not occur in every run.
  */
 const REACHED_SURELY = 0.85;
 
@@ -41,7 +42,7 @@ export interface SweptPoint {
   readonly nth: number;
   /** Number of appends acknowledged before the kill. */
   readonly acknowledged: number;
-  /** Undefined if the log is as promised. */
+  /** Undefined if the recovered log passed all checks. */
   readonly problem: string | undefined;
 }
 

@@ -204,7 +204,7 @@ class BigWriter {
   }
 
   /**
-   * Writes until the host refuses a proposal. The first one that meets the full disk may only time out.
+   * Returns the first error code other than a timeout. The write that fills the disk may time out without a refusal.
    */
   async untilRefused(): Promise<string> {
     for (;;) {

@@ -19,7 +19,7 @@ export interface HostsOptions {
   readonly count: number;
   readonly dir: string;
   readonly rttMs: number;
-  /** Words before `node` in the command of each host, to run it in a network namespace. */
+  /** Command prefix before `node` that runs host i in a network namespace. */
   readonly prefix?: (i: number) => readonly string[];
   /** `host:port`; port 0 = any free port. */
   readonly raftAddress: (i: number) => string;

@@ -43,7 +43,7 @@ export class Namespaces {
     return `${this.#net}.${i + 1}`;
   }
 
-  /** Words before a command that runs it on host i. */
+  /** Command prefix that runs a program in the network namespace of host i. */
   prefix(i: number): readonly string[] {
     return ["ip", "netns", "exec", this.#name(i)];
   }

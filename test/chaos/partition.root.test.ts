@@ -54,7 +54,7 @@ async function exchange(net: Namespaces, cleanup: Cleanup): Promise<string> {
   });
   const arrived = (i: number): boolean => (received[i]?.count() ?? 0) > 0;
   await eventually("a datagram arrives", () => arrived(0) || arrived(1) || undefined);
-  // By then the other direction has had equally many attempts.
+  // Waits for 30 more datagrams in the working direction, so that the other direction gets as many attempts.
   const one = arrived(0) ? 0 : 1;
   const enough = (received[one]?.count() ?? 0) + 30;
   await eventually("30 more datagrams arrive", () => (received[one]?.count() ?? 0) >= enough || undefined);

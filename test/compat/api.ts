@@ -272,7 +272,7 @@ class Comparison {
 interface Place {
   readonly where: string;
   readonly way: Way;
-  /** The named type that contains the place. */
+  /** Name of the declared type that contains `where`. */
   readonly type: string;
 }
 

@@ -1,4 +1,4 @@
-/** Masters of the released build and of the present one apply the entry that raises the feature level alike. */
+/** The entry that raises the feature level has the same effect on masters of the released and the present build. */
 import assert from "node:assert/strict";
 import { dirname, join } from "node:path";
 import { test } from "node:test";

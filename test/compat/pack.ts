@@ -16,7 +16,7 @@ export function recordingFolder(release: string): string {
 }
 
 export function packDirectory(top: string, { name, folder }: { readonly name: string; readonly folder: string }): void {
-  // Logs consist mostly of zeros.
+  // `--sparse`, because log segments consist mostly of zeros.
   const bytes = execFileSync("tar", ["--sparse", "-cf", "-", "-C", top, name], { maxBuffer: 1 << 30 });
   writeFileSync(join(folder, `${name}${ENDING}`), gzipSync(bytes, { level: 9 }));
 }

@@ -67,7 +67,7 @@ async function checkPairs(host: NodeHost, { name, shardId, app, pairs }: Recorde
   );
 }
 
-/** Removes the index at the start, which new leaders raise. */
+/** Strips the log index from a state hash, because every new leader appends an entry and so raises it. */
 function hashOf(stateHash: string): string {
   return stateHash.replace(/^\d+:/, "");
 }

@@ -158,7 +158,7 @@ test("each transfer applies once, with two versions of Node and of the objects, 
   ]);
   impatient.close();
   assert.match(readFileSync(ended.logPath, "utf8"), /account\.loop has not returned/);
-  // The call may have reached a second host.
+  // Restarts all hosts, because the call that never returns may have reached a second one.
   await Promise.all(HOSTS.map((i) => hosts[i]?.kill().then(() => start(i, 2))));
 
   await limit.until("all messages have run", async () =>

@@ -1,6 +1,6 @@
 /**
  * `drumline nodehost --instances`: one command runs several hosts on one machine, restarts one that ends, and stops all
- * with one signal. The data of a released host gets further instances, and the released build runs each of them again.
+ * with one signal. Instances can be added to a data directory of the released build, which can then run each of them.
  */
 import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
@@ -26,7 +26,7 @@ interface Start {
   readonly flags?: readonly string[];
 }
 
-/** One `drumline nodehost`, and the hosts that it said to be ready. */
+/** One `drumline nodehost`, and the hosts that it has reported as ready. */
 class Command {
   readonly lines: ReadyLine[] = [];
   readonly process: DrumlineProcess;

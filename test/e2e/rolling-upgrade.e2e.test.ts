@@ -54,7 +54,7 @@ test("hosts and masters of 7bd38e7 are upgraded one by one, and back, while clie
     const others = HOSTS.filter((other) => other !== name).map((other) => views.client(deployment.apiAddress(other)));
     const oldest = new Map<number, number>();
     await deployment.replace(name, program, async () => {
-      // The first answers may be to calls whose entries the host still received. The second ones are not.
+      // Waits twice, because the first answers may be for entries that the host received before it stopped.
       await writers.awaitAnswers(limit);
       await writers.awaitAnswers(limit);
       for (const shardId of shardIds) {

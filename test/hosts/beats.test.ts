@@ -1,6 +1,6 @@
 /**
- * Heartbeats of whole hosts on virtual time, with shards that never become quiescent. A heartbeat costs no replica a
- * turn, and the loss of a leader is still noticed.
+ * Heartbeats of whole hosts on virtual time, with shards that never become quiescent. Heartbeats are handled without
+ * scheduling the replica for an engine turn, and the loss of a leader is still detected.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

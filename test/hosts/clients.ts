@@ -31,7 +31,7 @@ export class Clients {
     this.#cluster = cluster;
     this.#mark = mark;
     this.sessions = new SessionClients(cluster, this.history, KEYS, mark);
-    // From a random stream of their own, so that they change nothing in runs without them.
+    // Watchers have their own random stream, so that they do not shift the random draws of the rest of the run.
     this.watchers = new Watchers(cluster, this.history, seededRandom(seed + WATCHERS_STREAM));
   }
 

@@ -1,4 +1,4 @@
-/** A drained host hands its leaderships to warm processes, with the real engine on virtual time. */
+/** A drain does not transfer leadership to a host that has just restarted. Real engine, virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";

@@ -1,4 +1,4 @@
-/** Copies give way to delayed clients of another shard, with the real engine on virtual time. */
+/** Snapshot transfers are throttled while writes of another shard are slow. Real engine, virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SHARD, SimCluster } from "./sim-cluster.js";

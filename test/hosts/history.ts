@@ -68,7 +68,7 @@ export class History {
   }
 }
 
-/** Every value ends with this character and has no other one. */
+/** Terminates every appended value, and must not occur anywhere else in it. */
 export const VALUE_END = ";";
 
 function valuesOf(content: string): string[] {

@@ -1,4 +1,4 @@
-/** Replicas that are packed into rows, with the real engine on virtual time. */
+/** Packing of quiescent replicas into compact rows. Real engine, virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";

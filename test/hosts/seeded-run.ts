@@ -75,7 +75,7 @@ export async function seededRun(options: SeededRunOptions): Promise<SeededRunRes
   });
   const { world } = cluster;
   const drawn: Fault[] = FAULTS.filter(() => world.random.next() < 0.4);
-  // From a random stream of their own, so that the seeds that once found bugs still do the same.
+  // Storage faults have their own random stream, so that regression seeds keep reproducing the same runs.
   const disks = seededRandom(seed ^ 0x5d15c);
   const some = STORAGE_FAULTS.filter(() => disks.next() < 0.15);
   // With two voters either one may be the only replica with acknowledged data, so no disk may be lost.

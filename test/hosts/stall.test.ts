@@ -42,7 +42,7 @@ test("after a stall of 5 s a host does not campaign; the shards that it led have
   }
   for (const shardId of led) {
     assert.notEqual(cluster.leaderNow(shardId), 0, `host 0 yields shard ${shardId}`);
-    // Two candidates may meet; more than that would be a storm.
+    // Allows extra terms for split votes; more than three new terms would be an election storm.
     assert.ok(termOf(cluster, 0, shardId) <= (terms.get(shardId) ?? 0) + 3, `shard ${shardId}`);
   }
   await cluster.close();

@@ -52,7 +52,7 @@ export class Watchers {
     this.#running = false;
   }
 
-  /** Nobody will answer the readers of this host. */
+  /** Restarts the watches on a crashed host, because they would never get another value. */
   hostDied(host: NodeHost | undefined): void {
     for (const reader of this.#readers) if (reader.host === host && host !== undefined) void this.#follow(reader);
   }

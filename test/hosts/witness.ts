@@ -19,11 +19,13 @@ export const MARK = "written-by-a-client-";
 
 const WITNESS_ID = 50;
 const STREAM = 7_000_000;
-/** Seeds below this have no witness, so that they still do what they did when they were recorded. */
+/** Seeds below this have no witness, so that regression seeds keep reproducing the same runs. */
 const FIRST_SEED = 10_000;
 const LOOK_MS = 50;
 
-/** About a third of the new seeds have a witness, beside two voters or (an even number of members that count) three. */
+/**
+ * From `FIRST_SEED` on, 35% of the seeds have a witness: with two voters, or with three for an even number of votes.
+ */
 export function drawShape(seed: number): Shape {
   const random = seededRandom(seed + STREAM);
   if (seed < FIRST_SEED || random.next() >= 0.35) return { voters: 3, witness: false, hosts: 4 };

@@ -180,7 +180,7 @@ export class IoRun {
       else if (errorText(error).length < 10) this.problems.push(`no reason: ${errorText(error)}`);
     }
     await world.run(AFTER_MS);
-    // The log gives up a write that hangs at its own deadline.
+    // The log fails a hanging write only after `walWriteDeadlineMs`, so the run waits until then.
     const givenUpMs = this.#stuckAtMs + LIMITS.walWriteDeadlineMs + AFTER_MS;
     if (givenUpMs > world.nowMs) await world.run(givenUpMs - world.nowMs);
     this.disarm();

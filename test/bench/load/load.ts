@@ -17,7 +17,7 @@ const OPEN_LOOP_MOST = 200_000;
 const AGAIN_MS = 20;
 /** Fraction of the open loop's rate at the beginning of the warm-up. */
 const LEAST_PART = 0.05;
-/** The share of reads applies to every sequence of this many operations of a client. */
+/** Reads and writes alternate in cycles of this many operations; `readShare` of each cycle are reads. */
 const MIX = 10;
 
 /** The parts of a system that the load uses. */

@@ -41,6 +41,6 @@ export interface CallbackClients {
 /** Creates the system once the addresses of all processes are known. */
 export interface SystemFactory<Outcome> {
   readonly address: string;
-  /** `again`: the process was killed and restarts on the same directory; it does not wait for certain leaders. */
+  /** `again`: the process was killed and restarts on the same directory; it does not wait for the planned leaders. */
   start(index: number, members: readonly string[], plan: Plan, again: boolean): Promise<System<Outcome>>;
 }

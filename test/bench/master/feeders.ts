@@ -8,7 +8,7 @@ const PROGRAM = fileURLToPath(new URL("./hosts.js", import.meta.url));
 const READY_MS = 120_000;
 /** Number of repairs that masters begin at the same time. */
 const REPAIRS = 64;
-/** Masters send their requests with the answer to a report at the latest. */
+/** Timeout for repair requests. A master may delay them until its reply to the host's next report. */
 const PATIENCE_MS = 60_000;
 
 export class Feeders {

@@ -9,7 +9,7 @@ import type { Ended } from "../load/system.js";
 
 /** Number of open calls: enough that one is in transit while another is applied. */
 const CALLS = 4;
-/** The key that etcd is asked for. */
+/** The same key as in the reads of the etcd benchmark. */
 const QUERY = Buffer.from("/slots/000");
 
 interface Waiting {

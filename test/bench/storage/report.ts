@@ -22,7 +22,6 @@ export interface Row {
   readonly samples: readonly number[];
 }
 
-/** Options and callbacks for a scenario. */
 export interface Bench {
   /** A separate directory, which is removed afterwards. */
   readonly directory: string;

@@ -29,7 +29,7 @@ const (
 	compactionOverhead = 10_000
 )
 
-// machine keeps the slots of one group; Update and Lookup never run at once with a snapshot's first step.
+// machine keeps the slots of one group; Dragonboat never runs Update concurrently with PrepareSnapshot.
 type machine struct {
 	slots *harness.Slots
 }

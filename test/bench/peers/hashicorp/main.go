@@ -88,7 +88,7 @@ func (s *system) Put(_ int, payload []byte) harness.Ended {
 	return harness.Done
 }
 
-// Read confirms the leadership and waits for everything before it.
+// Read only confirms the leadership with a quorum; it does not wait for the state machine or query it.
 func (s *system) Read(_ int) harness.Ended {
 	if err := s.raft.VerifyLeader().Error(); err != nil {
 		return harness.Failed
