@@ -29,8 +29,8 @@ export const LIMITS = {
   /** With more segments than this, replicas with entries in the oldest segment compact their logs. */
   logSegmentsMax: 6,
   /**
-   * With more segments than this, entries of the oldest segment that are still needed move to a new one, at this
-   * maximum rate.
+   * With more segments than this, entries of the oldest segment that are still needed move to a new one, at no more
+   * than `logRelocateBytesPerSecond`.
    */
   logSegmentsRelocate: 8,
   logRelocateBytesPerSecond: 32 * 1024 * 1024,
@@ -38,7 +38,7 @@ export const LIMITS = {
   logRelocatePatienceMs: 2_000,
   /**
    * Maximum number of segments of needed entries. Above it, the replicas with the most entries accept no proposals.
-   * Above the second limit, they also accept no entries from leaders on other hosts.
+   * Above `logSegmentsLiveMax`, they also accept no entries from leaders on other hosts.
    */
   logSegmentsLive: 10,
   logSegmentsLiveMax: 14,
@@ -112,11 +112,11 @@ export const LIMITS = {
   objectCallsMax: 16_384,
   /** Size of the answers that a shard keeps for repeated calls. A full shard refuses commands until clients confirm. */
   objectAnswersBytesMax: 64 * 1024 * 1024,
-  /** Messages that one command sends; each counts 300 bytes besides its key and arguments. */
+  /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */
   objectSentBytesMax: 512 * 1024,
-  /** Messages that wait in a shard to be delivered, and as much again that waits to be run. */
+  /** Size of a shard's undelivered messages. The same limit applies to received messages that wait to run. */
   objectMessagesBytesMax: 64 * 1024 * 1024,
-  /** How far ahead a client may set the latest time of a call, with twice that for clocks that differ. */
+  /** How far ahead a client may set `latestMs` of a call. Hosts accept twice this, to allow for clock skew. */
   objectCallLatestMs: 300_000,
   /** If a command or query of an object runs longer, the host ends, because its event loop is blocked. */
   objectCommandMs: 10_000,

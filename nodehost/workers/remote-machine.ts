@@ -1,5 +1,6 @@
 /**
- * The host's side of a machine in a worker thread. It has the interface of its kind, and all its answers are promises.
+ * The host's proxy for a state machine in a worker thread. It has the interface of that kind of machine, and returns
+ * every answer as a promise.
  */
 import { defined } from "../../shared/assert.js";
 import { OpError } from "../../shared/errors.js";

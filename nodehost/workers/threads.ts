@@ -49,7 +49,7 @@ export class MachineThreads {
 export class MachineThread {
   readonly #worker: Worker;
   readonly #channel: Channel<MachineRequest, StreamRequest>;
-  /** See ThreadSetup. */
+  /** Shared with the thread, and readable after it has died; see `ThreadSetup.running`. */
   readonly #running = new Int32Array(new SharedArrayBuffer(2 * Int32Array.BYTES_PER_ELEMENT));
   /** The machines in this thread, with the callback for a lost machine. */
   readonly #machines = new Map<number, () => void>();
@@ -97,7 +97,7 @@ export class MachineThread {
     return this.#ids;
   }
 
-  /** Removes a machine. Resolves when nothing of it is left. */
+  /** Removes a machine. If it is the last one, terminates the thread and waits for its exit. */
   async leave(machine: number): Promise<void> {
     this.#machines.delete(machine);
     if (this.#machines.size > 0 || this.#ended) return;

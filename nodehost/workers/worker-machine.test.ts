@@ -139,7 +139,7 @@ test("a snapshot is written as fast as it is read, and ends with the sink or the
   };
   const saving = machine.saveSnapshot(machine.prepareSnapshot(), { write }, NEVER, files);
   await eventually("the first piece", () => taken > 0);
-  // Each lookup is served only after everything that the machine could do before it.
+  // These round trips give the machine time to write all that the backpressure allows.
   for (let i = 0; i < 20; i++) await machine.lookup(undefined);
   assert.deepEqual([taken, await machine.lookup(undefined)], [256 * 1024, 3 * 65_536]);
   open();

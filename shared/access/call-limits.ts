@@ -16,7 +16,7 @@ import { LIMITS } from "../limits.js";
 import { type CallBytes, CallMemory } from "../wire/call-memory.js";
 import { statusOf } from "../wire/grpc-status.js";
 
-/** A client with large answers is disconnected if it reads less than this in this time. */
+/** A client with large unread answers is disconnected if it reads less than `TAKEN_BYTES_MIN` in this time. */
 const PATIENCE_MS = 30_000;
 const TAKEN_BYTES_MIN = 64 * 1024;
 /** Connections without a call are closed after this time. Clients reconnect automatically. */

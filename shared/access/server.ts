@@ -169,8 +169,8 @@ export class Guard {
   }
 
   /**
-   * If a CA was removed, all clients must do a new handshake, which refuses certificates of that CA. Sessions from
-   * before cannot be resumed in it.
+   * If a CA was removed, all clients must do a new handshake, which refuses certificates of that CA. That handshake
+   * cannot resume an earlier TLS session.
    */
   #onRenewal(material: Material): void {
     const before = this.#material;

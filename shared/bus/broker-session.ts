@@ -133,7 +133,7 @@ export class BrokerSession implements CommandSink {
     this.#output.flush();
   }
 
-  /** Called at each ping interval. */
+  /** Pings the client, or disconnects it if `pingsOutMax` pings are unanswered. */
   heartbeat(): void {
     if (this.#over) return;
     if (this.#pingsOut >= this.#owner.limits.pingsOutMax) {

@@ -119,7 +119,7 @@ class Connector {
       signal: this.#abort.signal,
       greeting: this.#options.tls?.handshakeFirst !== true,
     });
-    // Loaded when a server answers, because hosts and commands without a message bus start faster without it.
+    // Imported only when a server answers, so that hosts and commands that need no bus start faster.
     const nats = await import("nats");
     const client = clientOptions(nats, this.#options, { ...server, host: address }, timeoutMs);
     const needsTls = this.#options.tls !== undefined || server.tls;

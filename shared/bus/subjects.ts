@@ -53,7 +53,7 @@ export function probeSubject(deploymentId: number, masterId: string | number): s
   return `${prefix(deploymentId)}.probe.${token("master id", String(masterId))}`;
 }
 
-/** Matches the tests of all masters. */
+/** Matches the probe subjects of all masters. */
 export function probesPattern(deploymentId: number): string {
   return `${prefix(deploymentId)}.probe.*`;
 }

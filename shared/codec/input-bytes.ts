@@ -31,7 +31,7 @@ export function inputList(values: readonly BytesInput[], name: string): Uint8Arr
   if (!Array.isArray(given)) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${kindOf(given)}, expected an array`);
   }
-  // Bytes need no name, and building one for each command of a batch is expensive.
+  // Skips `inputBytes` for a Uint8Array, because building the argument's name for each command is expensive.
   return values.map((value, i) => (value instanceof Uint8Array ? value : inputBytes(value, `${name}[${i}]`)));
 }
 

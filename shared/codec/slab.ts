@@ -18,7 +18,7 @@ export class Slab {
     // Unlike `slice`, the constructor does not zero the memory first.
     if (length > SHARED_BYTES_MAX) return new Uint8Array(bytes);
     if (this.#used + length > this.#size) {
-      // The first block may be the only one.
+      // The first buffer has the exact size, so that a Slab with only one block wastes no memory.
       this.#size = this.#size === 0 ? length : SLAB_BYTES;
       this.#buffer = new ArrayBuffer(this.#size);
       this.#used = 0;

@@ -156,7 +156,7 @@ function instanceMismatches(c: Configs["nodehost"]): string[] {
     if (c[key] === undefined) continue;
     problems.push(`${key} names one host, but instances is ${instances}: give host and ports instead`);
   }
-  // Its port may be the one that follows from `ports`, so that it only says where to listen.
+  // `httpAddress` is allowed with the port derived from `ports`, because it then only selects the interface.
   const httpPort = ports === undefined || ports === 0 ? ports : ports + PORT_OFFSETS.http;
   if (httpAddress !== undefined && parseHostPort(httpAddress)?.port !== httpPort) {
     const what = `httpAddress names one host, but instances is ${instances}`;

@@ -1,6 +1,6 @@
 /**
- * Units and histogram buckets of all metrics. Apart from prom-metrics.ts, so that a process with metrics in memory does
- * not load prom-client.
+ * Units and histogram buckets of all metrics. Separate from prom-metrics.ts, so that a process with metrics in memory
+ * does not load prom-client.
  */
 
 /** Upper bounds in the unit of the metric: milliseconds, unless its name says otherwise. */

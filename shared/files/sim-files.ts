@@ -182,7 +182,7 @@ export class SimDisk implements Files {
     });
   }
 
-  /** As in Files. */
+  /** Opens or creates a file. A new name is durable only after `syncDirectory` of its parent. */
   open(path: string, options: OpenOptions): Promise<FileHandle> {
     return this.#run("open", path, () => {
       const [directory, name] = this.#parent(path);
@@ -220,7 +220,7 @@ export class SimDisk implements Files {
     });
   }
 
-  /** As in Files. */
+  /** True for an existing file or directory, whether its name is durable or not. */
   exists(path: string): Promise<boolean> {
     return this.#run("read", path, () => {
       const found = this.#find(path) !== undefined;
@@ -228,7 +228,7 @@ export class SimDisk implements Files {
     });
   }
 
-  /** As in Files. */
+  /** Atomically replaces `to`. A crash keeps or loses the rename as a whole. */
   rename(from: string, to: string): Promise<void> {
     return this.#run("names", from, () => {
       const [source, sourceName] = this.#parent(from);

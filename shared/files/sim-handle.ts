@@ -11,7 +11,7 @@ export interface DiskAccess {
   readonly readOnly: boolean;
   run<T>(kind: SimOperationKind, begin: () => () => T): Promise<T>;
   nextMark(): number;
-  /** Throws ENOSPC. */
+  /** Takes disk space for new blocks. Throws ENOSPC. */
   reserve(blocks: number): void;
 }
 

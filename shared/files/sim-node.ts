@@ -11,7 +11,7 @@ const ZERO_BLOCK = new Uint8Array(SIM_BLOCK_BYTES);
 
 /** Data that a power loss has removed. */
 export interface SimLosses {
-  /** Blocks with an older content than the last one, and blocks with a mixture of several contents. */
+  /** Blocks that fell back to an older version; `tornBlocks` counts those with sectors of several versions. */
   lostBlocks: number;
   tornBlocks: number;
   /** Creations, renames and removals that were lost. */
@@ -20,7 +20,7 @@ export interface SimLosses {
 
 interface Block {
   durable: Uint8Array;
-  /** Contents written since, oldest first. Reads see the last one. */
+  /** Versions written after `durable`, oldest first. Reads see the last one. */
   unsynced: { readonly mark: number; readonly bytes: Uint8Array }[];
 }
 
@@ -80,7 +80,7 @@ export class SimFile {
     this.size = size;
   }
 
-  /** Makes the writes up to `mark` durable, all or those in the range, and also the size. */
+  /** Makes the file size and the writes up to `mark` durable. With `range`, only blocks that overlap it. */
   makeDurable(mark: number, range?: { readonly position: number; readonly length: number }): void {
     for (const number of [...this.#dirty]) {
       const begin = number * SIM_BLOCK_BYTES;
@@ -115,7 +115,7 @@ export class SimFile {
     }
   }
 
-  /** Drops unsynced contents, in each block all from a random one on. The size stays the same. */
+  /** Drops a random number of the newest unsynced versions of each block. The file size stays the same. */
   forget(random: () => number): void {
     for (const number of [...this.#dirty]) {
       const block = this.#blocks.get(number);

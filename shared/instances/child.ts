@@ -10,7 +10,7 @@ export interface ChildExit {
 }
 
 export interface ChildListener {
-  /** `facts` is the program's description of itself. */
+  /** `facts` is the value that the instance passed to `sendReady`. */
   ready(facts: unknown): void;
   /** The instance did not start. Its exit follows. */
   failed(error: Error): void;
@@ -19,9 +19,9 @@ export interface ChildListener {
 
 export interface Child {
   send(message: ToInstance): void;
-  /** Closes the IPC channel, which asks the process to stop in order. */
+  /** Closes the IPC channel, which asks the process to shut down gracefully. */
   release(): void;
-  /** Ends the process at once. */
+  /** Sends SIGKILL. */
   kill(): void;
 }
 

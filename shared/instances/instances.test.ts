@@ -49,7 +49,7 @@ class World {
     return this.seen.splice(0);
   }
 
-  /** Lets a process end. */
+  /** Simulates the exit of a process; without `code`, by SIGKILL. */
   exit(instance: number, code: number | null = null): void {
     const child = this.running.get(instance);
     this.running.delete(instance);

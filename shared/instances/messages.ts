@@ -12,7 +12,7 @@ export interface StartMessage {
 /** `notReady`: the instances that are not ready. Sent whenever that changes. */
 export type ToInstance = { readonly start: StartMessage } | { readonly notReady: readonly number[] };
 export type FromInstance =
-  /** `facts` is the program's description of itself. */
+  /** `facts` is the value that the instance passed to `sendReady`. */
   { readonly event: "ready"; readonly facts: unknown } | { readonly event: "failed"; readonly failure: Failure };
 
 /** Why an instance did not start. `code` is empty for errors that are not an OpError. */
@@ -27,7 +27,7 @@ export function packFailure(error: unknown): Failure {
 
 function unpackFailure(code: string, message: string): Error {
   if (!isErrorCode(code)) return new Error(message);
-  // The constructor puts this text in front again.
+  // Strips the prefix, because the constructor of OpError adds it again.
   const prefix = `${ERROR_CODES[code].text}: `;
   return new OpError(code, message.startsWith(prefix) ? message.slice(prefix.length) : message);
 }

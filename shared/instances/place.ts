@@ -1,6 +1,6 @@
 /**
- * Directories and ports of several hosts on one machine. Instance 1 is the host that runs there without further
- * instances: it keeps the directory and the ports, so instances can be added to a host with data and removed again.
+ * Directories and ports of several hosts on one machine. Instance 1 uses the same directory and ports as a single host,
+ * so instances can be added to a host with data and removed again.
  */
 import { readdir } from "node:fs/promises";
 import { availableParallelism } from "node:os";
@@ -62,8 +62,7 @@ export async function lastInstance(directory: string, count: number, readHostId:
 }
 
 /**
- * Throws DL_ERR_INVALID_CONFIG if more instances than `count` have data: the replicas on the others would be missing
- * without anybody having decided that.
+ * Throws DL_ERR_INVALID_CONFIG if an instance above `count` has data, because its replicas would silently go offline.
  */
 export async function refuseFewer(directory: string, count: number, readHostId: ReadHostId): Promise<void> {
   const last = await lastInstance(directory, count, readHostId);

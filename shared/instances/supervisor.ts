@@ -10,7 +10,7 @@ import type { Child, ChildExit, StartChild } from "./child.js";
 
 const RESTART_MIN_MS = 1_000;
 const RESTART_MAX_MS = 30_000;
-/** An instance that was ready for this time has recovered: the next restart comes soon again. */
+/** The restart backoff of an instance is reset if it stayed ready for this time. */
 const STEADY_MS = 60_000;
 
 export interface SupervisorOptions {
@@ -19,7 +19,7 @@ export interface SupervisorOptions {
   readonly data: unknown;
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly startChild: StartChild;
-  /** Called whenever an instance is ready, with what its program tells about itself. */
+  /** Called whenever an instance becomes ready, with the value that it passed to `sendReady`. */
   readonly onReady?: (facts: unknown) => void;
 }
 
@@ -30,7 +30,7 @@ interface Instance {
   readySinceMs: number | undefined;
   /** Why the last start failed, if the process said so. */
   failure: Error | undefined;
-  /** Number of failures since the instance last ran steadily. */
+  /** Exponent of the restart backoff: exits since the instance last stayed ready for `STEADY_MS`. */
   failures: number;
   restart: TimerHandle | undefined;
 }
@@ -56,7 +56,7 @@ export class Supervisor {
     this.ready = new Promise((resolve, reject) => {
       this.#settle = { resolve, reject };
     });
-    // An owner may be interested in nothing but the instances that run.
+    // Prevents an unhandled rejection if the owner never awaits `ready`.
     this.ready.catch(() => {});
     this.#instances = Array.from({ length: options.count }, (_, at) => ({
       number: at + 1,
@@ -70,8 +70,8 @@ export class Supervisor {
   }
 
   /**
-   * Asks all instances to stop in order, and ends those that still run after `limitMs`. Resolves when all have ended,
-   * to true if all did so in order.
+   * Asks all instances to shut down gracefully, and kills those that still run after `limitMs`. Resolves when all have
+   * exited, to true if every exit code was 0.
    */
   async stop(limitMs: number): Promise<boolean> {
     this.#release();
@@ -85,7 +85,7 @@ export class Supervisor {
     return this.#inOrder;
   }
 
-  /** Ends all processes at once. */
+  /** Kills all processes with SIGKILL. None is restarted. */
   kill(): void {
     this.#isStopping = true;
     for (const { child } of this.#instances) child?.kill();

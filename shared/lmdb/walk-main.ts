@@ -18,7 +18,7 @@ try {
         else db.removeSync("~");
       };
       await commitLmdb(directory, () => db.transaction(change)).catch((error: unknown) => {
-        // A full disk says nothing about the pages.
+        // A full disk is no evidence of damaged pages.
         if (!isDiskFull(error)) throw error;
       });
     }

@@ -1,7 +1,7 @@
 /**
  * Changes the desired state of many shards. All changes are checked first, and none is made if one would be refused.
  * Each change names the revision that was listed, so a concurrent change by somebody else is never reverted. After an
- * error the same call continues.
+ * error, repeating the call makes the remaining changes.
  */
 import type { drumline } from "#gen/drumline.js";
 import { OpError } from "../errors.js";
@@ -19,7 +19,7 @@ export interface ShardSelection {
   readonly place?: string | undefined;
 }
 
-/** One of many changed shards. */
+/** The result for one shard of a change to many shards. */
 export interface ChangedShard {
   readonly shardId: number;
   readonly name: string;

@@ -13,8 +13,8 @@ interface GivenMembers {
 }
 
 /**
- * `fields` names the values that are given, and `defaulted` the others. These carry the initial defaults, because
- * masters of version 0.1 ignore `defaulted`.
+ * `fields` names the values that are given, and `defaulted` the others. Defaulted values are sent as
+ * `INITIAL_DEFAULTS`, because masters of version 0.1 ignore `defaulted`.
  */
 export function membersToWire({ voters, nonVoters: nonVotings, witnesses, place: placement }: GivenMembers) {
   const given = { voters, nonVotings, witnesses, placement };

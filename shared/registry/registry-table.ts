@@ -99,8 +99,8 @@ export class RegistryTable {
   }
 
   /**
-   * Iterates over the current state and all later changes; see RegistryWatch. Ends with `close`. A reader leaves with
-   * `break`.
+   * Iterates over the current state and all later changes; see RegistryWatch. The iteration ends when the table is
+   * closed, or when the reader leaves its loop.
    */
   watch(): AsyncIterable<RegistryChange & { readonly skipped: number }> {
     return {

@@ -16,7 +16,7 @@ export interface Signature {
   readonly signature: Uint8Array;
 }
 
-/** A certificate whose chain and purposes are right. Its dates are checked at each use. */
+/** A certificate with a verified chain and extended key usage. Its validity period is checked at each use. */
 interface TrustedCertificate {
   readonly name: string;
   readonly key: KeyObject;
@@ -130,7 +130,7 @@ function checkChain(
   };
 }
 
-/** Takes `keyUsage` of Node, which holds the extended key usage. */
+/** `purposes` is Node's `X509Certificate.keyUsage`, which despite its name holds the extended key usage. */
 function isForHosts(purposes: readonly string[]): boolean {
   return HOST_PURPOSES.every((purpose) => purposes.includes(purpose));
 }

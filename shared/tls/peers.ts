@@ -1,6 +1,6 @@
 /**
- * Disconnects peers that lose their right while a connection is open: their certificate expires, or its CA is removed.
- * The TLS handshake verifies a certificate only once. A peer with a valid certificate connects again.
+ * Disconnects a peer if its certificate expires, or its CA is removed, while the connection is open. The TLS handshake
+ * verifies a certificate only once. A peer with a valid certificate connects again.
  */
 import type { PeerCertificate, TLSSocket } from "node:tls";
 import type { Env, TimerHandle } from "../env/env.js";
@@ -11,8 +11,8 @@ import { isTrusted, type Material, trustsLess } from "./material.js";
 /** How often expiry is checked. */
 const REVIEW_MS = 5_000;
 /**
- * An open connection may outlive a certificate by this time. The peer reads a renewed file up to 10 seconds later, and
- * could not connect again before.
+ * An open connection may outlive its certificate by this time, because the peer needs up to 10 seconds to load a
+ * renewed file, and cannot reconnect until then.
  */
 const GRACE_MS = 10_000;
 

@@ -18,7 +18,6 @@ export type WatchEnv = Pick<Env, "now" | "timers" | "logger" | "wallClockMs">;
 export type Paths<Name extends string> = { readonly [K in Name]: string | undefined };
 export type Contents<Name extends string> = { readonly [K in Name]: FileState | undefined };
 
-/** Contents of a file. */
 export interface FileState {
   readonly bytes: Buffer;
   /** Permission bits. */

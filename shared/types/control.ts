@@ -222,9 +222,9 @@ export interface RequestFence {
 }
 
 /**
- * The `controlLevel` that hosts of this version report. Version 0.1.0 reports 3, and knows all requests up to
- * goOnAlone. Hosts cannot read a later kind of request: raise the level with it, and send it only from that level on.
- * Level 4 adds `restore`.
+ * The `controlLevel` that hosts of this version report. Level 3 (version 0.1.0) has all requests up to `goOnAlone`, and
+ * level 4 adds `restore`. A host cannot decode an unknown kind of request, so each new kind needs a new level, and
+ * masters must send it only to hosts that report that level.
  */
 export const CONTROL_LEVEL = 4;
 
