@@ -37,7 +37,7 @@ export async function sweep(test: IoCase, density: number): Promise<SweepResult>
   return { runs, met, ended, problems };
 }
 
-/** Larger steps for faults that take long. */
+/** With a "stuck" fault n doubles, because such runs take long; an infinite density still tests every n. */
 function step(n: number, fault: IoFault, density: number): number {
   const parts = fault === "stuck" && Number.isFinite(density) ? 1 : density;
   return Math.max(1, Math.floor(n / parts));

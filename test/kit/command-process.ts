@@ -41,7 +41,7 @@ async function answer(args: readonly string[]): Promise<Answer> {
   }
 }
 
-/** Without the pipes of this process: its output and the channel to the test. */
+/** Resources that keep the process alive, except its own pipes: the output and the channel to the test. */
 function openResources(): string[] {
   return process.getActiveResourcesInfo().filter((kind) => kind !== "PipeWrap" && kind !== "CloseReq");
 }

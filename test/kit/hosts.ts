@@ -69,7 +69,7 @@ export class Hosts {
     for (let i = 0; i < count; i++) {
       await this.host(i).startApp(members, false, KV, { shardId: SHARD, replicaId: i + 1, ...config });
     }
-    // If a member died before a new one heard of it, the new one would wait for it for ever.
+    // A new replica waits until it has heard from the other members, so no test may stop one before that.
     for (let i = 0; i < count; i++) {
       await eventually("a member takes part", () => this.host(i).getShardInfo(SHARD).waiting === "" || undefined);
     }

@@ -1,6 +1,6 @@
 /**
  * An application for tests of `startInstances`. Each instance opens a host in the directory that the URL of this module
- * names, and writes there who it is.
+ * names, and writes its number, process id and host id to a file there.
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -7,9 +7,7 @@ import type { Env, TimerHandle, Timers } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 
 const TICK_MS = 3;
-/**
- * Several of these steps, which a message may take, are shorter than the shortest election timeout in tests (100 ms).
- */
+/** A message may take several steps; their sum must stay below the shortest election timeout in tests (100 ms). */
 const STEP_MAX_MS = 20;
 
 interface Timer {

@@ -1,4 +1,4 @@
-/** Temporary directories of tests, below the system's. */
+/** Creates temporary directories for tests in the system's temporary directory. */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import * as path from "node:path";

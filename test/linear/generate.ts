@@ -27,7 +27,7 @@ export interface Shape {
   readonly values: number;
   /** Fraction of the operations with unknown outcome. */
   readonly unknown: number;
-  /** Default: any input, with one of `values`. */
+  /** Draws the input of an operation. Default: a random operation with one of `values` different values. */
   readonly input?: (int: (bound: number) => number) => KvInput;
 }
 

@@ -209,7 +209,7 @@ export class Search<S extends string | number | null, I, O> {
     for (let start = from; start < end; start += CHUNK) {
       let bits = 0;
       for (let i = start; i < Math.min(start + CHUNK, end); i++) bits = bits * 2 + (this.#isTaken[i] ?? 0);
-      // A shorter last chunk is marked as such, and a set bit before its bits shows their number.
+      // A short last chunk is offset by `SHORTER`, and a leading 1 bit encodes its length.
       text += String.fromCharCode(end - start < CHUNK ? SHORTER + (1 << (end - start)) + bits : bits);
     }
     return text;

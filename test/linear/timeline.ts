@@ -22,7 +22,6 @@ const STYLE = `body{font:13px system-ui,sans-serif;margin:16px}
 .open{background:#eee;border-color:#999;border-right-style:dashed}
 td,th{padding:2px 10px 2px 0;text-align:left;font-variant-numeric:tabular-nums}`;
 
-/** Returns a complete HTML page. */
 export function timelineHtml<S extends string | number | null, I, O>(
   model: Model<S, I, O>,
   found: KeyVerdict<I, O>,

@@ -1,6 +1,6 @@
 /**
- * Planted bugs in how clients find shards, what they retry, and what hosts forward and show to readers. The simulators
- * run none of this code but that of watches.
+ * Planted bugs in how clients find shards, what they retry, and what hosts forward and show to readers. Of this code,
+ * the simulators run only the watches.
  */
 import type { Mutant } from "./mutant.js";
 

@@ -1,4 +1,4 @@
-/** Bugs that really existed, planted again. */
+/** Planted bugs that reproduce real, fixed bugs of this project. */
 import type { Mutant } from "./mutant.js";
 
 export const HISTORY: readonly Mutant[] = [

@@ -1,6 +1,6 @@
 /**
- * Planted bugs in the levers of operators: ordered moves, stand-ins, limits, restores, spare masters and planner
- * modules. Caught by the small worlds of master/plan, and by scenarios of the whole system.
+ * Planted bugs in operator controls: requested moves, stand-ins, limits, restores, spare masters and planner modules.
+ * Caught by the small worlds of master/plan, and by scenarios of the whole system.
  */
 import type { Mutant } from "./mutant.js";
 

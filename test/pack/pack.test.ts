@@ -129,7 +129,7 @@ test("a program runs with the packed package, and continues after a restart", as
   }
 });
 
-/** Counts its starts. */
+/** Source of a program that increments a replicated counter and prints it, so the n-th start prints n. */
 function programAt(address: string): string {
   return `
 import { NodeHost } from "drumline";

@@ -13,7 +13,7 @@ export function settled(world: World, forMs = LONG_MS): void {
   if (!whole) throw new Error(why);
 }
 
-/** Fails if there is still an action after a long time. */
+/** Runs past all hold and cool-down times, then throws if the planner acts in any of the next ten rounds. */
 export function quiet(world: World): void {
   world.run(TIMING.zombieHoldMs + 2 * CONFIG.coolMs + CONFIG.calmMs + 10_000);
   for (let i = 0; i < 10; i++) {

@@ -35,11 +35,11 @@ export class WorldReplica {
   running = true;
   fault = "";
   waiting = "";
-  /** Config change index that it has applied. */
+  /** The replica's applied config change index. */
   cci = 0;
-  /** While set, its leader sends it a snapshot, and it has no entries yet. */
+  /** Set while the leader sends this replica a snapshot; the replica has no entries yet. */
   copiedBytes?: number;
-  /** It has acknowledged its first snapshot, and its state machine is still reading it. */
+  /** The replica has acknowledged its first snapshot, and its state machine is still reading it. */
   restoring?: boolean;
 }
 
@@ -49,7 +49,7 @@ export class WorldHost {
   /** Connected to the bus. */
   linked = true;
   stopping = false;
-  /** Time since which its peers cannot reach it; undefined: they can. */
+  /** Time since which peers cannot reach this host; undefined while it is reachable. */
   isolatedMs: number | undefined;
   directoryFault = "";
   controlLevel = CONTROL_LEVEL;
@@ -90,7 +90,7 @@ export interface WorldShard {
   term: number;
   leader: ReplicaId;
   readonly heardMs: Map<ReplicaId, number>;
-  /** Reported by its leader; undefined: its host does not measure it. */
+  /** Load that the shard's leader reports; undefined if the leader's host does not measure it. */
   writesPerSecond?: number;
   /** Reported with the load; default 1,000. */
   sizeBytes?: number;
@@ -473,8 +473,8 @@ function loadOf(writesPerSecond: number, sizeBytes = 1_000): ShardLoad {
 type GoOnAlone = Extract<HostAction, { readonly kind: "goOnAlone" }>;
 
 /**
- * Returns an error code, "" = done. Entries that this survivor does not have are lost, so the shard's commit index goes
- * back.
+ * Makes `replica` the only member of its shard. Returns an error code, or "" on success. Entries that the replica lacks
+ * are lost, so the shard's commit index may go back.
  */
 function goOnAlone(
   shard: WorldShard | undefined,

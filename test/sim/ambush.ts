@@ -55,7 +55,7 @@ export class Ambush implements AmbushPort {
     return true;
   }
 
-  /** The attack begins after 0 to 2 ms. */
+  /** With the occasion's probability, crashes, freezes or isolates the node 0 to 2 ms later. */
   occasion(node: SimNode, occasion: Occasion): void {
     const { faults, ledger } = this.#world;
     const r = this.#random;

@@ -33,14 +33,14 @@ export class ModelMachine {
     this.#become(content);
   }
 
-  /** A sync ended that began when the machine was in this state. */
+  /** Completes a sync that began at state `content`: a crash cannot leave an older state. */
   synced(content: MachineContent): void {
     const at = this.#possible.lastIndexOf(content);
     if (at > 0) this.#possible = this.#possible.slice(at);
   }
 
   crash(random: Prng): void {
-    // Half of the time only the oldest or the newest state, which find more bugs.
+    // Half of the crashes keep the oldest or the newest state, because these extremes find more bugs.
     const among = random.chance(0.5) ? this.#possible : [this.#possible[0], this.#possible.at(-1)];
     this.#now = random.pick(among) ?? this.#now;
     this.#possible = [this.#now];

@@ -105,7 +105,7 @@ export interface NodeSnapshots {
   verify(meta: SnapshotMeta): void;
   /** Builds the snapshot file of an on-disk machine for sending, without saving it here. */
   stream(state: MachineState, term: Term, done: (meta: SnapshotMeta, file: Uint8Array) => void): void;
-  /** The machine holds the state of the snapshot, so the file keeps only the rest. */
+  /** Drops the machine's state from the snapshot file, once the on-disk machine holds that state durably. */
   shrink(meta: SnapshotMeta, done: () => void): void;
   /**
    * Stores a file that another node sent. Calls `done` with the meta to record, or undefined if the file was refused.

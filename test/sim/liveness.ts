@@ -7,7 +7,7 @@ import { roleOf } from "../../shared/types/membership.js";
 import { type SimNode, Violation, type World } from "./model.js";
 
 const TIMEOUTS = 20;
-/** Limit against endless progress: a window of a few bytes sends thousands of entries one by one. */
+/** Bounds a run that keeps making progress. High, because a tiny window sends thousands of entries one by one. */
 const STEPS_MAX = 3_000_000;
 
 export class Liveness {

@@ -114,7 +114,7 @@ export interface World {
   ensureNode(id: ReplicaId, witness: boolean): void;
   /** Runs the next event. Returns false if none is left. */
   step(): boolean;
-  /** Promises may be able to continue: await `settle` before the next event. */
+  /** Set when promises of the storage code may be ready to continue; await `settle` before the next event. */
   stirred: boolean;
   /** Lets all promises continue until they wait for an event. Throws the error that `fail` was given meanwhile. */
   settle(): Promise<void>;
@@ -142,7 +142,7 @@ export interface SimNode {
   readonly machine: ModelMachine | undefined;
   readonly desk: RequestDriverPort;
   readonly random: Prng;
-  /** The node is started; its disk may still be read. */
+  /** True from the start of the node on, also while it still reads its disk. */
   readonly alive: boolean;
   /** Undefined while the node is down or reads its disk. */
   readonly core: RaftCore | undefined;

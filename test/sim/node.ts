@@ -106,7 +106,7 @@ export class ReplicaNode implements SimNode {
     });
   }
 
-  /** The disk is read, so the node joins the shard. */
+  /** Starts the core once the durable state has been read. */
   #run(state: MachineState | undefined): void {
     const { world, disk, random } = this;
     disk.proven();

@@ -88,7 +88,7 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   /** Runs the real log and snapshot store on simulated files, instead of the model of a disk. */
   readonly wal: boolean;
   readonly segmentBytes: number;
-  /** The largest segment is this many times as long. */
+  /** Maximum size of a segment, as a multiple of `segmentBytes`. */
   readonly segmentGrowth: number;
   readonly sealAfterMs: number;
   readonly writeDeadlineMs: number;
@@ -130,7 +130,7 @@ export interface SimOptions extends ProtocolOptions, FaultOptions {
   readonly partitionEveryMs: number;
   readonly freezeEveryMs: number;
   readonly clockSkew: number;
-  // crashes triggered by what a node is doing: probability per occasion
+  // Crashes triggered by what a node is doing; probability per occasion.
   readonly crashOnVote: number;
   readonly crashOnAppend: number;
   readonly crashOnLeader: number;
@@ -198,7 +198,7 @@ function drawTransfers(r: Prng, T: number) {
   };
 }
 
-/** Often so short that the shard becomes quiescent between two requests. */
+/** `quiesceAfterMs` is often so short that the shard becomes quiescent between two requests. */
 function drawRest(r: Prng, T: number) {
   return { quiesceAfterMs: r.chance(0.4) ? r.logRange(1, 4 * T) : 0 };
 }

@@ -127,7 +127,7 @@ export class Repair implements RepairPort {
   }
 }
 
-/** The node would fall back to an older membership in a crash: it applied a change that is not durable as committed. */
+/** True if a crash would revert the node's membership: its durable commit index is below the last applied change. */
 function forgetsMembers({ membership, disk }: SimNode): boolean {
   const known = Math.max(disk.hardState.commit, disk.snapshot?.index ?? 0);
   return membership.configChangeIndex > known;

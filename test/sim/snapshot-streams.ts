@@ -81,7 +81,7 @@ export class SnapshotStreams {
     const target = world.node(request.to);
     const commit = target?.core?.commit;
     if (target === undefined || commit === undefined || meta.index <= commit) {
-      // The engine answers a snapshot without new entries in the same way.
+      // As in the engine, a snapshot at or below the receiver's commit index is skipped and reported as sent.
       sent(commit !== undefined);
       return;
     }

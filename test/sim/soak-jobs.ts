@@ -15,9 +15,7 @@ import type { RunResult } from "./simulate.js";
 import { runSeed } from "./simulate.js";
 
 const STALL_MS = 120_000;
-/**
- * A log of 20,000 entries that is never compacted and is read again after each of 17,000 crashes takes four minutes.
- */
+/** Stall limit of long runs. One can take four minutes: 17,000 crashes, each rereading 20,000 uncompacted entries. */
 const LONG_STALL_MS = 900_000;
 const CANARY_SEEDS = 200;
 const LONG_STEPS = 200_000;

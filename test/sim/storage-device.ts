@@ -45,7 +45,7 @@ export class StorageDevice {
     ledger.faults.add("lostNames", lostNames);
   }
 
-  /** Call this before the storage code opens: a crash removes all faults. */
+  /** Installs the fault hooks. Call it at each start, before the storage code opens, because a crash removes them. */
   begin(): void {
     this.files.fault = (operation) => this.#fault(operation);
     this.checkpoints.fault = () => this.#commitFault();

@@ -99,7 +99,7 @@ export class StorageNemesis {
   #mayLose(node: SimNode): boolean {
     const { nodes, repair, options } = this.#world;
     if (node.refused !== undefined || node.retired || (node.alive && node.core === undefined)) return false;
-    // A log that is damaged in two ways may look new. Only the host can tell whether it is new, not the log.
+    // No second damage: it could make the log look new, and only the host, not the log, could detect that.
     if (node.disk.damaged !== undefined) return false;
     if (options.overBudget) return true;
     if (repair.needed || nodes.size + SPARE_IDS > NODES_MAX) return false;

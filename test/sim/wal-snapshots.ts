@@ -147,7 +147,7 @@ export class WalSnapshots implements NodeSnapshots {
     else world.fail(new Violation("W2", `node ${id} cannot read snapshot ${meta.index}: ${errorText(error)}`));
   }
 
-  /** The state of the machine is unusable, so this start of the replica ends. */
+  /** Crashes the node, because the state of its machine is unusable. */
   #fence(error: unknown): void {
     const { world } = this.#node;
     world.ledger.faults.add("fenced");

@@ -123,7 +123,7 @@ export class SimulatedWorld implements World {
 
   async settle(): Promise<void> {
     this.stirred = false;
-    // Node runs the nextTick queue only when no promise can continue (documented order).
+    // Node.js runs a tick scheduled from a microtask only after the microtask queue has drained.
     await new Promise<void>((resolve) => process.nextTick(resolve));
     this.stirred = false;
     if (this.#failure !== undefined) throw this.#failure.error;

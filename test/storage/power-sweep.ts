@@ -1,7 +1,7 @@
 /**
  * Opens many images of disks that lost power in the middle of a run, or whose bits rotted, and checks each:
  *   npm run power-sweep -- [--images 500] [--first-seed 1] [--json]
- * Exit code 1 if an image breaks a promise; repeat it with --images 1 --first-seed N.
+ * Exit code 1 if an image violates a guarantee; repeat it with --images 1 --first-seed N.
  */
 import { SingleBar } from "cli-progress";
 import { command, positive, read, whole } from "../command.js";

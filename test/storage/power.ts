@@ -36,9 +36,9 @@ export interface ImageResult {
   readonly kind: "powerLoss" | "rot";
   /** Number of acknowledged appends. */
   readonly acknowledged: number;
-  /** Undefined if everything is as promised. */
+  /** The violated guarantee; undefined if the image passed. */
   readonly problem: string | undefined;
-  /** Only for rot: the damage was noticed, because the bit was in use. */
+  /** Only for bit rot: the flipped bit was in use, and the damage was detected. */
   readonly noticed: boolean;
 }
 

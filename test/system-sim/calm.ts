@@ -58,7 +58,7 @@ function whyShardNotWhole(
 
 /** Reports voters that share a zone although another zone has a running host and no voter. */
 function badlySpread(system: SimSystem, placement: readonly string[], hosts: readonly HostId[]): string {
-  // Balance is what moves replicas to a better zone, so without it their first place may remain.
+  // Only balancing moves replicas to a better zone; without it the initial placement may remain.
   if (!placement.includes("vary=zone") || !system.options.balance) return "";
   const up = system.hostMachines.filter(({ host }) => host !== undefined).map(({ number }) => system.zoneOf(number));
   const used = hosts.map((hostId) => system.zoneOf(system.numberOf(hostId)));

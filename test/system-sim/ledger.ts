@@ -87,7 +87,7 @@ export class Ledger {
     }
   }
 
-  /** Statistics of a replica that works; undefined otherwise. */
+  /** Undefined unless the replica runs on this host without a fault. */
   stats(hostId: HostId, shardId: ShardId, replicaId: ReplicaId): ShardStats | undefined {
     try {
       const stats = this.#system.host(hostId)?.stats(shardId);
@@ -129,7 +129,7 @@ export class Ledger {
     if (!longAgo(this.#system.isolatedSince.get(number))) return false;
     const leader = this.#leaderOf(shardId);
     if (leader === undefined || this.#reach(leader, hostId)) return false;
-    // The machine was isolated long ago, but possibly not from this leader; that may be recent.
+    // The isolation is old, but the current leader may have reached the host until recently.
     return longAgo(this.#reached.get(`${shardId} ${hostId}`) ?? 0);
   }
 

@@ -1,6 +1,6 @@
 /**
- * Operators' levers in the whole system, most of them with a crash of the leading master on the way. Each scenario
- * checks the effect, M1–M8 at every moment, and V1–V7 at the end.
+ * Operator controls in the whole system, in most scenarios with a crash of the leading master. Each scenario checks the
+ * effect, M1–M8 at every moment, and V1–V7 at the end.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

@@ -288,7 +288,7 @@ export class Nemesis {
     const hostId = this.#system.hostIdOf(number);
     for (const shardId of this.#options.ledger.shards) {
       const m = this.#options.ledger.newest(shardId);
-      // A member that joined after the loss has its data.
+      // Only voters that do not run count: a voter that joined after the disk loss has its data.
       for (const [id, target] of m?.voters ?? []) {
         if (target === hostId && this.#options.ledger.stats(hostId, shardId, id) === undefined) return true;
       }

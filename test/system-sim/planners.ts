@@ -10,7 +10,7 @@ export const BROKEN = {
   nonsense: async ({ shards }) => shards.map(({ shardId }) => ({ shardId, voters: ["nowhere"] })),
 } satisfies Record<string, Module>;
 
-/** Wants other places in every call, also on dead hosts, and sometimes too few voters. */
+/** Returns a new random placement in every call, also on dead hosts, and sometimes with too few voters. */
 export function careless(random: Env["random"]): Module {
   return async ({ hosts, shards }) =>
     shards.map(({ shardId, voters, nonVotings }) => {

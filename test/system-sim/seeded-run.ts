@@ -199,7 +199,7 @@ export class SystemRun {
       // Without balancing no more requests may be sent.
       if (balanceMs === 0 && this.#sentMs > startMs) this.fail("V2: requests although nothing is to do");
       const quietMs = world.nowMs - Math.max(startMs, this.#sentMs);
-      // Hosts report the position of a member that is close every 64 reports; a move may wait for that.
+      // The position of a nearly caught-up member may be reported only every 64 reports; a move may wait for that.
       return quietMs > balanceMs + 10 * timing.reportIntervalMs ? openOperations(this) : "V2: requests go on";
     }, limitMs);
     const moved = this.options.balance ? "" : movedTooMuch(this, needs);

@@ -238,7 +238,7 @@ export class SimSystem {
     if (this.#buses.get(number)?.bus !== bus) return;
     this.masters.set(number, master);
     const runner: PlannerRunner = { ask: (input) => this.planner(input), stop: () => {} };
-    // Its timers end with the process.
+    // Needs no cleanup: its timers end with the simulated process.
     new PlannerRounds(master, this.withoutPlanner.has(number) ? undefined : runner);
     this.#cameUp(number);
   }

@@ -10,7 +10,7 @@ function circlesOf(imports: Graph): string[][] {
   const circles: string[][] = [];
   const order = new Map<string, number>();
   const open: string[] = [];
-  /** Returns the lowest order of an open file that `path` reaches. */
+  /** Returns Tarjan's low-link: the lowest visit order among the files on the stack that `path` reaches. */
   const visit = (path: string): number => {
     const own = order.size;
     order.set(path, own);

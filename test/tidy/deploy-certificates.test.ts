@@ -1,6 +1,6 @@
 /**
- * Uses deploy/certificates.sh and deploy/nats/ as an operator does: the certificates have the rights they are made for,
- * and a real NATS server lets masters and hosts exchange what they need, and nobody else anything.
+ * Uses deploy/certificates.sh and deploy/nats/ as an operator does: each certificate grants its intended rights, and a
+ * real NATS server lets masters and hosts exchange the messages they need and refuses all other clients.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -168,7 +168,7 @@ const DEPLOYMENT = 7;
 const PATIENCE = { timeoutMs: HANG_MS };
 const code = (wanted: string) => (error: unknown) => isOpError(error) && error.code === wanted;
 
-/** When the server has answered, it knows all earlier subscriptions of the bus. */
+/** Makes a round trip to the server, after which it has processed all earlier subscriptions of `bus`. */
 function settled(bus: Bus, subject: string): Promise<void> {
   return assert.rejects(bus.request(subject, Buffer.of(), PATIENCE), code("DL_ERR_UNREACHABLE"));
 }
@@ -211,7 +211,7 @@ test("NATS servers of a cluster authenticate each other", { skip: skipWithoutNat
 test("NATS: masters and hosts have the permissions they need", { skip: skipWithoutNatsServer() }, async (t) => {
   const passwords = { NATS_MASTER_PASSWORD: "pm", NATS_NODEHOST_PASSWORD: "ph" };
   const server = await startNatsServer(["-c", natsFile("server.conf")], passwords);
-  // Buses keep no process alive.
+  // A bus does not keep the event loop alive, so this timer does.
   const alive = setInterval(() => {}, HANG_MS);
   const buses: Bus[] = [];
   t.after(async () => {
@@ -251,7 +251,7 @@ test("NATS: masters and hosts have the permissions they need", { skip: skipWitho
     }
   });
   await settled(host, reportSubject(DEPLOYMENT));
-  // Orders come from masters only: what a host publishes there reaches nobody.
+  // Only masters may publish requests to hosts: a host's message on that subject is not delivered.
   host.publish(order, Buffer.of());
   await settled(host, reportSubject(DEPLOYMENT));
   for (const subject of toHosts) master.publish(subject, Buffer.of());

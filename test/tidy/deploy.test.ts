@@ -32,7 +32,7 @@ function valid(kind: Kind, where: string, env: Readonly<Record<string, string>>,
   assert.ok(Object.keys(settings).length + Object.keys(flags).length >= 4, where);
   const { values } = loadConfig(kind, { flags: { ...flags }, env: settings, file });
   assert.ok(values.data !== undefined && values.host !== "127.0.0.1", where);
-  // With these everything between processes is encrypted, and each shows who it is.
+  // These settings encrypt and authenticate all traffic between processes.
   assert.ok(values.tlsCa !== undefined && values.natsCa !== undefined, where);
   assert.equal(values.controlSignatures, "require", where);
 }

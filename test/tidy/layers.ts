@@ -128,7 +128,7 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/objects/http/", may: ["shared/", "nodehost/index.ts", "nodehost/objects/"], packages: NODE },
   {
     folder: "nodehost/client/",
-    // Of the engine, only the type of the settings of a replica.
+    // The engine is allowed only for the type of a replica's settings.
     may: ["shared/", "nodehost/objects/port.ts", "nodehost/client/", "nodehost/engine/index.ts"],
     packages: [...GRPC, ...PROTOBUF, "node:perf_hooks"],
   },

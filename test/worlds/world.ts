@@ -216,7 +216,7 @@ class World {
     const last = node.raft.commit;
     assert(termIn(node, last) === node.raft.term, `R5: ${node.id} commits ${last}, of an older term, by counting`);
     const holds = (id: ReplicaId) => this.net.nodes.get(id)?.disk.term(index) === term;
-    // The members before a change commit that change.
+    // A membership change is committed by a quorum of the previous membership, so either membership counts.
     const enough = [before?.membership, node.raft.membership].some((members) => {
       const voters = [...(members?.voters.keys() ?? [])];
       return voters.length > 0 && voters.filter(holds).length >= quorumOf(voters.length);

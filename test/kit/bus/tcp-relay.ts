@@ -33,7 +33,6 @@ export class TcpRelay {
     return this.#port;
   }
 
-  /** Number of connections accepted so far. */
   get accepted(): number {
     return this.#accepted;
   }

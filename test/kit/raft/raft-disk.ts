@@ -1,4 +1,4 @@
-/** The disk of a test replica, and the memberships, blocks and random numbers that the tests of this folder share. */
+/** The disk of a test replica, and the memberships, blocks and random numbers that tests of the Raft core share. */
 
 import type { LogReader, RaftUpdate } from "../../../nodehost/raft/types.js";
 import { assert } from "../../../shared/assert.js";
@@ -38,7 +38,7 @@ export function withChange(m: Membership, change: ConfigChange, index: Index): M
   const witnesses = new Map(m.witnesses);
   const removed = new Set(m.removed);
   const id = change.replicaId;
-  // No test of this folder proposes a shrink.
+  // No test that uses this disk proposes a shrink.
   if (change.kind === "shrink") return m;
   if (removed.has(id) || (change.kind === "remove" && voters.size === 1 && voters.has(id))) return m;
   for (const group of [voters, nonVotings, witnesses]) group.delete(id);

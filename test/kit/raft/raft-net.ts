@@ -1,5 +1,5 @@
 /**
- * A deterministic network of Raft cores for the tests of this folder. Messages are in a list, each replica has a disk
+ * A deterministic network of Raft cores for tests. Messages are in a list, each replica has a disk
  * that survives crashes, and time passes only in `elapse`. After every input the network checks the invariants of each
  * core, one leader per term (R1), equal applied entries (R2, R4), and that everything a message claims is on the
  * sender's disk (R9, R10).

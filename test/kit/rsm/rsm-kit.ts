@@ -1,4 +1,4 @@
-/** Machines, blocks and sinks for the tests of this folder. */
+/** State machines, blocks and sinks for the tests of nodehost/rsm. */
 
 import { Rsm } from "../../../nodehost/rsm/rsm.js";
 import { createSnapshotStore } from "../../../nodehost/rsm/snapshot-store.js";

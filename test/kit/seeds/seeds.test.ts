@@ -9,7 +9,7 @@ import { drawLog } from "./log-diagram.js";
 
 const FAULTS = ["crash", "split", "stall"];
 
-/** Fails if it is long enough and meets both faults; every other problem is a different one. */
+/** A fake run: violates R1 with at least 700 steps and both faults; otherwise violates R9 if it has sessions. */
 async function run({ steps, faults = FAULTS, sessions = 3 }: ClusterSpec): Promise<ClusterRun> {
   const fails = steps >= 700 && faults.includes("crash") && faults.includes("split");
   const problems = fails ? [`R1: index ${steps} differs`] : sessions === 0 ? [] : ["R9: another problem"];

@@ -11,7 +11,7 @@ import { DESK_TICK_MS, type Invariant, type SimNode, Violation, type World } fro
 
 /** Number of ended requests per node that are checked again, because an answer must not change. */
 const REMEMBERED = 64;
-/** Clock readings are rounded. */
+/** Tolerance of the deadline check, because clock readings are rounded. */
 const SLACK_MS = 2;
 
 interface Asked {

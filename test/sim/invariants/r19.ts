@@ -14,7 +14,7 @@ interface Handover {
   readonly target: ReplicaId;
   readonly term: Term;
   readonly last: Index;
-  /** Time on the node's clock. */
+  /** Deadline of the transfer on the node's clock: one election timeout after its start. */
   readonly endMs: TimeMs;
 }
 

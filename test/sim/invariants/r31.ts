@@ -16,7 +16,7 @@ interface Grown {
 interface Leadership {
   readonly term: Term;
   last: Index;
-  /** Since the last append, oldest first. */
+  /** Each growth of the leader's log that is not yet handed to the disk, oldest first. */
   grown: Grown[];
 }
 

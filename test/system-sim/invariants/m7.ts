@@ -7,7 +7,7 @@ import type { Operation } from "../../../master/db/index.js";
 import type { Invariant, Sight } from "./invariant.js";
 
 const REPAIRS: readonly string[] = ["replace", "makeUp", "move"];
-/** In multiples of the time after which a host counts as down. */
+/** A host that is replaced as down must have been unreachable for a peer within `LATELY` × `downMs`. */
 const LATELY = 3;
 
 export function m7({ system, fail }: Sight): Invariant {
