@@ -1,6 +1,6 @@
 /**
- * Runs the compiled tests, in two groups side by side: tests of several real processes wait more than they calculate,
- * so one of them at a time fills what the others leave of two processors.
+ * Runs the compiled tests in two concurrent groups. The e2e and chaos tests mostly wait for their processes, so one of
+ * them at a time runs beside the other tests and uses the idle CPU time of two processors.
  *
  *   test [word…]        lint, then all tests; with words only the files whose path contains one of them, no lint
  *   test:long [word…]   x.long.test.ts, and the files that import test/kit/volume.ts, with their long volume

@@ -1,4 +1,4 @@
-/** Tests the limiter in this process, with the test's own time. */
+/** Tests the limiter in this process, on virtual time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isRefusal } from "drumline/objects";

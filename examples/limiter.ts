@@ -10,7 +10,7 @@ const CALL_MS = 60_000;
 export const Limiter = defineObject("limiter", {
   initial: () => ({ usedUntilMs: 0 }),
   commands: {
-    /** Uses one call and returns how many are left. Refuses with the time until there is one. */
+    /** Takes one token and returns how many are left. Without a token it refuses with `retryAfterMs`. */
     take({ state, now }) {
       const usedMs = Math.max(0, state.usedUntilMs - now) + CALL_MS;
       const leftMs = CALLS * CALL_MS - usedMs;

@@ -1,4 +1,7 @@
-/** Two users share a printer by a lock (lock.ts), and the first one falls asleep. `npm run example lock-service` */
+/**
+ * Two users share a printer by a lock (lock.ts). The first one lets her lease expire, and the printer refuses her
+ * fencing token. `npm run example lock-service`
+ */
 import { isRefusal } from "drumline/objects";
 import { withObjects } from "./deployment.js";
 import type { Lock } from "./lock.js";

@@ -40,7 +40,7 @@ export const Queue = defineObject("queue", {
     done({ state }, id) {
       state.jobs = state.jobs.filter((job) => job.id !== id);
     },
-    /** The number of the attempt keeps a late worker from ending the attempt of another. */
+    /** `attempt` must match, so that a late worker cannot fail the attempt of another worker. */
     fail(context, id, attempt) {
       const job = context.state.jobs.find((one) => one.id === id && one.attempts === attempt);
       if (job !== undefined) job.hiddenUntil = context.now + BACKOFF_MS * 2 ** (attempt - 1);

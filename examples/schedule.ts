@@ -1,6 +1,6 @@
 /**
- * A cron schedule in UTC, which puts a job into the queue of the same name at each of its times. Times that pass while
- * the shard has no leader are made up for.
+ * A cron schedule in UTC, which adds a job to the queue of the same name whenever it is due. Runs that are missed while
+ * the shard has no leader happen afterwards.
  */
 import { defineObject, Refusal } from "drumline/objects";
 import cron from "node-cron";
@@ -30,7 +30,10 @@ export const Schedule = defineObject("schedule", {
   },
 });
 
-/** The next fitting time of day. node-cron counts only from the machine's clock, so `alarm` checks the date. */
+/**
+ * The next time whose hour, minute and second match; `alarm` checks the date. node-cron is of no use here, because it
+ * computes the next run only from the machine's clock.
+ */
 function nextCandidate(expression: string, afterMs: number): number {
   const { second, minute, hour } = cron.parse(expression);
   for (let s = Math.floor(afterMs / 1000) + 1; ; s++) {

@@ -27,7 +27,7 @@ function tokenOf(role: Role): string {
 
 type AnyMethod = Method<object, unknown, never, unknown>;
 
-/** A server without functions: an authorised call fails with DL_ERR_NOT_IMPLEMENTED. */
+/** Starts a server with stub handlers: an authorised call fails with DL_ERR_NOT_IMPLEMENTED. */
 async function start(service: Readonly<Record<string, AnyMethod>>, roles: Readonly<Record<string, Role>>) {
   const guard = new Guard({ mutualTls, tokenFile, env: createRealEnv() });
   const server = new Server(guard.serverOptions(service, roles));

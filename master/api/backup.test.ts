@@ -36,7 +36,7 @@ describe("backups", () => {
     const manifest = JSON.parse(await readFile(path.join(first.directory, "backup.json"), "utf8"));
     assert.deepEqual([manifest.version, manifest.failed, manifest.entries.length], [1, 0, 3]);
 
-    // An interrupted run does not count, so two complete ones remain in addition.
+    // A run without backup.json counts as interrupted, and is not one of the two runs to keep.
     const second = await run(2);
     await rm(path.join(second.directory, "backup.json"));
     const third = await run(2);

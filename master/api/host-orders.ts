@@ -191,7 +191,10 @@ interface LossRequest extends Audit {
   readonly undo: boolean;
 }
 
-/** Only for hosts that have been silent for long. Rejects with DL_ERR_REJECTED for any other host. */
+/**
+ * Declares hosts as lost, or undoes that. Declaring rejects with DL_ERR_REJECTED unless each host is disconnected or
+ * down.
+ */
 export async function acknowledgeLoss(context: OrderContext, request: LossRequest) {
   const { env, view, master } = context;
   const hosts = chosenHosts(view, request.hostIds);

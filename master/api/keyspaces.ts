@@ -32,7 +32,7 @@ interface CreateRequest {
 
 /**
  * Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_KEYSPACE_EXISTS, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE, or
- * DL_ERR_VERSION while a master may not know keyspaces.
+ * DL_ERR_VERSION if the feature level is too low for keyspaces.
  */
 export async function createKeyspace(
   { env, master, view }: OrderContext,

@@ -1,7 +1,6 @@
 /** Data from which a leading master computes its answers. */
 import type { Plan, PlanView } from "../plan/index.js";
 
-/** Current state of a leading master. */
 export interface Leading {
   readonly view: PlanView;
   readonly plan: Plan;

@@ -22,8 +22,8 @@ interface LimitsRequest extends Audit {
 }
 
 /**
- * Without a new value it only returns the limits. Rejects with DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION for a
- * snapshot rate while a master may not know it.
+ * Without a new value it only returns the limits. Rejects with DL_ERR_INVALID_ARGUMENT, and with DL_ERR_VERSION if the
+ * feature level is too low for a snapshot rate.
  */
 export async function setLimits({ env, master, view }: OrderContext, request: LimitsRequest) {
   const why = auditText(request);

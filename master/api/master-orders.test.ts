@@ -72,7 +72,7 @@ describe("membership of the masters", () => {
     const other = [1, 2, 3].find((id) => id !== leader && id !== lost) ?? 0;
     await d.closeMaster(other);
     await created(d, "after");
-    // Without one more master, only one of the remaining two would be live, which is no quorum.
+    // After removing another live master, only one of the remaining two would be live, which is no quorum.
     const last = d.members[leader - 1]?.raftAddress ?? "";
     const order2 = { ...order, raftAddress: last, action: "remove", dryRun: true };
     const refusal = await eventually("the silence of the other one is noticed", () => {

@@ -13,7 +13,7 @@ interface MoveRequest extends Audit {
   readonly force: boolean;
 }
 
-/** Rejects with the errors of `orderMove`, and with DL_ERR_UNSAFE if the new host is worse, unless forced. */
+/** Rejects with the errors of `orderMove`, and with DL_ERR_UNSAFE if the placement gets worse, unless forced. */
 export async function moveReplica({ master, view }: OrderContext, request: MoveRequest) {
   const { shardId, fromHostId: from, toHostId: to, dryRun, force } = request;
   const ordered = orderMove(view, { shardId, from, to, why: auditText(request) });
@@ -32,7 +32,9 @@ interface LeaderRequest extends Audit {
   readonly dryRun: boolean;
 }
 
-/** Resolves when the order is accepted; the shard shows when the replica leads. Rejects as `orderLeader`. */
+/**
+ * Resolves when the command is accepted, without waiting for the transfer. Rejects with the errors of `orderLeader`.
+ */
 export async function moveLeader({ env, master, view }: OrderContext, request: LeaderRequest) {
   const { shardId, hostId, dryRun } = request;
   const why = auditText(request);

@@ -82,7 +82,7 @@ describe("recovery of lost quorums", () => {
     assert.ok(shards.every((s) => s.lineage === 1 && s.replicas?.length === 3));
 
     const old = await d.openHost(0);
-    // nodehost/tools/shrink.test.ts tests a host that starts before that.
+    // The old host returns after the repair. nodehost/tools/shrink.test.ts tests an earlier return.
     const cleared = (): boolean => {
       const { clusterInfo, logInfo } = old.getNodeHostInfo();
       assert.ok(clusterInfo.every((c) => !c.isLeader));

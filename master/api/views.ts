@@ -103,7 +103,7 @@ export function hostList(view: PlanView) {
   return { hosts, revision: view.db.revision };
 }
 
-/** The current state of these hosts. */
+/** Converts hosts for a reply. Prefers their records in `view`, because the given ones may be older. */
 export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
   const slow = explainSlowHosts(view);
   return hosts.map((host) => {

@@ -1,4 +1,4 @@
-/** `drumline scheduler limits`: shows or changes how much the masters do at a time. */
+/** `drumline scheduler limits`: shows or changes the masters' limits of concurrent work and snapshot bandwidth. */
 
 import { bytesText } from "../../shared/codec/size-text.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";

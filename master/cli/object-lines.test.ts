@@ -1,4 +1,4 @@
-/** Files of objects as people save them. */
+/** Tests reading files of exported objects, also after an editor has saved them. */
 import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";

@@ -1,4 +1,4 @@
-/** `object status`, `object export` and `object import`. The masters name the hosts, and the hosts do the work. */
+/** `object status`, `object export` and `object import`. They get the hosts from the masters and call them directly. */
 import { createWriteStream, existsSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";

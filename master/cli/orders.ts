@@ -19,7 +19,6 @@ export interface OrderFlags {
   readonly yes?: boolean;
 }
 
-/** Flags of commands that take hosts. */
 export interface HostFlags extends OrderFlags {
   /** All hosts of this machine, in addition to those that are named. */
   readonly machine?: string;
@@ -58,20 +57,20 @@ export function audit(flags: Pick<OrderFlags, "reason">): { readonly reason: str
 
 type Confirmation = Pick<OrderFlags, "yes" | "dryRun">;
 
-/** Orders that cannot be taken back are dry runs without --yes. */
+/** Irreversible commands are dry runs without --yes. */
 export function isDryRun({ yes, dryRun }: Confirmation): boolean {
   return yes !== true || dryRun === true;
 }
 
 /**
- * The exit code of such an order. It is 1 if --yes is missing, so that a script does not assume that the order was
- * carried out; --dry-run asks for the plan alone, and gets 0.
+ * The exit code of an irreversible command. It is 1 if --yes is missing, so that a script does not assume that the
+ * command was executed; --dry-run asks for the plan alone, and gets 0.
  */
 export function orderCode({ yes, dryRun }: Confirmation): number {
   return yes === true || dryRun === true ? EXIT.ok : EXIT.failed;
 }
 
-/** Tells people when nothing was changed, and returns the exit code. */
+/** Prints a note if nothing was changed, and returns the exit code. */
 export function confirmedCode(output: Output, flags: Confirmation): number {
   if (isDryRun(flags)) output.note("nothing was changed: say --yes to do it");
   return orderCode(flags);

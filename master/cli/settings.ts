@@ -15,13 +15,12 @@ import { readConfigFile } from "./config-file.js";
 
 export type Flags = Readonly<Record<string, unknown>>;
 
-/** Adds the options for settings to a command. */
 export type AddSettings = (command: Command, kind: ProcessKind) => Command;
 
 /** Adds one option per setting, and shorter forms of some. */
 export function addSettings(command: Command, kind: ProcessKind): Command {
   for (const { flag, help, defaultText } of settingsOf(kind)) {
-    // Not as a default of the option, which would win over variables and the file.
+    // The default appears only in the help text: a default of the option would override variables and the file.
     const shown = defaultText === "" ? help : `${help} (default ${defaultText})`;
     command.addOption(new Option(`${flag} <value>`, shown));
   }

@@ -111,7 +111,7 @@ export async function showHosts(output: Output, admin: AdminClient, flags: HostL
   );
 }
 
-/** Only the port, if the host is that of the Raft address. */
+/** The API address, shortened to `:port` if its host name equals that of the Raft address. */
 function apiText({ raftAddress, apiAddress }: { readonly raftAddress: string; readonly apiAddress: string }): string {
   const host = raftAddress.slice(0, raftAddress.lastIndexOf(":") + 1);
   return host !== "" && apiAddress.startsWith(host) ? apiAddress.slice(host.length - 1) : apiAddress;

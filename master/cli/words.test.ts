@@ -83,7 +83,7 @@ test("a machine stands for all its hosts, by label or by host name", async () =>
   await assert.rejects(hostIdsOf(masters, []), refused("DL_ERR_INVALID_ARGUMENT", /--machine/));
 });
 
-/** Masters that note what is asked about, and answer that there is nothing. */
+/** A fake admin client that records requests and returns empty results. */
 function asked(app = "kv") {
   const requests: object[] = [];
   const call = async (method: unknown, request: object) => {

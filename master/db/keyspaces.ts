@@ -2,7 +2,7 @@
  * Keyspaces: the records that say which shard has which slots, and the commands that change them. update-keyspaces.ts
  * applies these commands.
  *
- * Invariants: the ranges of a keyspace cover every slot once, and never change their limits. A range whose shard is
+ * Invariants: the ranges of a keyspace cover every slot once, and never change their bounds. A range whose shard is
  * created keeps this shard, because the objects are there.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
@@ -65,7 +65,7 @@ export function isKeyspaceCommand(c: { readonly kind: string }): c is KeyspaceCo
   return KEYSPACE_KINDS.has(c.kind);
 }
 
-/** Equal ranges for these shards. */
+/** Splits the slots into ranges of equal size, one per shard. */
 export function equalRanges(shardIds: readonly ShardId[]): SlotRange[] {
   return shardIds.map((shardId, i) => ({ firstSlot: firstSlotOf(i, shardIds.length), shardId }));
 }

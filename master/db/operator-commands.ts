@@ -1,6 +1,6 @@
 /**
- * Commands that only operators give: drain, acknowledge a loss, pause, cancel, hold. Their `reason` says why and who,
- * and is part of the event. Applied by update-operator.ts.
+ * Commands that only operators give: drain, acknowledge a loss, pause, cancel, hold. Their `reason` includes the
+ * author, and is part of the event. Applied by update-operator.ts.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";

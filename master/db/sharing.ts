@@ -8,8 +8,8 @@ import { type Membership, NO_MEMBERS } from "../../shared/types/membership.js";
 import type { ReplicaPlace, ShardRecord, ShardSpec } from "./types.js";
 
 /**
- * Maximum number of remembered strings and settings. When it is exceeded, the memory starts again empty; parts that are
- * already shared stay shared.
+ * Maximum number of interned strings and settings. When it is exceeded, the cache is cleared; parts that are already
+ * shared stay shared.
  */
 const KNOWN_MAX = 100_000;
 const NO_PLACES: readonly ReplicaPlace[] = [];

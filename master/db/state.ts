@@ -41,7 +41,9 @@ export interface MasterView {
   readonly nextOperationId: number;
   readonly nextEventSequence: number;
   readonly limits: MasterLimits;
-  /** Bytes per second with which each host sends, and receives, snapshots; 0 = by its own setting. */
+  /**
+   * Bandwidth of each host for sending and for receiving snapshots, in bytes per second; 0 = the host's own setting.
+   */
   readonly snapshotRate: number;
   /** Undefined: no operator has set any. */
   readonly shardDefaults: ShardDefaults | undefined;
@@ -137,7 +139,10 @@ export class MasterState {
     if (shard.clientKey !== "") this.spendKey(shardId, shard.clientKey);
   }
 
-  /** Above the limit, the key of the shard with the lowest id can be used again. */
+  /**
+   * Keeps the client key of a removed shard in use. Beyond `LIMITS.spentKeysMax` keys, those of the lowest shard ids
+   * are evicted and can be used again.
+   */
   spendKey(shardId: ShardId, clientKey: string): void {
     this.#spentKeys.set(shardId, clientKey);
     this.#clientKeys.set(clientKey, shardId);

@@ -16,7 +16,7 @@ export function supports(state: Levelled, feature: Feature): boolean {
   return state.featureLevel >= FEATURES[feature];
 }
 
-/** Throws DL_ERR_VERSION if some master may not know this kind of command. */
+/** Throws DL_ERR_VERSION if the feature level is too low for this kind of command. */
 export function checkSupported(state: Levelled, kind: string): void {
   if (!isFeature(kind) || supports(state, kind)) return;
   const version = versionOfLevel(FEATURES[kind]);

@@ -66,7 +66,7 @@ function recoverShards(state: MasterState, c: RecoverShards): CommandResult {
     ] as const;
     const what = { operationId: state.nextOperationId, kind: "recover", shardId, reason, steps } as const;
     state.nextOperationId += 1;
-    // Two steps: only the first one removes the old operation from the table.
+    // Two calls, because `putShard` deletes the old operation only if it gets no new one.
     state.putShard({ ...shard, operationId: 0 });
     state.putShard({ ...shard, operationId: what.operationId, failure: undefined }, newOperation(what, atMs));
   }

@@ -4,10 +4,10 @@
  */
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
 
-/** The median of many hosts costs too much for each report. */
+/** The median is cached for this long, because computing it for every report is too expensive with many hosts. */
 const MEDIAN_EVERY_MS = 1_000;
 const FORGET_MS = 60_000;
-/** A master that has just started names no time until it has this many clocks, or has waited for them. */
+/** `time` returns 0 until this many hosts have reported their clocks, or `PATIENCE_MS` after the first report. */
 const CLOCKS_MIN = 3;
 const PATIENCE_MS = 4_000;
 

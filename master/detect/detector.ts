@@ -271,8 +271,8 @@ export class FailureDetector {
   }
 
   /**
-   * Hosts that leaders miss, and hosts that other hosts try to call if no connection succeeds. The latter is needed for
-   * hosts without members, as no leader misses them.
+   * Hosts that leaders do not hear from, and hosts to which peers try to connect while none succeeds. The latter covers
+   * hosts without members, as no leader expects messages from them.
    */
   #missedTargets(): ReadonlySet<Target> {
     const missed = new Set<Target>();

@@ -52,7 +52,8 @@ export class TrackedHost {
   coolUntilMs = -1;
   restartedUntilMs = -1;
   /**
-   * Another process, or an old directory, reports with this host's identity: valid until this time, with the reason.
+   * Until this time, another process or an old directory counts as reporting with this host's identity. `stranger`
+   * holds the reason.
    */
   strangerUntilMs = -1;
   stranger = "";

@@ -1,6 +1,6 @@
 /**
- * Counts hosts for the rules about outages. Hosts with the same label `machine` fail together, so each of them counts
- * as its share of one: running more hosts on every machine changes no decision.
+ * Counts hosts for the outage rules. Hosts with the same label `machine` fail together, so each of a machine's n hosts
+ * counts as 1/n: running more hosts on every machine changes no decision.
  */
 
 export class MachineTally {

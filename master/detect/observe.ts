@@ -41,13 +41,13 @@ export interface Mismatch {
   readonly all: boolean;
 }
 
-/** The highest master that a host has obeyed. */
+/** The highest fence (lineage, term) of any master that a host has obeyed. */
 export type Witness = Pick<HostReport, "hostId" | "highestMasterLineage" | "highestMasterTerm">;
 
 /** The read-only part, for the planner. */
 export interface ObservationView {
   readonly highestReplicaId: ReplicaId;
-  /** Load of the hosts during the last hour, for people. */
+  /** Load of the hosts during the last hour, for the dashboard. */
   readonly history: Pick<LoadHistory, "of">;
   /** Includes hosts that have only sent deltas. */
   witnesses(): Iterable<Witness>;
@@ -178,8 +178,8 @@ export class ObservationImage implements ObservationView {
   }
 
   /**
-   * For a delta that cannot be applied. Only the highest master that the host has obeyed is used, as it never
-   * decreases.
+   * Handles a delta that cannot be applied. Keeps only the highest master fence (lineage, term) that the host has
+   * obeyed, as it never decreases.
    */
   onStranger({ hostId, highestMasterLineage, highestMasterTerm }: NodeHostInfo): void {
     this.#strangers.set(hostId, { hostId, highestMasterLineage, highestMasterTerm });
@@ -211,7 +211,7 @@ export class ObservationImage implements ObservationView {
       if (was !== undefined) image.sums.remove(was);
       image.byShard.set(row.shardId, row);
       image.sums.add(row);
-      // Most entries are about known replicas.
+      // Only a new replica id changes the index by shard; most entries update a known replica.
       if (was?.replicaId !== row.replicaId) touched.add(row.shardId);
       if (row.replicaId > this.#highestReplicaId) this.#highestReplicaId = row.replicaId;
     }

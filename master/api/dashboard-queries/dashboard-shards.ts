@@ -92,7 +92,7 @@ export function* selectShards(leading: Leading, wanted: Wanted) {
   return { shards, found, before, limit: wanted.limit };
 }
 
-/** A plan contains only shards that are not healthy, sorted by id. */
+/** Shards that may be in `state`. Unhealthy states are looked up in the plan, which avoids a scan of all shards. */
 function* candidates({ view, plan }: Leading, state: string): Generator<ShardRecord> {
   if (state === "" || state === "healthy") {
     const troubled = new Set(plan.shards.filter((s) => s.health !== "healthy").map((s) => s.shardId));

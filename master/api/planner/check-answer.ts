@@ -1,4 +1,4 @@
-/** Checks the answer of a planner module. One mistake refuses the whole answer, because the module has a bug. */
+/** Validates the answer of a planner module. One invalid placement means a bug, so the whole answer is refused. */
 import type { ManagedShard, PlannerInput } from "../../../shared/masters/index.js";
 import type { ShardPlacement } from "../../../shared/types/placement.js";
 import type { Sliced } from "../time-slices.js";
@@ -6,7 +6,7 @@ import type { Sliced } from "../time-slices.js";
 const ITEMS_PER_SLICE = 256;
 const REASON = /^[^\p{Cc}\p{Cf}\p{Cs}]{0,200}$/u;
 
-/** Returns the placements that are not reached yet. Throws an Error that names the first mistake. */
+/** Returns the placements that differ from the current state. Throws an Error that names the first invalid value. */
 export function* checkAnswer(answer: unknown, input: PlannerInput): Sliced<ShardPlacement[]> {
   if (!Array.isArray(answer)) return wrong("the answer", answer, "an array of placements");
   const hostIds = new Set(input.hosts.map(({ hostId }) => hostId));

@@ -37,7 +37,7 @@ export class PlannerRounds {
   /** The next round, or the deadline of the current one. */
   #timer: TimerHandle | undefined;
   #closed = false;
-  /** The shards with the rule, at this revision of shard 0. */
+  /** Cache of the shards that the planner module places; valid for this revision of shard 0. */
   #chosen: { readonly revision: number; readonly shards: readonly ShardRecord[] } = { revision: -1, shards: [] };
 
   /** Without a runner it only reports shards that need one. */
@@ -134,7 +134,10 @@ export class PlannerRounds {
     return `the planner of master ${this.#master.replicaId}`;
   }
 
-  /** Compares with the last event in shard 0, so that a new leader also ends the failure of its predecessor. */
+  /**
+   * Records a failure or a recovery of the module as an event. Compares with the last such event in shard 0, so that a
+   * new leader also records the recovery from a failure that its predecessor saw.
+   */
   async #record({ problem }: PlannerAnswer): Promise<void> {
     const { store, options } = this.#master;
     const last = store.view().events.findLast(({ kind }) => kind.startsWith("planner."));

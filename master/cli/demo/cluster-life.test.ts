@@ -1,4 +1,4 @@
-/** A deployment on this machine ends with the parent that started it, as it does with a terminal. */
+/** Tests that a local deployment stops when its parent process ends, as it does when its terminal is closed. */
 import assert from "node:assert/strict";
 import { spawn } from "node:child_process";
 import { once } from "node:events";

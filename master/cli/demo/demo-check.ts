@@ -10,7 +10,7 @@ export interface HostRead {
 export interface WriteCheck {
   /** Acknowledged writes that are missing in an answer. */
   readonly lost: number;
-  /** Values that occur more than once, although refused, although never written, or under another key. */
+  /** Values that were read although they are duplicates, were refused, were never written, or belong to another key. */
   readonly double: number;
   /** Writes with an unknown outcome that were applied. */
   readonly unknownApplied: number;

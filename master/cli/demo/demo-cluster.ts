@@ -42,7 +42,7 @@ export interface Member {
   hostId: string;
 }
 
-/** Values until the process is ready. */
+/** Placeholders until the process has printed its ready line. */
 const UNKNOWN = { raftAddress: "", apiAddress: "", httpAddress: "", hostId: "" };
 
 /** Timeout of a CLI command. It is long because processes start slowly on a busy machine. */

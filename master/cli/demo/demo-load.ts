@@ -41,7 +41,7 @@ export class Load implements WriterPort {
     this.#leaders.setHosts(addresses);
   }
 
-  /** Writes that nobody will check replace values instead of appending to them, so that nothing grows. */
+  /** With `isChecked` false, writes replace values instead of appending to them, so that the state does not grow. */
   start(shardIds: readonly number[], { isChecked = true } = {}): void {
     this.#isChecked = isChecked;
     for (const shardId of shardIds) this.#writers.push(new ShardWriter(shardId, this, isChecked));

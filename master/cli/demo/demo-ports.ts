@@ -54,10 +54,7 @@ function close(server: Server | undefined): Promise<unknown> {
   return new Promise((resolve) => (server === undefined ? resolve(undefined) : server.close(resolve)));
 }
 
-/**
- * The first port that the system assigns to outgoing connections and to port 0. It may take any port above it at any
- * time.
- */
+/** Start of the ephemeral port range. The kernel may assign any port from here on to another socket at any time. */
 function firstOutgoingPort(): number {
   try {
     const first = Number(readFileSync("/proc/sys/net/ipv4/ip_local_port_range", "utf8").split(/\s/)[0]);

@@ -40,7 +40,7 @@ export interface ExitState {
   readonly signal: NodeJS.Signals | null;
 }
 
-/** Only ends a process that hangs. If it exits earlier, that is detected at once. */
+/** Timeout for the ready line. It only matters for a process that hangs, because an early exit is detected at once. */
 const READY_LIMIT_MS = 120_000;
 const KILL_AFTER_MS = 8_000;
 

@@ -290,7 +290,7 @@ export class DemoStory {
     return this.#shardIds.map((shardId) => votersAtStrength(shardId, this.#options.voters, infos));
   }
 
-  /** Throws the first reason why not, so that a timeout can report it. */
+  /** True if all shards have all their voters. Otherwise throws the first reason, so that a timeout can report it. */
   async #atStrength(): Promise<boolean> {
     const why = (await this.#strength()).find((state) => typeof state === "string");
     if (typeof why === "string") throw new Error(why);

@@ -113,7 +113,7 @@ class DevHosts {
     for (const host of cluster.hosts) void this.#keep(host);
   }
 
-  /** One host after the other, so that the objects can be called all the time. */
+  /** Restarts one host at a time, so that the objects stay available. */
   async restartAll(): Promise<void> {
     this.#isRestarting = true;
     try {

@@ -42,5 +42,5 @@ function isInput(data: unknown): data is InstanceInput {
   return typeof data === "object" && data !== null && "json" in data && "values" in data;
 }
 
-// The parent tells people why an instance did not start.
+// Exits without a message, because the parent process prints why an instance did not start.
 await life.run(settings.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));

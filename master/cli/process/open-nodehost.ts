@@ -100,7 +100,7 @@ async function startObjectsPort(
   return { objectsAddress: withPortOf(hostPortText(values.host, objectsPort), server.address) };
 }
 
-/** The line on stdout that tells people or, with `--json`, scripts that a host is ready. */
+/** The line on stdout that announces a ready host: text, or a JSON object with `--json`. */
 export function readyLine(json: boolean, host: ReadyHost, fields: object = {}): string {
   if (json) return JSON.stringify({ event: "ready", kind: "nodehost", ...fields, ...host });
   const { raftAddress, apiAddress, httpAddress, hostId, deploymentId } = host;

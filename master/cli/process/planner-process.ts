@@ -60,7 +60,10 @@ export class PlannerProcess implements PlannerRunner {
   }
 }
 
-/** The hosts come last and complete the input. A failed write is ignored, because the exit of the process says more. */
+/**
+ * Sends the shards in batches, then the hosts, which mark the end of the input. A failed write is ignored, because the
+ * exit of the process gives a better error.
+ */
 async function send(child: ChildProcess, { hosts, shards }: PlannerInput): Promise<void> {
   const post = (part: Partial<PlannerInput>) => new Promise((done) => child.send(part, () => setImmediate(done)));
   for (let at = 0; at < shards.length; at += SHARDS_PER_MESSAGE) {

@@ -6,7 +6,7 @@ import { errorText } from "../../../shared/errors.js";
 import type { ManagedShard, PlannerInput } from "../../../shared/masters/index.js";
 
 const WATCH_MS = 500;
-/** More than the largest valid placement needs. The master never has to parse a much longer answer. */
+/** Limits the size of the answer that the master has to parse. The largest valid placement is shorter. */
 const CHARACTERS_PER_SHARD = 8_192;
 
 async function answerOf(path: string, input: PlannerInput): Promise<unknown> {

@@ -1,6 +1,6 @@
 /**
- * Runs several NodeHosts on this machine for one command. This process starts and watches them, and tells people when
- * they are ready; the hosts write their logs themselves. When this process ends, none of them is left.
+ * Runs several NodeHosts on this machine for one command. This process starts and supervises them, and prints their
+ * ready lines; the hosts write their logs themselves. No host outlives this process.
  */
 import type { NodeHostConfig } from "../../../shared/config/index.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
@@ -17,10 +17,9 @@ import { loggerOf } from "./logger.js";
 import { ProcessLife } from "./process-life.js";
 
 const PROGRAM = new URL("./instance-program.js", import.meta.url);
-/** Each host ends by itself within `shutdownTimeout`. After this time on top, it is killed. */
+/** Grace period after `shutdownTimeout`. A host that has not exited by then is killed. */
 const EXIT_MS = 5_000;
 
-/** Input of the program of an instance. */
 export interface InstanceInput {
   readonly json: boolean;
   /** Settings of the first instance. */
@@ -40,7 +39,7 @@ export async function runInstances(output: Output, values: NodeHostConfig, count
       onReady: (line) => output.line(String(line)),
     });
     life.defer(() => supervisor.stop(limitMs));
-    // Also after a second signal, which ends this process at once.
+    // Kills the hosts on every exit, including the immediate one after a second signal.
     process.once("exit", () => supervisor.kill());
     await supervisor.ready;
     life.becomeReady();

@@ -1,6 +1,6 @@
 /**
- * Curves of the last hour. The drawing is stretched to its place, so all text is outside of it. The value under the
- * pointer is shown above the curve.
+ * Curves of the last hour. The SVG is stretched to fill its container, which would distort text, so all text is outside
+ * of it. The value under the pointer is shown above the curve.
  */
 import { h } from "./dom.js";
 import { bytes, duration, number } from "./parts.js";
@@ -65,7 +65,7 @@ export function curve({ title, text }, values, { stepMs, end }) {
 /** A chart shows at least this many steps. */
 const STEPS_MIN = 10;
 
-/** Number of steps before the first report. They are left out, so that a new deployment has curves, too. */
+/** Number of steps before the first report. They are cut off, so that the curves of a new deployment fill the chart. */
 export function unusedSteps({ cpuPercent }) {
   const first = cpuPercent.findIndex((value) => value !== null);
   return Math.max(0, Math.min(first, cpuPercent.length - STEPS_MIN));

@@ -132,7 +132,7 @@ function paceText({ writesPerSecond, writeMicros = 0, diskWriteMs, cpuPercent, l
     .join(", ");
 }
 
-/** Other hosts to which it keeps a connection, with the time until they acknowledge a message. */
+/** A host's connections to its peers, each with its round-trip time or the reason why it fails. */
 function contactList(contacts, names) {
   return contacts.map(({ hostId, connected, why, roundTripMicros = 0 }, i) => {
     const time = roundTripMicros > 0 && ` in ${number(Math.round(roundTripMicros / 10) / 100)} ms`;
