@@ -376,7 +376,7 @@ test("a member that gets no message for the request that woke its leader wakes w
   net.elapse(HEARTBEAT);
   assert.equal(raft.quiesce(net.nowMs, all), true);
   net.run();
-  // The lease answers the read.
+  // The leader answers the read from its lease, so no message wakes the followers.
   raft.readIndex({ replicaId: 1, incarnation: 1, sequence: 1 }, net.nowMs);
   net.run();
   assert.deepEqual(resting(net), [2, 3]);

@@ -91,9 +91,9 @@ export function rouses(s: RaftState, m: Message): boolean {
 }
 
 /**
- * Ends quiescence, because a host is in doubt or because of any input except a late response. A leader sends heartbeats
- * at once and gives its peers time to answer; any other member starts a whole election timeout. Reads need no special
- * rule, because the leader then confirms them with a round of its term.
+ * Ends quiescence, when the engine suspects a member's host or on any input except a late response. A leader sends
+ * heartbeats at once and gives its peers time to answer; any other member starts a whole election timeout. Reads need
+ * no special rule, because the leader then confirms them with a round of its term.
  */
 export function wake(s: RaftState): void {
   if (!s.quiesced) return;
@@ -114,7 +114,7 @@ export function wakeForRequest(s: RaftState): void {
   }
   s.activeMs = s.nowMs;
   s.contactSinceMs = s.nowMs;
-  // A quiesced member relies on the pulse, which ends here: earlier messages must not count as a heartbeat.
+  // The host's pulse stops covering this shard, so the next heartbeat must not be skipped because of earlier messages.
   for (const peer of s.peers.values()) peer.saidMs = Number.NEGATIVE_INFINITY;
   s.heartbeatDueMs = s.nowMs + s.config.heartbeatIntervalMs;
 }

@@ -42,7 +42,7 @@ import type {
 } from "./types.js";
 
 export class Raft implements RaftCore {
-  /** Inputs use `#s`, which unpacks a row. Queries leave it packed. */
+  /** Inputs go through `#s`, which unpacks a packed state. Queries read this field, so that the state stays packed. */
   #kept: RaftState | RaftRow;
 
   constructor(deps: RaftDeps) {

@@ -37,7 +37,7 @@ export class ReadQueue {
     return this.rounds.length === 0 ? 0 : this.lastRound;
   }
 
-  /** Removes and returns the requests that only a leader has. */
+  /** Removes and returns the leader's requests, waiting or in a round. `forwarded` stays. */
   takeAll(): ReadRequest[] {
     const all = this.rounds.flatMap((r) => r.requests).concat(this.waiting);
     this.waiting = NONE;

@@ -26,7 +26,7 @@ export function wouldStrand(s: RaftState, change: ConfigChange): boolean {
   if (kind === "remove" ? !isMember : !isAddition(s, change)) return false;
   const others = isMember ? s.voterIds.filter((id) => id !== replicaId) : [...s.voterIds, replicaId];
   const heard = others.filter((id) => id === s.id || isHeard(s, id));
-  // Without `others` this would remove the last voter, which is refused when the change is applied.
+  // An empty `others` means the removal of the last voter, which is refused when the change is applied.
   return others.length > 0 && heard.length < quorumOf(others.length);
 }
 

@@ -290,7 +290,8 @@ function onAccepted(s: RaftState, peer: Progress, index: Index): void {
   if (peer.state === "probe") peer.becomeReplicate();
   else if (peer.state === "snapshot" && news && continues(s, peer, index)) peer.becomeReplicate();
   if (peer.next <= s.log.last || peer.commitSent < s.log.commit) s.replicateDue = true;
-  // On a busy host a write takes longer than `quiesceAfterMs`, and the next one follows its answer.
+  // A write in progress counts as activity. On a busy host it can take longer than `quiesceAfterMs`, and the shard
+  // would otherwise quiesce just before the client's next write.
   if (index > s.log.commit) s.activeMs = s.nowMs;
   if (news && index > s.log.commit) maybeCommit(s);
 }

@@ -2,7 +2,7 @@
  * The state of a quiesced core as one flat object, in place of `RaftState` with its log and queues.
  *
  * Invariant (R33): packing changes no behaviour. A field of `RaftState` is either in the row, or has its initial value
- * while `canPack` holds, or is a time that waking sets anew.
+ * while `canPack` holds, or is a time that `wake` resets.
  */
 import { NONE } from "../../shared/lazy-list.js";
 import type { LazyMap } from "../../shared/lazy-map.js";

@@ -71,11 +71,11 @@ export interface Promotion {
   gaveUp: boolean;
 }
 
-/** As `RaftDeps`, for a state that is given its log. */
+/** `RaftDeps` without the log fields of `start`, because the constructor gets the log as an argument. */
 type StateDeps = Omit<RaftDeps, "start"> & { readonly start: Pick<RaftStart, "hardState" | "membership" | "snapshot"> };
 
 export class RaftState {
-  /** Tells the state from its row (row.ts), which must cover every field below. */
+  /** Distinguishes `RaftState` from `RaftRow`. Packing (row.ts) must account for every field below. */
   readonly packed = false;
   /** Only `reconfigure` replaces it. */
   config: RaftConfig;
@@ -164,8 +164,8 @@ export class RaftState {
   /** Last activity. The shard quiesces only after `quiesceAfterMs` without any. */
   activeMs: TimeMs = 0;
   /**
-   * Counts as contact with every member. Members cannot have answered before the leader was elected or woke up, so it
-   * does not step down for lack of contact within an election timeout after that.
+   * Time at which the leader was elected or woke up. It counts as contact with every member, so that check-quorum gives
+   * them an election timeout to answer.
    */
   contactSinceMs: TimeMs = Number.NEGATIVE_INFINITY;
   replicateDue = false;

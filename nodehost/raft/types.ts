@@ -264,7 +264,7 @@ export interface PeerStatus {
   readonly lastContactMs: TimeMs;
 }
 
-/** The members that could elect a leader, as a replica without a leader knows them. */
+/** What a replica without a leader knows: since when it has none, and which voting members it can reach. */
 export interface Leaderless {
   readonly sinceMs: TimeMs;
   /**
@@ -371,7 +371,7 @@ export interface RaftCore {
   readonly counters: Readonly<Counters>;
   /**
    * The shard is quiesced: no heartbeats, no election timer. The engine monitors the hosts of the members instead, and
-   * calls `wake` when it is in doubt about one.
+   * calls `wake` when it suspects that one has failed.
    */
   readonly quiesced: boolean;
   /** The state is packed into a row; see `pack`. */

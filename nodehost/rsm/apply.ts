@@ -156,7 +156,7 @@ export class Applier {
     return undefined;
   }
 
-  /** The machine reports this index as its last entry, but this entry is never given to a machine. */
+  /** The machine reports as its last entry one that machines never receive, so its state comes from another log. */
   #notOfThisLog(index: Index): MachineFailure {
     return this.fail(index, `the machine was opened at ${index}, which is no entry for it: it is not of this log`);
   }
@@ -275,13 +275,13 @@ export class Applier {
     return undefined;
   }
 
-  /** Reports a barrier that this replica proposed: everything before it is applied. */
+  /** Advances past an entry without effect. If this replica proposed it as a barrier, reports it as applied. */
   #passed(entry: Entry): void {
     this.#advance(entry);
     if (this.#isOwn(entry)) this.#options.sink.onResult(entry.key.sequence, entry.index, { value: entry.index });
   }
 
-  /** An on-disk machine that is ahead of the log is skipped: its state belongs to another index. */
+  /** Hashes the state at a mark, unless an on-disk machine is already past it and so has the state of a later index. */
   #check(index: Index): Promise<void> | undefined {
     if (this.disk?.holds(index) === true) return undefined;
     // A failing `getHash` must not fence the replica: all replicas would fail alike.

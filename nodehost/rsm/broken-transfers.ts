@@ -46,7 +46,7 @@ export class BrokenTransfers {
     return true;
   }
 
-  /** Removes the partial file of a snapshot up to `index`, which is obsolete. */
+  /** Removes the kept partial file if its snapshot index is at most `index`. */
   async drop(replica: string, index = Number.POSITIVE_INFINITY): Promise<void> {
     const kept = this.#kept.get(replica);
     if (kept === undefined || kept.meta.index > index) return;

@@ -187,8 +187,8 @@ function callerOf(error: Error): string {
 }
 
 /**
- * Packages may use randomness, for example to name transactions of a database. If it reaches the state, comparing two
- * machines shows it.
+ * True for a stack frame in node_modules. Dependencies may use randomness, for example to name database transactions;
+ * if it reaches the state, the comparison of two machines detects it.
  */
 function isPackage(frame: string): boolean {
   return /[\\/]node_modules[\\/]/.test(frame);

@@ -82,8 +82,8 @@ function alreadyText(replicaId: ReplicaId, role: Role): string {
 }
 
 /**
- * Bootstrap changes add the initial members, or a future voter that the leader has checked, so only new ids are
- * verified.
+ * Bootstrap changes add the initial members, or a future voter that the leader has checked. They are refused only if
+ * they remove members or reuse a removed id.
  */
 function bootstrapRefusal(m: Membership, change: ConfigChange): string | undefined {
   if (change.kind === "remove" || change.kind === "shrink") return "a bootstrap entry cannot remove members";

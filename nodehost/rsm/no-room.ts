@@ -9,9 +9,7 @@ export async function saysNoRoom(error: unknown): Promise<boolean> {
   return isDiskFull(await reasonOf(error instanceof EntryFailure ? error.reason : error));
 }
 
-/**
- * lmdb rejects with an error that has a promise of the reason, which must be handled to avoid an unhandled rejection.
- */
+/** lmdb puts the cause of a failed commit in `commitError`, a promise that rejects and so must be handled. */
 async function reasonOf(error: unknown): Promise<unknown> {
   if (!(error instanceof Error) || !("commitError" in error)) return error;
   return Promise.resolve(error.commitError).catch((reason: unknown) => reason);

@@ -248,7 +248,7 @@ test("an update that ends after close is not reported", async () => {
 test("an unreadable block is a failure at its first entry, after all earlier ones", () => {
   const { rsm, machine } = memoryRig();
   const bad = block(3, [{ cmd: "c" }, { cmd: "d" }]);
-  // The length of the first command, which now exceeds the block.
+  // Overwrite the length of the first command with one that exceeds the block.
   new DataView(bad.bytes.buffer, bad.bytes.byteOffset).setUint32(BLOCK_HEADER_BYTES, 0xffff, true);
   rsm.enqueue([...commands(1, 2), bad]);
   assert.throws(

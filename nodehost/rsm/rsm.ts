@@ -39,7 +39,7 @@ import {
 const DISK_FULL_RETRY_MS = 1_000;
 
 type SaveCall = Parameters<SnapshotStore["create"]>[1];
-/** Empty at the start of a replica, which neither retries nor gives way. */
+/** Empty for the restore at a replica's start, which is neither retried nor throttled. */
 type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
 
 export class Rsm implements ReplicaStateMachine {

@@ -85,7 +85,7 @@ test("on-disk machine: a lost result is reported as such, and affects neither th
   assert.equal(lossy.table.hash(), whole.table.hash());
   assert.equal(lossy.propose(at(A, 3, 1)), "DL_ERR_SESSION_RESULT_LOST");
   assert.equal(whole.propose(at(A, 3, 1)).slice(0, 10), "answered 2");
-  // Beyond the byte limit other machines lose a whole session. Here only results are dropped, the oldest first.
+  // Above the byte limit, a table with `resultsMayBeLost` drops the oldest results instead of evicting a session.
   for (const rig of [whole, lossy]) rig.propose(at(B, 3, 2), new Uint8Array(60));
   assert.deepEqual(whole.clients(), [A, B]);
   assert.equal(lossy.table.hash(), whole.table.hash());

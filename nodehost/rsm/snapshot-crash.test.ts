@@ -75,7 +75,7 @@ interface Scenario {
   readonly name: string;
   /** Runs without crashes. Returns the recorded snapshot, if there is one. */
   prepare(store: SnapshotStore): Promise<SnapshotMeta | undefined>;
-  /** Crashes in here. Resolves to the snapshots that were reported as stored, which must survive. */
+  /** Runs while the power loss is injected. Resolves to the snapshots reported as stored, which must survive. */
   act(store: SnapshotStore, recorded: SnapshotMeta | undefined): Promise<readonly SnapshotMeta[]>;
 }
 

@@ -26,7 +26,7 @@ export class SnapshotFile {
     return new SnapshotFile(await files.open(path, { create: true, exclusive: true }));
   }
 
-  /** Creates the file if missing. Writing starts at the beginning, or where `skip` leads. */
+  /** Creates the file if missing. Writing starts at offset 0; call `skip` to resume a partial file. */
   static async open(files: Files, path: string): Promise<SnapshotFile> {
     return new SnapshotFile(await files.open(path, { create: true }));
   }

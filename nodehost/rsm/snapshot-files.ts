@@ -21,7 +21,6 @@ import {
 } from "./snapshot-format.js";
 import type { SnapshotFiles } from "./state-machine.js";
 
-/** An entry of the list of external files. */
 export interface ExternalFile {
   readonly fileId: number;
   readonly sizeBytes: number;

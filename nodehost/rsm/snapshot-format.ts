@@ -48,7 +48,7 @@ export const SNAPSHOT_TRAILER_BYTES = 32;
 /** Size of magic, version and header length, which tell how much more to read. */
 export const SNAPSHOT_PREFIX_BYTES = 16;
 const SNAPSHOT_HEADER_BYTES_MAX = 16 * 1024 * 1024;
-/** More than the largest session table within shared/limits.ts takes. */
+/** Exceeds the encoded size of the largest session table that shared/limits.ts allows. */
 export const SNAPSHOT_SESSIONS_BYTES_MAX = 16 * 1024 * 1024;
 
 const MAGIC = new TextEncoder().encode("DLSNAPSH");
@@ -171,7 +171,7 @@ export function decodeSnapshotHeader(bytes: Uint8Array, crc32: Crc32): SnapshotH
 
 function checkedFlags(version: number, flags: number): number {
   const max = version === VERSION_WITH_FLAGS ? 15 : version === VERSION_ON_DISK ? FLAG_SHRUNK : 0;
-  // Only an on-disk machine keeps the state that a file without payload lacks.
+  // FLAG_SHRUNK requires FLAG_ON_DISK: only an on-disk machine keeps its state outside the snapshot file.
   const isOdd = version === VERSION_WITH_FLAGS && (flags & FLAG_SHRUNK) !== 0 && (flags & FLAG_ON_DISK) === 0;
   if (flags > max || isOdd) throw new MalformedError(`snapshot header flags are ${flags}`);
   return flags;

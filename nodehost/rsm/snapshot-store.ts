@@ -300,7 +300,7 @@ class FileSnapshotStore implements SnapshotStore {
     try {
       await this.#files.rename(`${directory}/${name}`, doomed);
     } catch (error) {
-      // A concurrent call removes it.
+      // ENOENT: a concurrent call has already renamed the directory and will remove it.
       if (systemCode(error) !== "ENOENT") throw error;
       return;
     }

@@ -50,8 +50,7 @@ export class SnapshotWriter implements SnapshotSink {
   /** Adds payload. The buffer may be reused when the promise resolves. */
   async write(given: BytesInput): Promise<void> {
     const bytes = inputBytes(given, "what the machine writes");
-    // The one block buffer is refilled during an output, and contains part of a failed one: a write would corrupt the
-    // file.
+    // There is one block buffer. A write during an output, or after a failed one, would corrupt the file.
     if (this.#busy) throw new Error("snapshot sink: await each write before the next one");
     if (this.#failed) throw new Error("snapshot sink: an earlier write failed");
     this.#busy = true;
@@ -106,7 +105,7 @@ export class SnapshotWriter implements SnapshotSink {
   }
 }
 
-/** A block with room for its header, followed by the payload's form and the shorter of both forms. */
+/** Builds a block: space for the header, the form byte, then the payload, compressed only if that is shorter. */
 function compressed(plain: Uint8Array): Uint8Array {
   const payload = plain.subarray(SNAPSHOT_BLOCK_HEADER_BYTES);
   const packed = compress(payload);

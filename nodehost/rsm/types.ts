@@ -33,11 +33,9 @@ export type Machine =
 
 /** Receives the outcome of applied entries during `run`, in log order. */
 export interface RsmSink {
-  /**
-   * An application entry was applied whose key has this replica's id and incarnation: it was proposed by this start.
-   */
+  /** An application entry proposed by this incarnation of this replica was applied. */
   onResult(sequence: number, index: Index, result: Result): void;
-  /** Such an entry was rejected by its client session and not applied. Every replica rejects it alike. */
+  /** As `onResult`, but the client session rejected the entry, so it was not applied. All replicas reject it alike. */
   onRejected(sequence: number, index: Index, code: SessionRefusal): void;
   /**
    * A config change entry was applied, or refused for the reason `refusal`. `membership` is in force after the entry.
@@ -141,7 +139,7 @@ export interface ReplicaStateMachine {
   run(budgetMs: number): "idle" | "more" | Promise<void>;
   /** Queries the local state. Returns a promise if the machine does, or if a memory machine is being updated. */
   lookup(query: unknown): unknown;
-  /** The application's machine, to tell its class; a witness has none. Read its state with `lookup`. */
+  /** The application's machine, only for checks of its class; a witness has none. Read its state with `lookup`. */
   readonly machine?: object;
   /** True for an on-disk machine. Its snapshot files contain no state; full snapshots are streamed. */
   readonly onDisk: boolean;

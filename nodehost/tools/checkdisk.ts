@@ -13,16 +13,16 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 const SIZES_BYTES = [8 * 1024, 64 * 1024] as const;
 const FILE_BYTES = 16 * 1024 * 1024;
 const ZERO_CHUNK_BYTES = 1024 * 1024;
-/** A durable write cannot be faster: the data has not reached a medium that survives a power loss. */
+/** A write faster than this cannot have reached a medium that survives a power loss. */
 const IMPLAUSIBLE_MS = 0.02;
 
-/** Options of `checkDisk`. */
+/** Where `checkDisk` measures, and for how long. */
 export interface CheckDiskOptions {
   /** Directory for the log. Must exist; a temporary file is created in it. */
   readonly directory: string;
   /** Duration of all measurements together. Default 4,000, at least 200. */
   readonly forMs?: number;
-  /** Called with the completed part, from 0 to 1. */
+  /** Called with the completed fraction, from 0 to 1. */
   readonly progress?: (part: number) => void;
   readonly files?: Files;
   readonly env?: Env;

@@ -36,7 +36,7 @@ export interface InspectedReplica {
   readonly damage: string | undefined;
 }
 
-/** The result of `inspectData`. */
+/** The identity, log and replicas of a data directory, and the problems that `inspectData` found in it. */
 export interface Inspection {
   readonly dataDir: string;
   readonly hostId: string;

@@ -140,7 +140,7 @@ test("returning former members fence themselves and do not take part", async (t)
   await cluster.put(1, "after", "1");
   const old = await cluster.openHost(0);
   await old.restartReplica(SHARD, 1, APPS);
-  // Alone it cannot lead, and the survivor answers its messages with the news.
+  // The old member cannot win an election alone, and the survivor answers that its membership is superseded.
   await eventually("the old member learns its fate", () => {
     const [info] = old.getNodeHostInfo().clusterInfo;
     return info?.fault === "superseded" || info?.fault === "removed";

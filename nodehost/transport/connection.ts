@@ -245,7 +245,8 @@ export class Connection implements FrameSink, Closable {
     this.#state = "open";
     this.#deadline.cancel();
     this.#reader.setMaxBytes(core.limits.frameBytesMax);
-    // Messages are copied out of their frame at once, whereas chunks of a snapshot wait in theirs.
+    // Only the message lane can share the join buffer: messages are copied out of their frame at once, whereas snapshot
+    // chunks remain views into it.
     if (this.#lane === Lane.Messages) this.#reader.joinIn(core.joinBuffer);
     core.counters.connections += 1;
     this.#counted = true;

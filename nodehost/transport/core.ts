@@ -101,7 +101,7 @@ export class TransportCore {
     return this.#handler;
   }
 
-  /** Set before `listening`, which completes the start. Until then no hello can be sent, and no message. */
+  /** Call it before `listening`. No hello or message can be sent until `listening` has set the address. */
   setHandler(handler: TransportHandler | undefined): void {
     this.#handler = handler;
   }

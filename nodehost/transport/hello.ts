@@ -84,7 +84,7 @@ export function checkCompatible(local: Hello, peer: Hello): void {
   }
 }
 
-/** Throws if another host than `target` answers. */
+/** Throws if `target` is a host id and the peer has a different one. */
 export function checkExpectedHost(target: Target, peer: Hello): void {
   if (isAddress(target) || peer.hostId === target) return;
   throw new OpError("DL_ERR_UNREACHABLE", `host ${peer.hostId} answers at ${peer.raftAddress}, expected ${target}`);
@@ -144,7 +144,7 @@ function checkRaftAddress(text: string): void {
   try {
     if (parseAddress(text).port > 0) return;
   } catch {
-    // Refused with the same error as port 0.
+    // An unparsable address gets the same error as port 0, below.
   }
   throw new MalformedError("hello without a usable address");
 }

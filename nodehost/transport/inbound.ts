@@ -14,7 +14,7 @@ import type { Hello } from "./port.js";
 import { readPulse } from "./pulse-codec.js";
 import { SnapshotReceiver } from "./snapshot-receiver.js";
 
-/** The transport, as incoming connections use it. */
+/** The part of the transport that an accepted connection needs. */
 export interface InboundHost {
   readonly core: TransportCore;
   /** Returns false if the maximum number of snapshots is being received. */
@@ -93,7 +93,7 @@ export class Inbound implements ConnectionOwner {
     }
     const messages = core.decoder.decode(frame, FRAME_HEADER_BYTES);
     core.counters.messagesReceived += messages.length;
-    // The sender may measure the round trip with it.
+    // Acknowledge an empty frame at once, because the sender uses it to measure the round trip.
     if (messages.length === 0) this.#acknowledge();
     core.handler.onMessages(this.#peer, messages, durableSequence);
   }

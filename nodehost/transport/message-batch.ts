@@ -19,7 +19,7 @@ const KEEP_BYTES_MAX = 1024 * 1024;
 /** A shorter block costs less to copy than to checksum and write as a part of its own. */
 const ATTACH_BYTES_MIN = 8192;
 
-/** A block that belongs at offset `at` of the writer. */
+/** A block that is not copied into the writer. On the wire it is inserted at the writer's offset `at`. */
 interface Attached {
   readonly at: number;
   readonly bytes: Uint8Array;
@@ -37,7 +37,7 @@ export class MessageBatch implements BlockSink {
   #writer: Writer = new ByteWriter(1024);
   #frames: Frame[] = [];
   #attachedBytes = 0;
-  /** `byteLength` at the start of the frame that takes messages. */
+  /** `byteLength` when the current frame began; −Infinity if the next message must begin a new frame. */
   #lastStart = Number.NEGATIVE_INFINITY;
   #count = 0;
 

@@ -299,7 +299,7 @@ export class MessageDecoder {
         return { type, shardId, from, to, term, lineage, bytes: a };
       case MessageType.ProposeRefused: {
         const range = { incarnation: incarnation(a), firstSequence: b, count: c };
-        // The reason is from a later version. The sender only needs to know that it may retry.
+        // An unknown reason comes from a later version. Treat it as "busy": the proposer may retry.
         return { type, shardId, from, to, term, lineage, ...range, reason: REFUSAL_REASONS[r.u8()] ?? "busy" };
       }
       case HostMessageType.IdentityQuery:

@@ -122,8 +122,8 @@ export interface Transport {
   /** Id of the host that answers at `target`, while a connection to it is open. */
   hostAt(target: Target): HostId | undefined;
   /**
-   * Hello of the host that answers at `target`, which also identifies its incarnation. Without this method, a copy of a
-   * host's directory at another address looks like the host after a move.
+   * Hello of the host that answers at `target`, which also identifies its incarnation. Without this method, a second
+   * host that runs on a copy of the data directory cannot be told from a host that changed its address.
    */
   peerAt?(target: Target): Hello | undefined;
   /**

@@ -1,7 +1,7 @@
 /** Preserves the order of data on a simulated connection. */
 import type { Env } from "../../shared/env/env.js";
 
-/** The network, as a SimLine uses it. */
+/** The part of the simulated network that a SimLine needs. */
 export interface Delays {
   readonly env: Env;
   /** A random delay for one transmission. */

@@ -22,7 +22,7 @@ export interface SimKnobs {
   delayMaxMs: number;
 }
 
-/** Options of a simulated network. */
+/** The environment of a simulated network, its initial faults, and a hook for traces. */
 export interface SimNetworkOptions {
   /** Virtual time, timers and randomness. */
   readonly env: Env;

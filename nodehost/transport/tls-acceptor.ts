@@ -22,8 +22,7 @@ export class TlsAcceptor {
   constructor(core: TransportCore, { certificates }: TransportTls, enter: Enter) {
     this.#core = core;
     this.#enter = enter;
-    // Certificates are checked after the handshake: before it there is no way to tell the peer what is wrong with its
-    // own.
+    // Check the peer's certificate after the handshake, because only then can the reason for a refusal be sent.
     const judged = { requestCert: true, rejectUnauthorized: false, handshakeTimeout: core.limits.connectTimeoutMs };
     this.#server = createServer({ ...judged, ...certificates.current.pem });
     this.#server.on("secureConnection", (socket) => {
@@ -75,11 +74,11 @@ function refusalOf(socket: TLSSocket, env: Env): OpError | undefined {
   if (certificate.raw === undefined) return new OpError("DL_ERR_TLS", "the peer shows no certificate");
   const name = [certificate.subject.CN].flat()[0] ?? "without a name";
   if (!socket.authorized) {
-    // The name is not verified: the creator of the certificate could choose any.
+    // The name in a refused certificate is untrusted input, so truncate and quote it.
     const claimed = JSON.stringify(name.slice(0, NAME_CHARS_MAX));
     return new OpError("DL_ERR_TLS", `the certificate of ${claimed} is refused: ${String(socket.authorizationError)}`);
   }
-  // A resumed session repeats the result of its first handshake.
+  // A resumed TLS session reuses the verdict of its first handshake, so check the expiry again.
   if (hasExpired(certificate, env)) {
     return new OpError("DL_ERR_TLS", `the certificate of ${name} expired on ${certificate.valid_to}`);
   }

@@ -15,8 +15,8 @@ export interface TransportTls {
 }
 
 /**
- * First two bytes of a TLS connection. A frame cannot begin with them: its length would exceed the limit of a
- * handshake.
+ * TLS_HANDSHAKE and TLS_MAJOR are the first two bytes of a TLS connection. With the minor version that follows, they
+ * read as a frame length above HANDSHAKE_BYTES_MAX, so a host without TLS refuses them at once.
  */
 export const TLS_HANDSHAKE = 0x16;
 const TLS_MAJOR = 0x03;

@@ -21,7 +21,7 @@ export class HostStream {
     this.#chunks = ends.source?.[Symbol.asyncIterator]();
   }
 
-  /** The first error that occurred on this side, if any, because the copy that the thread returns has fewer details. */
+  /** Prefers the first error on the host's side to `error`, because the thread returns a copy with fewer details. */
   failureOr(error: unknown): unknown {
     return this.#failure === undefined ? error : this.#failure.error;
   }

@@ -97,7 +97,7 @@ export class HostedMachine {
     return results;
   }
 
-  /** Awaits only promises of the machine, so that while code runs, it is known to belong to this machine. */
+  /** Awaits nothing but the machine's own promises, so that a crash of the thread is attributed to this machine. */
   async #updateInto(results: Result[], entries: readonly SmEntry[]): Promise<void> {
     const { now, onEntry } = this.#parts;
     const endMs = now() + LIMITS.workerAnswerMs;
