@@ -63,7 +63,7 @@ async function rig() {
   const answers: boolean[] = [];
   const replyTo = "drumline.discover.0123456789abcdef";
   hosts.subscribe(replyTo, ({ payload }) => answers.push(decodeDiscoverReply(payload).takesDeltas));
-  /** Simulates a host whose reports are not answered in time. False: the host must send a full report. */
+  /** Sends the discovery request of a host whose reports got no reply. Resolves to `takesDeltas` of the reply. */
   const discover = async (hostId: string): Promise<boolean | undefined> => {
     hosts.publish(DISCOVER_SUBJECT, encodeDiscoverRequest(hostId, replyTo));
     await world.run(50);

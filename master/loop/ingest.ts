@@ -41,7 +41,7 @@ export interface IngestOptions {
   /** Returns one page of the registry. */
   readonly registry: (afterShardId: ShardId) => RegistryView;
   readonly clock: DeploymentClock;
-  /** Hosts choose their report interval from this time. */
+  /** Silence after which a host is Down. Every reply carries it, and hosts derive their report interval from it. */
   readonly downAfterMs: number;
   /** MasterView.snapshotRate, which every reply carries. */
   readonly snapshotRate: () => number;

@@ -30,7 +30,7 @@ export class MasterBuilds implements PeerRules {
     return this.#fault;
   }
 
-  /** `raftAddress`: address of the Raft port. Undefined: it has not connected since this master started. */
+  /** Undefined if the master at this address has not connected since this one started. */
   of(raftAddress: string): Build | undefined {
     return this.#builds.get(raftAddress);
   }

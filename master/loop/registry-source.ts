@@ -18,7 +18,6 @@ const SHARDS_PER_PAGE = 1_000;
 /** Maximum range of ids per page, as most ids in it may have no shard. */
 const IDS_PER_PAGE = 10_000;
 
-/** Data from which the registry is built. */
 export interface RegistrySource {
   readonly db: MasterView;
   readonly image: ObservationView;

@@ -28,7 +28,7 @@ export async function checkExport(env: Env, from: string, shardId: ShardId): Pro
   }
 }
 
-/** Starts it as the only member, on a local port, so that it elects itself. */
+/** Starts the restored replica of shard 0 on a local port. It is the only member, so it elects itself. */
 async function startMaster(dataDir: string, replicaId: number, index: number): Promise<void> {
   const db = new MasterDb();
   const host = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir });

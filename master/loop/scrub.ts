@@ -54,7 +54,7 @@ export interface ScrubProgress {
 
 const AT_ONCE = 2;
 const PAUSE_MIN_MS = 10;
-/** A replica that has not reached the mark after this time is left out. */
+/** A replica that has not applied the mark within this time is left out of the comparison. */
 const PATIENCE_MS = 30_000;
 const ASK_AGAIN_MS = 50;
 const ASK_AGAIN_MAX_MS = 2_000;

@@ -34,7 +34,7 @@ type Rules = Pick<SpareOptions, "spares" | "wanted" | "deadMs">;
 /** The next change from the view of the leader; undefined = none is needed or possible. */
 export function nextSpareStep(info: ClusterInfo, { spares, wanted, deadMs }: Rules): SpareStep | undefined {
   const { membership, progress, replicaId: self } = info;
-  // A member without a vote is a change that is under way.
+  // A non-voting member means that a membership change is still in progress.
   if (!info.isLeader || membership === undefined || spares.length === 0 || membership.nonVotings.size > 0)
     return undefined;
   const silentMs = (replicaId: number): number => progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;

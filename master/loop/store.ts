@@ -36,7 +36,7 @@ export interface StoreOptions extends NodeHostOptions {
   readonly members: readonly MasterMember[];
   /** State of shard 0 according to running masters; undefined: none answers. */
   readonly known: () => Promise<KnownMasters | undefined>;
-  /** See MasterOptions. */
+  /** See `MasterOptions.assumeNew`. */
   readonly assumeNew?: boolean | undefined;
   /** Called after commands were applied to the local replica. */
   readonly onApplied: () => void;
@@ -88,7 +88,7 @@ export class Store {
       const first = start.how === "initial" ? members : [];
       const initial = new Map(first.map((m) => [m.replicaId, m.raftAddress]));
       const { replicaId } = start;
-      // While masters lead, the deployment is not new, whatever the operator believes.
+      // If shard 0 has a leader, the deployment is not new, so `assumeNew` is ignored.
       const isNew = assumeNew === true && start.how !== "join" && known?.led !== true;
       const snapshots = { snapshotEntries: 5_000, compactionOverhead: 1_000 };
       const config = { shardId: MASTER_SHARD, replicaId, ...snapshots, ...(isNew ? { assumeNew: true } : {}) };

@@ -18,8 +18,8 @@ export class Lane {
   }
 
   /**
-   * The task starts in a later turn, because hundreds may arrive in one. Returns false if too many are waiting. `work`
-   * must not throw.
+   * Queues a task. It starts in a later turn of the event loop, because hundreds may arrive in one turn. Returns false
+   * if the queue is full. `work` must not throw.
    */
   add(work: Iterator<void>): boolean {
     if (this.#waiting.length >= LIMITS.reportsWaitingMax) return false;

@@ -53,7 +53,10 @@ export class UnverifiedSenders {
     this.#add(`host ${hostId}`, reason);
   }
 
-  /** Every master sends probes to itself, whose subject names it. Returns the sender, "" for another subject. */
+  /**
+   * Records the master named in a probe's subject if the probe is unverified. Returns that sender; "" if the message is
+   * not a probe.
+   */
   onProbe({ subject, unverified }: BusMessage): string {
     const [, replicaId] = /\.probe\.(\d+)-\w+$/.exec(subject) ?? [];
     if (replicaId === undefined) return "";

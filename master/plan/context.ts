@@ -225,7 +225,7 @@ export class PlanContext {
     return this.#incomingLarge.get(hostId) ?? 0;
   }
 
-  /** False if the shard's leader reports no size. */
+  /** True if the shard has at least `LARGE_BYTES`; false if its leader reports no size. */
   isLarge(shardId: ShardId): boolean {
     return (this.view.image.leaderOf(shardId, this.fresh)?.info.load?.sizeBytes ?? 0) >= LARGE_BYTES;
   }

@@ -1,4 +1,4 @@
-/** Explains the state of a shard in lines for people: its members, and why nothing happens. */
+/** Explains the state of a shard in text for operators: its members, and why the planner takes no action. */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { PlanContext } from "./context.js";
 import { passShard } from "./shard-rules.js";

@@ -1,11 +1,11 @@
-/** Tests that a host that fails repeatedly gets replicas later each time. */
+/** Tests that a host that fails repeatedly waits longer each time before it gets replicas again. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { TIMING, World } from "../../test/planner/planner-world.js";
 
 const UP_MS = 12 * TIMING.downMs;
 
-/** Number of replicas added to the host since this command. */
+/** Number of operations that add a replica to the host, from `world.commands[from]` on. */
 function joins(world: World, from: number, hostId: string): number {
   let count = 0;
   for (const command of world.commands.slice(from)) {

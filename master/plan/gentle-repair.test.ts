@@ -13,7 +13,7 @@ const SMALL = 1e3;
 function sized(hosts: number, shards: number, sizes: readonly number[]): World {
   const world = World.ready(hosts, many(shards));
   for (const [shardId, shard] of world.shards) {
-    // Long enough that a new replica needs some steps to catch up.
+    // The log is long enough that a new replica needs several steps to catch up.
     Object.assign(shard, { writesPerSecond: 0, sizeBytes: sizes[shardId % sizes.length], commit: 1_400 });
   }
   world.run(20_000);

@@ -40,7 +40,7 @@ interface Wanting {
   readonly sinceMs: number;
 }
 
-/** Does the same in slices of a few milliseconds. The live loop returns to the event loop at each `yield`. */
+/** Like `plan`, in slices of a few milliseconds. The leader loop returns to the event loop at each `yield`. */
 export function* planSliced(view: PlanView, nowMs: number, seed: number): Generator<void, Plan, undefined> {
   const { detector, db } = view;
   const living = db.shards.size - db.tombstones;

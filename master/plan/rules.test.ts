@@ -1,4 +1,6 @@
-/** Tests single rules whose loss the worlds would not show, because other rules also prevent the damage. */
+/**
+ * Tests rules one by one where the simulated worlds would miss a fault, because other rules also prevent the damage.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ReplicaId } from "../../shared/types/ids.js";

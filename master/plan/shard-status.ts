@@ -47,7 +47,7 @@ export interface MemberFacts {
   readonly condition: MemberCondition;
   /** It runs, the leader hears from it, and it is caught up: it counts towards a quorum (M1). */
   readonly live: boolean;
-  /** A new member that has its copy, but is not live before its state machine has read it. */
+  /** A new member that has received its snapshot. It is not live until its state machine has restored it. */
   readonly restoring: boolean;
   /** The member will not come back with its data. */
   readonly lost: boolean;
@@ -162,8 +162,8 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   const caughtUp = leads || (progress !== undefined && leader !== undefined && isCaughtUp(ctx, leader, progress));
   const record = ctx.view.db.hosts.get(hostId);
   const info = ctx.view.image.replicaOn(hostId, shard.shardId, replicaId);
-  // A new member acknowledges its snapshot before it has restored it. Until then it can neither serve nor lead.
-  // A small shard is restored sooner than its host reports again.
+  // A new member acknowledges its snapshot before it has restored it. Until then it can neither serve nor lead. Only
+  // large shards wait for this: a small one is restored before its host reports again.
   const restoring = member.role === "nonVoting" && caughtUp && info?.pending === true && ctx.isLarge(shard.shardId);
   const apart = ctx.whyIsolated(hostId);
   return {

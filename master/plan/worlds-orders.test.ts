@@ -42,7 +42,7 @@ function bring(world: World, states: readonly State[]): void {
 interface Order {
   readonly name: string;
   readonly spec: { readonly voters: number; readonly witnesses?: number };
-  /** The operator's command. Drained hosts do not count as places. */
+  /** Gives the operator's command. It drains the first `drained` hosts, which then cannot hold replicas. */
   readonly give: (world: World) => void;
   readonly drained: number;
   readonly members: number;

@@ -73,7 +73,7 @@ class Patience {
     this.end = () => timer.cancel();
   }
 
-  /** Resolves to true if `work` does not end in time. Rejects if `work` does. */
+  /** Resolves to true if `work` does not end in time. Rejects if `work` rejects in time. */
   outlasts(work: Promise<unknown>): Promise<boolean> {
     const ended = work.then(() => false);
     // After the time limit nothing waits for `ended`, so a later failure must not become an unhandled rejection.

@@ -306,7 +306,7 @@ async function openRegistry(options: NodeHostOptions, context: Omit<LogContext, 
   return own;
 }
 
-/** Opens the register of peers, which closes its file. */
+/** The returned register owns the file, and closes it in `close`. */
 async function openPeers(options: NodeHostOptions, context: LogContext): Promise<PeerRegister> {
   const { env, files, identity } = context;
   const { hostId, dataSetId, deploymentId, incarnation } = identity;

@@ -6,9 +6,9 @@
 import type { Env } from "../../shared/env/env.js";
 import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
 
-/** The reply with the shortest round trip of the last ones counts, because it is the most exact. */
+/** Number of replies that are kept. The one with the shortest round trip sets the time, as it is the most exact. */
 const SAMPLES = 8;
-/** Larger differences are logged. */
+/** A warning is logged if the machine's clock differs from the agreed time by more than this. */
 const DIFFERENCE_MS = 1_000;
 /** A host with masters waits this long for their time before it trusts its own clock. */
 const PATIENCE_MS = 5_000;
@@ -32,7 +32,7 @@ export class HostClock {
     this.#offsetMs = env.wallClockMs() - env.now();
   }
 
-  /** Clock of the machine. */
+  /** Wall clock of the machine, without the masters' correction. */
   get machineMs(): number {
     return Math.max(0, Math.floor(this.#env.wallClockMs()));
   }
@@ -42,12 +42,12 @@ export class HostClock {
     return this.#samples.length > 0 || this.#env.now() >= this.#settlesMs;
   }
 
-  /** The time of the host. */
+  /** Milliseconds since 1970, corrected by the masters' replies. It can go back after a correction. */
   now(): number {
     return Math.floor(this.#env.now() + this.#offsetMs);
   }
 
-  /** A master replied with the time `timeMs` to a question that this host sent at `askedMs` of its steady clock. */
+  /** Adds a sample: a master replied with `timeMs` to a request sent at `askedMs` of this host's monotonic clock. */
   learn(timeMs: number, askedMs: number): void {
     const nowMs = this.#env.now();
     const roundTripMs = nowMs - askedMs;

@@ -41,7 +41,7 @@ export function* balanceLeaders(
   hostIds: readonly HostId[],
 ): Generator<void, LeaderBalance, undefined> {
   const { reportIntervalMs } = ctx.view.config.timing;
-  // The last round found nothing to do, and a new one must determine the leader of every shard.
+  // Pause after a round that found nothing to do, because each round must look up the leader of every shard.
   const restMs = MS_PER_SHARD * ctx.view.db.shards.size;
   if (ctx.cooling("leaders", 4 * reportIntervalMs) || ctx.cooling(EVEN, restMs)) {
     keepUneven(ctx);
@@ -93,7 +93,7 @@ function isEven(counts: Counts): boolean {
 
 const UNEVEN = "leaders.uneven";
 
-/** Must be called in passes that do not check, so that the time since when the leaders are uneven is not lost. */
+/** Must be called in every pass that skips leader balancing. Otherwise the start time of an imbalance is lost. */
 export function keepUneven(ctx: PlanContext): void {
   for (const key of [UNEVEN, BUSY]) if (ctx.remembers(key)) ctx.since(key);
 }

@@ -285,7 +285,7 @@ const WAY = "hot.way";
  */
 function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard): PlannedAction[] {
   const moved = recent.get(shard.shardId);
-  // The effect of a move shows only when it is done and the shard is led there.
+  // A move changes the load only after it is done and the new host leads the shard, so the next move waits.
   const facts = moved?.hot === true || ctx.cooling(WAY, coolMs(ctx)) ? undefined : settled(ctx, shard);
   if (facts === undefined) return [];
   const tolerance = toleranceOf(ctx, hosts);

@@ -1,4 +1,4 @@
-/** Tests balancing by the load of shards: hot shards leave busy hosts, and then there is peace. */
+/** Tests balancing by the load of shards: hot shards leave busy hosts, and then the transfers stop. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
@@ -7,7 +7,7 @@ import { apart, LONG_MS, leaders, many, moves, quiet, settled } from "../../../t
 import { CONFIG } from "../../../test/planner/planner-data-plane.js";
 import { World } from "../../../test/planner/planner-world.js";
 
-/** A host needs this part of a core, in percent, for a write per second that it leads. */
+/** CPU load on the leader's host for each write per second, in percent of a core. */
 const EACH = 0.01;
 const IDLE_PERCENT = 5;
 

@@ -40,7 +40,7 @@ export interface StuckShard extends Led {
   readonly better: readonly HostId[];
 }
 
-/** Estimates which part of a host's processor load each shard causes that it leads. */
+/** Estimates the CPU load of each shard: the load of its leader's host, split by the shards' request rates. */
 class Efforts {
   readonly #percent = new Map<HostId, number>();
   readonly #requests = new Map<HostId, number>();

@@ -39,7 +39,7 @@ function follow(world: World, ...placements: World["placements"]): void {
   assert.deepEqual(world.violations, []);
 }
 
-/** The masters do nothing for the placement. Returns the reason in the shard's status. */
+/** Asserts that the masters take no action for the placement. Returns the reason from the shard's status. */
 function refused(world: World, placement: World["placements"][number]): string {
   world.run(2_000);
   world.placements = [placement];

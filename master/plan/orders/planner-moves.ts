@@ -22,10 +22,10 @@ import { openMove, whyForbidden } from "./replica-move.js";
 
 const SHARDS_PER_SLICE = 32;
 
-/** An action, or the reason against it; undefined = nothing is to do. */
+/** An action, or the reason why it is not taken; undefined = there is nothing to do. */
 type Step = PlannedAction | string | undefined;
 
-/** Adds the reasons against steps to `statuses`. */
+/** Returns the next steps towards the module's placements. Adds the reason for each blocked step to `statuses`. */
 export function* followPlanner(
   ctx: PlanContext,
   statuses: Map<ShardId, ShardStatus>,

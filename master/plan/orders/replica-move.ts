@@ -30,7 +30,7 @@ export interface OrderedMove {
   readonly replicaId: ReplicaId;
   /** The open operation that already does the move; 0 = none. */
   readonly operationId: number;
-  /** Opens the operation. Undefined: it is open, or the replica is on the host, as after a repeated order. */
+  /** Opens the operation. Undefined for a repeated order: the move is already in progress or done. */
   readonly command: Command | undefined;
   /** Description of what will happen. */
   readonly lines: readonly string[];
@@ -68,7 +68,7 @@ export function orderMove(view: PlanView, order: MoveOrder): OrderedMove {
   return { replicaId, operationId: 0, command, lines, against: whyWorse(ctx, facts, victim, host) };
 }
 
-/** The result of an order that was given before, so that a caller may repeat it. */
+/** Makes orders idempotent: returns a result if this move is already in progress or done, otherwise undefined. */
 function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveOrder): OrderedMove | undefined {
   const shard = db.shards.get(shardId);
   const operation = db.operations.get(shard?.operationId ?? 0);

@@ -173,7 +173,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
     const rank = [
       host.hostId === request.avoid ? 1 : 0,
       matesOf(ctx, host, request.staying),
-      // The host joined a moment ago. It will soon be known whether its peers reach it.
+      // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),
       ...spread,
       matesOf(ctx, host, request.taken),

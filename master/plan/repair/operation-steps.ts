@@ -121,7 +121,7 @@ function whyEnd(going: Going): End | undefined {
   if (operation.kind === "replace" && back === undefined && facts.voters.length >= facts.shard.spec.voters) {
     return { state: "canceled", note: "the replica to replace is gone, and there are voters enough" };
   }
-  // D13: until the promotion, the returned replica is better than a new copy.
+  // D13: if the old replica returns before the promotion, keeping it is better than finishing the copy.
   if (back !== undefined && back.condition === "running" && !back.leaving) {
     return { state: "canceled", note: `replica ${back.replicaId} on ${back.hostId} is back` };
   }
@@ -144,7 +144,8 @@ function whyNotMove(going: Going, newcomer: ReplicaPlace, victim: ReplicaPlace |
   const { facts, operation } = going;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   const isLastStep = operation.step === operation.steps.length - 1;
-  // A non-voting member is never promoted. Only its removal is left.
+  // A move of a non-voting member has no promotion. If the old replica is gone at the last step, the move has succeeded
+  // and must not be canceled.
   if (old === undefined && isLastStep && targetOf(operation, "promote") === undefined) return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
   if (facts.voters.length !== facts.shard.spec.voters) return { state: "canceled", note: "another number is wanted" };
@@ -287,7 +288,7 @@ function join(going: Going, target: ReplicaPlace): Outcome {
   if (!ctx.fresh(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
   const stored = ctx.view.image.dataOn(target.hostId, facts.shard.shardId);
   if (stored === undefined) return waiting(doing, `host ${target.hostId} has not listed its data yet`);
-  // Its data exists. housekeeping.ts restarts such replicas in place.
+  // The host already has the replica's data, so housekeeping.ts restarts it in place.
   if (stored.includes(target.replicaId)) return waiting(doing, "waiting for its restart");
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;

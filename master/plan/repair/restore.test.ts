@@ -12,7 +12,7 @@ function refuses(code: string, text: RegExp) {
   return (error: unknown) => isOpError(error) && error.code === code && text.test(error.message);
 }
 
-/** Three hosts with a shard of three are lost, and three new ones have joined. */
+/** A world in which all three hosts of a shard are lost, and three new hosts have joined. */
 function burnt(): World {
   const world = World.ready(3, [{}]);
   settled(world);

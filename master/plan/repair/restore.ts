@@ -21,7 +21,7 @@ import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { ask } from "./operation-steps.js";
 import { lossOf } from "./survivors.js";
 
-/** `controlLevel` of hosts that know `restore`. */
+/** Lowest `controlLevel` of a host that supports the `restore` request. */
 const LEVEL = 4;
 
 /** A directory that fits into the reason of an operation: an absolute path without blanks. */
@@ -29,7 +29,7 @@ export const SOURCE = /^\/\S{1,299}$/;
 
 export interface RestoreOrder {
   readonly hostId: HostId;
-  /** End the operation that waits for the lost leader, if there is one, and open the new one. */
+  /** Commands that end the operation waiting for the lost leader, if there is one, and open the restore. */
   readonly commands: readonly Command[];
   /** Silent hosts of former members. The order declares them lost. */
   readonly silentHosts: readonly HostId[];

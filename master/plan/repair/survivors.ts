@@ -50,7 +50,7 @@ export interface ShardLoss {
   readonly knownLost: number;
 }
 
-/** `over`: a recovery is not needed or not possible. Otherwise the state is not known yet. */
+/** Why no recovery can start. If `over`, it is not needed or not possible; otherwise the state is not known yet. */
 export interface NoLoss {
   readonly code: ErrorCode;
   readonly text: string;

@@ -91,7 +91,7 @@ export class MasterAgent {
       if (this.#lost) env.logger.info({}, "masters answer again");
       this.#lost = false;
     } catch (error) {
-      // The first report leaves while the bus is still connecting.
+      // The first report may be sent while the bus is still connecting, which needs no warning.
       const isEarly = this.#sequence === 1 && isOpError(error) && error.code === "DL_ERR_BUS_LOST";
       if (!this.#lost && !isEarly) {
         env.logger.warn({ error: errorText(error) }, "no master answers; serving on, trying again");

@@ -49,16 +49,19 @@ export interface MasterClientHost {
   /** Takes a part of the registry, for clients that ask this host for the locations of shards. */
   learnRegistry(view: RegistryView): void;
   /**
-   * Takes the time on which the hosts agree, in milliseconds since 1970. `askedMs` is the time of the question on the
-   * steady clock of this host (`env.now()`).
+   * Sets the time on which the hosts agree, in milliseconds since 1970. `askedMs` is the time at which the request was
+   * sent, on the monotonic clock of this host (`env.now()`).
    */
   learnTime?(timeMs: number, askedMs: number): void;
   /**
-   * Takes the silence, in milliseconds, after which the masters replace the replicas of a host. The host then reports
-   * often enough, whatever its own settings are.
+   * Tells the host after how many milliseconds without a report the masters replace its replicas. The host shortens its
+   * report interval if its own setting is too long for that.
    */
   learnDownAfter?(downAfterMs: number): void;
-  /** Sends, and receives, snapshots at this rate, also those in progress. 0 returns to the `limits` of the host. */
+  /**
+   * Sets the rate limit for sending and receiving snapshots, also for transfers in progress. 0 restores the `limits` of
+   * the host.
+   */
   setSnapshotRate?(bytesPerSecond: number): void;
 }
 

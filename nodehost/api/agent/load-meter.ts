@@ -76,8 +76,8 @@ export class LoadMeter {
   }
 
   /**
-   * Entries committed per second in shards that are led here, since the previous call. A shard counts from its second
-   * call.
+   * Entries committed per second in shards that are led here, since the previous measurement. A shard adds nothing to
+   * the first measurement that includes it.
    */
   writesPerSecond(replicas: readonly Pick<ClusterInfo, "shardId" | "isLeader" | "commit">[]): number {
     const nowMs = this.#env.now();

@@ -1,6 +1,6 @@
 /**
- * Sizes of on-disk state machines, for reports. A size is read from the disk only now and then: a few machines per
- * report, each in its turn.
+ * Caches the sizes of on-disk state machines for reports. Only a few sizes are read from the disk at a time, in
+ * rotation.
  */
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { MachineDirectories } from "../hostdir/machine-directories.js";
@@ -16,7 +16,7 @@ export class MachineSizes {
     this.#directories = directories;
   }
 
-  /** The last known size; 0 before the first look. */
+  /** The cached size; 0 until `look` has read it. The first call adds the state machine to the rotation. */
   of({ shardId, replicaId }: ReplicaKey): number {
     const name = `${shardId}-${replicaId}`;
     const known = this.#sizes.get(name);

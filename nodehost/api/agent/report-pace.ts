@@ -1,6 +1,7 @@
 /**
- * How often a host reports, and when it calls a peer silent. The masters say after which silence they replace a host. A
- * host with longer intervals than that would be replaced while it is healthy, so the shorter times count.
+ * Decides how often a host reports, and when it considers a peer silent. Each time is the shorter of the host's setting
+ * and the value derived from the masters' `downAfterMs`. Otherwise a healthy host with a long report interval would be
+ * replaced.
  */
 import { deriveControlTiming } from "../../../shared/config/timing.js";
 
@@ -19,7 +20,7 @@ export class ReportPace {
     this.peerSilenceMs = peerSilenceMs;
   }
 
-  /** The masters replace the replicas of a host after this silence. Returns true if the report interval has changed. */
+  /** Adapts both times to the masters' `downAfterMs`. Returns true if the report interval has changed. */
   learn(downAfterMs: number): boolean {
     const before = this.reportIntervalMs;
     const needed = deriveControlTiming(downAfterMs);

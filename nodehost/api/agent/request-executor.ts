@@ -39,7 +39,7 @@ export class RequestExecutor {
   readonly #done = new Map<string, HostResult>();
   readonly #running = new Map<string, Promise<HostResult>>();
   readonly #shards = new Map<ShardId, Promise<unknown>>();
-  /** The highest master that has sent a request, and the highest one that is stored durably. */
+  /** The highest (lineage, term) of any master's request, and the highest one that is stored durably. */
   #fence: MasterFence = { lineage: 0, term: 0 };
   #durableFence: MasterFence = { lineage: 0, term: 0 };
   #fenceWrite: Promise<void> = Promise.resolve();
@@ -48,7 +48,7 @@ export class RequestExecutor {
     this.#options = options;
   }
 
-  /** Reads the highest master seen before the last stop. Throws DL_ERR_LOGDB_CORRUPT if the file is damaged. */
+  /** Reads the stored fence of the masters. Throws DL_ERR_LOGDB_CORRUPT if the file is damaged. */
   async open(): Promise<void> {
     const { files, dataDir } = this.#options;
     const file = path.join(dataDir, FILE);
@@ -59,7 +59,7 @@ export class RequestExecutor {
     this.#durableFence = fence;
   }
 
-  /** Lineage of shard 0 and term of the highest master that was obeyed. */
+  /** The highest (lineage of shard 0, term) among the masters whose requests this host has accepted. */
   get highestMaster(): MasterFence {
     return this.#fence;
   }
@@ -93,7 +93,7 @@ export class RequestExecutor {
     } catch (error) {
       const code: ErrorCode = isOpError(error) ? error.code : "DL_ERR_REJECTED";
       result = { requestId, hostId, ok: false, code, detail: errorText(error) };
-      // Errors that may pass are not remembered, so that a repeated request runs again.
+      // Errors that may be transient are not cached, so that a repeated request runs again.
       if (!isOpError(error) || error.retryable) return result;
     }
     this.#remember(result);

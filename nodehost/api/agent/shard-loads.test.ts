@@ -1,4 +1,4 @@
-/** The load of shards: rates over whole windows, and no change in reports without a noticeable one. */
+/** The load of shards: rates are measured over whole windows, and small changes are not reported. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { ShardLoad } from "../../../shared/types/control.js";

@@ -114,7 +114,7 @@ test("batches count as their number of commands: under overload they wait in the
   });
   const batches = Array.from({ length: 100 }, (_, i) => Array.from({ length: 64 }, (_, k) => `${i}.${k}`));
   const answers = batches.map((batch) => client.proposeBatch(1, batch, PATIENT));
-  // This call shares the stream with the batches, so after its answer the host has all those that may be open.
+  // This call follows the batches on one stream, so after its answer the host has every batch that the window allows.
   await client.propose(2, "x", PATIENT);
   assert.equal(open, 512, "half of the first window");
   stuck.open();

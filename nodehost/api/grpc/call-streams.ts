@@ -103,7 +103,7 @@ export class CallStreams {
   }
 }
 
-/** An answer that waits for the connection. */
+/** An answer that is queued until the connection accepts it. */
 interface Waiting {
   readonly answer: AnswerSent;
   readonly memory: CallBytes;
@@ -132,7 +132,10 @@ class CallStream {
   readonly #large: Waiting[] = [];
   #open = 0;
   #lastId = 0;
-  /** The last window, or an earlier and larger one while calls beyond half of the last one are open. */
+  /**
+   * The window that is enforced: the last one sent. It does not shrink while the open calls exceed half of the new
+   * window, because the client may have sent them under the larger one.
+   */
   #granted = 0;
   #isScheduled = false;
   /** The connection accepts no more data until "drain". */

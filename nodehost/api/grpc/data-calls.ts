@@ -102,7 +102,7 @@ export class DataCalls {
       const what = `session of shard ${session.shardId}, proposal to shard ${shardId}`;
       throw new OpError("DL_ERR_INVALID_SESSION", what);
     }
-    // A session may still refuse a committed command.
+    // Only without a session: the session check can still reject a committed command when it is applied.
     const notifyCommit = atCommit === true && session.isNoOp;
     const options = callOptions(timeoutMs, limit);
     const state = this.#host.propose(

@@ -157,7 +157,7 @@ function handlers(options: GrpcServiceOptions & { readonly calls: RoutedCalls })
   };
 }
 
-/** Also ends when the caller is gone while there are no new items. */
+/** Yields the items of `source`, and closes it when `signal` aborts, even while it waits for the next item. */
 async function* untilAborted<T>(source: AsyncIterable<T>, signal: AbortSignal): AsyncGenerator<T> {
   const items = source[Symbol.asyncIterator]();
   const end = (): void => void items.return?.();

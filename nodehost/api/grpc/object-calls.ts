@@ -104,7 +104,7 @@ export class ObjectService {
     return this.#objects().watch(shardId, query, { ...options, callerOf: (named) => this.#callerOf(metadata, named) });
   }
 
-  /** The guard names every sender in the metadata, except hosts. These may call in the name of others. */
+  /** The guard writes each sender's name into the metadata, except for hosts, which may call on behalf of `named`. */
   #callerOf(metadata: Metadata, named: string | undefined): string | undefined {
     if (!this.#options.isGuarded) return undefined;
     const [caller] = metadata.get(CALLER_KEY);
@@ -123,7 +123,7 @@ export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number
   return machine !== undefined && HOLDS_OBJECTS in machine;
 }
 
-/** A proposal of bytes could set any state. Throws DL_ERR_INVALID_OPERATION. */
+/** Throws DL_ERR_INVALID_OPERATION if the shard holds objects, because a raw proposal could set any state. */
 export function refuseObjectShard(host: Pick<HostCalls, "machineOf">, shardId: number): void {
   if (!holdsObjects(host, shardId)) return;
   throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds objects: call their commands`);

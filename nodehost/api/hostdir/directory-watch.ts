@@ -47,7 +47,7 @@ export class DirectoryWatch {
   async #look(): Promise<void> {
     this.#looking = true;
     for (const file of this.#paths) {
-      // The log handles failures of the disk.
+      // An I/O error does not mean that the file was removed. The log handles failures of the disk.
       if (await this.#files.exists(file).catch(() => true)) continue;
       this.stop();
       const todo = "start it with an empty directory, as a new host";

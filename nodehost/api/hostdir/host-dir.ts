@@ -55,7 +55,7 @@ export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
   }
   try {
     await handle.truncate(0);
-    // The id alone, so that `kill $(cat LOCK)` works. The time of the file says since when.
+    // Only the process id, so that `kill $(cat LOCK)` works. The file's mtime shows when the lock was taken.
     await handle.appendFile(`${process.pid}\n`);
   } catch (error) {
     await handle.close();
@@ -64,14 +64,14 @@ export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
   return { release: () => handle.close() };
 }
 
-/** Returns "process … since …", which version 0.1 writes into the file itself. */
+/** Describes the lock holder as "process … since …". Version 0.1 stores that text in the file instead of the id. */
 async function holderOf(handle: fs.FileHandle): Promise<string> {
   const text = (await handle.readFile("utf8")).trim();
   if (!/^\d+$/.test(text)) return text;
   return `process ${text} since ${(await handle.stat()).mtime.toISOString()}`;
 }
 
-/** Adds the owner to an error of a file that this process may not use; returns other errors as they are. */
+/** Adds the file's owner and mode to a permission error (EACCES, EPERM). Returns other errors unchanged. */
 export async function withOwner(error: unknown): Promise<unknown> {
   const code = systemCode(error);
   if ((code !== "EACCES" && code !== "EPERM") || !(error instanceof Error && "path" in error)) return error;

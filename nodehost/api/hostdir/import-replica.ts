@@ -71,7 +71,6 @@ export interface ImportPlan {
   readonly after: Membership;
 }
 
-/** Where the replica is stored. */
 export interface ImportPlace extends StoppedShard {
   readonly files: Files;
   readonly hostId: HostId;
