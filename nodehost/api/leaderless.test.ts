@@ -150,7 +150,7 @@ test("members that cannot vote, and those that were never added, say what they w
   await world.when("the new member has the data", () => cluster.host(3).getShardInfo(SHARD).applied > 0);
   assert.equal(waitingOf(cluster.host(3)), "");
   await world.run(2_000);
-  assert.match(waitingOf(cluster.host(4)), /^waits for the shard's leader to call: .* no member yet$/);
+  assert.match(waitingOf(cluster.host(4)), /^waits for the shard's leader: .* not yet in the membership it knows$/);
   for (const i of [1, 2]) cluster.crash(i);
   await world.run(16_000);
   const text = waitingOf(cluster.host(3));

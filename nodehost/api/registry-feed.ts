@@ -97,7 +97,7 @@ export class RegistryFeed {
     if (this.#table.isComplete || readPage === undefined) return Promise.resolve();
     this.#reading ??= this.#read(readPage)
       .catch((error: unknown) => {
-        this.#env.logger.debug({ error: errorText(error) }, "registry not read; told is what was heard");
+        this.#env.logger.debug({ error: errorText(error) }, "cannot read the registry; clients get a partial one");
       })
       .finally(() => {
         this.#reading = undefined;

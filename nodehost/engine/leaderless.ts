@@ -105,7 +105,7 @@ export class LeaderlessShards {
   #text(status: RaftStatus, { sinceMs, answeredMs }: Leaderless, { nowMs, patienceMs }: Moment): string {
     const { membership, replicaId } = status;
     const own = targetOf(membership, replicaId);
-    if (own === undefined) return "waits for the shard's leader to call: as far as is known here it is no member yet";
+    if (own === undefined) return "waits for the shard's leader: this replica is not yet in the membership it knows";
     const { voters, witnesses } = membership;
     const moved = answeredMs.size === 0 ? this.#movedText(own) : "";
     // Answers to campaigns are only meaningful on a voter that the members can reach. Otherwise judge each member by

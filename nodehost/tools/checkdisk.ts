@@ -148,5 +148,5 @@ export function judge(measurements: readonly DiskMeasurement[]): Pick<CheckDiskR
   }
   // A host transfers its leaderships away when a write takes longer than half an election timeout, which is ten ticks.
   const rttMs = Math.ceil((p99Ms * 4) / 50) * 50;
-  return { verdict: "slow", advice: `${late}: set rttMs to ${rttMs} or more, or put the log (wal-dir) elsewhere` };
+  return { verdict: "slow", advice: `${late}: set rttMs to ${rttMs} or more, or put the log (walDir) elsewhere` };
 }

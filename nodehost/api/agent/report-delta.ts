@@ -3,9 +3,8 @@
  * the masters detect lost deltas.
  *
  * A row is skipped if only log positions have changed, its load is the same, and all members respond and are close
- * behind. So idle or healthy
- * replicas cost nothing, and lagging or silent members are always reported. Each report also contains all rows of one
- * of the 64 buckets, so no position is older than 64 reports.
+ * behind. So idle or healthy replicas cost nothing, and lagging or silent members are always reported. Each report also
+ * contains all rows of one of the 64 buckets, so no position is older than 64 reports.
  */
 import type { ClusterInfo, HostDelta, LogInfo, NodeHostInfo } from "../../../shared/types/control.js";
 import type { ShardId } from "../../../shared/types/ids.js";
