@@ -14,7 +14,7 @@
  * longer, including installation and build. `--node <major>` runs any of these with another Node.
  */
 import { execFile, spawn } from "node:child_process";
-import { existsSync, mkdirSync, mkdtempSync, readFileSync, renameSync, rmSync } from "node:fs";
+import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { parseArgs, promisify } from "node:util";
 import { Failure, listFiles, npmCommand, root } from "./build.mjs";
@@ -195,17 +195,13 @@ export async function otherNode(major) {
   if (!/^\d+$/.test(major)) throw new Failure(`the version of Node is ${major}, expected a major version such as 24`);
   const folder = join(root, ".build", `node-${major}`);
   const name = `node-${process.platform}-${process.arch}`;
-  const binary = join(folder, "node");
+  const binary = join(folder, "node_modules", name, "bin", "node");
   if (!existsSync(binary)) {
     mkdirSync(folder, { recursive: true });
     const version = await newestVersion(name, major);
     print(`== fetching ${name}@${version}`);
-    // Two runs may fetch at the same time, and neither may start a binary that is half written.
-    const download = mkdtempSync(join(folder, "download-"));
     const flags = ["--no-save", "--no-package-lock", "--ignore-scripts", "--no-audit", "--no-fund"];
-    await npm(["install", "--prefix", download, ...flags, `${name}@${version}`]);
-    renameSync(join(download, "node_modules", name, "bin", "node"), binary);
-    rmSync(download, { recursive: true });
+    await npm(["install", "--prefix", folder, ...flags, `${name}@${version}`]);
   }
   const { stdout } = await promisify(execFile)(binary, ["--version"]);
   print(`== with Node ${stdout.trim()}`);

@@ -19,7 +19,7 @@ export interface DrainPorts {
   readonly cold: () => ReadonlySet<Target>;
 }
 
-/** What a drain did with the shards that the host led. */
+/** Result of a drain for the shards that the host led. */
 export interface DrainResult {
   /** Number of shards that another replica leads now. */
   readonly moved: number;

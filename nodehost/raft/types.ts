@@ -264,7 +264,7 @@ export interface PeerStatus {
   readonly lastContactMs: TimeMs;
 }
 
-/** What a replica without a leader knows: since when it has none, and which voting members it can reach. */
+/** State of a replica without a leader: since when it has none, and which voting members it can reach. */
 export interface Leaderless {
   readonly sinceMs: TimeMs;
   /**

@@ -12,7 +12,7 @@ import { type Invariant, type SimNode, Violation, type World } from "../model.js
 /** After reaching the limit a leader accepts proposals again only below this fraction of it. */
 const RELEASE_RATIO = 0.7;
 
-/** What the invariant has observed of one leader in one term. */
+/** Observations of one leader in one term. */
 interface Leadership {
   readonly term: Term;
   last: Index;
