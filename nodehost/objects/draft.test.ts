@@ -121,3 +121,16 @@ test("a draft leads to the state that the same command gives on a plain object",
     { numRuns: volume(2_000, 100_000) },
   );
 });
+
+test("null, an object or a collection takes the place of undefined", () => {
+  for (const value of [null, { name: "ann" }, [1], new Map([[1, 2]]), new Set([1]), new Uint8Array([1])]) {
+    const state = { holder: undefined, slots: [undefined, 1], queue: [undefined] };
+    const draft = new Draft(state, true);
+    const seen = draft.state as { holder: unknown; slots: unknown[]; queue: unknown[] };
+    seen.holder = value;
+    seen.slots[0] = value;
+    seen.queue.push(value);
+    const changes = draft.changes(new ValueWriter()) ?? assert.fail("no changes");
+    assert.deepEqual(applyChanges(state, changes), { holder: value, slots: [value, 1], queue: [undefined, value] });
+  }
+});

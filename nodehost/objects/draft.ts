@@ -95,7 +95,9 @@ export class Draft {
 
   /** True if both are the same part of the state, apart from changes within it. */
   #same(value: unknown, original: unknown): boolean {
-    return Object.is(value, original) || (typeof value === "object" && this.#parts.get(value)?.original === original);
+    if (Object.is(value, original)) return true;
+    const part = typeof value === "object" ? this.#parts.get(value) : undefined;
+    return part !== undefined && part.original === original;
   }
 
   /** Writes the changes of a part. Returns false, and writes nothing, if there are none. */
