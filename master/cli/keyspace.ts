@@ -5,7 +5,7 @@ import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { AdminClient } from "./admin-client.js";
 import type { Call, Run } from "./call.js";
 import { EXIT } from "./failure.js";
-import type { ObjectFlags } from "./objects.js";
+import type { TransferFlags } from "./object-transfer.js";
 import { audit, type OrderFlags, tell } from "./orders.js";
 import { type Output, stateCell } from "./output.js";
 import { type MemberFlags, membersOfFlags, withMemberFlags } from "./shard-defaults.js";
@@ -53,6 +53,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
 function addObjectVerbs(program: Command, run: Run): void {
   const object = program.command("object").description("the objects of a keyspace");
   const load = (): Promise<typeof import("./objects.js")> => import("./objects.js");
+  const loadTransfer = (): Promise<typeof import("./object-transfer.js")> => import("./object-transfer.js");
   object
     .command("status <keyspace>")
     .description("objects, alarms, messages and versions of each shard, and the alarms and messages that fail")
@@ -62,15 +63,15 @@ function addObjectVerbs(program: Command, run: Run): void {
     .description("write all objects with their alarms as lines of JSON, to a new file or to stdout")
     .option("--type <name>", "only the objects of this type")
     .option("--force", "also while messages between objects wait, which are not exported")
-    .action((name: string, file: string | undefined, flags: ObjectFlags) =>
-      run(async (call) => (await load()).exportObjects(call, name, file, flags))(),
+    .action((name: string, file: string | undefined, flags: TransferFlags) =>
+      run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
     );
   object
     .command("import <keyspace> <file>")
     .description("create the objects of an export; existing ones stay as they are, so it can be repeated")
     .option("--replace", "overwrite objects that exist")
-    .action((name: string, file: string, flags: ObjectFlags) =>
-      run(async (call) => (await load()).importObjects(call, name, file, flags))(),
+    .action((name: string, file: string, flags: TransferFlags) =>
+      run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
     );
 }
 
