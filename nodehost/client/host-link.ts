@@ -1,12 +1,13 @@
 /**
- * The connection of this process to one host: proposals and reads on a call stream, everything else as separate gRPC
- * calls. It never retries.
+ * The connection of this process to one host: proposals, reads and calls of objects on a call stream, everything else
+ * as separate gRPC calls. It never retries.
  *
  * Invariant: a call that was certainly not sent ends `rejected`.
  */
 import { Client, connectivityState, Metadata } from "@grpc/grpc-js";
 import type { Access } from "../../shared/access/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
 import {
   type AnswerSent,
@@ -31,6 +32,7 @@ const CONNECT_MS = 3_000;
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /**
  * Larger commands and queries are separate gRPC calls, because they would delay the calls behind them in the stream.
+ * Calls of objects have no such method, and use the stream at any size.
  */
 const STREAMED_BYTES_MAX = 256 * 1024;
 
@@ -62,7 +64,15 @@ export class HostLink {
   askFor<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
     // The wire format would silently alter an invalid id, and the call would reach another shard.
     checkUint("shardId", shardId);
-    if (bytesOf(question) > STREAMED_BYTES_MAX) return this.#askUnary(question, limit).then(convert);
+    const bytes = bytesOf(question);
+    if (bytes > STREAMED_BYTES_MAX) {
+      if (!question.objectCall) return this.#askUnary(question, limit).then(convert);
+      // No host accepts it, and a message beyond the limit of gRPC would end the stream with all its other calls.
+      if (bytes > LIMITS.commandBytesMax) {
+        const what = `${bytes} bytes of arguments of ${question.objectCall.name}`;
+        return Promise.reject(new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectCallBytesMax}`));
+      }
+    }
     if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, convert);
     return this.#openStream(limit).then(
       (stream) => stream?.ask(shardId, question, limit, convert) ?? this.#askUnary(question, limit).then(convert),

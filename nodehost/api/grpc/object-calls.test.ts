@@ -2,6 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { Hosts } from "../../../test/kit/hosts.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
@@ -57,6 +58,21 @@ test("a call arrives as it was sent, and so do answer, refusal and error", async
     { shardId: 4, type: "account", limit: 2 },
     { shardId: 4, type: "account", limit: 2, after: "b" },
   ]);
+});
+
+test("calls and answers of any legal size travel, and one that is too big harms no other call", async (t) => {
+  const host = (await Hosts.open(t, 1, API)).host(0);
+  host.objects = fake((call) => ({ value: call.args, index: 1 }));
+  const client = new HostClient(host.apiAddress);
+  t.after(() => client.close());
+  const echo = async (bytes: number): Promise<boolean> => {
+    const sent = Buffer.alloc(bytes, "abc");
+    return sent.equals((await client.callObject({ ...CALL, args: sent }, PATIENT)).value);
+  };
+  const sizes = [1, 256 * 1024, 256 * 1024 + 1, 2 * LIMITS.objectStateBytesMax, LIMITS.commandBytesMax];
+  const echoes = Promise.all(sizes.map(echo));
+  await assert.rejects(echo(LIMITS.frameBytesMax + 1), { code: "DL_ERR_PAYLOAD_TOO_BIG", outcome: "rejected" });
+  assert.deepEqual(await echoes, [true, true, true, true, true]);
 });
 
 test("a call is repeated with its id after an unknown outcome, but silences two hosts at most", async (t) => {
