@@ -48,6 +48,11 @@ describe("backups", () => {
     const { events } = await d.call(MASTER_SERVICE.listEvents, {});
     assert.equal(events.filter((e) => e.kind === "backup.made").length, 4);
 
+    const ofMasters = () => d.call(MASTER_SERVICE.runBackup, { directory, keep: 1, mastersOnly: true });
+    const small = await ofMasters();
+    assert.deepEqual(small.pruned, [], "a backup of shard 0 alone replaces no full one");
+    assert.deepEqual([...(await ofMasters()).pruned], [path.basename(small.directory)]);
+
     const env = createRealEnv();
     for (const shardId of [0, 1]) {
       const from = path.join(fourth.directory, `shard-${shardId}`);

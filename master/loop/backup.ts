@@ -6,37 +6,26 @@
  *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/api/hostdir/exported.ts)
  *                                     /backup.json           written last: contents and failures
  *
- * Invariant: a run without backup.json, or with a failure, does not count as one of the runs to keep.
+ * Invariant: only a run without a failure removes older ones (backup-runs.ts).
  */
 import * as path from "node:path";
 import { type ClientAccess, HostClient } from "../../nodehost/client/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { type Files, readWhole } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 import type { PlanView } from "../plan/index.js";
+import { type BackupEntry, exportName, prune, runName, writeManifest } from "./backup-runs.js";
 import { checkExport } from "./restore-test.js";
 import type { Store } from "./store.js";
 
 export interface BackupOptions {
   /** An absolute path. */
   readonly directory: string;
-  /** Number of complete runs to keep, including this one. */
+  /** Number of complete runs of this kind to keep, including this one. */
   readonly keep: number;
   /** Back up shard 0 only. */
   readonly mastersOnly: boolean;
-}
-
-export interface BackupEntry {
-  readonly shardId: ShardId;
-  readonly index: number;
-  /** The host that exported it; "" for shard 0. */
-  readonly hostId: string;
-  /** True if this master has restored the export as a test. */
-  readonly checked: boolean;
-  /** Why the export failed or is invalid; empty = it is valid. */
-  readonly error: string;
 }
 
 export interface BackupResult {
@@ -55,10 +44,8 @@ export interface BackupContext {
   readonly access: ClientAccess;
 }
 
-const MANIFEST = "backup.json";
 const AT_ONCE = 4;
 const EXPORT_MS = 600_000;
-const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 
 /**
  * Rejects with DL_ERR_INVALID_ARGUMENT if the path is not absolute. The failure of one shard is recorded in its entry.
@@ -80,20 +67,14 @@ export async function runBackup(context: BackupContext, options: BackupOptions):
     entries.push(...(await Promise.all(some.map(({ shardId }) => exportShard(context, directory, shardId)))));
   }
   const failed = entries.filter((entry) => entry.error !== "").length;
-  await writeManifest(files, directory, { deploymentId: view.db.deploymentId, failed, entries });
-  const pruned = failed === 0 ? await prune(files, base, options.keep) : [];
+  const { mastersOnly, keep } = options;
+  await writeManifest(files, directory, { deploymentId: view.db.deploymentId, mastersOnly, failed, entries });
+  const pruned = failed === 0 ? await prune(files, base, { name: run, mastersOnly, keep }) : [];
   return { directory, entries, failed, pruned };
 }
 
-/** For example 2026-11-28T03-00-00-000Z. Names sort by time. */
-function runName(ms: number): string {
-  const format = new Intl.DateTimeFormat("sv-SE", { timeZone: "UTC", dateStyle: "short", timeStyle: "medium" });
-  const seconds = format.format(ms).replace(" ", "T").replaceAll(":", "-");
-  return `${seconds}-${String(ms % 1_000).padStart(3, "0")}Z`;
-}
-
 async function exportMasters({ store, env }: BackupContext, directory: string): Promise<BackupEntry> {
-  const exportPath = path.join(directory, "shard-0");
+  const exportPath = path.join(directory, exportName(MASTER_SHARD));
   const entry = { shardId: MASTER_SHARD, hostId: "" };
   try {
     const index = await store.host.syncRequestSnapshot(MASTER_SHARD, { exportPath }, { timeoutMs: EXPORT_MS });
@@ -105,7 +86,7 @@ async function exportMasters({ store, env }: BackupContext, directory: string): 
 }
 
 async function exportShard(context: BackupContext, directory: string, shardId: ShardId): Promise<BackupEntry> {
-  const exportPath = path.join(directory, `shard-${shardId}`);
+  const exportPath = path.join(directory, exportName(shardId));
   const chosen = exporterOf(context.view, shardId);
   const entry = { shardId, hostId: chosen?.hostId ?? "" };
   if (chosen === undefined) {
@@ -137,47 +118,4 @@ function exporterOf(
   });
   running.sort((a, b) => b.applied - a.applied || Number(a.leads) - Number(b.leads));
   return running[0];
-}
-
-interface Manifest {
-  readonly deploymentId: number;
-  readonly failed: number;
-  readonly entries: readonly BackupEntry[];
-}
-
-async function writeManifest(files: Files, directory: string, manifest: Manifest): Promise<void> {
-  const bytes = new TextEncoder().encode(`${JSON.stringify({ version: 1, ...manifest }, null, 2)}\n`);
-  const handle = await files.open(path.join(directory, MANIFEST), { create: true });
-  try {
-    await handle.write(bytes, 0);
-    await handle.sync();
-  } finally {
-    await handle.close();
-  }
-  await files.syncDirectory(directory);
-}
-
-/** Keeps the newest `keep` complete runs and everything newer than the oldest of them. Returns the removed runs. */
-async function prune(files: Files, base: string, keep: number): Promise<string[]> {
-  const runs = (await files.list(base)).filter((name) => RUN_NAME.test(name)).reverse();
-  const pruned: string[] = [];
-  let whole = 0;
-  for (const run of runs) {
-    if (whole >= keep) {
-      await files.remove(path.join(base, run));
-      pruned.push(run);
-    } else if (await isWhole(files, path.join(base, run, MANIFEST))) whole += 1;
-  }
-  return pruned;
-}
-
-async function isWhole(files: Files, manifest: string): Promise<boolean> {
-  if (!(await files.exists(manifest))) return false;
-  try {
-    const parsed: unknown = JSON.parse(new TextDecoder().decode(await readWhole(files, manifest)));
-    return typeof parsed === "object" && parsed !== null && "failed" in parsed && parsed.failed === 0;
-  } catch {
-    // The file is truncated, so the run is incomplete.
-    return false;
-  }
 }

@@ -1,5 +1,6 @@
 /** Public interface of master/loop: a running master and its operations. */
-export type { BackupEntry, BackupOptions, BackupResult } from "./backup.js";
+export type { BackupOptions, BackupResult } from "./backup.js";
+export type { BackupEntry } from "./backup-runs.js";
 export { identify, type KnownMasters, type MasterMember } from "./identify.js";
 export { LOOP_STEPS, type LoopStep } from "./leader-loop.js";
 export { Master, type MasterOptions } from "./master.js";

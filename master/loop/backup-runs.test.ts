@@ -1,0 +1,65 @@
+/** Tests which runs of a backup directory are removed. */
+import assert from "node:assert/strict";
+import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { createRealFiles } from "../../shared/files/real-files.js";
+import { prune, runName } from "./backup-runs.js";
+
+const manifest = (shardIds: number[], more: object): string =>
+  JSON.stringify({ version: 1, failed: 0, entries: shardIds.map((shardId) => ({ shardId })), ...more });
+
+/** The exports and the manifest of each kind of run. */
+const RUNS = {
+  full: [[0, 1], manifest([0, 1], { mastersOnly: false })],
+  masters: [[0], manifest([0], { mastersOnly: true })],
+  noShards: [[0], manifest([0], { mastersOnly: false })],
+  fullOf02: [[0, 1], manifest([0, 1], {})],
+  mastersOf02: [[0], manifest([0], {})],
+  failed: [[0, 1], manifest([0, 1, 2], { failed: 1 })],
+  halfRemoved: [[0], manifest([0, 1], {})],
+  interrupted: [[0, 1], undefined],
+  truncated: [[0, 1], '{ "failed": 0'],
+} as const;
+type Kind = keyof typeof RUNS;
+
+/** Makes the runs, oldest first, and returns those that are left after the one at `at` has pruned. */
+async function left(t: TestContext, kinds: readonly Kind[], keep: number, at = kinds.length - 1): Promise<string[]> {
+  const base = await mkdtemp(join(tmpdir(), "drumline-runs-"));
+  t.after(() => rm(base, { recursive: true }));
+  for (const [i, kind] of kinds.entries()) {
+    const [shardIds, text] = RUNS[kind];
+    for (const shardId of shardIds) await mkdir(join(base, runName(i), `shard-${shardId}`), { recursive: true });
+    if (text !== undefined) await writeFile(join(base, runName(i), "backup.json"), text);
+  }
+  const pruned = await prune(createRealFiles(), base, {
+    name: runName(at),
+    mastersOnly: kinds[at] === "masters",
+    keep,
+  });
+  const names = await readdir(base);
+  assert.equal(pruned.length + names.length, kinds.length);
+  return kinds.flatMap((kind, i) => (names.includes(runName(i)) ? [`${i} ${kind}`] : []));
+}
+
+test("a backup of shard 0 alone removes only others like it", async (t) => {
+  const kinds: Kind[] = ["fullOf02", "mastersOf02", "full", "failed", "interrupted", "masters", "masters", "masters"];
+  const expected = ["0 fullOf02", "2 full", "3 failed", "4 interrupted", "6 masters", "7 masters"];
+  assert.deepEqual(await left(t, kinds, 2), expected);
+});
+
+test("only a complete full backup takes the place of a full one", async (t) => {
+  for (const kind of ["masters", "mastersOf02", "failed", "halfRemoved", "interrupted", "truncated"] as const) {
+    const kinds: Kind[] = [kind, "full", "fullOf02", kind, kind, "full"];
+    assert.deepEqual(await left(t, kinds, 2), ["2 fullOf02", `3 ${kind}`, `4 ${kind}`, "5 full"]);
+  }
+});
+
+test("backups of a deployment without shards are removed like other full ones", async (t) => {
+  assert.deepEqual(await left(t, ["noShards", "noShards", "noShards"], 2), ["1 noShards", "2 noShards"]);
+});
+
+test("the new backup stays although the clock was set back", async (t) => {
+  assert.deepEqual(await left(t, ["full", "full", "full"], 2, 0), ["0 full", "2 full"]);
+});

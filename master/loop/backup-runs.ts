@@ -1,0 +1,116 @@
+/**
+ * The runs in a backup directory: their names, their manifests, and the removal of old ones.
+ *
+ * Invariant: a run is removed only if enough newer complete runs can take its place. A run of shard 0 alone never takes
+ * the place of one with other shards, and an incomplete run takes the place of none.
+ */
+import * as path from "node:path";
+import { type Files, readWhole } from "../../shared/files/port.js";
+import { isSafeUint, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+
+export interface BackupEntry {
+  readonly shardId: ShardId;
+  readonly index: number;
+  /** The host that exported it; "" for shard 0. */
+  readonly hostId: string;
+  /** True if this master has restored the export as a test. */
+  readonly checked: boolean;
+  /** Why the export failed or is invalid; empty = it is valid. */
+  readonly error: string;
+}
+
+export interface Manifest {
+  readonly deploymentId: number;
+  readonly mastersOnly: boolean;
+  readonly failed: number;
+  readonly entries: readonly BackupEntry[];
+}
+
+/** What a manifest of any version says about its run. */
+export interface RunSummary {
+  readonly mastersOnly: boolean;
+  readonly failed: boolean;
+  readonly shardIds: readonly ShardId[];
+}
+
+const MANIFEST = "backup.json";
+const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
+
+/** For example 2026-11-28T03-00-00-000Z. Names sort by time. */
+export function runName(ms: number): string {
+  const format = new Intl.DateTimeFormat("sv-SE", { timeZone: "UTC", dateStyle: "short", timeStyle: "medium" });
+  const seconds = format.format(ms).replace(" ", "T").replaceAll(":", "-");
+  return `${seconds}-${String(ms % 1_000).padStart(3, "0")}Z`;
+}
+
+export function exportName(shardId: ShardId): string {
+  return `shard-${shardId}`;
+}
+
+export async function writeManifest(files: Files, directory: string, manifest: Manifest): Promise<void> {
+  const bytes = new TextEncoder().encode(`${JSON.stringify({ version: 1, ...manifest }, null, 2)}\n`);
+  const handle = await files.open(path.join(directory, MANIFEST), { create: true });
+  try {
+    await handle.write(bytes, 0);
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+  await files.syncDirectory(directory);
+}
+
+/** Undefined if the run has no readable manifest: it was interrupted, or is in progress. */
+export async function readManifest(files: Files, directory: string): Promise<RunSummary | undefined> {
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(new TextDecoder().decode(await readWhole(files, path.join(directory, MANIFEST))));
+  } catch {
+    return undefined;
+  }
+  const { entries, failed, mastersOnly }: Record<string, unknown> = Object(parsed);
+  if (!Array.isArray(entries)) return undefined;
+  const shardIds = entries.map((entry): unknown => Object(entry).shardId).filter(isSafeUint);
+  // Versions 0.1 and 0.2 do not record the option.
+  const onlyShard0 = shardIds.every((shardId) => shardId === MASTER_SHARD);
+  return { mastersOnly: onlyShard0 && mastersOnly !== false, failed: failed !== 0, shardIds };
+}
+
+/** The complete run that has just been made. */
+export interface NewRun {
+  readonly name: string;
+  readonly mastersOnly: boolean;
+  /** Number of complete runs of its kind to keep, including itself. */
+  readonly keep: number;
+}
+
+/**
+ * Removes what is older than the runs to keep, and returns the names. The new run counts as the newest whatever its
+ * name is, because the clock may have been set back.
+ */
+export async function prune(files: Files, base: string, made: NewRun): Promise<string[]> {
+  const others = (await files.list(base)).filter((name) => RUN_NAME.test(name) && name !== made.name).reverse();
+  const pruned: string[] = [];
+  let kept = 1;
+  for (const name of others) {
+    const directory = path.join(base, name);
+    const { mastersOnly, complete } = await inspect(files, directory);
+    if (made.mastersOnly && !mastersOnly) continue;
+    if (kept >= made.keep) {
+      await files.remove(directory);
+      pruned.push(name);
+    } else if (complete && mastersOnly === made.mastersOnly) kept += 1;
+  }
+  return pruned;
+}
+
+async function inspect(files: Files, directory: string): Promise<{ mastersOnly: boolean; complete: boolean }> {
+  const manifest = await readManifest(files, directory);
+  const present = new Set(await files.list(directory).catch(() => []));
+  if (manifest === undefined) {
+    const hasData = [...present].some((name) => /^shard-[1-9]/.test(name));
+    return { mastersOnly: !hasData, complete: false };
+  }
+  // A removal that was interrupted may have left the manifest.
+  const hasAll = manifest.shardIds.every((shardId) => present.has(exportName(shardId)));
+  return { mastersOnly: manifest.mastersOnly, complete: !manifest.failed && hasAll };
+}
