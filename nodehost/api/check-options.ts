@@ -1,14 +1,22 @@
 /**
  * Validates the options of NodeHost.open before anything is opened. Each error names the field, its value and the valid
- * values.
+ * values. A field that is no option only gets a warning, because callers may pass an object that holds more.
  */
-import { misspelt } from "../../shared/codec/nearest.js";
+import { nearest } from "../../shared/codec/nearest.js";
+import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import { isHostId } from "./hostdir/host-dir.js";
-import { checkAddress, type HostLimits, type MasterLink, type NodeHostOptions, shown } from "./options.js";
+import {
+  checkAddress,
+  type HostLimits,
+  type MasterLink,
+  type NodeHostOptions,
+  type PortFactories,
+  shown,
+} from "./options.js";
 
 /** At a lower rate one chunk takes so long that the receiver considers the stream stalled. */
 const SNAPSHOT_RATE_MIN = 64 * 1024;
@@ -55,14 +63,28 @@ const MASTER_OPTIONS: Names<MasterLink> = {
   peerSilenceMs: true,
   controlSignatures: true,
 };
+const FACTORY_OPTIONS: Names<PortFactories> = { logDb: true, transport: true, registry: true, lock: true };
+
+interface UnknownField {
+  readonly name: string;
+  /** The most similar option, if there is one. */
+  readonly meant: string | undefined;
+}
 
 /** Throws DL_ERR_INVALID_CONFIG or DL_ERR_INVALID_ADDRESS. */
 export function checkOptions(options: NodeHostOptions): void {
   if (!isObject(options)) bad("options", options, "an object with raftAddress and dataDir");
-  checkNames("", options, OPTIONS);
-  checkNames("mutualTls.", options.mutualTls, TLS_OPTIONS);
-  checkNames("limits.", options.limits, LIMIT_OPTIONS);
-  checkNames("master.", options.master, MASTER_OPTIONS);
+  const unknown = [
+    ...unknownFields("", options, OPTIONS),
+    ...unknownFields("mutualTls.", options.mutualTls, TLS_OPTIONS),
+    ...unknownFields("limits.", options.limits, LIMIT_OPTIONS),
+    ...unknownFields("master.", options.master, MASTER_OPTIONS),
+    ...unknownFields("factories.", options.factories, FACTORY_OPTIONS),
+  ];
+  for (const { name, meant } of unknown) {
+    if ((meant !== "raftAddress" && meant !== "dataDir") || options[meant] !== undefined) continue;
+    bad(name, fieldOf(options, name), `${meant}: there is no option ${name}`);
+  }
   checkAddress("raftAddress", options.raftAddress);
   for (const name of ["listenAddress", "apiAddress", "apiListenAddress"] as const) {
     const address = options[name];
@@ -86,19 +108,25 @@ export function checkOptions(options: NodeHostOptions): void {
   checkApps(options.apps);
   checkGiven(options);
   if (options.master !== undefined) checkMaster(options.master, options.mutualTls !== undefined);
+  for (const field of unknown) warnOf(field, options);
 }
 
-/**
- * Refuses a misspelt option, which would have no effect. Other unknown fields are ignored: callers may pass an object
- * that holds more than the options.
- */
-function checkNames(prefix: string, options: unknown, names: Readonly<Record<string, true>>): void {
-  if (!isObject(options)) return;
-  const absent = Object.keys(names).filter((name) => fieldOf(options, name) === undefined);
-  for (const [name, value] of Object.entries(options)) {
-    const meant = value === undefined || Object.hasOwn(names, name) ? undefined : misspelt(name, absent);
-    if (meant !== undefined) bad(`${prefix}${name}`, value, `${prefix}${meant}: there is no option ${name}`);
-  }
+function unknownFields(prefix: string, options: unknown, names: Readonly<Record<string, true>>): UnknownField[] {
+  if (!isObject(options)) return [];
+  return Object.keys(options)
+    .filter((name) => !Object.hasOwn(names, name) && fieldOf(options, name) !== undefined)
+    .map((name) => {
+      const meant = nearest(name, Object.keys(names));
+      return { name: `${prefix}${name}`, meant: meant === undefined ? undefined : `${prefix}${meant}` };
+    });
+}
+
+/** Leaves the value out, because it may be a secret. A host without a log warns through the process. */
+function warnOf({ name, meant }: UnknownField, { env, logger = env?.logger }: NodeHostOptions): void {
+  const hint = meant === undefined ? "" : `; did you mean ${meant}?`;
+  const text = `NodeHost.open ignores ${JSON.stringify(name)}, which is not an option${hint}`;
+  if (logger === undefined || logger === silentLogger) process.emitWarning(text, "DrumlineWarning");
+  else logger.warn({ option: name }, text);
 }
 
 /** Only checks names. The content of the files is checked when they are opened. */

@@ -15,11 +15,6 @@ export function nearest(word: string, known: readonly string[]): string | undefi
   return known.find((candidate) => given.startsWith(plain(candidate)) || plain(candidate).startsWith(given));
 }
 
-/** Returns the known word that differs in one letter, or only in capitals and separators. */
-export function misspelt(word: string, known: readonly string[]): string | undefined {
-  return known.find((candidate) => distance(plain(word), plain(candidate)) <= 1);
-}
-
 function plain(text: string): string {
   return text.toLowerCase().replace(/[^a-z0-9]/g, "");
 }
