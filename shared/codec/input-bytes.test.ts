@@ -1,6 +1,7 @@
 /** Bytes given by callers: accepted types, and the errors for others. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { runInNewContext } from "node:vm";
 import { OpError } from "../errors.js";
 import { inputBytes, inputList } from "./input-bytes.js";
 
@@ -18,13 +19,25 @@ test("bytes stay unchanged; a string becomes its UTF-8 bytes", () => {
   assert.deepEqual(inputBytes("", "command"), new Uint8Array(0));
 });
 
+test("arrays of bytes are accepted, also as typed arrays of another kind or realm", () => {
+  const foreign: unknown = runInNewContext("Uint8Array.of(0, 127)");
+  for (const value of [[0, 127], Uint8ClampedArray.of(0, 127), Int8Array.of(0, 127), foreign]) {
+    assert.deepEqual(inputBytes(value as Uint8Array, "command"), Uint8Array.of(0, 127));
+    assert.deepEqual(inputList([value as Uint8Array], "commands"), [Uint8Array.of(0, 127)]);
+  }
+});
+
 test("other values are refused, with their name and type", () => {
   const cases: [unknown, RegExp][] = [
     [undefined, /command is undefined, expected bytes/],
     [null, /command is null/],
     [7, /command is a number/],
     [{ op: "add" }, /command is an object/],
-    [[1, 2], /command is an array/],
+    [[1, 256], /command is an array whose element 1 is not an integer from 0 to 255/],
+    ...[[-1], [0.5], [Number.NaN], ["1"], [1n], [[1]], new Array(1), Int8Array.of(-1)].map(
+      (value): [unknown, RegExp] => [value, /command is an array whose element 0/],
+    ),
+    [new DataView(new ArrayBuffer(2)), /command is of type DataView/],
     [new Uint16Array(2), /command is of type Uint16Array/],
     [new ArrayBuffer(2), /command is of type ArrayBuffer/],
     [Object.create(null), /command is an object/],

@@ -1,7 +1,7 @@
 /**
  * Bytes given by callers: commands, queries, snapshot contents. Strings are encoded as UTF-8, as in Node's own
- * functions. Other values are refused, because converting them to a typed array would silently produce empty or zero
- * bytes.
+ * functions. An array is accepted if every element is a byte. Other values are refused, because converting them to a
+ * typed array would silently produce empty, zero or truncated bytes.
  */
 import { OpError } from "../errors.js";
 
@@ -15,6 +15,8 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
   if (value instanceof Uint8Array) return value;
   const given: unknown = value;
   if (typeof given !== "string") {
+    const bytes = asBytes(given);
+    if (bytes !== undefined) return bytes;
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${kindOf(given)}, expected bytes (Uint8Array) or a text`);
   }
   // The encoder would replace half of a surrogate pair by U+FFFD.
@@ -23,6 +25,27 @@ export function inputBytes(value: BytesInput, name: string): Uint8Array {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   }
   return encoder.encode(given);
+}
+
+/**
+ * Converts an array of bytes, or a typed array with one byte per element. That includes a Uint8Array of another realm,
+ * such as that of a test runner. Undefined for any other value.
+ */
+export function asBytes(value: unknown): Uint8Array | undefined {
+  if (value instanceof Uint8Array) return value;
+  return isByteSized(value) && firstNonByte(value) === -1 ? Uint8Array.from(value) : undefined;
+}
+
+function isByteSized(value: unknown): value is ArrayLike<number> {
+  return Array.isArray(value) || (ArrayBuffer.isView(value) && Reflect.get(value, "BYTES_PER_ELEMENT") === 1);
+}
+
+function firstNonByte(values: ArrayLike<unknown>): number {
+  for (let i = 0; i < values.length; i++) {
+    const value = values[i];
+    if (typeof value !== "number" || (value & 0xff) !== value) return i;
+  }
+  return -1;
 }
 
 /** Converts each element of a list. A string is refused, although it is iterable. */
@@ -37,7 +60,8 @@ export function inputList(values: readonly BytesInput[], name: string): Uint8Arr
 
 function kindOf(value: unknown): string {
   if (value === null || value === undefined) return String(value);
-  if (Array.isArray(value)) return "an array";
+  const at = isByteSized(value) ? firstNonByte(value) : -1;
+  if (at !== -1) return `an array whose element ${at} is not an integer from 0 to 255`;
   if (typeof value !== "object") return `a ${typeof value}`;
   const { name } = value.constructor ?? {};
   return name === undefined || name === "Object" ? "an object" : `of type ${name}`;

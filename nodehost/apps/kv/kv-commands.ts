@@ -4,6 +4,7 @@
  *
  * Invariants: no command or query throws, whatever its bytes; no value exceeds KV_VALUE_BYTES_MAX.
  */
+import { asBytes } from "../../../shared/codec/input-bytes.js";
 import type { Result } from "../../rsm/index.js";
 import {
   decodeKvCommand,
@@ -77,7 +78,8 @@ export function applyKvCommand(pairs: KvPairs, cmd: Uint8Array, keyBytesMax = Nu
  * Answers an encoded query (encodeKvQuery) with an encoded answer (decodeKvAnswer). An invalid query gets "not found".
  */
 export function answerKvQuery(pairs: KvReader, query: unknown): Uint8Array {
-  const decoded = query instanceof Uint8Array ? decodeKvQuery(query) : undefined;
+  const bytes = asBytes(query);
+  const decoded = bytes === undefined ? undefined : decodeKvQuery(bytes);
   return encodeKvAnswer(decoded === undefined ? { found: false, bytes: NOTHING } : answer(pairs, decoded));
 }
 
