@@ -34,6 +34,7 @@ import {
   RequestState,
   type SnapshotOptions,
 } from "../engine/index.js";
+import { isFirstWitness } from "../raft/index.js";
 import { kindRefusal, STATE_MARK, witnessError } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { traceRequest } from "./diagnostics.js";
@@ -42,6 +43,8 @@ import type { Session } from "./session.js";
 import { typedError } from "./waiting.js";
 
 const NOTHING = new Uint8Array(0);
+/** Time in which the host of a first witness must answer. */
+const PROBE_MS = 5_000;
 
 export interface ChangeStep {
   readonly shardId: ShardId;
@@ -258,8 +261,26 @@ export class Calls {
       const what = `configChangeIndex is 0, shard ${shardId} wants the one the change was decided on`;
       refuse(request, new OpError("DL_ERR_INVALID_ARGUMENT", what));
     } else if (never !== undefined) refuse(request, new OpError("DL_ERR_REJECTED", never));
-    else refuse(request, replica.propose(request, EntryType.ConfigChange, [encodeConfigChange(change)]));
+    else if (replica.config.strictReconfig && isFirstWitness(replica.rsm.membership, change)) {
+      this.#addFirstWitness(request, replica, change);
+    } else proposeChange(request, replica, change);
     return request;
+  }
+
+  /** The shard stops until this witness runs, so its host must answer first. */
+  #addFirstWitness(request: RequestState, asker: Replica, change: ConfigChange): void {
+    const { replicaId, target } = change;
+    const nowMs = this.#env.now();
+    // Ends before the request does, so that the caller learns the reason.
+    const deadlineMs = nowMs + Math.min(PROBE_MS, (request.deadlineMs - nowMs) / 2);
+    const done = (hasAnswered: boolean): void => {
+      if (request.settled) return;
+      const what = `host ${target} does not answer, and shard ${asker.shardId} would need its witness for every quorum`;
+      if (hasAnswered) proposeChange(request, asker, { ...change, bootstrap: true });
+      else refuse(request, new OpError("DL_ERR_UNSAFE", `${what}: start that host first`));
+    };
+    this.#engine.watch(request);
+    this.#engine.probe({ asker, replicaId, target, deadlineMs, done });
   }
 
   transfer(shardId: ShardId, target: ReplicaId, options?: CallOptions): RequestState {
@@ -337,6 +358,10 @@ export async function completed(request: RequestState): Promise<{ readonly index
   const outcome = await request.completed;
   if (outcome.code !== "completed") throw errorOf(outcome);
   return outcome;
+}
+
+function proposeChange(request: RequestState, replica: Replica, change: ConfigChange): void {
+  refuse(request, replica.propose(request, EntryType.ConfigChange, [encodeConfigChange(change)]));
 }
 
 function failureOf(outcome: RequestResult): OpError | undefined {

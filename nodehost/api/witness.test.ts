@@ -208,3 +208,46 @@ test("a witness starts by joining or by a restart, without a machine; other form
   assert.equal(host.getNodeHostInfo().clusterInfo[0]?.role, "witness");
   await cluster.close();
 });
+
+test("a sole voter gets a witness on a running host, however late the witness starts", async () => {
+  for (const [through, delayMs] of [
+    [0, 0],
+    [0, 10_000],
+    [1, 0],
+  ] as const) {
+    const cluster = await SimCluster.open({ hosts: 3, hostOptions: () => ({ apps: [KV] }) });
+    const { world } = cluster;
+    await cluster.startKv(1);
+    await cluster.put(0, "first", "1");
+    await world.until(cluster.host(0).syncRequestAddNonVoting(SHARD, 2, cluster.machine(1).address, 0));
+    await world.until(cluster.host(1).startApp(new Map(), true, KV, { shardId: SHARD, replicaId: 2 }));
+    await world.until(cluster.host(1).waitReady(SHARD));
+    const added = cluster.host(through).requestAddWitness(SHARD, WITNESS, cluster.machine(2).address, 0);
+    await world.run(delayMs);
+    if (through === 0) assert.equal((await world.until(added.completed)).code, "completed");
+    await world.when(
+      "the witness is a member",
+      () => cluster.host(0).getShardInfo(SHARD).membership?.witnesses.size === 1,
+    );
+    await world.until(cluster.host(2).startReplica(new Map(), true, undefined, config));
+    await cluster.put(0, "second", "2");
+    assert.equal((await world.until(added.completed)).code, "completed");
+    await cluster.close();
+  }
+});
+
+test("a sole voter refuses a witness whose host does not answer, also over an open connection", async () => {
+  const cluster = await SimCluster.open({ hosts: 2, hostOptions: () => ({ apps: [KV] }) });
+  const { world, network } = cluster;
+  const [own, other] = [cluster.machine(0).address, cluster.machine(1).address];
+  await cluster.startKv(1);
+  await cluster.put(0, "first", "1");
+  await world.until(cluster.host(0).syncRequestAddNonVoting(SHARD, 2, other, 0));
+  await world.until(cluster.host(0).syncRequestDeleteReplica(SHARD, 2, 0));
+  await world.run(100);
+  network.partition([own], [other]);
+  const refused = code("DL_ERR_UNSAFE", /does not answer.*start that host first/);
+  await assert.rejects(world.until(cluster.host(0).syncRequestAddWitness(SHARD, WITNESS, other, 0)), refused);
+  await cluster.put(0, "second", "2");
+  await cluster.close();
+});

@@ -16,6 +16,7 @@ import { FullDisk } from "./disk/full-disk.js";
 import { LogPressure } from "./disk/log-pressure.js";
 import { SlowDisk } from "./disk/slow-disk.js";
 import { Drain } from "./drain.js";
+import type { HostProbe } from "./identity/host-probes.js";
 import { type DirectoryRefusal, refusedFault } from "./identity/peer-memory.js";
 import { Peers } from "./identity/peers.js";
 import { JobQueue } from "./job-queue.js";
@@ -289,6 +290,11 @@ export class Engine {
   watch(request: RequestState): void {
     this.#watched.add(request);
     request.onSettled(() => this.#watched.delete(request));
+  }
+
+  /** Asks the host of a future member whether it runs. */
+  probe(probe: HostProbe): void {
+    this.#peers.probes.begin(probe);
   }
 
   /** Changes settings of a running replica; see reload.ts. */

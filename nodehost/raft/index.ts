@@ -5,4 +5,5 @@ export { describeMessage, describeStatus } from "./describe.js";
 export type { Inspection } from "./invariants.js";
 export { quorumOf } from "./quorum.js";
 export { Raft } from "./raft.js";
+export { isFirstWitness } from "./reconfig.js";
 export type * from "./types.js";

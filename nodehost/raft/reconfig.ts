@@ -3,19 +3,37 @@
  * change produces. Otherwise the change could be committed and then block the shard forever, because reverting it needs
  * that quorum as well. etcd checks removals and additions in the same way.
  */
-import { type ConfigChange, membersOf, normalizedTarget, roleOf } from "../../shared/types/membership.js";
+import {
+  type ConfigChange,
+  type Membership,
+  membersOf,
+  normalizedTarget,
+  roleOf,
+} from "../../shared/types/membership.js";
 import { quorumOf } from "./quorum.js";
 import type { RaftState } from "./state.js";
 
 /**
  * Returns the change to append, or undefined if the leader must refuse it. A new voter cannot be in contact before it
  * is a member. If the quorum would depend on it, it first joins as a non-voting member, and is promoted when it has
- * caught up (`JOINING` in promotion.ts). A witness cannot join this way and is refused.
+ * caught up (`JOINING` in promotion.ts). A witness cannot join this way and is refused, with one exception: a sole
+ * voter could never get a witness otherwise. Its proposer asks the witness's host first, and sets `bootstrap` if that
+ * has answered. The mark never reaches the log, where it would skip the checks of the change.
  */
 export function safeChange(s: RaftState, change: ConfigChange): ConfigChange | undefined {
+  if (change.kind === "addWitness" && change.bootstrap) {
+    const unmarked = { ...change, bootstrap: false };
+    return s.voterIds.length === 1 ? unmarked : safeChange(s, unmarked);
+  }
   if (!wouldStrand(s, change)) return change;
   if (change.kind !== "addVoter" || s.membership.nonVotings.has(change.replicaId)) return undefined;
   return { ...change, kind: "addNonVoting", bootstrap: true };
+}
+
+/** True if `change` gives a sole voter its first witness, which every quorum then needs. */
+export function isFirstWitness(membership: Membership, change: ConfigChange): boolean {
+  const isSole = membership.voters.size + membership.witnesses.size === 1;
+  return change.kind === "addWitness" && isSole && isAddition(membership, change);
 }
 
 /** True if `change` would leave the shard without a reachable quorum. */
@@ -23,7 +41,7 @@ export function wouldStrand(s: RaftState, change: ConfigChange): boolean {
   const { kind, replicaId } = change;
   if (!s.config.strictReconfig) return false;
   const isMember = s.voterIds.includes(replicaId);
-  if (kind === "remove" ? !isMember : !isAddition(s, change)) return false;
+  if (kind === "remove" ? !isMember : !isAddition(s.membership, change)) return false;
   const others = isMember ? s.voterIds.filter((id) => id !== replicaId) : [...s.voterIds, replicaId];
   const heard = others.filter((id) => id === s.id || isHeard(s, id));
   // An empty `others` means the removal of the last voter, which is refused when the change is applied.
@@ -34,7 +52,7 @@ export function wouldStrand(s: RaftState, change: ConfigChange): boolean {
  * True if `change` adds a voter or witness, or promotes a non-voting member. Any other addition is refused when it is
  * applied. No other change is pending, so `change` will meet the current membership.
  */
-function isAddition({ membership }: RaftState, change: ConfigChange): boolean {
+function isAddition(membership: Membership, change: ConfigChange): boolean {
   const { kind, replicaId, expectedConfigChangeIndex: expected } = change;
   if (kind !== "addVoter" && kind !== "addWitness") return false;
   if (expected !== 0 && expected !== membership.configChangeIndex) return false;

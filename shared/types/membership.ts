@@ -38,7 +38,10 @@ export interface ConfigChange {
   readonly target: Target;
   /** If not 0, the change is refused unless this equals the current config change index when it is applied. */
   readonly expectedConfigChangeIndex: Index;
-  /** True for the initial members in a new log, and for a member that will become a voter. */
+  /**
+   * True for the initial members in a new log, and for a member that will become a voter. In a proposal, also for a
+   * witness whose host has answered (nodehost/raft/reconfig.ts).
+   */
   readonly bootstrap: boolean;
 }
 

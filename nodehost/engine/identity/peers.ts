@@ -13,6 +13,7 @@ import type { Hello, SnapshotHeader } from "../../transport/port.js";
 import type { ReplicaPorts } from "../ports.js";
 import type { Replica } from "../replica.js";
 import { DurabilityHeartbeat } from "./durability-heartbeat.js";
+import { HostProbes } from "./host-probes.js";
 import { IdentityCheck } from "./identity-check.js";
 import { PeerDataDirs } from "./peer-data-dirs.js";
 
@@ -26,6 +27,7 @@ export class Peers {
   readonly #peerDataDirs: PeerDataDirs;
   readonly #identityCheck: IdentityCheck;
   readonly #beat: DurabilityHeartbeat;
+  readonly probes: HostProbes;
 
   constructor(options: PeersOptions) {
     this.#options = options;
@@ -37,6 +39,7 @@ export class Peers {
     this.#peerDataDirs = new PeerDataDirs({ ports, replica, deliver, flush });
     this.#identityCheck = new IdentityCheck({ ports, replica, flush });
     this.#beat = new DurabilityHeartbeat(ports.logDb, ports.transport);
+    this.probes = new HostProbes(ports);
   }
 
   /** The replica is registered and about to run. `isFirst`: this host had no data of it before. */
@@ -69,8 +72,10 @@ export class Peers {
     const nowMs = this.#options.ports.env.now();
     for (const message of messages) {
       if (message.type === HostMessageType.IdentityQuery) this.#peerDataDirs.answer(from, message);
-      else if (message.type === HostMessageType.RecallResp) this.#identityCheck.onAnswer(from, message);
-      else {
+      else if (message.type === HostMessageType.RecallResp) {
+        this.#identityCheck.onAnswer(from, message);
+        this.probes.onAnswer(message);
+      } else {
         const replica = this.#addressee(message);
         if (replica === undefined || !this.#peerDataDirs.admits(from, message)) continue;
         if (isReadable(message)) replica.deliver(message, from.hostId, nowMs);
@@ -99,6 +104,7 @@ export class Peers {
 
   tick(nowMs: TimeMs): void {
     this.#identityCheck.tick(nowMs);
+    this.probes.tick(nowMs);
     this.#beat.tick(nowMs, this.#options.replicas.values());
   }
 

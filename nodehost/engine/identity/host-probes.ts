@@ -1,0 +1,70 @@
+/**
+ * Finds out whether the host of a future member runs. Every host answers an IdentityQuery, also without a replica of
+ * the shard. An open connection would prove less, because a frozen host keeps its connections.
+ */
+import type { ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
+import { HostMessageType, type RecallMessage, type RecallRespMessage } from "../../../shared/types/message.js";
+import type { ReplicaPorts } from "../ports.js";
+import type { Newcomer } from "./identity-check.js";
+
+const RETRY_MS = 200;
+const NONCE_BOUND = 2 ** 48;
+
+export interface HostProbe {
+  readonly asker: Pick<Newcomer, "shardId" | "replicaId" | "raft">;
+  readonly replicaId: ReplicaId;
+  readonly target: Target;
+  readonly deadlineMs: TimeMs;
+  /** Called once, unless the host closes first. */
+  readonly done: (hasAnswered: boolean) => void;
+}
+
+interface OpenProbe extends HostProbe {
+  readonly query: RecallMessage;
+  retryAtMs: TimeMs;
+}
+
+export class HostProbes {
+  readonly #ports: Pick<ReplicaPorts, "env" | "transport">;
+  /** By nonce. */
+  readonly #open = new Map<number, OpenProbe>();
+
+  constructor(ports: Pick<ReplicaPorts, "env" | "transport">) {
+    this.#ports = ports;
+  }
+
+  begin(probe: HostProbe): void {
+    const { env } = this.#ports;
+    const { shardId, replicaId: from, raft } = probe.asker;
+    const nonce = 1 + Math.floor(env.random.next() * (NONCE_BOUND - 1));
+    const { lineage } = raft.membership;
+    const type = HostMessageType.IdentityQuery;
+    const query = { type, shardId, from, to: probe.replicaId, term: 0, lineage, nonce };
+    const open = { ...probe, query, retryAtMs: 0 };
+    this.#open.set(nonce, open);
+    this.#ask(open, env.now());
+  }
+
+  onAnswer({ nonce }: RecallRespMessage): void {
+    this.#end(nonce, true);
+  }
+
+  tick(nowMs: TimeMs): void {
+    for (const [nonce, open] of this.#open) {
+      if (open.deadlineMs <= nowMs) this.#end(nonce, false);
+      else if (open.retryAtMs <= nowMs) this.#ask(open, nowMs);
+    }
+  }
+
+  #ask(open: OpenProbe, nowMs: TimeMs): void {
+    open.retryAtMs = nowMs + RETRY_MS;
+    this.#ports.transport.send(open.target, open.query);
+    this.#ports.transport.flush();
+  }
+
+  #end(nonce: number, hasAnswered: boolean): void {
+    const open = this.#open.get(nonce);
+    this.#open.delete(nonce);
+    open?.done(hasAnswered);
+  }
+}
