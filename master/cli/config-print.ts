@@ -16,6 +16,7 @@ export async function runConfigPrint(
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `kind is ${kind}, expected nodehost or master`);
   }
   const { loaded, missing } = await loadedFor(kind, flags, configPath);
+  for (const text of loaded.warnings) output.note(`warning: ${text}`);
   const rows = describeConfig(loaded);
   const shown = rows.map((row) => (missing.has(row.key) ? { ...row, value: "", origin: "missing" } : row));
   if (output.json) output.object({ kind, settings: shown });

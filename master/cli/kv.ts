@@ -85,7 +85,7 @@ export async function listKv(output: Output, admin: AdminClient, call: KvListCal
     const page = { prefix, first: flags.first ?? "", limit: Math.min(limit, PAGE_KEYS), timeoutMs };
     let left = limit;
     for await (const { key, value } of new KvClient(client, shardId).entries(page)) {
-      if (output.json) output.object({ ...keyFields(key), ...valueFields(value) });
+      if (output.json) output.object({ ...keyFields(key), ...(flags.keys === true ? {} : valueFields(value)) });
       else output.line(flags.keys === true ? shownText(key) : `${shownText(key)}\t${shownText(value)}`);
       left -= 1;
       if (left <= 0) return;

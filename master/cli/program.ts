@@ -16,6 +16,7 @@ import type { InitFlags } from "./init.js";
 import { addKeyspaceVerbs } from "./keyspace.js";
 import type { KvCall, KvFlags, KvListFlags } from "./kv.js";
 import { masterAddresses } from "./masters.js";
+import { checkOptionsOf } from "./option-rules.js";
 import { Output } from "./output.js";
 import type { BrokerFlags } from "./process/run-broker.js";
 import { addMasterVerbs } from "./program-master.js";
@@ -95,6 +96,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
     .command("completion")
     .description("print a script that completes commands and options in bash: source <(drumline completion)")
     .action(() => run(({ output }) => output.line(completionScript(program)))());
+  checkOptionsOf(program, (text) => new Output(false).note(text));
   return program;
 }
 
@@ -350,7 +352,7 @@ function addKvVerbs(program: Command, run: Run): void {
   kv.command("get <shard> <key>")
     .description("read a key (linearizable)")
     .option(...api)
-    .option("--stale", "read from the nearest replica, possibly old data")
+    .option("--stale", "read from one replica without a quorum, possibly old data")
     .option("--raw", "print only the bytes, without a line end")
     .action((shard: string, key: string, flags: KvFlags) => act("get", { shard, key, value: "" }, flags));
   kv.command("list <shard> [prefix]")

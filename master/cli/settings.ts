@@ -58,7 +58,7 @@ export function loadSettings<Kind extends ProcessKind>(
   if (http !== undefined) long["httpAddress"] ??= http;
   const sources = { env: process.env, file: readConfigFile(configPath) };
   const added: Record<string, unknown> = {};
-  if (Array.isArray(label)) added["labels"] = [long["labels"], ...label].filter((l) => l !== undefined).join(",");
+  if (Array.isArray(label)) added["labels"] = label.join(",");
   // Hosts started with --app-module always have the built-in apps, even if the file lists only others.
   if (Array.isArray(appModule)) added["apps"] = [long["apps"] ?? DEFAULT_APPS.join(","), ...appModule].join(",");
   const loaded = loadConfig(kind, { ...sources, flags: { ...long, ...added } });
@@ -81,5 +81,6 @@ function addedTo<Kind extends ProcessKind>(
     const [flag, under = "default"] = [origins[key], below.origins[key]];
     if (flag !== under && under !== "default") origins[key] = `${flag}, ${under}`;
   }
-  return { ...loaded, values: { ...loaded.values, ...merged }, origins };
+  const warnings = [...new Set([...below.warnings, ...loaded.warnings])];
+  return { ...loaded, values: { ...loaded.values, ...merged }, origins, warnings };
 }

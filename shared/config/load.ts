@@ -11,6 +11,7 @@ import { type ConfigFile, readEntries } from "./file.js";
 import { type Configs, NEVER_EMPTY, PORT_OFFSETS, type ProcessKind, SCHEMAS, settingsOf } from "./schema.js";
 import { shownValue } from "./secrets.js";
 import { controlTimingProblems, deriveControlTiming } from "./timing.js";
+import { warningsOf } from "./warnings.js";
 
 export interface ConfigSources {
   /** Parsed command-line flags by setting; undefined if a flag is not given. */
@@ -24,6 +25,8 @@ export interface LoadedConfig<Kind extends ProcessKind> {
   readonly values: Configs[Kind];
   /** Origin of each value: "--wal-dir", "DRUMLINE_WAL_DIR", the path of the file, or "default". */
   readonly origins: Readonly<Record<string, string>>;
+  /** One line for each setting that has no effect, or probably not the intended one. */
+  readonly warnings: readonly string[];
 }
 
 export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: ConfigSources): LoadedConfig<Kind> {
@@ -31,7 +34,7 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
   const raw: Record<string, unknown> = {};
   const entries = new Map<string, Entry>();
   const origins: Record<string, string> = {};
-  const layers = [flagLayer(kind, sources.flags), envLayer(sources.env, problems), fileLayer(sources.file, problems)];
+  const layers = [flagLayer(sources.flags), envLayer(sources.env, problems), fileLayer(sources.file, problems)];
   for (const { key } of settingsOf(kind)) {
     const found = layers.map((layer) => layer.get(key)).find((entry) => entry !== undefined);
     origins[key] = found?.origin ?? "default";
@@ -51,7 +54,17 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
   if (parsed.data === undefined || problems.length > 0) {
     throw new OpError("DL_ERR_INVALID_CONFIG", [...new Set(problems)].join("; "));
   }
-  return { kind, values: parsed.data as Configs[Kind], origins };
+  const warnings = [...warningsOf(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
+  return { kind, values: parsed.data as Configs[Kind], origins, warnings };
+}
+
+/** Flags and variables that only the other kind of process knows. In the file they are normal, as both kinds read it. */
+function ofOtherKind(kind: ProcessKind, layers: readonly Layer[], origins: object): string[] {
+  const other = kind === "master" ? "hosts" : "masters";
+  return layers
+    .flatMap((layer) => [...layer])
+    .filter(([key, { place }]) => place === undefined && !(key in origins))
+    .map(([key, { origin }]) => `${key} (from ${origin}) has no effect on a ${kind}: it is a setting of ${other}`);
 }
 
 interface Entry {
@@ -62,9 +75,9 @@ interface Entry {
 }
 type Layer = ReadonlyMap<string, Entry>;
 
-function flagLayer(kind: ProcessKind, flags: Readonly<Record<string, unknown>>): Layer {
+function flagLayer(flags: Readonly<Record<string, unknown>>): Layer {
   const layer = new Map<string, Entry>();
-  for (const { key, flag } of settingsOf(kind)) {
+  for (const { key, flag } of allSettings()) {
     if (flags[key] !== undefined) layer.set(key, { value: flags[key], origin: flag });
   }
   return layer;

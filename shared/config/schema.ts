@@ -165,6 +165,19 @@ export const NEVER_EMPTY: ReadonlySet<string> = new Set([
   "backupDir",
 ]);
 
+const OF_SHARDS = "each shard gets the value of the masters when it is created";
+
+/** Settings that one kind of process accepts without using them, and why. */
+export const NO_EFFECT: Readonly<Record<ProcessKind, Readonly<Record<string, string>>>> = {
+  master: { walDir: "its log is in its data directory" },
+  nodehost: {
+    electionTicks: OF_SHARDS,
+    heartbeatTicks: OF_SHARDS,
+    snapshotEntries: OF_SHARDS,
+    compactionOverhead: OF_SHARDS,
+  },
+};
+
 export interface Setting {
   /** Name in YAML and in code. */
   readonly key: string;
@@ -181,6 +194,8 @@ export function settingsOf(kind: ProcessKind): Setting[] {
   return Object.entries(SCHEMAS[kind].shape).map(([key, schema]) => {
     const words = key.replace(/[A-Z]/g, (letter) => `-${letter.toLowerCase()}`);
     const env = `DRUMLINE_${words.replaceAll("-", "_").toUpperCase()}`;
+    const unused = NO_EFFECT[kind][key];
+    if (unused !== undefined) return { key, flag: `--${words}`, env, help: `no effect: ${unused}`, defaultText: "" };
     return { key, flag: `--${words}`, env, help: schema.description ?? "", defaultText: defaultTextOf(schema) };
   });
 }

@@ -35,6 +35,12 @@ export async function changeShards(
   selection: ShardSelection,
   request: drumline.v1.UpdateShardRequest.$Properties,
 ): Promise<readonly ChangedShard[]> {
+  if (selection.named === "") {
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      'the pattern of names is empty, expected one such as "orders-*" or "*"',
+    );
+  }
   const shards = await selectedShards(ask, selection);
   if (shards.length === 0) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard matches ${JSON.stringify(selection)}`);
   const looked = await inTurns(shards, ({ shardId, name }) =>

@@ -29,6 +29,7 @@ import { type Flags, loadSettings } from "../settings.js";
 import { programVersion } from "../version.js";
 import { askMasters } from "./find-shard-zero.js";
 import { startHttp } from "./http-server.js";
+import { loggerOf } from "./logger.js";
 import { updateMasterMetrics } from "./master-metrics.js";
 import { PlannerProcess } from "./planner-process.js";
 import { ProcessLife } from "./process-life.js";
@@ -36,7 +37,8 @@ import { busOf, listenOption, processEnv } from "./process-setup.js";
 
 export async function runMaster(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
   const { assumeNew, ...settings } = flags;
-  const { values } = loadSettings("master", settings, configPath);
+  const { values, warnings } = loadSettings("master", settings, configPath);
+  for (const text of warnings) loggerOf(output, values.logLevel).warn({}, text);
   checkSchedules(values);
   const members = masterMembers(values);
   const raftAddress = ownAddress(values, members);

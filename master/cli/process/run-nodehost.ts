@@ -8,13 +8,15 @@ import { createRealFiles } from "../../../shared/files/real-files.js";
 import { instancePort, instancesForCores, lastInstance, refuseFewer } from "../../../shared/instances/index.js";
 import type { Output } from "../output.js";
 import { type Flags, loadSettings } from "../settings.js";
+import { loggerOf } from "./logger.js";
 import { ProcessLife } from "./process-life.js";
 
 /** Highest value of `ports`: two more ports follow it. */
 const PORTS_MAX = 65_533;
 
 export async function runNodeHost(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
-  const { values } = loadSettings("nodehost", flags, configPath);
+  const { values, warnings } = loadSettings("nodehost", flags, configPath);
+  for (const text of warnings) loggerOf(output, values.logLevel).warn({}, text);
   const count = await countOf(values);
   const { ports = 0 } = values;
   if (instancePort(ports, count) > PORTS_MAX) {

@@ -1,0 +1,69 @@
+/**
+ * Finds settings that are valid, but have no effect or another one than their author probably expects.
+ *
+ * Invariant: a warning changes nothing. A process that has started with a setting must start with it again, and find
+ * its data where it left it.
+ */
+import { parseHostPort } from "../codec/host-port.js";
+import { type Configs, NO_EFFECT, type ProcessKind } from "./schema.js";
+import { SECRETS } from "./secrets.js";
+
+/** Settings that only take effect together with another one. */
+const NEEDS: Readonly<Record<string, string>> = {
+  backupSchedule: "backupDir",
+  backupKeep: "backupDir",
+  balanceWindowLength: "balanceWindow",
+  tlsCheckNames: "tlsCa",
+};
+
+/** `$HOME`, `${HOME}`, `$(HOME)` of Kubernetes, `%HOME%`, and `~` or `~user` at the beginning. */
+const VARIABLE = /\$\{[^}]*\}?|\$\([^)]*\)?|\$[A-Za-z_]\w*|%[A-Za-z_]\w+%|^~[^/]*/;
+/** Only YAML knows comments behind a value; files of variables for Docker and systemd do not. */
+const COMMENT = /\s#/;
+const SECOND_PAIR = /(^|\s)[\w./-]+=/;
+
+/** `origins` has "default" for the settings that are not given. Returns one line for each finding. */
+export function warningsOf(
+  kind: ProcessKind,
+  config: Configs[ProcessKind],
+  origins: Readonly<Record<string, string>>,
+): string[] {
+  const values: Readonly<Record<string, unknown>> = { ...config };
+  return Object.entries(origins).flatMap(([key, origin]) => {
+    if (origin === "default") return [];
+    const needed = NEEDS[key];
+    const unused = NO_EFFECT[kind][key];
+    const found = [
+      ...(unused === undefined ? [] : [`has no effect on a ${kind}: ${unused}`]),
+      ...(needed === undefined || values[needed] !== undefined ? [] : [`has no effect without ${needed}`]),
+      ...(key === "listenHost" ? unboundAddresses(config) : []),
+      ...(SECRETS.has(key) || key === "nats" ? [] : textWarnings(values[key])),
+      ...(key === "labels" && "labels" in config ? labelWarnings(config.labels) : []),
+    ];
+    return found.map((text) => `${key} (from ${origin}) ${text}`);
+  });
+}
+
+function textWarnings(value: unknown): string[] {
+  if (typeof value === "object" && value !== null) return Object.values(value).flatMap(textWarnings);
+  if (typeof value !== "string") return [];
+  const taken = `has ${JSON.stringify(value)}, which is taken as it is written`;
+  const [variable] = VARIABLE.exec(value) ?? [];
+  if (variable !== undefined) return [`${taken}: ${variable} is not replaced`];
+  return COMMENT.test(value) ? [`${taken}: # begins no comment here`] : [];
+}
+
+function labelWarnings(labels: Readonly<Record<string, string>>): string[] {
+  return Object.entries(labels)
+    .filter(([, value]) => SECOND_PAIR.test(value))
+    .map(([key, value]) => `gives the one label ${key} the value ${JSON.stringify(value)}: separate labels by commas`);
+}
+
+/** An explicit address of the API or of HTTP is bound as it is. */
+function unboundAddresses(config: Configs[ProcessKind]): string[] {
+  return (["apiAddress", "httpAddress"] as const).flatMap((key) => {
+    const address = config[key];
+    const isSame = address === undefined || parseHostPort(address)?.host === config.listenHost;
+    return isSame ? [] : [`has no effect on ${key}, which is bound at ${address}`];
+  });
+}
