@@ -3,10 +3,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
 import { valueFromJson, valueToJson } from "./json.js";
+import { DEPTH_MAX } from "./value.js";
 import { decodeWatchQuery } from "./watch-codec.js";
 
 const SEEDED = { seed: 1, numRuns: 1000 };
-const key = fc.constantFrom("a", "ü\n", "$bigint", "$bytes", "$map", "$set", "$undefined", "$object");
+const key = fc.constantFrom("a", "ü\n\u0085\u2028", "$bigint", "$bytes", "$map", "$set", "$undefined", "$object");
 
 test("every value comes back as it was, from one line", () => {
   const number = fc.double({ noNaN: true, noDefaultInfinity: true });
@@ -19,7 +20,7 @@ test("every value comes back as it was, from one line", () => {
   ];
   const property = fc.property(fc.anything({ key, values, withMap: true, withSet: true, maxKeys: 3 }), (value) => {
     const line = valueToJson(value);
-    assert.doesNotMatch(line, /\n/);
+    assert.doesNotMatch(line, /[\p{Cc}\p{Zl}]/u);
     assert.deepEqual(valueFromJson(line, "line"), value);
   });
   fc.assert(property, SEEDED);
@@ -39,6 +40,29 @@ test("wrong JSON is refused with its reason", () => {
       message: /the body is no valid/,
     });
   }
+});
+
+test("what cannot be taken as it is written is refused with its place", () => {
+  const cases: Record<string, RegExp> = {
+    "[1234567890123456789]": /column 2, the number 1234567890123456789 would become 1234567890123456800/,
+    '{"a":1,"a":2}': /column 8, the name "a" occurs twice/,
+    '[0,{"a":{"$bytes":"A"}}]': /\$bytes at \[1\]\["a"\] has a wrong value, expected a string in base64/,
+    '{"$bytes":"AR=="}': /base64/,
+    '{"$bytes":"AQ==AQ=="}': /base64/,
+    '{"$undefined":false}': /expected true/,
+    '{"$set":[1,1.0]}': /no value occurs twice/,
+    '{"$map":[["a",1],["a",2]]}': /no key occurs twice/,
+  };
+  for (const [text, message] of Object.entries(cases)) assert.throws(() => valueFromJson(text, "the body"), message);
+  for (const text of ["+/8=", "+/8", "-_8"]) {
+    assert.deepEqual(valueFromJson(`{"$bytes":"${text}"}`, "the body"), Uint8Array.of(251, 255));
+  }
+});
+
+test("the deepest state comes back from a line of an export", () => {
+  let state: unknown = 1n;
+  for (let level = 0; level < DEPTH_MAX; level++) state = new Map([[level, state]]);
+  assert.deepEqual(valueFromJson(valueToJson({ state }), "line"), { state });
 });
 
 test("random bytes are a watched query, or a wrong argument", () => {

@@ -1,0 +1,177 @@
+/** JSON as text: a reader that alters nothing silently, and escapes that keep written JSON harmless where it is shown. */
+import { MalformedError } from "./bytes.js";
+
+const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
+const ESCAPE = /\\(?:["\\/bfnrt]|u[0-9a-fA-F]{4})/y;
+const WORDS: readonly (readonly [string, unknown])[] = [
+  ["true", true],
+  ["false", false],
+  ["null", null],
+];
+/** A double holds every decimal number of up to this many digits, unless it is extremely large or small. */
+const SURE_DIGITS = 15;
+/** The most digits that `toExponential` writes. */
+const DIGITS_MAX = 101;
+const SHOWN_CHARS_MAX = 40;
+
+/**
+ * Like `JSON.parse`, but refuses what that alters: a name that occurs twice in an object, and a number that would be
+ * rounded. Throws a MalformedError that names the place.
+ */
+export function parseJson(text: string, depthMax: number): unknown {
+  return new JsonReader(text, depthMax).whole();
+}
+
+/**
+ * Escapes the characters that `JSON.stringify` leaves although they control a terminal, end a line for some readers, or
+ * reverse the writing direction. The JSON keeps its meaning.
+ */
+export function escapeJson(json: string): string {
+  return json.replace(
+    /[\u007f-\u009f\u2028-\u202e\u2066-\u2069]/g,
+    (character) => `\\u${character.charCodeAt(0).toString(16).padStart(4, "0")}`,
+  );
+}
+
+class JsonReader {
+  readonly #text: string;
+  readonly #depthMax: number;
+  #at = 0;
+
+  constructor(text: string, depthMax: number) {
+    this.#text = text;
+    this.#depthMax = depthMax;
+  }
+
+  whole(): unknown {
+    const value = this.#value(0);
+    if (this.#peek() !== "") throw this.#unexpected("the end");
+    return value;
+  }
+
+  #value(depth: number): unknown {
+    const first = this.#peek();
+    if (first === '"') return this.#string();
+    if (first === "[" || first === "{") {
+      if (depth === this.#depthMax) throw this.#refusal("it is nested too deeply");
+      this.#at += 1;
+      return first === "[" ? this.#array(depth + 1) : this.#object(depth + 1);
+    }
+    for (const [word, value] of WORDS) {
+      if (!this.#text.startsWith(word, this.#at)) continue;
+      this.#at += word.length;
+      return value;
+    }
+    return this.#number();
+  }
+
+  #array(depth: number): unknown[] {
+    const items: unknown[] = [];
+    if (this.#takes("]")) return items;
+    do items.push(this.#value(depth));
+    while (this.#takes(","));
+    if (!this.#takes("]")) throw this.#unexpected("a comma or ]");
+    return items;
+  }
+
+  #object(depth: number): object {
+    if (this.#takes("}")) return {};
+    const properties = new Map<string, unknown>();
+    do {
+      if (this.#peek() !== '"') throw this.#unexpected("a name in double quotes");
+      const start = this.#at;
+      const name = this.#string();
+      if (properties.has(name)) throw this.#refusal(`the name ${cut(JSON.stringify(name))} occurs twice`, start);
+      if (!this.#takes(":")) throw this.#unexpected("a colon");
+      properties.set(name, this.#value(depth));
+    } while (this.#takes(","));
+    if (!this.#takes("}")) throw this.#unexpected("a comma or }");
+    // Unlike an assignment, this makes "__proto__" an ordinary property.
+    return Object.fromEntries(properties);
+  }
+
+  #string(): string {
+    const start = this.#at;
+    for (this.#at += 1; this.#text[this.#at] !== '"'; ) {
+      const character = this.#text[this.#at] ?? "";
+      if (character < " ") throw this.#unexpected("the closing quote, or an escape such as \\n");
+      const length = character === "\\" ? this.#match(ESCAPE).length : 1;
+      if (length === 0) throw this.#refusal("a backslash begins no escape: write it as \\\\");
+      this.#at += length;
+    }
+    this.#at += 1;
+    return JSON.parse(this.#text.slice(start, this.#at));
+  }
+
+  #number(): number {
+    const written = this.#match(NUMBER);
+    if (written === "") throw this.#unexpected("a value");
+    const value = Number(written);
+    if (!isHeld(written, value)) {
+      const remedy = /[.eE]/.test(written) ? "a string" : 'a string, or as {"$bigint":"…"}';
+      throw this.#refusal(`the number ${cut(written)} would become ${value}: write it as ${remedy}`);
+    }
+    this.#at += written.length;
+    return value;
+  }
+
+  #match(pattern: RegExp): string {
+    pattern.lastIndex = this.#at;
+    return pattern.exec(this.#text)?.[0] ?? "";
+  }
+
+  /** Skips blanks, and returns the next character; "" at the end. */
+  #peek(): string {
+    for (; ; this.#at += 1) {
+      const next = this.#text[this.#at] ?? "";
+      if (next !== " " && next !== "\n" && next !== "\r" && next !== "\t") return next;
+    }
+  }
+
+  #takes(character: string): boolean {
+    if (this.#peek() !== character) return false;
+    this.#at += 1;
+    return true;
+  }
+
+  #unexpected(expected: string): MalformedError {
+    const code = this.#text.codePointAt(this.#at);
+    if (code === undefined) return this.#refusal(`the text ends, expected ${expected}`);
+    const character = String.fromCodePoint(code);
+    const found = /[\p{C}\p{Z}]/u.test(character) ? `U+${code.toString(16).toUpperCase().padStart(4, "0")}` : character;
+    return this.#refusal(`found ${found}, expected ${expected}`);
+  }
+
+  #refusal(what: string, at = this.#at): MalformedError {
+    const lines = this.#text.slice(0, at).split("\n");
+    const line = lines.length > 1 ? `line ${lines.length}, ` : "";
+    return new MalformedError(`at ${line}column ${(lines.at(-1)?.length ?? 0) + 1}, ${what}`);
+  }
+}
+
+/**
+ * True if the double is what the text says. An integer must be written back with the same digits, because it may be an
+ * id. Other numbers may also have more digits of the double, as C's %.17g prints them: 0.10000000000000001 is 0.1.
+ */
+function isHeld(written: string, value: number): boolean {
+  if (written.length <= SURE_DIGITS && !/[eE]/.test(written)) return true;
+  if (!Number.isFinite(value)) return false;
+  const digits = digitsOf(written);
+  if (digits === digitsOf(String(value))) return true;
+  if (!/[.eE]/.test(written) || digits.length > DIGITS_MAX) return false;
+  const printed = (count: number): string => digitsOf(value.toExponential(count - 1));
+  // Halfway between two last digits JavaScript rounds up, and C may round down.
+  return digits === printed(digits.length) || `${digits}5` === printed(DIGITS_MAX);
+}
+
+/** The significant digits of a number, without zeros at either end. */
+function digitsOf(number: string): string {
+  const digits = number.replace(/[eE].*|[-.]/g, "");
+  let end = digits.length;
+  while (digits[end - 1] === "0") end -= 1;
+  return digits.slice(0, end).replace(/^0+/, "");
+}
+
+function cut(text: string): string {
+  return text.length > SHOWN_CHARS_MAX ? `${text.slice(0, SHOWN_CHARS_MAX).toWellFormed()}…` : text;
+}
