@@ -3,7 +3,9 @@
  * 0 done · 1 failed · 2 usage · 3 unreachable · 4 no answer in time, outcome unknown · 70 fatal.
  */
 import { type Command, CommanderError } from "commander";
+import { escapeJson } from "../../shared/codec/json-text.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { escaped } from "./escape.js";
 
 export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, fatal: 70 } as const;
 
@@ -59,12 +61,12 @@ export function fatalText(error: unknown, json = false): string {
 }
 
 export function failureText({ code, message, hint, outcome, retryable }: Failure, json: boolean): string {
-  if (json) return `${JSON.stringify({ error: { code, message, hint, outcome, retryable } })}\n`;
+  if (json) return `${escapeJson(JSON.stringify({ error: { code, message, hint, outcome, retryable } }))}\n`;
   return `drumline: ${code}: ${oneLine(message)}\ntry: ${hint}\n`;
 }
 
 function oneLine(text: string): string {
-  return text.replace(/\s*\n\s*/g, "; ").trim();
+  return escaped(text.replace(/\s*\n\s*/g, "; ").trim());
 }
 
 /**

@@ -3,6 +3,8 @@
  * Colours are used only on a terminal.
  */
 import { styleText } from "node:util";
+import { escapeJson } from "../../shared/codec/json-text.js";
+import { escaped } from "./escape.js";
 
 export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
 
@@ -20,7 +22,7 @@ export class Output {
 
   /** Writes one JSON line. Use it only with --json. */
   object(value: object): void {
-    process.stdout.write(`${JSON.stringify(value)}\n`);
+    process.stdout.write(`${escapeJson(JSON.stringify(value))}\n`);
   }
 
   line(text: string): void {
@@ -42,9 +44,9 @@ export class Output {
     return this.#colours ? styleText(colour, text) : text;
   }
 
-  /** Columns are as wide as their content. The last one is not padded. */
+  /** Columns are as wide as their content. The last one is not padded. Cells may hold the text of users. */
   table(headers: readonly string[], rows: readonly (readonly Cell[])[]): void {
-    const cells = rows.map((row) => row.map((cell) => (typeof cell === "object" ? cell : { text: String(cell) })));
+    const cells = rows.map((row) => row.map(escapedCell));
     const widths = headers.map((h, at) => Math.max(h.length, ...cells.map((row) => row[at]?.text.length ?? 0)));
     const last = headers.length - 1;
     const pad = (text: string, at: number): string => (at === last ? text : text.padEnd(widths[at] ?? 0));
@@ -61,6 +63,10 @@ export class Output {
 
 /** A table cell, optionally with a colour. */
 export type Cell = string | number | { readonly text: string; readonly colour?: Colour };
+
+function escapedCell(cell: Cell): Exclude<Cell, string | number> {
+  return typeof cell === "object" ? { ...cell, text: escaped(cell.text) } : { text: escaped(String(cell)) };
+}
 
 const COLOURS: Readonly<Record<string, Colour>> = {
   healthy: "green",
