@@ -28,8 +28,15 @@ function clientOf(t: TestContext, registry: ShardRegistry): ShardClient {
   return client;
 }
 
-/** A host that restarts several times. `lives` is what it knows after each start; `restart` ends the open streams. */
-async function restartingHost(t: TestContext, lives: readonly Partial<RegistryChange>[]) {
+/**
+ * A host that restarts several times. `lives` is what it knows after each start, and `next` a change that follows.
+ * `restart` ends the open streams.
+ */
+async function restartingHost(
+  t: TestContext,
+  lives: readonly Partial<RegistryChange>[],
+  next?: Partial<RegistryChange>,
+) {
   const nothing = { revision: 0, hosts: [], removedHostIds: [], shards: [], removedShardIds: [], isComplete: false };
   const state = { life: 0, restart: (): void => {} };
   const watchRegistry: Handlers<typeof NODE_HOST_SERVICE>["watchRegistry"] = async function* () {
@@ -38,6 +45,7 @@ async function restartingHost(t: TestContext, lives: readonly Partial<RegistryCh
     });
     state.life += 1;
     yield registryChangeToWire({ ...nothing, isCurrent: true, ...lives[state.life - 1] });
+    if (next !== undefined) yield registryChangeToWire({ ...nothing, isCurrent: true, ...next });
     await ended;
   };
   const service = { watchRegistry: NODE_HOST_SERVICE.watchRegistry };
@@ -112,4 +120,12 @@ test("a client takes the time from its hosts, so its own clock does not matter",
   host.restart();
   await eventually("the host is followed again", () => host.lives() === 2);
   assert.ok(isClose(), "a host of 0.1 tells no time");
+});
+
+test("a message that has waited, as in a frozen process, does not set the time back", async (t) => {
+  const timeMs = Date.now();
+  const host = await restartingHost(t, [{ timeMs }], { revision: 2, timeMs: timeMs - 100_000 });
+  const registry = await openRegistry(t, [host.address]);
+  await eventually("the change has arrived", () => registry.revision === 2);
+  assert.ok(registry.time() >= timeMs, `${registry.time() - timeMs} ms`);
 });

@@ -170,13 +170,17 @@ export class ShardRegistry {
   async #followOne(address: string, onCurrent: () => void): Promise<boolean> {
     const hostIds = new Set<HostId>();
     const shardIds = new Set<ShardId>();
-    const state = { isCurrent: false, isComplete: false };
+    const state = { isCurrent: false, isComplete: false, offsetMs: Number.NEGATIVE_INFINITY };
     let client: HostClient | undefined;
     try {
       client = new HostClient(address, this.access);
       for await (const change of client.watchRegistry({ signal: this.#stop.signal })) {
         this.#table.apply(change);
-        if (change.timeMs) this.#timeOffsetMs = change.timeMs - performance.now();
+        if (change.timeMs) {
+          // The message that waited least tells the time best. In a frozen process one can wait for hours.
+          state.offsetMs = Math.max(state.offsetMs, change.timeMs - performance.now());
+          this.#timeOffsetMs = state.offsetMs;
+        }
         if (!state.isComplete) {
           for (const { hostId } of change.hosts) hostIds.add(hostId);
           for (const { shardId } of change.shards) shardIds.add(shardId);

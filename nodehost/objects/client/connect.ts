@@ -156,14 +156,10 @@ export class ObjectClient {
   }
 
   async #call({ type, key, name, args }: Message): Promise<ObjectAnswer> {
-    const timeoutMs = this.#timeoutMs;
     const shardId = this.#slots.known(slotOf(key)) ?? (await this.#shardOf(key));
-    const id = this.#ids.begin(timeoutMs);
-    try {
-      return await this.#shards.callObject({ shardId, type, key, name, args, id }, { timeoutMs });
-    } finally {
-      this.#ids.end(id);
-    }
+    return await this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
+      this.#shards.callObject({ shardId, type, key, name, args, id }, { timeoutMs }),
+    );
   }
 
   async *#watch(key: string, query: Uint8Array, signal: AbortSignal): AsyncGenerator<WatchedValue<unknown>> {
