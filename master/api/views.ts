@@ -7,7 +7,7 @@ import { MASTER_SHARD } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
 import type { Mode } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
-import { diskWarning, explainSlowHosts, type Plan, type PlanView } from "../plan/index.js";
+import { diskWarning, explainSlowHosts, levelLines, levelNote, type Plan, type PlanView } from "../plan/index.js";
 import type { Leading } from "./leading.js";
 import type { ShardCounts } from "./shard-views.js";
 
@@ -52,6 +52,7 @@ export function statusOf(master: Master, version: string, { leading, counts, why
     shardsUnavailable: counts?.unavailable ?? 0,
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
+    featureLevelNotes: leading === undefined ? [] : levelLines(leading.view),
     downAfterMs: timing.downMs,
     scrub: leading === undefined ? "" : scrubText(master.scrubber.progress),
     controlSignatures: mutualTls === undefined ? "" : controlSignatures,
@@ -143,6 +144,7 @@ function hostOf(view: PlanView, record: HostRecord, note: string) {
     inMaintenance ? record.maintenanceReason : "",
     record.acknowledgedAtMs > 0 ? "an operator took it for lost" : "",
     record.admitted || record.removed ? "" : "not admitted",
+    levelNote(view, hostId),
   ];
   return {
     hostId,

@@ -26,7 +26,7 @@ export async function showStatus(output: Output, admin: AdminClient): Promise<vo
   if (output.json) {
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
-    const levels = pick(status, "featureLevel", "downAfterMs", "scrub", "controlSignatures");
+    const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
     output.object({ ...rest, ...counts, ...levels, unverifiedSenders: unverifiedSenders(status), masters });
     return;
   }
@@ -40,6 +40,7 @@ export async function showStatus(output: Output, admin: AdminClient): Promise<vo
   if (status.controlSignatures !== "") output.line(`signatures ${signaturesText(status)}`);
   const hosts = Object.entries(status.hosts).map(([state, count]) => `${count} ${state}`);
   output.line(`hosts      ${hosts.length === 0 ? "none known" : hosts.join(", ")}`);
+  for (const note of status.featureLevelNotes) output.line(`versions   ${note}`);
   const { shards, shardsDegraded, shardsUnavailable, operationsOpen } = status;
   const healthy = shards - shardsDegraded - shardsUnavailable;
   const known = `${healthy} healthy, ${shardsDegraded} degraded, ${shardsUnavailable} unavailable`;

@@ -19,8 +19,9 @@ type Disguise = (hello: Hello) => Hello;
 
 const asToday: Disguise = (hello) => hello;
 const as01: Disguise = ({ build: _build, ...hello }) => hello;
-const as03: Disguise = (hello) => ({ ...hello, build: { version: "0.3.0", featureLevel: 3, requiredLevel: 3 } });
+const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.9.0", featureLevel: 9, requiredLevel: 9 } });
 
+const TODAY = "0.3.0/3";
 const VIEW = new MasterState().view();
 
 /** Longer than an election, the warm-up, and the time after which a master counts as silent. */
@@ -97,13 +98,13 @@ test("the level rises when the last master runs the new version; then older ones
   assert.deepEqual(masters.levels(), [1, 1], "one that was never heard may be of any version");
   await masters.open(2, as01);
   await world.run(QUIET_MS);
-  assert.deepEqual(masters.versions(), ["0.2.0/2", "0.2.0/2", "0.1/1"]);
+  assert.deepEqual(masters.versions(), [TODAY, TODAY, "0.1/1"]);
   masters.crash(2);
   await world.run(QUIET_MS);
   assert.deepEqual(masters.levels(), [1, 1, undefined], "a silent one may come back as it was");
   await masters.open(2, asToday);
   await world.when("all know the new level", () => masters.levels().every((level) => level === 2));
-  assert.deepEqual(masters.versions(), ["0.2.0/2", "0.2.0/2", "0.2.0/2"]);
+  assert.deepEqual(masters.versions(), [TODAY, TODAY, TODAY]);
 
   masters.crash(2);
   const { revision } = masters.get(0).store.view();
@@ -112,7 +113,7 @@ test("the level rises when the last master runs the new version; then older ones
   const old = masters.get(2).store;
   assert.equal(old.leadership().leaderId, 0, "nobody talks to it");
   assert.ok(old.view().revision <= revision);
-  const found = ["0.2.0/2", "0.2.0/2", "0.1/1"];
+  const found = [TODAY, TODAY, "0.1/1"];
   assert.deepEqual(masters.versions(), found, "people see why");
   assert.deepEqual(masters.levels().slice(0, 2), [2, 2]);
   masters.crash(2);
@@ -146,12 +147,12 @@ test("an older master that is connected when the level rises receives nothing th
 
 test("a master with newer peers ends, and names the version to install", async () => {
   const masters = new Masters();
-  await masters.open(0, as03);
+  await masters.open(0, asLater);
   await masters.open(1, asToday);
   await masters.cluster.world.when("it ends", () => masters.faults.length > 0);
   const [fault] = masters.faults;
   assert.ok(isOpError(fault) && fault.code === "DL_ERR_VERSION", String(fault));
-  assert.match(fault.message, /feature level 3, .* knows 2: install version 0\.3 or later/);
+  assert.match(fault.message, /feature level 9, .* knows 3: install version 0\.9 or later/);
   assert.equal(masters.get(1).store.view().revision, 0, "nothing was applied");
 });
 
@@ -168,7 +169,8 @@ test("a level that one master does not support, or cannot confirm, is not raised
       raiseFeatureLevel: async (level: number) => raised.push(level),
       commit: async () => 0,
     };
-    await raiseFeatureLevel(store, () => [knows(2), knows(3)], 0);
+    await raiseFeatureLevel(store, [knows(2), knows(3)], 3, 0);
+    await raiseFeatureLevel(store, [knows(3), knows(3)], 2, 0);
   }
-  assert.deepEqual(raised, [2]);
+  assert.deepEqual(raised, [2, 2]);
 });

@@ -37,6 +37,7 @@ async function rig() {
     clock: new DeploymentClock(),
     downAfterMs: 5_000,
     snapshotRate: () => 0,
+    featureLevel: () => 1,
     env,
     bus,
     deploymentId: DEPLOYMENT,

@@ -45,6 +45,8 @@ export interface IngestOptions {
   readonly downAfterMs: number;
   /** MasterView.snapshotRate, which every reply carries. */
   readonly snapshotRate: () => number;
+  /** The feature level in force, which every reply carries. */
+  readonly featureLevel: () => number;
   /** Called when an accepted report has changed the image. */
   readonly onReport: () => void;
   readonly apiAddresses: () => readonly string[];
@@ -211,6 +213,7 @@ export class Ingest {
       timeMs: clock.time(env.now()),
       downAfterMs,
       snapshotBytesPerSecond: this.#options.snapshotRate(),
+      featureLevel: this.#options.featureLevel(),
     };
     message.respond?.(encodeReportReply(reply));
   }

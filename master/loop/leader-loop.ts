@@ -7,11 +7,13 @@
  */
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Command } from "../db/index.js";
 import { type FailureDetector, type ObservationImage, registeredHosts } from "../detect/index.js";
 import {
   DirtyShards,
+  levelOfHosts,
   type Plan,
   type PlanConfig,
   type PlanMemory,
@@ -36,8 +38,8 @@ export interface LoopOptions {
   readonly bootstrapGuard: Pick<BootstrapGuard, "whyNotInitialised" | "whyObserveOnly" | "stop">;
   /** Promotes new masters that have caught up to voters (master-members.ts). */
   readonly promoteMasters: () => Promise<void>;
-  /** Raises the feature level when all masters support a higher one (feature-level.ts). */
-  readonly raiseFeatureLevel: () => Promise<void>;
+  /** Raises the feature level when all masters support a higher one, at most to `hostsLevel` (feature-level.ts). */
+  readonly raiseFeatureLevel: (hostsLevel: number) => Promise<void>;
   readonly config: PlanConfig;
   readonly deploymentId: number;
   /** Maximum time between two cycles. */
@@ -287,11 +289,12 @@ export class LeaderLoop {
    * The level can never be lowered. So it is not raised while operators pause changes: they can still return to the
    * older version.
    */
-  async #raiseFeatureLevel({ db, observeOnly }: PlanView): Promise<void> {
-    if (observeOnly !== "" || db.scheduler.paused) return;
+  async #raiseFeatureLevel(view: PlanView): Promise<void> {
+    const { db, observeOnly } = view;
+    if (observeOnly !== "" || db.scheduler.paused || db.featureLevel >= FEATURE_LEVEL) return;
     const { raiseFeatureLevel, env } = this.#options;
     try {
-      await raiseFeatureLevel();
+      await raiseFeatureLevel(levelOfHosts(view));
     } catch (error) {
       env.logger.debug({ error: errorText(error) }, "the feature level is not raised yet");
     }

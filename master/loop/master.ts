@@ -23,7 +23,7 @@ import {
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
 import { type BackupOptions, type BackupResult, runBackup } from "./backup.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
-import { raiseFeatureLevel } from "./feature-level.js";
+import { raiseFeatureLevel, VersionLog } from "./feature-level.js";
 import { SelfWatch } from "./hearing-watch.js";
 import type { KnownMasters, MasterMember } from "./identify.js";
 import { Ingest } from "./ingest.js";
@@ -97,6 +97,7 @@ export class Master {
   readonly #access: ClientAccess;
   readonly #watch: SelfWatch;
   readonly #ingest: Ingest;
+  readonly #versionLog: VersionLog;
   #probes: BusSubscription | undefined;
   #faultTimer: TimerHandle | undefined;
   #registryTimer: TimerHandle | undefined;
@@ -141,13 +142,14 @@ export class Master {
     const bus = signedBus(options.bus, { mutualTls, signatures, env, onRefused });
     this.options = { ...options, bus };
     this.store = store;
+    this.#versionLog = new VersionLog(env.logger);
     this.detector = new FailureDetector(timing, env.now());
     this.image = new ObservationImage(timing.reportIntervalMs, (shardId) => store.shard(shardId));
     const dispatcher = new Dispatcher(bus, env, deploymentId);
     const { detector, image } = this;
     const config = { ...derivePlanConfig(timing), ...options.tuning };
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
-    const onCycle = (): void => this.#publishNews();
+    const onCycle = (): void => this.#afterCycle();
     const listenMs = LISTEN_INTERVALS * timing.reportIntervalMs;
     const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId, listenMs });
     const parts = { env, store, detector, image, dispatcher, bootstrapGuard };
@@ -163,7 +165,8 @@ export class Master {
         await promoteMasters(store);
         await replaceDeadMasters(spareOptions);
       },
-      raiseFeatureLevel: () => raiseFeatureLevel(store, () => this.members(), env.wallClockMs()),
+      raiseFeatureLevel: (hostsLevel: number) =>
+        raiseFeatureLevel(store, this.members(), hostsLevel, env.wallClockMs()),
     };
     const onStep = options.onStep ?? (() => {});
     this.loop = new LeaderLoop({ ...parts, ...ofMasters, config, deploymentId, cycleMs, onCycle, onStep });
@@ -180,6 +183,7 @@ export class Master {
       clock: new DeploymentClock(),
       downAfterMs: timing.downMs,
       snapshotRate: () => store.view().snapshotRate,
+      featureLevel: () => store.view().featureLevel,
       env,
       bus,
       deploymentId,
@@ -273,6 +277,11 @@ export class Master {
     this.#faultTimer?.cancel();
     this.options.env.logger.error({ error: fault.message }, "this master cannot take part");
     this.options.onFatal?.(fault);
+  }
+
+  #afterCycle(): void {
+    this.#publishNews();
+    this.#versionLog.write(this.loop.view());
   }
 
   #publishNews(): void {

@@ -50,3 +50,4 @@ export function placeNewShard(
 ): { readonly places: readonly ReplicaPlace[] } | { readonly reason: string } {
   return placeShard(new PlanContext(view, view.detector.effectiveMs, seed), spec);
 }
+export { levelLines, levelNote, levelOfHosts } from "./host-levels.js";

@@ -28,8 +28,10 @@ import {
   type ExpectedIdentity,
   type HostIdentity,
   lockDirectory,
-  openIdentity,
+  openHostFile,
   readIdentity,
+  type StoredLevels,
+  storeLevels,
   withOwner,
 } from "./hostdir/host-dir.js";
 import { MachineDirectories } from "./hostdir/machine-directories.js";
@@ -37,8 +39,10 @@ import { PEERS_FILE, PeerRegister } from "./hostdir/peer-register.js";
 import { RowFile } from "./hostdir/row-file.js";
 import { LeaderHub } from "./leader-hub.js";
 import { CLOSE_PATIENCE_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "./options.js";
+import { HostLevel } from "./peers/host-level.js";
 import { PeerContacts } from "./peers/peer-contacts.js";
 import { PeerGate } from "./peers/peer-gate.js";
+import { withPeerLevels } from "./peers/peer-rules.js";
 import { SessionExpiry } from "./session-expiry.js";
 
 export interface Parts {
@@ -55,6 +59,7 @@ export interface Parts {
   readonly leaders: LeaderHub;
   readonly events: EventHub;
   readonly contacts: PeerContacts;
+  readonly level: HostLevel;
   /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */
   readonly refuse: (refusal: DirectoryRefusal) => void;
   /** Rejects with DL_ERR_TIMEOUT if it takes longer; see cleanup-stack.ts. */
@@ -73,7 +78,8 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     const lock = await (options.factories?.lock ?? lockDirectory)(options.dataDir);
     cleanup.last("lock", () => lock.release());
     if (options.factories?.logDb === undefined) await checkLogDirectory(files, options.dataDir);
-    const identity = await openIdentity(files, options.dataDir, await expectedIdentityOf(options, files, env), env);
+    const expected = await expectedIdentityOf(options, files, env);
+    const { identity, levels } = await openHostFile(files, options.dataDir, expected, env);
     const fatal = new FatalRelay(options);
     const logDb = await openLogDb(options, { env, files, identity, fatal });
     cleanup.add("log", () => logDb.close());
@@ -92,7 +98,9 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     const leaders = new LeaderHub();
     const events = new EventHub({ timers: env.timers, logger: env.logger, listeners: options.listeners });
     cleanup.add("events", async () => events.close());
-    const transport = makeTransport(options, { env, identity, logDb, addressBook, tls });
+    const level = makeLevel(options, files, env, levels);
+    cleanup.add("feature level", () => level.close());
+    const transport = makeTransport(options, { env, identity, logDb, addressBook, tls, level });
     cleanup.add("transport", () => transport.close());
     const parts = { env, identity, logDb, snapshots, machines, addressBook, transport, leaders, events, fatal, peers };
     const engine = makeEngine(options, parts);
@@ -116,7 +124,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
       await cleanup.run(env, patienceMs);
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
-    const network = { raftAddress, transport, addressBook, contacts };
+    const network = { raftAddress, transport, addressBook, contacts, level };
     return { ...network, env, metrics, files, identity, logDb, engine, leaders, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
@@ -215,12 +223,18 @@ function openLogDb(options: NodeHostOptions, context: LogContext): Promise<LogDb
   });
 }
 
+function makeLevel({ dataDir, master }: NodeHostOptions, files: Files, env: Env, stored: StoredLevels): HostLevel {
+  const hasMasters = master !== undefined;
+  return new HostLevel({ env, hasMasters, stored, store: (levels) => storeLevels(files, dataDir, levels) });
+}
+
 interface TransportContext {
   readonly env: Env;
   readonly identity: HostIdentity;
   readonly logDb: LogDb;
   readonly addressBook: AddressBook;
   readonly tls: TransportTls | undefined;
+  readonly level: HostLevel;
 }
 
 function tlsOf({ mutualTls, raftAddress }: NodeHostOptions, env: Env): TransportTls | undefined {
@@ -231,8 +245,8 @@ function tlsOf({ mutualTls, raftAddress }: NodeHostOptions, env: Env): Transport
 }
 
 function makeTransport(options: NodeHostOptions, context: TransportContext): Transport {
-  const { env, identity, logDb, addressBook, tls } = context;
-  const make = options.factories?.transport ?? createTcpTransport;
+  const { env, identity, logDb, addressBook, tls, level } = context;
+  const make = withPeerLevels(level.peers, options.factories?.transport ?? createTcpTransport);
   return make({
     env,
     hostId: identity.hostId,
@@ -251,7 +265,7 @@ function makeTransport(options: NodeHostOptions, context: TransportContext): Tra
   });
 }
 
-interface EngineContext extends Omit<TransportContext, "tls"> {
+interface EngineContext extends Omit<TransportContext, "tls" | "level"> {
   readonly snapshots: SnapshotStore;
   readonly machines: MachineDirectories;
   readonly transport: Transport;

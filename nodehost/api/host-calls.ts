@@ -52,6 +52,7 @@ import {
 import { LogReader } from "./log-reader.js";
 import { NodeUser } from "./node-user.js";
 import { type NodeHostOptions, timeoutOf } from "./options.js";
+import type { HostLevel } from "./peers/host-level.js";
 import { noOpSession, Session } from "./session.js";
 import {
   appMachine,
@@ -663,6 +664,17 @@ export abstract class HostCalls {
   /** The state machine of the local replica, if there is one. It may be restoring a snapshot. @internal */
   machineOf(shardId: ShardId): object | undefined {
     return this.parts.engine.replica(shardId)?.rsm.machine;
+  }
+
+  /** @internal */
+  get level(): HostLevel {
+    return this.parts.level;
+  }
+
+  /** The feature level that all replicas of the shard are known to support. Cheap to call. @internal */
+  featureLevelOf(shardId: ShardId): number {
+    const replica = this.parts.engine.replica(shardId);
+    return this.parts.level.of(replica && { replicaId: replica.replicaId, membership: replica.raft.membership });
   }
 
   /** Identity of the host, its running replicas, and every replica that has data here. */

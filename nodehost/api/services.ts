@@ -166,6 +166,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
       if (pace.learn(downAfterMs)) late.agent?.schedule();
     },
     setSnapshotRate: (bytesPerSecond) => context.engine.setSnapshotRate(bytesPerSecond),
+    learnFeatureLevel: (level) => host.level.learn(level),
     learnRegistry: (view) => {
       contacts.learn(view);
       registry.take(view);

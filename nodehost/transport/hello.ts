@@ -5,8 +5,8 @@
  * Bodies, after the frame header. Later versions may only append fields:
  *   Hello   u32 magic, u8 lane, u8 zero, u16 wireVersionMin, u16 wireVersionMax, u64 deploymentId, 16 bytes hostId,
  *           16 bytes dataSetId, u32 incarnation, 8 bytes nonce, u64 recovered WAL sequence, text raftAddress;
- *           from masters since 0.2: u32 known feature level, u32 required feature level, text version,
- *           u64 wall clock at their start (optional)
+ *           from masters since 0.2 and hosts since 0.3: u32 known feature level, u32 required feature level,
+ *           text version, u64 wall clock at their start (optional)
  *   Accept  nothing
  *   Refuse  text code, text detail
  */
@@ -35,7 +35,7 @@ export interface Greeting {
   readonly hello: HelloWithBuild;
 }
 
-/** A hello with the sender's build. Masters send it, because they must know each other's feature levels. */
+/** A hello with the sender's build. Hosts before 0.3 and masters of 0.1 send none. */
 export interface HelloWithBuild extends Hello {
   readonly build?: HelloBuild | undefined;
 }

@@ -328,6 +328,8 @@ export interface ReportReply {
   readonly downAfterMs?: number;
   /** Rate at which the host sends, and receives, snapshots; 0 or absent = by its own setting. */
   readonly snapshotBytesPerSecond?: number;
+  /** Feature level in force; 0 or absent from masters before 0.3. */
+  readonly featureLevel?: number;
 }
 
 /** The registry: addresses of hosts, and placement of shards. Every host and client keeps a copy. */

@@ -269,6 +269,7 @@ test("a reply to a report survives encoding and decoding", () => {
     timeMs: uint,
     downAfterMs: uint,
     snapshotBytesPerSecond: uint,
+    featureLevel: uint,
   });
   roundTrips(reply, encodeReportReply, decodeReportReply);
 });

@@ -39,6 +39,7 @@ export function encodeReportReply(reply: ReportReply): Uint8Array {
     timeMs: reply.timeMs ?? 0,
     downAfterMs: reply.downAfterMs ?? 0,
     snapshotBytesPerSecond: reply.snapshotBytesPerSecond ?? 0,
+    featureLevel: reply.featureLevel ?? 0,
   }).finish();
 }
 
@@ -55,6 +56,7 @@ export function decodeReportReply(bytes: Uint8Array): ReportReply {
     timeMs: uint(m.timeMs, "timeMs"),
     downAfterMs: uint(m.downAfterMs, "downAfterMs"),
     snapshotBytesPerSecond: uint(m.snapshotBytesPerSecond, "snapshotBytesPerSecond"),
+    featureLevel: uint(m.featureLevel, "featureLevel"),
   };
 }
 

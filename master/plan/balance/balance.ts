@@ -6,11 +6,13 @@
  * shard at most once per `coolMs`, and moves only what improves the balance by more than the tolerance, counting open
  * moves as done.
  */
+
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Command, HostRecord, ShardRecord, ShardSpec } from "../../db/index.js";
 import { compareInTable, targetOf } from "../../db/index.js";
 import type { HostState } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
+import { isTooOld } from "../host-levels.js";
 import { diskPart, isNearlyFull, isRoomy } from "../placement/disk-room.js";
 import { compareRanks, placeReplica, spreadCost, whyNot } from "../placement/placement.js";
 import { fits } from "../placement/placement-rules.js";
@@ -68,7 +70,7 @@ function inUse(ctx: PlanContext): HostRecord[] {
   const hosts: HostRecord[] = [];
   for (const host of ctx.view.db.hosts.values()) {
     const state = ctx.host(host.hostId)?.state;
-    if (!host.admitted || state === "Isolated" || state === "Failing") continue;
+    if (!host.admitted || state === "Isolated" || state === "Failing" || isTooOld(ctx.view, host.hostId)) continue;
     if (ctx.steadyDataSet(host.hostId) !== undefined) hosts.push(host);
   }
   return hosts;

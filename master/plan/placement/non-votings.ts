@@ -3,10 +3,12 @@
  * in a group, a host to cover, or a place without a rule. Each slot takes at most one member, and as many slots as
  * possible are filled.
  */
+
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
 import type { HostRecord, ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
+import { isTooOld } from "../host-levels.js";
 import { filterText, fits, type HostFilter } from "./placement-rules.js";
 
 export interface ReaderSlot {
@@ -58,7 +60,8 @@ function slotsOf(ctx: PlanContext, shard: ShardRecord, m: Membership): ReaderSlo
 function isCoverable(ctx: PlanContext, host: HostRecord, app: string): boolean {
   const liveness = ctx.host(host.hostId)?.liveness;
   const lost = liveness === undefined || liveness === "unknown" || liveness === "down";
-  return !lost && !host.removed && !host.draining && host.admitted && host.apps.includes(app);
+  const isInUse = !lost && !host.removed && !host.draining && host.admitted && !isTooOld(ctx.view, host.hostId);
+  return isInUse && host.apps.includes(app);
 }
 
 function suits(ctx: PlanContext, slot: ReaderSlot, hostId: HostId): boolean {

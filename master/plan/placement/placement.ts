@@ -3,10 +3,12 @@
  * zones, free disk space, the number of replicas (including planned ones), and finally the seed. Every rejected host
  * has a reason, so that the status "unplaceable" can be explained.
  */
+
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import { type HostRecord, NEW_REPLICA, placesOf, type ReplicaPlace, type ShardSpec } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
+import { isTooOld } from "../host-levels.js";
 import { isLow } from "./disk-room.js";
 import type { ReaderSlot } from "./non-votings.js";
 import { filterText, fits, labelOf } from "./placement-rules.js";
@@ -99,6 +101,7 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (isTaken && !isClearing(ctx, host.hostId, request)) return "already hold a replica or its data";
   if (!host.admitted) return "not admitted";
   if (host.draining) return "draining";
+  if (isTooOld(ctx.view, host.hostId)) return "with a version below the feature level";
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
   if (state === "Isolated") return "not reached by their peers";
   if (state !== "Up") return state.toLowerCase();

@@ -63,6 +63,11 @@ export interface MasterClientHost {
    * the host.
    */
   setSnapshotRate?(bytesPerSecond: number): void;
+  /**
+   * Tells the host the feature level in force. From level 3 on, it refuses older hosts for good, and its objects use
+   * what that level allows. Resolves when the host has stored the level; never rejects.
+   */
+  learnFeatureLevel?(level: number): Promise<void>;
 }
 
 /** Creates the client of a host. For a new data directory a first one is created to ask for the deployment. */

@@ -73,6 +73,7 @@ export class NatsMasterClient implements IMasterClient {
   #leaderSubject = "";
   /** Sequence of the last message. One report of the host may need two messages. */
   #sequence = 0;
+  #levelStored: Promise<void> | undefined;
 
   constructor(options: NatsMasterClientOptions) {
     this.#options = options;
@@ -145,6 +146,8 @@ export class NatsMasterClient implements IMasterClient {
     if (reply.downAfterMs) host.learnDownAfter?.(reply.downAfterMs);
     host.setSnapshotRate?.(reply.snapshotBytesPerSecond ?? 0);
     if (reply.refusal !== undefined) host.refuseDirectory(reply.refusal.code, reply.refusal.detail);
+    // Not awaited, because a slow disk must not delay reports.
+    if (reply.featureLevel) this.#levelStored = host.learnFeatureLevel?.(reply.featureLevel);
     for (const request of reply.requests) this.#enqueue(request);
     return reply;
   }
@@ -167,6 +170,8 @@ export class NatsMasterClient implements IMasterClient {
     const requests = [...this.#queue.values()];
     this.#queue.clear();
     const { bus, host, deploymentId, env } = this.#options;
+    // A new shard then begins at the level in force.
+    if (requests.length > 0) await this.#levelStored;
     await Promise.all(
       requests.map(async (request) => {
         const result = await host.execute(request);

@@ -134,7 +134,9 @@ test("an invalid identity file is refused with the reason", async () => {
   const cases: readonly [unknown, string][] = [
     ["{", "DL_ERR_LOGDB_CORRUPT"],
     ["7", "DL_ERR_LOGDB_CORRUPT"],
-    [{ ...parts, version: 2 }, "DL_ERR_VERSION"],
+    [{ ...parts, version: 3 }, "DL_ERR_VERSION"],
+    [{ ...parts, version: 2, featureLevel: 1_000, levelInForce: 0 }, "DL_ERR_VERSION"],
+    [{ ...parts, version: 2 }, "DL_ERR_LOGDB_CORRUPT"],
     [{ ...parts, hostId: "me" }, "DL_ERR_LOGDB_CORRUPT"],
     [{ ...parts, dataSetId: 5 }, "DL_ERR_LOGDB_CORRUPT"],
     [{ ...parts, deploymentId: 0 }, "DL_ERR_LOGDB_CORRUPT"],

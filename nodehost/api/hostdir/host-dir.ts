@@ -11,6 +11,7 @@ import type { Env } from "../../../shared/env/env.js";
 import { OpError, systemCode, typedDiskError } from "../../../shared/errors.js";
 import { type Files, readWhole } from "../../../shared/files/port.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
+import { FEATURE_LEVEL, versionOfLevel } from "../../../shared/types/features.js";
 import { type DataSetId, type HostId, type Incarnation, isSafeUint, isUuid } from "../../../shared/types/ids.js";
 import { writeInPlace } from "./write-in-place.js";
 
@@ -25,8 +26,17 @@ export interface HostIdentity {
   readonly incarnation: Incarnation;
 }
 
-interface IdentityFile {
-  readonly version: 1;
+/** Feature levels in host.json; 0 if a level is below HOSTS_LEVEL_MIN. */
+export interface StoredLevels {
+  /** The directory may hold data of this level. Versions that do not support it refuse to open the directory. */
+  readonly featureLevel: number;
+  /** The highest level that masters have named. */
+  readonly levelInForce: number;
+}
+
+/** Version 2 adds the levels. It is written only with them, because releases before 0.3 refuse it. */
+interface IdentityFile extends Partial<StoredLevels> {
+  readonly version: 1 | 2;
   readonly hostId: string;
   readonly deploymentId: number;
   readonly dataSetId: string;
@@ -115,18 +125,41 @@ export async function openIdentity(
   expected: ExpectedIdentity,
   env: Env,
 ): Promise<HostIdentity> {
+  return (await openHostFile(files, dataDir, expected, env)).identity;
+}
+
+/** Like `openIdentity`, and also returns the stored feature levels. */
+export async function openHostFile(
+  files: Files,
+  dataDir: string,
+  expected: ExpectedIdentity,
+  env: Env,
+): Promise<{ readonly identity: HostIdentity; readonly levels: StoredLevels }> {
   const found = await readIdentity(files, dataDir);
   if (found !== undefined) checkExpected(found, expected, dataDir);
   const next: IdentityFile = {
     version: 1,
+    ...found,
     hostId: found?.hostId ?? expected.hostId ?? env.random.uuid(),
     deploymentId: found?.deploymentId ?? expected.deploymentId ?? 1,
     dataSetId: found?.dataSetId ?? env.random.uuid(),
     incarnation: (found?.incarnation ?? 0) + 1,
   };
-  await writeDurably(files, dataDir, IDENTITY, Buffer.from(`${JSON.stringify(next, null, 2)}\n`));
+  await writeIdentity(files, dataDir, next);
   const incarnation = { counter: next.incarnation, nonce: env.random.hex(8) };
-  return { hostId: next.hostId, deploymentId: next.deploymentId, dataSetId: next.dataSetId, incarnation };
+  const { hostId, deploymentId, dataSetId, featureLevel = 0, levelInForce = 0 } = next;
+  return { identity: { hostId, deploymentId, dataSetId, incarnation }, levels: { featureLevel, levelInForce } };
+}
+
+/** Releases before 0.3 cannot open the directory afterwards. */
+export async function storeLevels(files: Files, dataDir: string, levels: StoredLevels): Promise<void> {
+  const found = await readIdentity(files, dataDir);
+  if (found === undefined) throw new OpError("DL_ERR_DATA_LOST", `${path.join(dataDir, IDENTITY)} is gone`);
+  await writeIdentity(files, dataDir, { ...found, version: 2, ...levels });
+}
+
+function writeIdentity(files: Files, dataDir: string, identity: IdentityFile): Promise<void> {
+  return writeDurably(files, dataDir, IDENTITY, Buffer.from(`${JSON.stringify(identity, null, 2)}\n`));
 }
 
 /**
@@ -164,7 +197,9 @@ function checkIdentity(parsed: unknown, file: string): IdentityFile {
   if (typeof parsed !== "object" || parsed === null) throw bad("not an object");
   const fields = new Map<string, unknown>(Object.entries(parsed));
   const version = fields.get("version");
-  if (version !== 1) throw new OpError("DL_ERR_VERSION", `${file} has version ${String(version)}, expected 1`);
+  if (version !== 1 && version !== 2) {
+    throw new OpError("DL_ERR_VERSION", `${file} has version ${String(version)}, expected 1 or 2`);
+  }
   const hostId = fields.get("hostId");
   const dataSetId = fields.get("dataSetId");
   const deploymentId = fields.get("deploymentId");
@@ -173,7 +208,16 @@ function checkIdentity(parsed: unknown, file: string): IdentityFile {
   if (typeof dataSetId !== "string" || !isHostId(dataSetId)) throw bad("dataSetId is not a UUID");
   if (!isSafeUint(deploymentId) || deploymentId < 1) throw bad("deploymentId is not an integer ≥ 1");
   if (!isSafeUint(incarnation)) throw bad("incarnation is not a count");
-  return { version: 1, hostId, dataSetId, deploymentId, incarnation };
+  const identity = { hostId, dataSetId, deploymentId, incarnation };
+  if (version === 1) return { version, ...identity };
+  const featureLevel = fields.get("featureLevel");
+  const levelInForce = fields.get("levelInForce");
+  if (!isSafeUint(featureLevel) || !isSafeUint(levelInForce)) throw bad("featureLevel or levelInForce is not a level");
+  if (featureLevel > FEATURE_LEVEL) {
+    const todo = `install version ${versionOfLevel(featureLevel)} or later`;
+    throw new OpError("DL_ERR_VERSION", `${file} is at feature level ${featureLevel}: ${todo}`);
+  }
+  return { version, ...identity, featureLevel, levelInForce };
 }
 
 function checkExpected(found: IdentityFile, expected: ExpectedIdentity, dataDir: string): void {

@@ -1,12 +1,13 @@
 /**
  * Wraps a transport so that it excludes peers that do not support the required feature level. The level may rise while
- * a connection is open, so it is checked for every message, not only in the handshake. For programs that run masters.
+ * a connection is open, so it is checked for every message, not only in the handshake.
  */
 import { OpError } from "../../../shared/errors.js";
 import { type Build, FEATURE_LEVEL, UNTOLD_BUILD, versionOfLevel } from "../../../shared/types/features.js";
 import type { HostId, Target } from "../../../shared/types/ids.js";
 import {
   createTcpTransport,
+  type HelloBuild,
   type HelloWithBuild,
   type Transport,
   type TransportHandler,
@@ -36,24 +37,37 @@ export interface PeerBuild extends Build {
  * Creates a transport factory for `factories.transport` of a host. `make` creates the wrapped transport. Default: TCP.
  */
 export function withPeerRules(rules: PeerRules, make: TransportFactory = createTcpTransport): TransportFactory {
-  return (setup) => {
-    const hello = () => {
-      const { startedAtMs } = rules;
-      const requiredLevel = rules.requiredLevel();
-      const build = { version: VERSION, featureLevel: FEATURE_LEVEL, requiredLevel, startedAtMs };
-      return { ...setup.hello(), build };
-    };
-    return guarded(make({ ...setup, hello }), new PeerLevels(rules));
-  };
+  return (setup) => withPeerLevels(new PeerLevels(rules), make)(setup);
 }
 
-class PeerLevels {
+/** Like `withPeerRules`, for a caller that also reads the levels of the peers. */
+export function withPeerLevels(levels: PeerLevels, make: TransportFactory): TransportFactory {
+  return (setup) => guarded(make({ ...setup, hello: () => ({ ...setup.hello(), build: levels.build() }) }), levels);
+}
+
+export class PeerLevels {
   readonly #rules: PeerRules;
   /** Feature levels of peers in their last handshake, by host id and by address. */
   readonly #levels = new Map<HostId | Target, number>();
 
   constructor(rules: PeerRules) {
     this.#rules = rules;
+  }
+
+  /** What this process says about itself in a handshake. */
+  build(): HelloBuild {
+    const { startedAtMs } = this.#rules;
+    return { version: VERSION, featureLevel: FEATURE_LEVEL, requiredLevel: this.#rules.requiredLevel(), startedAtMs };
+  }
+
+  /** Level of a peer in its last handshake; undefined if there was none. */
+  of(target: HostId | Target): number | undefined {
+    return this.#levels.get(target);
+  }
+
+  /** A target may be another name than the address that the peer gives in its handshake. */
+  onConnected(target: Target, { build }: HelloWithBuild): void {
+    this.#levels.set(target, (build ?? UNTOLD_BUILD).featureLevel);
   }
 
   /** Throws DL_ERR_VERSION if the feature level of the peer is too low, and errors of `onPeer`. */
@@ -64,10 +78,15 @@ class PeerLevels {
     };
     for (const target of [hostId, raftAddress]) this.#levels.set(target, featureLevel);
     this.#rules.onPeer({ raftAddress, version, featureLevel, requiredLevel, startedAtMs });
-    if (this.mayTalkTo(hostId)) return;
+    if (!this.mayTalkTo(hostId)) throw this.refusal(raftAddress, build?.version);
+  }
+
+  /** `version` is undefined if the peer names none, like hosts before 0.3. */
+  refusal(peer: Target, version?: string): OpError {
     const required = this.#rules.requiredLevel();
-    const what = `${raftAddress} runs version ${version}, feature level ${required} is in force`;
-    throw new OpError("DL_ERR_VERSION", `${what}: install version ${versionOfLevel(required)} or later there`);
+    const runs = version === undefined ? "an older version" : `version ${version}`;
+    const what = `${peer} runs ${runs}, feature level ${required} is in force`;
+    return new OpError("DL_ERR_VERSION", `${what}: install version ${versionOfLevel(required)} or later there`);
   }
 
   /** True for unknown peers: the handshake checks them first. */
@@ -82,9 +101,14 @@ function guarded(transport: Transport, levels: PeerLevels): Transport {
     start: (handler) => transport.start(guardedHandler(handler, levels)),
     send: (target, message) => {
       if (levels.mayTalkTo(target)) transport.send(target, message);
+      // Only a new handshake shows that the peer was upgraded.
+      else transport.beat(target);
     },
     beat: (target) => transport.beat(target),
-    pulse: (target, pulse) => transport.pulse(target, pulse),
+    pulse: (target, pulse) => {
+      if (levels.mayTalkTo(target)) transport.pulse(target, pulse);
+      else transport.beat(target);
+    },
     hostAt: (target) => transport.hostAt(target),
     ...(transport.peerAt === undefined ? {} : { peerAt: (target: Target) => transport.peerAt?.(target) }),
     ...(transport.roundTripMs === undefined
@@ -92,7 +116,7 @@ function guarded(transport: Transport, levels: PeerLevels): Transport {
       : { roundTripMs: (target: Target) => transport.roundTripMs?.(target) }),
     flush: () => transport.flush(),
     sendSnapshot: async (target, header, chunks, signal) => {
-      if (!levels.mayTalkTo(target)) throw new OpError("DL_ERR_VERSION", `${target} runs a version that is too old`);
+      if (!levels.mayTalkTo(target)) throw levels.refusal(target);
       await transport.sendSnapshot(target, header, chunks, signal);
     },
     stats: () => transport.stats(),
@@ -109,9 +133,14 @@ function guardedHandler(handler: TransportHandler, levels: PeerLevels): Transpor
     onMessages: (from, messages, durableSequence) => {
       if (levels.mayTalkTo(from.hostId)) handler.onMessages(from, messages, durableSequence);
     },
-    onPulse: (from, pulse) => handler.onPulse(from, pulse),
+    onPulse: (from, pulse) => {
+      if (levels.mayTalkTo(from.hostId)) handler.onPulse(from, pulse);
+    },
     onUnreachable: (target, error) => handler.onUnreachable(target, error),
-    onConnected: (target, peer) => handler.onConnected?.(target, peer),
+    onConnected: (target, peer) => {
+      levels.onConnected(target, peer);
+      handler.onConnected?.(target, peer);
+    },
     onRefused: (peer, error, byPeer) => handler.onRefused?.(peer, error, byPeer),
     onSnapshot: (from, header, chunks) => handler.onSnapshot(from, header, chunks),
   };

@@ -39,8 +39,8 @@ export function info(hostId: string, sequence: number, change: Partial<NodeHostI
     recoveredSequence: 0,
     durableSequence: 0,
     controlLevel: 2,
-    version: "0.2.0",
-    featureLevel: 2,
+    version: "0.3.0",
+    featureLevel: 3,
     load,
     ...change,
   };

@@ -1,0 +1,88 @@
+/**
+ * What the versions of hosts mean for the feature level. From HOSTS_LEVEL_MIN on, a level also needs the hosts: a host
+ * of 0.2 skips entries of object shards that it does not know, and could then lead with a stale state.
+ *
+ * Invariants: the level does not rise above that of a host that has a member or may get one. A silent host with members
+ * counts as old, because it may return with any version. A host below the level in force gets no replicas.
+ */
+import { FEATURE_LEVEL, HOSTS_LEVEL_MIN, versionOfLevel } from "../../shared/types/features.js";
+import type { HostId } from "../../shared/types/ids.js";
+import type { PlanView } from "./types.js";
+
+export type LevelView = Pick<PlanView, "db" | "detector" | "image">;
+
+/** The levels below HOSTS_LEVEL_MIN concern only masters. */
+const ANY_HOST = HOSTS_LEVEL_MIN - 1;
+const NAMED_MAX = 5;
+
+/**
+ * The highest level that the hosts allow. It stays low until the first host is heard, so that new masters can also be
+ * given older hosts.
+ */
+export function levelOfHosts(view: LevelView): number {
+  let lowest: number | undefined;
+  for (const hostId of knownHosts(view)) {
+    const level = allowedBy(view, hostId);
+    if (level !== undefined) lowest = Math.min(lowest ?? level, level);
+  }
+  return lowest ?? ANY_HOST;
+}
+
+/** True if the host runs a version below the level in force. Its peers refuse it. */
+export function isTooOld({ db, image }: LevelView, hostId: HostId): boolean {
+  if (db.featureLevel < HOSTS_LEVEL_MIN) return false;
+  return (image.report(hostId)?.featureLevel ?? db.featureLevel) < db.featureLevel;
+}
+
+/** Says that the host is too old or holds the level back, and what to do; empty if neither is so. */
+export function levelNote(view: LevelView, hostId: HostId): string {
+  const { db, image } = view;
+  const report = image.report(hostId);
+  if (isTooOld(view, hostId) && db.hosts.get(hostId)?.removed !== true) {
+    const why = `it runs version ${report?.version}, feature level ${db.featureLevel} is in force`;
+    return `refused by other hosts: ${why}; install version ${versionOfLevel(db.featureLevel)} or later`;
+  }
+  if (!holdsLevelBack(view, hostId)) return "";
+  const isOld = report !== undefined && report.featureLevel < FEATURE_LEVEL;
+  const todo = isOld ? `install version ${versionOfLevel(FEATURE_LEVEL)} or later` : "start it, or remove it";
+  return `holds back feature level ${FEATURE_LEVEL}: ${todo}`;
+}
+
+/** One line for each different `levelNote`, with the Raft addresses of its hosts. */
+export function levelLines(view: LevelView): string[] {
+  const notes = new Map<string, string[]>();
+  for (const { hostId, raftAddress } of view.db.hosts.values()) {
+    const note = levelNote(view, hostId);
+    if (note === "") continue;
+    const addresses = notes.get(note) ?? [];
+    addresses.push(raftAddress);
+    notes.set(note, addresses);
+  }
+  return [...notes].map(([note, addresses]) => {
+    const more = addresses.length > NAMED_MAX ? ` and ${addresses.length - NAMED_MAX} more` : "";
+    return `${addresses.sort().slice(0, NAMED_MAX).join(", ")}${more}: ${note}`;
+  });
+}
+
+function holdsLevelBack(view: LevelView, hostId: HostId): boolean {
+  return view.db.featureLevel < FEATURE_LEVEL && (allowedBy(view, hostId) ?? FEATURE_LEVEL) < FEATURE_LEVEL;
+}
+
+function* knownHosts({ db, image }: LevelView): Generator<HostId> {
+  for (const { hostId } of db.hosts.values()) yield hostId;
+  for (const { hostId } of image.reports()) if (!db.hosts.has(hostId)) yield hostId;
+}
+
+/** The highest level that this host allows; undefined if it does not count. */
+function allowedBy({ db, detector, image }: LevelView, hostId: HostId): number | undefined {
+  const seen = detector.hosts.get(hostId);
+  const record = db.hosts.get(hostId);
+  const hasMembers = (db.placedCounts.get(hostId) ?? 0) > 0;
+  const isRunning = seen?.fresh === true && seen.state !== "Stopping";
+  const reported = Math.max(ANY_HOST, image.report(hostId)?.featureLevel ?? 0);
+  if (record?.removed === true) return hasMembers && isRunning ? reported : undefined;
+  if (isRunning) return reported;
+  if (hasMembers) return ANY_HOST;
+  const isGone = record === undefined || seen?.liveness === "disconnected" || seen?.liveness === "down";
+  return isGone ? undefined : reported;
+}
