@@ -8,7 +8,7 @@
  * Callers are checked at each call, open streams are checked regularly, and connections are closed when their
  * certificates need a new handshake. Clients with valid certificates reconnect automatically.
  */
-import type { IncomingMessage, ServerResponse } from "node:http";
+import type { IncomingMessage } from "node:http";
 import { createServer, type Server as HttpsServer } from "node:https";
 import { type PeerCertificate, TLSSocket } from "node:tls";
 import {
@@ -87,6 +87,15 @@ type Shown = { readonly token: string } | { readonly certificate: PeerCertificat
  */
 type Review = (changed?: Material) => void;
 
+/** An HTTP request that the guard has let in. */
+export interface Admission {
+  readonly caller: Caller;
+  end(): void;
+}
+
+/** The refusal of a caller without valid credentials, which HTTP tells apart from one whose role is too low. */
+export class UnknownCaller extends OpError {}
+
 /** Checks the callers of one server, with its certificates and tokens. */
 export class Guard {
   readonly #certificates: Certificates;
@@ -147,8 +156,12 @@ export class Guard {
     return server;
   }
 
-  /** Returns the caller, and ends the response when it loses the role. Throws DL_ERR_PERMISSION_DENIED. @internal */
-  admit({ headers: { authorization }, socket }: IncomingMessage, response: ServerResponse, role: Role): Caller {
+  /** Calls `onLost` if the caller loses the role before `end`. Throws DL_ERR_PERMISSION_DENIED. @internal */
+  admit(
+    { headers: { authorization }, socket }: IncomingMessage,
+    role: Role,
+    onLost: (error: OpError) => void,
+  ): Admission {
     const certificate = socket instanceof TLSSocket && socket.authorized ? socket.getPeerCertificate() : undefined;
     // A resumed session without a certificate counts as authorized, and has an empty one.
     const shown = shownOf(authorization, certificate?.raw === undefined ? undefined : certificate);
@@ -156,11 +169,10 @@ export class Guard {
     if (caller === undefined || !covers(caller.role, role)) throw refusalOf("this request", role, caller);
     const review: Review = (changed) => {
       const current = this.#callerOf(shown, changed);
-      if (current === undefined || !covers(current.role, role)) response.destroy();
+      if (current === undefined || !covers(current.role, role)) onLost(refusalOf("this request", role, current));
     };
     this.#streams.add(review);
-    response.once("close", () => this.#streams.delete(review));
-    return caller;
+    return { caller, end: () => void this.#streams.delete(review) };
   }
 
   close(): void {
@@ -256,5 +268,6 @@ function refusalOf(path: string, needed: Role | undefined, caller: Caller | unde
     caller === undefined
       ? "the caller shows neither a valid certificate with a role nor a known token"
       : `${caller.name} has role ${caller.role}`;
-  return new OpError("DL_ERR_PERMISSION_DENIED", `${method} needs role ${needed ?? "of nobody"}; ${who}`);
+  const Refused = caller === undefined ? UnknownCaller : OpError;
+  return new Refused("DL_ERR_PERMISSION_DENIED", `${method} needs role ${needed ?? "of nobody"}; ${who}`);
 }

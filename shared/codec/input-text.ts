@@ -9,10 +9,28 @@ const UTF_16: ReadonlyMap<string, string> = new Map([
   ["feff", "utf-16be"],
 ]);
 
+/** First bytes of what is often given in the place of text. */
+const NO_TEXT: readonly (readonly [RegExp, string])[] = [
+  [/^1f8b/, "compressed with gzip"],
+  [/^28b52ffd/, "compressed with zstd"],
+  [/^504b0304/, "a zip archive"],
+  [/^(fffe0000|0000feff|..000000|000000..)/, "UTF-32"],
+  [/^(..00..00|00..00..)/, "UTF-16 without a byte-order mark"],
+];
+
+function hexOf(bytes: Uint8Array, count: number): string {
+  return [...bytes.subarray(0, count)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
+}
+
+/** Says what the bytes are, if their beginning shows that `decoderFor` cannot read them. */
+export function encodingProblem(bytes: Uint8Array): string | undefined {
+  const first = hexOf(bytes, 4);
+  return NO_TEXT.find(([mark]) => mark.test(first))?.[1];
+}
+
 /** The decoder for a file that begins with these bytes. It throws a TypeError for bytes of another encoding. */
 export function decoderFor(bytes: Uint8Array): InstanceType<typeof TextDecoder> {
-  const mark = [...bytes.subarray(0, 2)].map((byte) => byte.toString(16).padStart(2, "0")).join("");
-  return new TextDecoder(UTF_16.get(mark) ?? "utf-8", { fatal: true });
+  return new TextDecoder(UTF_16.get(hexOf(bytes, 2)) ?? "utf-8", { fatal: true });
 }
 
 /**

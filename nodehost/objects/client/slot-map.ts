@@ -19,6 +19,7 @@ export class SlotMap {
   readonly #keyspaces = new Map<string, Slots>();
   readonly #byShard = new Map<ShardId, Slots>();
   #isCurrent = false;
+  #isComplete = false;
   #onChange: (() => void)[] = [];
   #isClosed = false;
 
@@ -27,6 +28,11 @@ export class SlotMap {
     this.#registry = registry;
     this.#wanted = wanted;
     void this.#follow();
+  }
+
+  /** False while keyspaces may be missing, because no host has had the whole registry from the masters. */
+  get isComplete(): boolean {
+    return this.#isComplete;
   }
 
   /** The shard of a slot; undefined if the registry does not know it yet. */
@@ -91,10 +97,11 @@ export class SlotMap {
   }
 
   async #follow(): Promise<void> {
-    for await (const { shards, isCurrent } of this.#registry.watch()) {
+    for await (const { shards, isCurrent, isComplete } of this.#registry.watch()) {
       for (const shard of shards) if (shard.slots !== undefined) this.#put(shard, shard.slots);
       if (!isCurrent) continue;
       this.#isCurrent = true;
+      this.#isComplete ||= isComplete;
       // A keyspace that is created later must not break a client that found only one.
       if (this.#keyspaces.size === 1) this.#wanted ??= this.#keyspaces.keys().next().value;
       this.#wake();

@@ -7,6 +7,7 @@ import { type RequestOptions, request } from "node:https";
 import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
@@ -15,6 +16,8 @@ import { connect, defineObject, encodeValue, objectApp, objectCalls, Refusal, se
 import { encodeWatchQuery } from "../watch-codec.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
+const WATCH = { headers: { accept: "text/event-stream" } };
+const LATIN_1 = { headers: { "content-type": "application/json; charset=latin1" } };
 const tokenOf = (name: string): string => name.padEnd(32, "x");
 
 const Account = defineObject("account", {
@@ -69,7 +72,7 @@ async function open(t: TestContext) {
   /** The hosts take turns, and only one of them has the object. */
   const send = async (
     path: string,
-    body?: string,
+    body?: string | Buffer,
     given: RequestOptions & { as?: string } = {},
   ): Promise<IncomingMessage> => {
     const { as = "alice" } = given;
@@ -105,6 +108,7 @@ test("objects behind certificates and tokens", async (t) => {
   const opened = await open(t);
   await t.test("commands, queries and refusals as JSON, once for each Idempotency-Key", () => calls(opened));
   await t.test("a wrong request gets its status and a remedy", () => wrongRequests(opened));
+  await t.test("headers say what a client can do next", () => headers(opened));
   await t.test("gRPC has no way around authorize", (inner) => overGrpc(inner, opened));
   await t.test("a watch is a stream of events, which ends with its token", () => events(opened));
 });
@@ -113,6 +117,7 @@ async function calls({ call, ca }: Opened): Promise<void> {
   assert.equal(await call("alice/add", "\ufeff[5]\r\n"), "200 5");
   assert.equal(await call("alice/add", "[-6]"), '409 {"refusal":"insufficient","data":{"balance":5}}');
   assert.equal(await call("alice/times?args=[2]"), '200 {"$bigint":"10"}');
+  assert.equal(await call("alice/times?_=17&args=%5B2%5D", undefined, LATIN_1), '200 {"$bigint":"10"}');
   assert.equal(await call("alice%2F%C3%BC%20..%3F/who"), '200 ["alice/ü ..?","alice"]');
   const { certFile, keyFile } = ca.issue("shop", { usage: "clientAuth", subject: "/CN=shop" });
   const certificate = { as: "", cert: readFileSync(certFile), key: readFileSync(keyFile) };
@@ -131,14 +136,29 @@ async function wrongRequests({ call }: Opened): Promise<void> {
     [/^400 .*expected the arguments in brackets/, "alice/add", "5"],
     [/^400 .*no valid JSON/, "alice/add", "[5"],
     [/^400 .*reserved name/, "alice/add", '[{"__proto__":1}]'],
-    [/^400 .*POST over HTTP/, "alice/add?args=[5]"],
+    [/^405 .*POST over HTTP/, "alice/add?args=[5]"],
+    [/^405 .*expected a query to watch/, "alice/add", undefined, WATCH],
+    [/^400 .*column 2, the number 1234567890123456789 would become/, "alice/add", "[1234567890123456789]"],
+    [/^400 .*expected the arguments in the body/, "alice/add?args=[50]", "[1]"],
+    [/^400 .*parameter ."amount." of the URL is unknown/, "alice/add?amount=50", "[1]"],
+    [/^400 .*args more than once/, "alice/times?args=[1]&args=[2]"],
+    [/^400 .*args in the URL is not percent-encoded UTF-8/, "alice/times?args=[%22%FC%22]"],
+    [/^400 .*a GET has a body/, "alice/balance", "[2]", { method: "GET", headers: { "content-length": 3 } }],
+    [/^400 .*is compressed with gzip/, "alice/add", gzipSync("[1]")],
+    [/^400 .*is UTF-16 without/, "alice/add", Buffer.from("[1]", "utf16le")],
+    [/^400 .*is not UTF-8/, "alice/pay", Buffer.from('["ü",1]', "latin1")],
+    [/^415 .*Content-Encoding is gzip/, "alice/add", gzipSync("[1]"), { headers: { "content-encoding": "gzip" } }],
+    [/^415 .*charset of the body is latin1/, "alice/pay", '["ü",1]', LATIN_1],
+    [/^413 .*at most 65536/, "alice/add", `[${"0.5,".repeat(100_000)}1]`],
+    [/^404 .*DL_ERR_INVALID_ARGUMENT.*there is no object/, "/main/acount/alice/balance"],
+    [/^404 .*has no command or query/, "alice/ad", "[1]"],
     [/^400 .*without schemas: add args/, "alice/unchecked", "[]"],
     [/^400 .*without schemas/, "alice/balance?args=[1]"],
     [/^400 .*percent-encoded/, "alice%/balance"],
     [/^403 .*refuses balance of .*alice.* to eve/, "alice/balance", undefined, { as: "eve" }],
     [/^403 .*to eve/, "alice/balance", undefined, { as: "eve", headers: { accept: "text/event-stream" } }],
     [/^403 .*reader has role read/, "reader/balance", undefined, { as: "reader" }],
-    [/^403 .*neither a valid certificate/, "shared/balance", undefined, { as: "" }],
+    [/^401 .*DL_ERR_PERMISSION_DENIED.*neither a valid certificate/, "shared/balance", undefined, { as: "" }],
     [/^403 .*foreign pages/, "alice/add", "[1]", { headers: { origin: "https://other.example" } }],
     [/^404 .*expected one of main/, "/other/account/alice/balance"],
     [/^404 .*KEYSPACE\/TYPE/, "/main//alice/status"],
@@ -149,6 +169,21 @@ async function wrongRequests({ call }: Opened): Promise<void> {
   ];
   for (const [expected, ...args] of cases) assert.match(await call(...args), expected);
   assert.equal(await call("alice/balance"), "200 5");
+}
+
+async function headers({ send }: Opened): Promise<void> {
+  const answer = async (name: string, ...args: Parameters<typeof send>) => {
+    const response = (await send(...args)).resume();
+    await once(response, "end");
+    return `${response.statusCode} ${response.headers[name]}`;
+  };
+  assert.equal(await answer("content-length", "alice/balance", undefined, { method: "HEAD" }), "200 2");
+  assert.equal(await answer("x-accel-buffering", "alice/balance", undefined, { ...WATCH, method: "HEAD" }), "200 no");
+  assert.equal(await answer("allow", "alice/add"), "405 POST");
+  assert.equal(await answer("allow", "alice/add", "", { method: "DELETE" }), "405 GET, HEAD, POST");
+  assert.equal(await answer("www-authenticate", "alice/add", "", { as: "nobody" }), '401 Bearer realm="drumline"');
+  const reused = { headers: { connection: "keep-alive" } };
+  assert.equal(await answer("keep-alive", "alice/balance", undefined, reused), "200 timeout=620");
 }
 
 async function overGrpc(t: TestContext, { hosts, ca }: Opened): Promise<void> {
@@ -186,8 +221,8 @@ async function overGrpc(t: TestContext, { hosts, ca }: Opened): Promise<void> {
 }
 
 async function events({ send, call, tokenFile }: Opened): Promise<void> {
-  const response = await send("alice/balance", undefined, { headers: { accept: "text/event-stream" } });
-  assert.equal(response.headers["content-type"], "text/event-stream");
+  const response = await send("alice/balance", undefined, WATCH);
+  assert.equal(response.headers["content-type"], "text/event-stream; charset=utf-8");
   const lines: string[] = [];
   createInterface(response)
     .on("error", () => {})
@@ -198,4 +233,5 @@ async function events({ send, call, tokenFile }: Opened): Promise<void> {
   assert.match(lines.join("\n"), /^id: \d+\ndata: 5\n\n/);
   writeFileSync(tokenFile, `data eve ${tokenOf("eve")}\n`);
   await eventually("the stream ends", () => response.destroyed);
+  assert.match(lines.join("\n"), /\nevent: failure\ndata: \{"error":"DL_ERR_PERMISSION_DENIED"/);
 }

@@ -6,14 +6,13 @@
  * is an operation on a whole shard.
  */
 import { createHash } from "node:crypto";
-import { once } from "node:events";
-import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
-import { Guard, type HttpServer, isOwnName, listen } from "../../../shared/access/index.js";
+import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
+import { type Admission, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
-import { errorText, isOpError } from "../../../shared/errors.js";
+import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { NodeHost } from "../../index.js";
+import type { NodeHost, ShardId } from "../../index.js";
 import { CallIds } from "../client/call-ids.js";
 import { HostPeers } from "../client/host-peers.js";
 import { invalid, isRefusal } from "../define.js";
@@ -22,85 +21,97 @@ import { envOf } from "../host.js";
 import { valueToJson } from "../json.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../watch-codec.js";
-import { failureOf, HttpError, readCall } from "./request.js";
+import { sendAnswer, sendFailure, sendKeepalive } from "./event-stream.js";
+import { type Failure, failureOf, HttpError } from "./failure.js";
+import { answerPreflight, OriginPolicy } from "./origin-policy.js";
+import { type HttpCall, readCall, targetOf } from "./request.js";
+import { WaitingConnections } from "./waiting-connections.js";
 
-/** Address and time limit of the HTTP server that `serveObjects` starts. */
+/** Address, time limit and allowed pages of the HTTP server that `serveObjects` starts. */
 export interface ServeObjectsOptions {
   /** `host:port` to listen on; port 0 = any free port. */
   readonly address: string;
   /** Time limit of a call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
+  /** Further names that requests may have as `Host`, such as the public name of a proxy. */
+  readonly hosts?: readonly string[] | undefined;
+  /** Origins whose pages may call, such as `https://shop.example`. Their names count as `hosts`, too. */
+  readonly origins?: readonly string[] | undefined;
 }
 
 /** Interval of keepalives on an event stream, because proxies close idle connections. */
 const KEEPALIVE_MS = 15_000;
-/** Maximum number of concurrent calls, including those still being read. Bounds the memory of their bodies. */
+/**
+ * Idle connections stay open longer than a proxy keeps them, which is up to ten minutes. Otherwise the proxy may send a
+ * request just as its connection closes, and answer it with 502.
+ */
+const IDLE_MS = 620_000;
+/** A request that has not arrived completely in this time gets 408. */
+const REQUEST_MS = 60_000;
+/** Maximum number of calls in progress. Bounds the memory of their arguments. */
 const CALLS_MAX = 1_024;
-const HEADERS = { "cache-control": "no-store", "x-content-type-options": "nosniff" };
+const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
+const HEADERS = {
+  "content-type": "application/json",
+  "cache-control": "no-store",
+  "x-content-type-options": "nosniff",
+};
 
 /**
  * Serves the objects of the host's deployment over HTTP, or over HTTPS with the host's certificate and roles. Close it
- * before the host. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS.
+ * before the host. Rejects with DL_ERR_ADDRESS_IN_USE, DL_ERR_INVALID_ADDRESS or DL_ERR_INVALID_CONFIG.
  */
 export async function serveObjects(host: NodeHost, options: ServeObjectsOptions): Promise<HttpServer> {
-  const { mutualTls, tokenFile } = host.options;
-  const guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env: envOf(host) });
-  const gateway = new Gateway(host, guard, options);
-  const server = guard?.httpsServer() ?? createServer();
-  server.on("request", (request, response) => void gateway.answer(request, response));
-  server.once("close", () => gateway.close());
+  const gateway = new Gateway(host, options);
   try {
-    return await listen(server, options.address);
+    return await listen(gateway.createServer(), options.address);
   } catch (error) {
     gateway.close();
     throw error;
   }
 }
 
+/** One request with its answer. */
+interface Exchange {
+  readonly request: IncomingMessage;
+  readonly response: ServerResponse;
+  /** Only for a watch. Aborts when the reader leaves, or with the error when it loses its role. */
+  readonly watch: AbortController | undefined;
+}
+
 class Gateway {
   readonly #host: NodeHost;
   readonly #env: Env;
+  readonly #policy: OriginPolicy;
   readonly #guard: Guard | undefined;
-  readonly #names: readonly string[];
   readonly #timeoutMs: number;
   readonly #peers: HostPeers;
   readonly #ids: CallIds;
+  readonly #waiting: WaitingConnections;
   #calls = 0;
 
-  constructor(host: NodeHost, guard: Guard | undefined, { address, timeoutMs = 10_000 }: ServeObjectsOptions) {
+  constructor(host: NodeHost, options: ServeObjectsOptions) {
+    const { mutualTls, tokenFile } = host.options;
     this.#host = host;
     this.#env = envOf(host);
-    this.#guard = guard;
-    this.#names = [address, host.apiAddress];
-    this.#timeoutMs = timeoutMs;
+    this.#policy = new OriginPolicy(options, [options.address, host.apiAddress]);
+    this.#guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env: this.#env });
+    this.#timeoutMs = options.timeoutMs ?? 10_000;
     this.#peers = new HostPeers(host);
     this.#ids = new CallIds(() => host.time());
+    this.#waiting = new WaitingConnections(this.#env, WAITING_MAX);
   }
 
-  async answer(request: IncomingMessage, response: ServerResponse): Promise<void> {
-    const isWatch = request.method === "GET" && request.headers.accept?.includes("text/event-stream") === true;
-    if (!isWatch) this.#calls += 1;
-    try {
-      if (this.#calls > CALLS_MAX) throw new HttpError(429, `${CALLS_MAX} requests are open`, "DL_ERR_SYSTEM_BUSY");
-      this.#checkOrigin(request);
-      const caller = this.#guard?.admit(request, response, "data").name;
-      const { keyspace, ...message } = await readCall(request);
-      const shardId = await (await this.#peers.connection()).slots.within(keyspace, slotOf(message.key));
-      const call = { ...message, shardId, caller, needsSchema: true };
-      if (isWatch) await this.#watch(call, request, response);
-      else send(response, 200, valueToJson(returnedBy(await this.#call(call, request)) ?? null));
-    } catch (error) {
-      if (response.destroyed) return;
-      if (!isOpError(error) && !isRefusal(error))
-        this.#env.logger.error({ error: errorText(error) }, "an HTTP call failed");
-      const { status, json } = failureOf(error);
-      // The rest of a body is discarded, because many clients read no answer before they have sent it.
-      request.resume();
-      if (response.headersSent) response.end(`event: failure\ndata: ${json}\n\n`);
-      else send(response, status, json);
-    } finally {
-      if (!isWatch) this.#calls -= 1;
-    }
+  createServer(): Server {
+    const server: Server = this.#guard?.httpsServer() ?? createServer();
+    server.keepAliveTimeout = IDLE_MS;
+    server.requestTimeout = REQUEST_MS;
+    server.on(this.#guard === undefined ? "connection" : "secureConnection", (socket) => this.#waiting.add(socket));
+    server.on("request", (request, response) => {
+      const isWatch = request.method !== "POST" && /text\/event-stream/i.test(request.headers.accept ?? "");
+      void this.#answer({ request, response, watch: isWatch ? new AbortController() : undefined });
+    });
+    return server.once("close", () => this.close());
   }
 
   close(): void {
@@ -108,20 +119,73 @@ class Gateway {
     this.#guard?.close();
   }
 
-  #checkOrigin({ headers: { origin, host = "" } }: IncomingMessage): void {
-    if (origin !== undefined && origin.replace(/^https?:\/\//, "") !== host) {
-      throw new HttpError(403, `Origin is ${origin}, expected none or that of ${host}: foreign pages may not call`);
+  async #answer(exchange: Exchange): Promise<void> {
+    const { request, response, watch } = exchange;
+    const { socket } = request;
+    let admission: Admission | undefined;
+    let call: HttpCall | undefined;
+    try {
+      const target = targetOf(request);
+      this.#policy.check(request, target.host, response);
+      if (answerPreflight(request, response)) return;
+      admission = this.#guard?.admit(request, "data", (error) => {
+        if (watch !== undefined && call !== undefined) watch.abort(error);
+        else socket.destroy();
+      });
+      try {
+        call = await readCall(request, target, (bytes) => this.#waiting.hold(socket, bytes));
+      } finally {
+        this.#waiting.hold(socket, 0);
+      }
+      await this.#serve(call, admission?.caller.name, exchange);
+    } catch (error) {
+      if (socket.destroyed) return;
+      if (!isOpError(error) && !isRefusal(error))
+        this.#env.logger.error({ error: errorText(error) }, "an HTTP call failed");
+      // The rest of a body is discarded, because many clients read no answer before they have sent it.
+      request.resume();
+      const failure = failureOf(error, call);
+      if (response.headersSent || (watch !== undefined && failure.isPassing)) sendFailure(response, failure.json);
+      else send(response, failure);
+    } finally {
+      admission?.end();
     }
-    // With TLS the browser has checked the host name against the certificate, which prevents DNS rebinding.
-    if (this.#guard !== undefined || isOwnName(host, this.#names)) return;
-    throw new HttpError(421, `Host is ${host}, expected an address, a name without dots, or the name of this host`);
+  }
+
+  async #serve({ keyspace, ...message }: HttpCall, caller: string | undefined, exchange: Exchange): Promise<void> {
+    const { request, response, watch } = exchange;
+    const { socket } = request;
+    const counted = watch === undefined ? 1 : 0;
+    if (this.#calls + counted > CALLS_MAX) throw new OpError("DL_ERR_SYSTEM_BUSY", `${CALLS_MAX} requests are open`);
+    this.#calls += counted;
+    this.#waiting.beginCall(socket);
+    try {
+      const call = { ...message, shardId: await this.#shardOf(keyspace, message.key), caller, needsSchema: true };
+      if (watch !== undefined) await this.#watch(call, { request, response, watch });
+      else send(response, { status: 200, json: valueToJson(returnedBy(await this.#call(call, request)) ?? null) });
+    } finally {
+      this.#calls -= counted;
+      this.#waiting.endCall(socket);
+    }
+  }
+
+  async #shardOf(keyspace: string, key: string): Promise<ShardId> {
+    const { slots } = await this.#peers.connection();
+    try {
+      return await slots.within(keyspace, slotOf(key));
+    } catch (error) {
+      const isUnknown = isOpError(error) && error.code === "DL_ERR_KEYSPACE_NOT_FOUND";
+      if (!isUnknown || slots.isComplete || this.#host.options.master === undefined) throw error;
+      const what = `${JSON.stringify(keyspace)}, as far as this host knows: no master has answered it since its start`;
+      throw new HttpError(503, what, { code: error.code });
+    }
   }
 
   /** A GET has no call id, so it cannot run a command. */
   async #call(call: ObjectCall, { method, headers }: IncomingMessage): Promise<ObjectAnswer> {
     const limit = { timeoutMs: this.#timeoutMs };
     const key = headers["idempotency-key"];
-    if (method === "GET") return await this.#peers.call(call, limit);
+    if (method !== "POST") return await this.#peers.call(call, limit);
     if (key !== undefined) return await this.#peers.call({ ...call, id: this.#idOf(call, String(key)) }, limit);
     const id = this.#ids.begin(this.#timeoutMs);
     try {
@@ -146,30 +210,39 @@ class Gateway {
     return { client, number: 1, latestMs, confirmed: 0 };
   }
 
-  async #watch(call: ObjectCall, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  async #watch(call: ObjectCall, { request, response, watch }: Exchange & { watch: AbortController }): Promise<void> {
     const { shards } = await this.#peers.connection();
-    if (request.socket.destroyed) return;
-    const left = new AbortController();
-    const { signal } = left;
-    response.once("close", () => left.abort());
-    const keepalive = this.#env.timers.every(KEEPALIVE_MS, () => {
-      if (response.headersSent && !response.writableNeedDrain) response.write(":\n\n");
-    });
+    const { socket } = request;
+    if (socket.destroyed) return;
+    const { signal } = watch;
+    const leave = (): void => watch.abort();
+    // A response that waits behind another one on its connection gets no event when that closes.
+    socket.once("close", leave);
+    const keepalive = this.#env.timers.every(KEEPALIVE_MS, () => sendKeepalive(response));
     try {
       // The first value is a linearizable read, so a reader that connects again needs no Last-Event-ID.
       const values = shards.watch(call.shardId, encodeWatchQuery(call), { signal, timeoutMs: this.#timeoutMs });
       for await (const { value, index } of values) {
+        if (signal.aborted) break;
         const json = valueToJson(returnedBy(decodeWatchAnswer(value, index)) ?? null);
-        if (!response.headersSent) response.writeHead(200, { ...HEADERS, "content-type": "text/event-stream" });
-        if (!response.write(`id: ${index}\ndata: ${json}\n\n`)) await once(response, "drain", { signal });
+        await sendAnswer(response, { index, json }, signal);
+        if (request.method === "HEAD") break;
       }
+    } catch (error) {
+      if (!signal.aborted) throw error;
     } finally {
       keepalive.cancel();
+      socket.off("close", leave);
     }
+    signal.throwIfAborted();
+    response.end();
   }
 }
 
-function send(response: ServerResponse, status: number, json: string): void {
-  if (status === 405) response.setHeader("allow", "GET, POST");
-  response.writeHead(status, { ...HEADERS, "content-type": "application/json" }).end(`${json}\n`);
+function send(
+  response: ServerResponse,
+  { status, headers, json }: Pick<Failure, "status" | "json"> & Partial<Failure>,
+): void {
+  const body = `${json}\n`;
+  response.writeHead(status, { ...HEADERS, ...headers, "content-length": Buffer.byteLength(body) }).end(body);
 }

@@ -1,45 +1,78 @@
-/** Reads an HTTP request as the call of an object, and turns errors into statuses. */
+/**
+ * Reads an HTTP request as the call of an object.
+ *
+ * Invariant: a request that cannot be taken as it is written is refused. No part that may be meant as an argument is
+ * ignored or altered, because the call would run with defaults or with other values.
+ */
 import type { IncomingMessage } from "node:http";
-import { decodeText } from "../../../shared/codec/input-text.js";
-import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
+import { decodeText, encodingProblem } from "../../../shared/codec/input-text.js";
+import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { checkKey, invalid, Refusal } from "../define.js";
-import { valueFromJson, valueToJson } from "../json.js";
+import { checkKey, invalid } from "../define.js";
+import { valueFromJson } from "../json.js";
 import type { Message } from "../tasks.js";
 import { encodeValue } from "../value.js";
+import { HttpError } from "./failure.js";
 
 /** JSON needs up to six characters for a byte of the arguments. */
 const BODY_BYTES_MAX = 8 * LIMITS.objectCallBytesMax;
+export const METHODS = "GET, HEAD, POST";
 
 export interface HttpCall extends Message {
   readonly keyspace: string;
 }
 
-/** A wrong request for which HTTP has a status of its own. */
-export class HttpError extends OpError {
-  readonly status: number;
-
-  constructor(status: number, detail: string, code: ErrorCode = "DL_ERR_INVALID_ARGUMENT") {
-    super(code, detail);
-    this.status = status;
-  }
+export interface Target {
+  /** The name that the client asked for, with its port. */
+  readonly host: string;
+  readonly path: string;
+  readonly search: string;
 }
 
-export async function readCall(request: IncomingMessage): Promise<HttpCall> {
-  const { method, url = "" } = request;
-  if (method !== "GET" && method !== "POST") throw new HttpError(405, `method is ${method}, expected GET or POST`);
-  // Split by hand, because `URL` would treat the object keys "." and ".." as relative path segments.
-  const [path = "", search = ""] = url.split(/\?(.*)/s);
+/** Splits by hand, because `URL` would treat the object keys "." and ".." as relative path segments. */
+export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "headers">): Target {
+  // Node gives each byte as a character, and some clients send UTF-8 without percent-encoding.
+  const ascii = url.replace(/[\u0080-\u00ff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`);
+  // Proxies send a whole URL, whose host takes the place of the header (RFC 9112, 3.2.2).
+  const [, host = headers.host ?? "", path = "", search = ""] =
+    /^(?:https?:\/\/([^/?]*))?([^?]*)\??(.*)/is.exec(ascii) ?? [];
+  return { host, path, search };
+}
+
+/** `onBytes` learns how many bytes of the body are held so far. */
+export async function readCall(
+  request: IncomingMessage,
+  { path, search }: Target,
+  onBytes: (bytes: number) => void,
+): Promise<HttpCall> {
+  const { method = "" } = request;
+  if (method !== "GET" && method !== "HEAD" && method !== "POST") {
+    throw new HttpError(405, `method is ${method}, expected GET or POST`, { headers: { allow: METHODS } });
+  }
   const [, keyspace = "", type = "", key = "", name = "", ...more] = path.split("/").map(unescaped);
   if (type === "" || name === "" || more.length > 0) {
     throw new HttpError(404, `path is ${path}, expected /KEYSPACE/TYPE/KEY/METHOD, with %2F for a / in the key`);
   }
   checkKey(key);
-  const [what, text] =
-    method === "POST" ? ["the body", await bodyOf(request)] : ["args", new URLSearchParams(search).get("args") ?? ""];
-  const args = text.trim() === "" ? [] : valueFromJson(text, what);
-  if (!Array.isArray(args)) throw invalid(`${what} is no list, expected the arguments in brackets: [100]`);
-  return { keyspace, type, key, name, args: encodeValue(args, `the arguments of ${type}.${name}`) };
+  const inUrl = argsOf(search);
+  if (method === "POST") {
+    checkType(request);
+    if (!isNothing(inUrl)) throw invalid("a POST has ?args in its URL, expected the arguments in the body");
+  }
+  const body = await bodyOf(request, onBytes);
+  if (method !== "POST" && !isNothing(body)) throw invalid(`a ${method} has a body, expected the arguments in ?args=`);
+  const [what, text] = method === "POST" ? ["the body", body] : ["args", inUrl];
+  const list = text.trim() === "" ? [] : valueFromJson(text, what);
+  if (!Array.isArray(list)) throw invalid(`${what} is no list, expected the arguments in brackets: [100]`);
+  const args = encodeValue(list, `the arguments of ${type}.${name}`);
+  if (args.length <= LIMITS.objectCallBytesMax) return { keyspace, type, key, name, args };
+  const size = `${args.length} bytes of arguments of ${type}.${name}, at most ${LIMITS.objectCallBytesMax}`;
+  throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", size);
+}
+
+/** True for what libraries send when they have nothing to send. */
+function isNothing(text: string): boolean {
+  return ["", "[]", "{}", "null"].includes(text.trim());
 }
 
 function unescaped(segment: string): string {
@@ -50,11 +83,39 @@ function unescaped(segment: string): string {
   }
 }
 
+/** The text of the parameter `args`. Names that begin with _ are free for cache busters and proxies. */
+function argsOf(search: string): string {
+  if (search === "") return "";
+  const parameters = new URLSearchParams(search);
+  const unknown = [...parameters.keys()].find((name) => name !== "args" && !name.startsWith("_"));
+  if (unknown !== undefined) {
+    const expected = "expected args=[…], with %26 for a & in it; only names that begin with _ are ignored";
+    throw invalid(`the parameter ${JSON.stringify(unknown)} of the URL is unknown, ${expected}`);
+  }
+  const [args = "", ...more] = parameters.getAll("args");
+  if (more.length > 0) throw invalid("the URL has args more than once, expected one list: args=[1,2]");
+  // URLSearchParams puts U+FFFD in the place of bytes that are not UTF-8.
+  if (args.split("\ufffd").length > search.split(/%ef%bf%bd/i).length) {
+    throw invalid("args in the URL is not percent-encoded UTF-8; write a % as %25");
+  }
+  return args;
+}
+
 /** Accepts only JSON, against CSRF: browsers post forms and plain text cross-origin without a CORS preflight. */
-async function bodyOf(request: IncomingMessage): Promise<string> {
-  const type = request.headers["content-type"] ?? "missing";
-  if (!/^application\/json\s*(;|$)/i.test(type))
+function checkType({ headers }: IncomingMessage): void {
+  const { "content-type": type = "missing", "content-encoding": packing = "" } = headers;
+  if (!/^application\/json\s*(;|$)/i.test(type)) {
     throw new HttpError(415, `Content-Type is ${type}, expected application/json`);
+  }
+  if (/\b(gzip|deflate|br|zstd|compress)\b/i.test(packing)) {
+    const more = { headers: { "accept-encoding": "identity" } };
+    throw new HttpError(415, `Content-Encoding is ${packing}, expected a body that is not compressed`, more);
+  }
+}
+
+async function bodyOf(request: IncomingMessage, onBytes: (bytes: number) => void): Promise<string> {
+  const { headers } = request;
+  if (headers["content-length"] === undefined && headers["transfer-encoding"] === undefined) return "";
   const chunks: Buffer[] = [];
   let bytes = 0;
   for await (const chunk of request.iterator({ destroyOnReturn: false })) {
@@ -62,31 +123,22 @@ async function bodyOf(request: IncomingMessage): Promise<string> {
     if (bytes > BODY_BYTES_MAX)
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the body has over ${BODY_BYTES_MAX} bytes`);
     chunks.push(chunk);
+    onBytes(bytes);
   }
+  return textOf(Buffer.concat(chunks), headers["content-type"] ?? "");
+}
+
+function textOf(body: Buffer, type: string): string {
+  const problem = encodingProblem(body);
+  if (problem !== undefined) throw invalid(`the body is ${problem}: send it as plain UTF-8`);
+  let text: string;
   try {
-    return decodeText(Buffer.concat(chunks), "the body");
+    text = decodeText(body, "the body");
   } catch {
     throw invalid("the body is not UTF-8");
   }
-}
-
-const STATUS: Partial<Record<ErrorCode, number>> = {
-  DL_ERR_INVALID_ARGUMENT: 400,
-  DL_ERR_PERMISSION_DENIED: 403,
-  DL_ERR_NOT_AUTHORIZED: 403,
-  DL_ERR_KEYSPACE_NOT_FOUND: 404,
-  DL_ERR_PAYLOAD_TOO_BIG: 413,
-  DL_ERR_SYSTEM_BUSY: 429,
-};
-
-/** Status and JSON for a refusal or an error. */
-export function failureOf(thrown: unknown): { readonly status: number; readonly json: string } {
-  if (thrown instanceof Refusal) return { status: 409, json: valueToJson({ refusal: thrown.code, data: thrown.data }) };
-  const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", undefined, { outcome: "unknown" });
-  const { code, message, outcome, retryable } = error;
-  const usual = outcome === "unknown" ? 504 : (STATUS[code] ?? (retryable ? 503 : 500));
-  return {
-    status: error instanceof HttpError ? error.status : usual,
-    json: JSON.stringify({ error: code, message, outcome }),
-  };
+  // Other character sets agree with UTF-8 only on ASCII.
+  const charset = /;\s*charset="?([^";\s]+)/i.exec(type)?.[1] ?? "utf-8";
+  if (/^utf/i.test(charset) || !/\P{ASCII}/u.test(text)) return text;
+  throw new HttpError(415, `the charset of the body is ${charset}, expected utf-8`);
 }

@@ -1,0 +1,72 @@
+/** Turns refusals and errors into the status, headers and body of an HTTP answer. */
+import type { OutgoingHttpHeaders } from "node:http";
+import { UnknownCaller } from "../../../shared/access/index.js";
+import { escapeJson } from "../../../shared/codec/json-text.js";
+import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
+import { invalid, isRefusal } from "../define.js";
+import { valueToJson } from "../json.js";
+import type { Message } from "../tasks.js";
+
+/** Time after which a client should repeat a request that failed for a passing reason. */
+export const RETRY_SECONDS = 1;
+
+/** An error for which HTTP has a status of its own. */
+export class HttpError extends OpError {
+  readonly status: number;
+  readonly headers: OutgoingHttpHeaders;
+
+  constructor(status: number, detail: string, more: { code?: ErrorCode; headers?: OutgoingHttpHeaders } = {}) {
+    super(more.code ?? "DL_ERR_INVALID_ARGUMENT", detail);
+    this.status = status;
+    this.headers = more.headers ?? {};
+  }
+}
+
+export interface Failure {
+  readonly status: number;
+  readonly headers: OutgoingHttpHeaders;
+  readonly json: string;
+  /** The deployment is the reason, not the request or the application, so the same request may succeed later. */
+  readonly isPassing: boolean;
+}
+
+const STATUS: Partial<Record<ErrorCode, number>> = {
+  DL_ERR_INVALID_ARGUMENT: 400,
+  DL_ERR_PERMISSION_DENIED: 403,
+  DL_ERR_NOT_AUTHORIZED: 403,
+  DL_ERR_KEYSPACE_NOT_FOUND: 404,
+  DL_ERR_PAYLOAD_TOO_BIG: 413,
+  DL_ERR_SYSTEM_BUSY: 429,
+};
+
+/** `call` is undefined if the request could not be read. */
+export function failureOf(thrown: unknown, call: Message | undefined): Failure {
+  if (isRefusal(thrown)) {
+    const json = valueToJson({ refusal: thrown.code, data: thrown.data });
+    return { status: 409, headers: {}, json, isPassing: false };
+  }
+  const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", undefined, { outcome: "unknown" });
+  const { code, message, outcome } = error;
+  const { status, headers = {} } = statusOf(error, call);
+  return {
+    status,
+    headers: status === 429 || status === 503 ? { ...headers, "retry-after": `${RETRY_SECONDS}` } : headers,
+    json: escapeJson(JSON.stringify({ error: code, message, outcome })),
+    isPassing: status === 429 || (status >= 500 && code !== "DL_ERR_COMMAND_FAILED"),
+  };
+}
+
+function statusOf(error: OpError, call: Message | undefined): { status: number; headers?: OutgoingHttpHeaders } {
+  if (error instanceof HttpError) return error;
+  if (error instanceof UnknownCaller)
+    return { status: 401, headers: { "www-authenticate": 'Bearer realm="drumline"' } };
+  if (error.outcome === "unknown") return { status: 504 };
+  if (call !== undefined) {
+    // Hosts report these with the same code as wrong arguments, so only the text tells them apart.
+    const says = (beginning: string): boolean => error.message.startsWith(invalid(beginning).message);
+    const { type, name } = call;
+    if (says(`there is no object "`) || says(`"${type}" has no command or query`)) return { status: 404 };
+    if (says(`${type}.${name} is a command`)) return { status: 405, headers: { allow: "POST" } };
+  }
+  return { status: STATUS[error.code] ?? (error.retryable ? 503 : 500) };
+}

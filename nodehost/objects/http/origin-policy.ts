@@ -1,0 +1,64 @@
+/**
+ * Decides which web pages may call objects, and under which names. A browser sends requests for every page that its
+ * user opens, so without these checks a foreign page could call hosts in the user's network.
+ */
+import type { IncomingMessage, ServerResponse } from "node:http";
+import { isOwnName } from "../../../shared/access/index.js";
+import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../../../shared/codec/origins.js";
+import { OpError } from "../../../shared/errors.js";
+import { HttpError } from "./failure.js";
+import { METHODS } from "./request.js";
+
+/** Time for which a browser keeps the answer to a preflight. */
+const PREFLIGHT_SECONDS = 600;
+
+interface Allowed {
+  readonly hosts?: readonly string[] | undefined;
+  readonly origins?: readonly string[] | undefined;
+}
+
+export class OriginPolicy {
+  readonly #origins: readonly string[];
+  readonly #names: readonly string[];
+
+  /** `own` are the addresses of this host. Throws DL_ERR_INVALID_CONFIG. */
+  constructor({ hosts = [], origins = [] }: Allowed, own: readonly string[]) {
+    this.#origins = origins.map((origin) => parseOrigin(origin) ?? refuse("origins", origin, ORIGIN_FORM));
+    const names = hosts.map((host) => parseHostName(host) ?? refuse("hosts", host, HOST_NAME_FORM));
+    this.#names = [...own, ...names, ...this.#origins.map((origin) => new URL(origin).hostname)];
+  }
+
+  /** Throws unless the request may be served. A listed origin gets the headers with which its page can read answers. */
+  check(request: IncomingMessage, host: string, response: ServerResponse): void {
+    const { origin } = request.headers;
+    if (origin !== undefined && this.#origins.includes(origin)) {
+      response.setHeader("access-control-allow-origin", origin);
+      response.setHeader("access-control-expose-headers", "retry-after");
+      response.setHeader("vary", "origin");
+    } else if (origin !== undefined && origin.replace(/^https?:\/\//, "") !== host) {
+      const expected = `expected none, that of ${host}, or one in the setting objectsOrigins`;
+      throw new HttpError(403, `Origin is ${origin}, ${expected}: foreign pages may not call`);
+    }
+    // With TLS the browser has checked the host name against the certificate, which prevents DNS rebinding.
+    if ("encrypted" in request.socket || isOwnName(host, this.#names)) return;
+    const expected = "an address, a name without dots, the name of this host, or one in the setting objectsHosts";
+    throw new HttpError(421, `Host is ${host}, expected ${expected}`);
+  }
+}
+
+/** Returns false if the request is no CORS preflight. Browsers send those without credentials. */
+export function answerPreflight({ method, headers }: IncomingMessage, response: ServerResponse): boolean {
+  if (method !== "OPTIONS" || !response.hasHeader("access-control-allow-origin")) return false;
+  response.writeHead(204, {
+    "access-control-allow-methods": METHODS,
+    // The origin is trusted, and its libraries add headers of their own, for example for tracing.
+    "access-control-allow-headers": headers["access-control-request-headers"]?.replace(/[^\w, -]/g, "") ?? "",
+    "access-control-max-age": `${PREFLIGHT_SECONDS}`,
+  });
+  response.end();
+  return true;
+}
+
+function refuse(option: string, value: string, form: string): never {
+  throw new OpError("DL_ERR_INVALID_CONFIG", `${option} has ${JSON.stringify(value)}, expected ${form}`);
+}

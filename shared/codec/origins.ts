@@ -1,0 +1,17 @@
+/** Origins of web pages and names of hosts, as browsers send them. Functions return undefined for invalid text. */
+
+export const ORIGIN_FORM = "an origin without path or wildcard, such as https://shop.example";
+export const HOST_NAME_FORM = "a host name without scheme or wildcard, such as objects.shop.example";
+
+/** Returns the origin in lower case and without its default port. Applications have schemes of their own. */
+export function parseOrigin(text: string): string | undefined {
+  if (!/^[a-z][a-z\d+.-]*:\/\/[^\s/\\?#@*,]+\/?$/i.test(text) || !URL.canParse(text)) return undefined;
+  const { protocol, host } = new URL(text);
+  return `${protocol}//${host.toLowerCase()}`;
+}
+
+/** Returns the name in lower case and in ASCII. A port is dropped, because it says nothing about who owns the name. */
+export function parseHostName(text: string): string | undefined {
+  const origin = parseOrigin(`http://${text}`);
+  return origin === undefined ? undefined : new URL(origin).hostname;
+}
