@@ -152,3 +152,22 @@ test("after a refusal the queue is short, in proportion to the timeout, until th
   assert.equal(ask(559, 1_000, 3), 3);
   assert.equal(ask(560, 1_000, 100), 100);
 });
+
+test("behind a long queue a call is refused only if it cannot be answered in time", () => {
+  const { queue, sent, refused } = open(1_024, 1e6);
+  const ask = (askedMs: number, count: number): void => {
+    for (let i = 0; i < count; i++) {
+      queue.add({ shardId: 1, bytes: 1, weight: 1, askedMs, timeoutMs: 40_000, isSettled: false, name: "" });
+    }
+  };
+  ask(0, 1_200);
+  // The host answers 50 calls a second.
+  for (let nowMs = 20; nowMs <= 11_000; nowMs += 20) {
+    queue.answered(sent.shift() as Call);
+    queue.advance(nowMs);
+  }
+  ask(11_000, 1_300);
+  assert.equal(refused.length, 0, "the last one is answered after 39 s");
+  ask(11_000, 3_000);
+  assert.ok(refused.length > 1_000, `${refused.length} are refused`);
+});

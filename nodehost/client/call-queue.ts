@@ -1,6 +1,6 @@
 /**
  * Decides when the calls of a call stream are sent. Calls beyond the window that the host grants wait here, where they
- * cost the host nothing. Shards take turns. Under overload calls are refused by the time that they wait, compared with
+ * cost the host nothing. Shards take turns. Under overload calls are refused if they would wait for longer than
  * their timeout, so that the host only gets calls that it can answer in time.
  *
  * Invariant: one shard holds at most half of the window, but always one call. Calls to a shard without a quorum stay
@@ -9,7 +9,7 @@
  */
 import type { ShardId } from "../../shared/types/ids.js";
 
-/** A new call is refused if the first waiting call of its shard has waited for this share of the new call's timeout. */
+/** A new call is accepted until the first waiting call of its shard has waited for this share of the new timeout. */
 const WAIT_SHARE = 0.25;
 /** A queued call is refused unless this much of its timeout is left for the host, or half of it if that is less. */
 const HOST_MS = 250;
@@ -31,6 +31,8 @@ export interface QueuedCall {
   readonly bytes: number;
   /** Slots of the window that the call occupies: one for each command of a batch, up to the limit of its shard. */
   weight: number;
+  /** Set by the queue: the weight of the shard's open and waiting calls when this one began to wait. */
+  ahead?: number;
   /** The caller already has its result, so the call is not sent any more. */
   readonly isSettled: boolean;
 }
@@ -39,6 +41,7 @@ interface Shard<Call> {
   readonly shardId: ShardId;
   open: number;
   readonly waiting: Fifo<Call>;
+  waitingWeight: number;
   /** The longest timeout of the calls that were refused in the current overload, and the time when that ends. */
   refusedTimeoutMs: number;
   overloadEndMs: number;
@@ -109,6 +112,8 @@ export class CallQueue<Call extends QueuedCall> {
     else if (first !== undefined && this.#isOverloaded(shard, first, call)) this.#shed(shard, call);
     else {
       this.#waiting += 1;
+      call.ahead = shard.open + shard.waitingWeight;
+      shard.waitingWeight += call.weight;
       shard.waiting.push(call);
       if (first !== undefined) return;
       this.#turns.push(shard);
@@ -148,8 +153,7 @@ export class CallQueue<Call extends QueuedCall> {
       if (call !== undefined && !this.#hasRoom(call)) return;
       this.#turns.shift();
       if (call !== undefined && this.#roomOf(shard) > 0) {
-        shard.waiting.shift();
-        this.#waiting -= 1;
+        this.#leaveQueue(shard, call);
         skipped = 0;
         this.#start(shard, call);
       } else if (call !== undefined) skipped += 1;
@@ -162,13 +166,27 @@ export class CallQueue<Call extends QueuedCall> {
   #nextOf(shard: Shard<Call>): Call | undefined {
     const { waiting } = shard;
     for (let call = waiting.first; call !== undefined; call = waiting.first) {
-      const leftMs = call.askedMs + call.timeoutMs - this.#nowMs;
-      if (!call.isSettled && leftMs >= Math.min(HOST_MS, call.timeoutMs / 2)) return call;
-      waiting.shift();
-      this.#waiting -= 1;
+      if (!call.isSettled && this.#nowMs - call.askedMs <= waitMaxMs(call)) return call;
+      this.#leaveQueue(shard, call);
       if (!call.isSettled) this.#shed(shard, call);
     }
     return undefined;
+  }
+
+  #leaveQueue(shard: Shard<Call>, first: Call): void {
+    shard.waiting.shift();
+    shard.waitingWeight -= first.weight;
+    this.#waiting -= 1;
+  }
+
+  /**
+   * Estimates the wait of a new call by that of the first one, whose predecessors have all been sent. They count as
+   * answered, so the estimate errs towards accepting.
+   */
+  #isTooLate(shard: Shard<Call>, first: Call, call: Call): boolean {
+    const waitedMs = this.#nowMs - first.askedMs;
+    if (waitedMs <= call.timeoutMs * WAIT_SHARE) return false;
+    return waitedMs * (shard.open + shard.waitingWeight) > waitMaxMs(call) * Math.max(1, first.ahead ?? 0);
   }
 
   /**
@@ -177,7 +195,7 @@ export class CallQueue<Call extends QueuedCall> {
    * With a fixed length, retrying callers with long timeouts would never get out of the overload.
    */
   #isOverloaded(shard: Shard<Call>, first: Call, call: Call): boolean {
-    if (this.#waiting >= WAITING_MAX || this.#nowMs - first.askedMs > call.timeoutMs * WAIT_SHARE) return true;
+    if (this.#waiting >= WAITING_MAX || this.#isTooLate(shard, first, call)) return true;
     const isShedding = this.#nowMs < shard.overloadEndMs && call.timeoutMs <= shard.refusedTimeoutMs;
     return (
       isShedding && shard.waiting.length >= this.#shareOfShard * Math.max(1, call.timeoutMs / ONE_SHARE_TIMEOUT_MS)
@@ -198,8 +216,9 @@ export class CallQueue<Call extends QueuedCall> {
   /** Removes all calls that are not sent. */
   drain(): Call[] {
     const calls: Call[] = [];
-    for (const { waiting } of this.#turns) {
-      for (let call = waiting.shift(); call !== undefined; call = waiting.shift()) calls.push(call);
+    for (const shard of this.#turns) {
+      for (let call = shard.waiting.shift(); call !== undefined; call = shard.waiting.shift()) calls.push(call);
+      shard.waitingWeight = 0;
     }
     this.#turns = [];
     this.#waiting = 0;
@@ -237,9 +256,13 @@ export class CallQueue<Call extends QueuedCall> {
   #shardOf(shardId: ShardId): Shard<Call> {
     let shard = this.#shards.get(shardId);
     if (shard === undefined) {
-      shard = { shardId, open: 0, waiting: new Fifo(), refusedTimeoutMs: 0, overloadEndMs: 0 };
+      shard = { shardId, open: 0, waiting: new Fifo(), waitingWeight: 0, refusedTimeoutMs: 0, overloadEndMs: 0 };
       this.#shards.set(shardId, shard);
     }
     return shard;
   }
+}
+
+function waitMaxMs({ timeoutMs }: QueuedCall): number {
+  return timeoutMs - Math.min(HOST_MS, timeoutMs / 2);
 }
