@@ -29,6 +29,8 @@ export interface Attempt<T> {
   call(host: HostClient, timeoutMs: number): Promise<T>;
   again(error: OpError): boolean;
   onAnswer?(answer: T): void;
+  /** False for a host that is skipped in this round. */
+  allows?(address: string): boolean;
   /** Default: the leader first. */
   readonly from?: ReadFrom;
   /** Share of the remaining time that one host gets while there are others to try. Default 1. */
@@ -104,6 +106,11 @@ export class Attempts<T> {
     }
     if (this.#endIfOver(leftMs)) return;
     const attempt = this.#attempt;
+    if (attempt.allows?.(host.address) === false) {
+      this.#isDenied = false;
+      this.#ask(hosts, i + 1, leftMs);
+      return;
+    }
     const { share = 1, limitMs = leftMs } = attempt;
     const givenMs = Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : leftMs * share));
     attempt.call(host, givenMs).then(

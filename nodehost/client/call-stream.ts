@@ -38,6 +38,21 @@ export class BacklogError extends OpError {
   }
 }
 
+/** The timeout of a call that the host has not answered, not even with a timeout of its own. */
+export class SilenceError extends OpError {
+  readonly #call: { readonly isAnswered: boolean };
+
+  constructor(call: { readonly isAnswered: boolean }) {
+    super("DL_ERR_TIMEOUT");
+    this.#call = call;
+  }
+
+  /** True once the answer has arrived after all. Then the host, or this process, was only slow. */
+  get isAnswered(): boolean {
+    return this.#call.isAnswered;
+  }
+}
+
 /** How often timeouts are checked. */
 const TICK_MS = 50;
 /** Streams without calls end after this time, because they would keep the process alive. */
@@ -63,6 +78,8 @@ class Waiting implements QueuedCall {
   release: (() => void) | undefined;
   isSent = false;
   isSettled = false;
+  isAnswered = false;
+  ahead = 0;
   /** Data of a large answer that arrives in parts. */
   parts: Uint8Array[] | undefined;
 
@@ -209,6 +226,7 @@ export class CallStream {
     if (read?.data) call.parts?.push(read.data);
     if (answer.more === true) return;
     this.#open.delete(id);
+    call.isAnswered = true;
     this.#queue.answered(call);
     if (error) settle(call, errorFromWire(error));
     else if (call.parts === undefined) settle(call, answer);
@@ -246,7 +264,7 @@ export class CallStream {
     this.#open = new Map(this.#open);
     const nowMs = performance.now();
     for (const call of this.#open.values()) {
-      if (!call.isSettled && call.askedMs + call.limitMs <= nowMs) settle(call, new OpError("DL_ERR_TIMEOUT"));
+      if (!call.isSettled && call.askedMs + call.limitMs <= nowMs) settle(call, new SilenceError(call));
     }
     this.#queue.advance(nowMs);
     // The queue only looks at its first calls, which may have longer timeouts than those behind them.

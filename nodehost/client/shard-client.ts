@@ -126,7 +126,6 @@ export class ShardClient {
     try {
       return await this.#try(shardId, options, {
         call: async (host, timeoutMs) => {
-          silent.check(host.address);
           try {
             const { leader, ...answer } = await host.callObject(call, callOf(timeoutMs, options));
             this.#learnLeader(shardId, leader);
@@ -136,6 +135,7 @@ export class ShardClient {
             throw error;
           }
         },
+        allows: (address) => silent.allows(address),
         limitMs: SESSION_ATTEMPT_MS,
         // A call is canceled only if its caller or this client gives up.
         again: (error) => (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") || isElsewhere(error),

@@ -2,9 +2,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../shared/errors.js";
+import { SilenceError } from "./call-stream.js";
 import { SilentHosts } from "./silent-hosts.js";
 
-const LATE = new OpError("DL_ERR_TIMEOUT", "", { outcome: "unknown" });
+const LATE = new SilenceError({ isAnswered: false });
 const DOWN = new OpError("DL_ERR_UNREACHABLE", "", { outcome: "rejected" });
 const FOLLOWS = new OpError("DL_ERR_NOT_LEADER");
 
@@ -16,14 +17,14 @@ function afterTwoLateHosts(): SilentHosts {
 
 test("after two silent hosts only these get the call", () => {
   const silent = afterTwoLateHosts();
-  silent.check("a");
-  assert.throws(() => silent.check("c"), /a and b fell silent/);
+  assert.deepEqual([silent.allows("a"), silent.allows("c")], [true, false]);
+  assert.match(String(silent.explain(FOLLOWS)), /a and b fell silent/);
 });
 
 test("a third host gets the call when a late one has lost its leadership", () => {
   const silent = afterTwoLateHosts();
   silent.note("a", FOLLOWS);
-  silent.check("c");
+  assert.ok(silent.allows("c"));
   assert.equal((silent.explain(FOLLOWS) as OpError).outcome, "unknown");
 });
 
@@ -31,5 +32,16 @@ test("a silent host that was restarted still counts", () => {
   const silent = afterTwoLateHosts();
   silent.note("a", DOWN);
   silent.note("a", FOLLOWS);
-  assert.throws(() => silent.check("c"), /a and b fell silent/);
+  assert.equal(silent.allows("c"), false);
+});
+
+test("a host whose answer comes after the timeout was only slow", () => {
+  const silent = new SilentHosts();
+  const attempt = { isAnswered: false };
+  silent.note("a", new SilenceError(attempt));
+  silent.note("b", LATE);
+  assert.equal(silent.allows("c"), false);
+  attempt.isAnswered = true;
+  assert.ok(silent.allows("c"));
+  assert.equal(silent.explain(LATE), LATE);
 });

@@ -15,7 +15,10 @@ const id = { client: "c", number: 7, latestMs: 9_000, confirmed: 5 };
 const args = new Uint8Array([1, 2, 3]);
 const CALL: ObjectCall = { shardId: 4, type: "account", key: "größe", name: "deposit", args, id };
 
-function fake(call: (call: ObjectCall) => ObjectAnswer, listings: ObjectListing[] = []): ObjectCalls {
+function fake(
+  call: (call: ObjectCall) => ObjectAnswer | Promise<ObjectAnswer>,
+  listings: ObjectListing[] = [],
+): ObjectCalls {
   return {
     call: async (given) => call(given),
     watch: () => assert.fail("not watched"),
@@ -100,6 +103,15 @@ test("a call is repeated with its id after an unknown outcome, but silences two 
     [0, 1, 2].map((host) => ({ host, number: 7 })),
   );
 
+  answer = (host) => {
+    if (host === 2) return done;
+    throw new OpError("DL_ERR_TIMEOUT");
+  };
+  const another = new ShardClient(async () => addresses);
+  t.after(() => another.close());
+  assert.deepEqual(await another.callObject(CALL, PATIENT), done, "a host that reports a timeout is not silent");
+  calls.length = 0;
+
   answer = () => {
     throw new OpError("DL_ERR_COMMAND_FAILED");
   };
@@ -117,6 +129,28 @@ test("a call is repeated with its id after an unknown outcome, but silences two 
   assert.equal(new Set(calls.map(({ host }) => host)).size, 2);
   shards.close();
   await assert.rejects(shards.callObject(CALL, PATIENT), { code: "DL_ERR_CLOSED" });
+});
+
+test("a call goes to a third host only when one of two silent hosts has answered", async (t) => {
+  const hosts = await Hosts.open(t, 3, API);
+  const asked: number[] = [];
+  const late: (() => void)[] = [];
+  const done = { value: Buffer.from("done"), index: 1 };
+  const addresses = [0, 1, 2].map((i) => {
+    hosts.host(i).objects = fake(() => {
+      asked.push(i);
+      // The first attempt, which has timed out in the client, is answered during the third.
+      if (asked.length === 3) late[0]?.();
+      if (i === 2) return done;
+      if (asked.length > 2) throw new OpError("DL_ERR_SHARD_NOT_READY");
+      return new Promise((resolve) => late.push(() => resolve(done)));
+    });
+    return hosts.host(i).apiAddress;
+  });
+  const shards = new ShardClient(async () => addresses);
+  t.after(() => shards.close());
+  assert.deepEqual(await shards.callObject(CALL, PATIENT), done);
+  assert.deepEqual([asked.slice(0, 3), asked.at(-1)], [[0, 1, 0], 2]);
 });
 
 test("objects learn the authenticated name of their caller, who needs the role data", async (t) => {
