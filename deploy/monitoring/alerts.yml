@@ -50,6 +50,12 @@ groups:
         annotations:
           summary: "Master {{ $labels.instance }} has no connection to NATS"
           runbook: "RUNBOOK.md#nats-is-away"
+      - alert: DrumlineClocksStepped
+        expr: drumline_master_clock_step_seconds != 0
+        labels: { severity: page }
+        annotations:
+          summary: "The clocks of the hosts stepped by {{ $value }} s, and objects will follow"
+          runbook: "RUNBOOK.md#the-clocks-stepped"
       - alert: DrumlineReplicasFaulty
         expr: drumline_replicas_faulty > 0
         for: 10m

@@ -1,7 +1,7 @@
 /** Tests the time of the deployment. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DeploymentClock } from "./deployment-clock.js";
+import { DeploymentClock, STEP_WAIT_MS } from "./deployment-clock.js";
 
 const NOON = 1_800_000_000_000;
 const HOUR = 3_600_000;
@@ -9,26 +9,91 @@ const HOUR = 3_600_000;
 test("the median counts, so that one wrong clock changes nothing", () => {
   const clock = new DeploymentClock();
   assert.equal(clock.time(5), 0, "no host has reported");
-  clock.observe("a", 0, 10);
+  clock.observe("a", { clockMs: 0 }, 10);
   assert.equal(clock.time(2_000), 0, "a host of version 0.1 reports no clock");
-  clock.observe("a", NOON, 3_000);
-  clock.observe("b", NOON + 40, 3_000);
-  clock.observe("c", NOON + HOUR, 3_000);
+  clock.observe("a", { clockMs: NOON }, 3_000);
+  clock.observe("b", { clockMs: NOON + 40 }, 3_000);
+  clock.observe("c", { clockMs: NOON + HOUR }, 3_000);
   assert.equal(clock.time(4_000), NOON + 40 + 1_000);
-  clock.observe("c", NOON - HOUR, 4_000);
+  clock.observe("c", { clockMs: NOON - HOUR }, 4_000);
   assert.equal(clock.time(5_500), NOON + 2_500);
 });
 
 test("silent hosts are forgotten", () => {
   const clock = new DeploymentClock();
-  clock.observe("a", NOON, 0);
-  clock.observe("b", NOON + HOUR, 100_000);
+  clock.observe("a", { clockMs: NOON }, 0);
+  clock.observe("b", { clockMs: NOON + HOUR }, 100_000);
   assert.equal(clock.time(100_000), NOON + HOUR);
 });
 
 test("the first host that a new master hears does not set the time, unless it stays alone", () => {
   const clock = new DeploymentClock();
-  clock.observe("a", NOON + HOUR, 0);
+  clock.observe("a", { clockMs: NOON + HOUR }, 0);
   assert.equal(clock.time(100), 0);
   assert.equal(clock.time(5_000), NOON + HOUR + 5_000);
+});
+
+test("hosts that join outvote the clock of one that was alone", () => {
+  const clock = new DeploymentClock();
+  clock.observe("a", { clockMs: NOON + HOUR }, 0);
+  clock.observe("a", { clockMs: NOON + HOUR + 5_000, timeMs: clock.time(5_000) }, 5_000);
+  for (const hostId of ["b", "c"]) clock.observe(hostId, { clockMs: NOON + 6_000 }, 6_000);
+  assert.equal(clock.time(6_000), NOON + 6_000);
+});
+
+/** Hosts that report once a second, and take the time of the replies. */
+function deployment(hosts: number, wrongMs = 0) {
+  const steps: string[] = [];
+  const master = (): DeploymentClock => new DeploymentClock(({ kind, stepMs }) => steps.push(`${kind} ${stepMs}`));
+  /** `errorMs` is that of the hosts' time; `lostMs` is what the master's steady clock has missed. */
+  const state = { clock: master(), nowMs: 0, lostMs: 0, wrongMs, errorMs: undefined as number | undefined };
+  const run = (ms: number): number | undefined => {
+    for (const endMs = state.nowMs + ms; state.nowMs < endMs; state.nowMs += 1_000) {
+      const { clock, nowMs, lostMs, errorMs } = state;
+      const report = {
+        clockMs: NOON + nowMs + state.wrongMs,
+        timeMs: errorMs === undefined ? 0 : NOON + nowMs + errorMs,
+      };
+      for (let i = 0; i < hosts; i++) clock.observe(`h${i}`, report, nowMs - lostMs);
+      const timeMs = clock.time(nowMs - lostMs);
+      if (timeMs > 0) state.errorMs = timeMs - NOON - nowMs;
+    }
+    return state.errorMs;
+  };
+  run(10_000);
+  return { state, steps, run, master };
+}
+
+for (const [hosts, stepMs] of [
+  [3, 24 * HOUR],
+  [3, -24 * HOUR],
+  [1, 60_000],
+] as const) {
+  test(`a step of ${stepMs} ms on ${hosts} hosts changes nothing if the clocks return, also with a new master`, () => {
+    const { state, steps, run, master } = deployment(hosts);
+    state.wrongMs = stepMs;
+    assert.deepEqual([run(STEP_WAIT_MS - 5_000), state.clock.heldMs], [0, stepMs]);
+    state.clock = master();
+    assert.equal(run(10_000), 0);
+    state.wrongMs = 0;
+    assert.deepEqual([run(2 * STEP_WAIT_MS), state.clock.heldMs], [0, 0]);
+    assert.deepEqual(steps, [`held ${stepMs}`, `held ${stepMs}`, `returned ${stepMs}`]);
+  });
+
+  test(`the time follows ${hosts} wrong clocks that are corrected by ${stepMs} ms`, () => {
+    const { state, steps, run } = deployment(hosts, -stepMs);
+    state.wrongMs = 0;
+    assert.equal(run(STEP_WAIT_MS), -stepMs);
+    assert.deepEqual([run(1_000), state.clock.heldMs], [0, 0]);
+    assert.deepEqual(steps, [`held ${stepMs}`, `followed ${stepMs}`]);
+  });
+}
+
+test("a small step is followed at once, and a master that was suspended sets no host back", () => {
+  const { state, steps, run } = deployment(3);
+  state.wrongMs = 2_000;
+  assert.equal(run(1_000), 2_000);
+  state.nowMs += 40_000;
+  state.lostMs = 40_000;
+  assert.deepEqual([run(1_000), steps], [2_000, []]);
 });

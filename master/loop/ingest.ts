@@ -154,7 +154,7 @@ export class Ingest {
     const verdict = detector.onReport(info, env.now());
     if (verdict === "accepted") {
       this.#incomplete.delete(info.hostId);
-      this.#options.clock.observe(info.hostId, info.clockMs ?? 0, env.now());
+      this.#options.clock.observe(info.hostId, info, env.now());
       image.onReport(info);
       this.#tellNews(info);
     }
@@ -184,7 +184,7 @@ export class Ingest {
     if (pull !== undefined) this.#incomplete.add(info.hostId);
     else if (verdict === "accepted") this.#incomplete.delete(info.hostId);
     if (verdict === "accepted") {
-      this.#options.clock.observe(info.hostId, info.clockMs ?? 0, env.now());
+      this.#options.clock.observe(info.hostId, info, env.now());
       this.#tellNews(info);
     }
     this.#answer(message, info.hostId, { verdict, pull });

@@ -23,6 +23,7 @@ import {
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
 import { type BackupOptions, type BackupResult, runBackup } from "./backup.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
+import { reportClockStep } from "./clock-events.js";
 import { raiseFeatureLevel, VersionLog } from "./feature-level.js";
 import { SelfWatch } from "./hearing-watch.js";
 import type { KnownMasters, MasterMember } from "./identify.js";
@@ -93,6 +94,7 @@ export class Master {
   readonly loop: LeaderLoop;
   readonly scrubber: Scrubber;
   readonly unverified: UnverifiedSenders;
+  readonly clock: DeploymentClock;
   /** Credentials for calls to hosts. */
   readonly #access: ClientAccess;
   readonly #watch: SelfWatch;
@@ -179,8 +181,9 @@ export class Master {
     const masterId = `${replicaId}-${env.random.hex(4)}`;
     const onDown = (): void => this.loop.poke();
     this.#watch = new SelfWatch({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
+    this.clock = new DeploymentClock((step) => reportClockStep(store, env, step));
     this.#ingest = new Ingest({
-      clock: new DeploymentClock(),
+      clock: this.clock,
       downAfterMs: timing.downMs,
       snapshotRate: () => store.view().snapshotRate,
       featureLevel: () => store.view().featureLevel,

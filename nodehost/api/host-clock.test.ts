@@ -21,14 +21,14 @@ test("without masters the clock of the machine counts once, then the steady cloc
   state.nowMs += 500;
   state.wallMs += HOUR;
   assert.equal(clock.now(), NOON + 500);
-  assert.equal(clock.machineMs, NOON + HOUR);
+  assert.deepEqual([clock.machineMs, clock.learnedMs], [NOON + HOUR, 0]);
 });
 
 test("the reply with the shortest round trip sets the time; a wrong clock is logged once a minute", () => {
   const { state, clock } = rig(NOON - HOUR);
   state.nowMs = 1_010;
   clock.learn(NOON, 1_000);
-  assert.equal(clock.now(), NOON + 5);
+  assert.deepEqual([clock.now(), clock.learnedMs], [NOON + 5, NOON + 5]);
   state.nowMs = 2_000;
   clock.learn(NOON + 500, 1_010);
   assert.equal(clock.now(), NOON + 995, "the slow reply does not count");

@@ -37,6 +37,11 @@ export class HostClock {
     return Math.max(0, Math.floor(this.#env.wallClockMs()));
   }
 
+  /** The time, if it is that of the masters; otherwise 0. */
+  get learnedMs(): number {
+    return this.#samples.length > 0 ? Math.max(0, this.now()) : 0;
+  }
+
   /** False in the first moments of a host, while the masters may still correct its time. */
   get isSettled(): boolean {
     return this.#samples.length > 0 || this.#env.now() >= this.#settlesMs;
@@ -56,6 +61,6 @@ export class HostClock {
     this.#offsetMs = this.#samples.reduce((a, b) => (b.roundTripMs <= a.roundTripMs ? b : a)).offsetMs;
     const differenceMs = this.machineMs - this.now();
     if (Math.abs(differenceMs) <= DIFFERENCE_MS || !this.#warnings.due("clock")) return;
-    this.#env.logger.warn({ differenceMs }, "the clock of this machine differs from those of the other hosts");
+    this.#env.logger.warn({ differenceMs }, "the clock of this machine differs from the time of the deployment");
   }
 }

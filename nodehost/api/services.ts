@@ -194,7 +194,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
       const { highestMaster } = executor;
       const state = { sequence, stopping, peerSilenceMs, highestMaster, skipStateHash: true };
       const report = await hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps, ...state });
-      return { ...report, clockMs: host.clock.machineMs, contacts: contacts.look() };
+      return { ...report, clockMs: host.clock.machineMs, timeMs: host.clock.learnedMs, contacts: contacts.look() };
     },
   });
   late.agent = agent;

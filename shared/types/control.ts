@@ -151,6 +151,8 @@ export interface NodeHostInfo {
   readonly featureLevel: number;
   /** Clock of the machine in milliseconds since 1970; 0 or absent if the host does not report it. */
   readonly clockMs?: number;
+  /** The time that the host has from the masters, in milliseconds since 1970; 0 or absent if it has none. */
+  readonly timeMs?: number;
   /** Time since the start of the host; 0 or undefined if unknown. */
   readonly uptimeMs?: number | undefined;
   readonly load: HostLoad;

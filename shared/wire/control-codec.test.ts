@@ -140,6 +140,7 @@ const nodeHostInfo: fc.Arbitrary<NodeHostInfo> = fc.record({
   version: name,
   featureLevel: positive,
   clockMs: uint,
+  timeMs: uint,
   uptimeMs: uint,
   load: fc.record({
     replicas: uint,

@@ -97,6 +97,7 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     version: info.version,
     featureLevel: info.featureLevel,
     clockMs: info.clockMs ?? 0,
+    timeMs: info.timeMs ?? 0,
     uptimeMs: info.uptimeMs ?? 0,
     load: { ...info.load, writeMicros: info.load.writeMicros ?? 0 },
   };
@@ -140,6 +141,7 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     version: optionalName(m.version, "version") || UNTOLD_VERSION,
     featureLevel: uint(m.featureLevel, "featureLevel") || FEATURE_LEVEL_MIN,
     clockMs: uint(m.clockMs, "clockMs"),
+    timeMs: uint(m.timeMs, "timeMs"),
     uptimeMs: uint(m.uptimeMs, "uptimeMs"),
     load: loadFromWire(m.load ?? {}),
   };

@@ -11,6 +11,7 @@ test("a host that its peers cannot reach counts as away, although the masters he
   const master = {
     store: { leadership: () => ({ leading: true, term: 1 }), view: () => world.view().db },
     loop: { view: () => world.view(), lastPlan: undefined },
+    clock: { heldMs: -60_000 },
     options: { bus: { status: () => ({ connected: true }) } },
   } as unknown as Master;
   const values = new Map<string, number>();
@@ -20,6 +21,7 @@ test("a host that its peers cannot reach counts as away, although the masters he
     return ["up", "away"].map((name) => values.get(`drumline_master_hosts_${name}`));
   };
   assert.deepEqual(hosts(), [5, 0]);
+  assert.equal(values.get("drumline_master_clock_step_seconds"), -60);
   world.host(1).isolatedMs = world.nowMs;
   world.run(2 * TIMING.reachMs);
   assert.deepEqual(hosts(), [4, 1]);

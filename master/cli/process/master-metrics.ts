@@ -36,6 +36,8 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
   set("moves", "Moves for balance among the last operations", moves);
   set("moves_again", "Those of a shard that was moved within the hour before", again);
+  const heldMs = view === undefined ? 0 : master.clock.heldMs;
+  set("clock_step_seconds", "Step of the hosts' clocks that the time of objects has not followed yet", heldMs / 1000);
   set("hosts_up", "Hosts that are heard", up);
   set("hosts_away", "Hosts that are silent for long, not reached by their peers, or with a wrong directory", away);
 }
