@@ -24,7 +24,18 @@ test("a module is read again after each change, also in the files that it import
     message: /account\.mjs cannot be loaded: .*async/,
   });
   define("deposit() {}");
-  assert.equal(await checkModule(file), "account");
+  assert.equal((await checkModule(file)).app, "account");
+  for (const text of [
+    'import { Account } from "./objects.mjs"; export default { Account };',
+    'export { Account as default } from "./objects.mjs";',
+  ]) {
+    write("bank.mjs", text);
+    assert.equal((await checkModule(join(directory, "bank.mjs"))).app, "bank");
+  }
+  write("bank.cjs", 'module.exports = { ...require("./objects.mjs") };');
+  assert.equal((await checkModule(join(directory, "bank.cjs"))).app, "bank");
+  write("bank.mjs", 'export default { app: { name: "own", kind: "memory", create() {} } };');
+  assert.equal((await checkModule(join(directory, "bank.mjs"))).app, "own");
   write("objects.mjs", "process.exit(1);");
   await assert.rejects(checkModule(file), { code: "DL_ERR_APP_INVALID", message: /ends its process/ });
   write("objects.mjs", "export const nothing = 1;");

@@ -6,12 +6,19 @@ import { isMainThread, parentPort, Worker, workerData } from "node:worker_thread
 import { errorText, OpError } from "../../../shared/errors.js";
 import { errorFromWire, errorToWire } from "../../../shared/wire/index.js";
 import { loadApps } from "../process/apps.js";
+import { type LoadedFile, trackLoadedFiles, versionOf } from "./loaded-files.js";
+
+export interface CheckedModule {
+  /** Name of the app. */
+  readonly app: string;
+  readonly files: readonly LoadedFile[];
+}
 
 /** Result of the thread. Errors have the same form between threads as between processes. */
-type Found = { readonly app: string } | { readonly error: ReturnType<typeof errorToWire> };
+type Found = CheckedModule | { readonly error: ReturnType<typeof errorToWire> };
 
-/** Resolves to the name of the app. Rejects with the reason why hosts could not load the module. */
-export async function checkModule(path: string): Promise<string> {
+/** Rejects with the reason why hosts could not load the module. */
+export async function checkModule(path: string): Promise<CheckedModule> {
   const worker = new Worker(new URL(import.meta.url), { workerData: path });
   try {
     const found = await new Promise<Found>((resolve, reject) => {
@@ -21,16 +28,19 @@ export async function checkModule(path: string): Promise<string> {
       worker.once("exit", () => fail("ends its process"));
     });
     if ("error" in found) throw errorFromWire(found.error);
-    return found.app;
+    return found;
   } finally {
     await worker.terminate();
   }
 }
 
 async function check(path: string): Promise<Found> {
+  // The path may be a link, which the loader would only report by its target.
+  const given: LoadedFile = [path, versionOf(path)];
+  const takeFiles = trackLoadedFiles();
   try {
     const [app] = await loadApps([path]);
-    return { app: app?.name ?? "" };
+    return { app: app?.name ?? "", files: [given, ...takeFiles()] };
   } catch (error) {
     return { error: errorToWire(error) };
   }

@@ -2,7 +2,8 @@
  * `drumline dev`: runs a module of objects on one master and three hosts on this machine, and restarts the hosts when
  * one of its files changes. The hosts keep their ports and data, so clients go on.
  */
-import { resolve } from "node:path";
+import { dirname, join, resolve } from "node:path";
+import { fileURLToPath } from "node:url";
 import { MasterClient } from "../../../nodehost/client/index.js";
 import { errorText } from "../../../shared/errors.js";
 import { exitCodeOf, withCluster } from "../demo/cluster-life.js";
@@ -11,7 +12,7 @@ import { freePortTriples } from "../demo/demo-ports.js";
 import { pause } from "../demo/demo-wait.js";
 import type { Output } from "../output.js";
 import { checkModule } from "./check-module.js";
-import { nextChange, sourceFiles, versionOf } from "./source-files.js";
+import { LOADED_LIST, SourceFiles } from "./source-files.js";
 
 const PACKAGE = "drumline/objects";
 const HOSTS = 3;
@@ -22,16 +23,17 @@ const DOWN_AFTER_MS = 5_000;
 const READY_LIMIT_MS = 120_000;
 /** Pause before a host that ended by itself is started again. */
 const AGAIN_MS = 1_000;
+/** A module that cannot be loaded is tried again after this time, because it may lack a file that is not watched. */
+const RETRY_MS = 3_000;
+const PROGRAM = fileURLToPath(new URL("./dev-program.js", import.meta.url));
 
 /** Resolves to the exit code. Rejects with DL_ERR_APP_INVALID if the module cannot be used. */
 export async function runDev(output: Output, file: string): Promise<number> {
   const path = resolve(file);
-  let files = sourceFiles(path);
-  let seen = versionOf(files);
-  const app = await checkModule(path);
+  const { app, files } = await checkModule(path);
   const ports = await freePortTriples(HOSTS);
   const hostFlags = (host: number): string[] => ["--app-module", path, "--objects-port", `${ports[host - 1]}`];
-  const options = { name: "dev", downAfterMs: DOWN_AFTER_MS, hostFlags, fixedHostPorts: true };
+  const options = { name: "dev", downAfterMs: DOWN_AFTER_MS, hostFlags, fixedHostPorts: true, program: PROGRAM };
   const view = { phase: (text: string) => output.note(text), note: (text: string) => output.note(text), end: () => {} };
   // Callers then also get the text of exceptions in commands.
   process.env["NODE_ENV"] ??= "development";
@@ -41,14 +43,17 @@ export async function runDev(output: Output, file: string): Promise<number> {
       // The HTTP address is that of the last host, because the hints suggest killing the first one.
       tell(output, file, cluster, `http://127.0.0.1:${ports.at(-1)}/${KEYSPACE}`);
       const hosts = new DevHosts(cluster, output, stop);
+      const sources = new SourceFiles(join(dirname(cluster.configPath), LOADED_LIST), files);
+      let problem = "";
       for (;;) {
-        await nextChange(files, seen, stop);
+        await sources.nextChange(stop, problem === "" ? undefined : RETRY_MS);
         if (stop.aborted) break;
-        files = sourceFiles(path);
-        seen = versionOf(files);
-        const problem = await checkModule(path).then(() => "", errorText);
-        if (problem === "") await hosts.restartAll();
-        else output.note(`${problem}\nThe hosts go on with the previous version.`);
+        const checked = await checkModule(path).catch(errorText);
+        if (typeof checked !== "string") {
+          sources.replace(checked.files);
+          await hosts.restartAll();
+        } else if (checked !== problem) output.note(`${checked}\nThe hosts go on with the previous version.`);
+        problem = typeof checked === "string" ? checked : "";
       }
     } catch (error) {
       if (!stop.aborted) throw error;

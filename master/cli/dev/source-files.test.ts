@@ -1,30 +1,48 @@
 /** Tests which files of a module are watched. */
 import assert from "node:assert/strict";
-import { writeFileSync } from "node:fs";
-import { join } from "node:path";
+import { mkdirSync, realpathSync, writeFileSync } from "node:fs";
+import { join, relative } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
-import { nextChange, sourceFiles, versionOf } from "./source-files.js";
+import { HANG_MS } from "../../../test/kit/wait.js";
+import { checkModule } from "./check-module.js";
+import { versionOf } from "./loaded-files.js";
+import { SourceFiles } from "./source-files.js";
 
-test("the local files that a module imports belong to it, also in a circle; others beside it do not", async () => {
+test("a module has the files that it loads in any way, but no installed packages and no others beside it", async () => {
+  const directory = realpathSync(await tempDir());
+  mkdirSync(join(directory, "node_modules"));
+  const loaded = {
+    "app.mjs": `import "#price"; import "./fee.cjs"; import data from "./data.json" with { type: "json" };
+      await import(["./com", "puted.mjs"].join("")); // import "./client.mjs"
+      debugger;
+      export const app = { name: "shop", kind: "memory", create() {} };`,
+    "package.json": JSON.stringify({ imports: { "#price": "./the price.mjs" } }),
+    "the price.mjs": 'import "./app.mjs";',
+    "fee.cjs": 'require("./tax"); require("./rates.json"); require("installed"); require("./required.mjs");',
+    "tax.js": "",
+    "rates.json": "{}",
+    "required.mjs": 'import "./behind.mjs";',
+    "behind.mjs": "",
+    "data.json": "{}",
+    "computed.mjs": "",
+  };
+  const others = { "client.mjs": 'import "./app.mjs";', "node_modules/installed.js": "" };
+  for (const [name, text] of Object.entries({ ...loaded, ...others })) writeFileSync(join(directory, name), text);
+  const { files } = await checkModule(join(directory, "app.mjs"));
+  const names = new Set(files.map(([path]) => relative(directory, path)));
+  assert.deepEqual([...names].sort(), Object.keys(loaded).sort());
+});
+
+test("a change is noticed once, also in a file that only a host has loaded", { timeout: HANG_MS }, async (t) => {
   const directory = await tempDir();
-  const write = (name: string, text: string): void => writeFileSync(join(directory, name), text);
-  write("objects.js", 'export * from "./account.js";\nimport { x } from "drumline";\n');
-  write("account.js", "import {\n  limit,\n} from './limit.js';\nconst lazy = import(\"./missing.js\");");
-  write("limit.js", 'import "./objects.js";');
-  write("client.js", 'import "./objects.js";');
-  const files = sourceFiles(join(directory, "objects.js"));
-  const names = ["objects.js", "account.js", "limit.js", "missing.js"];
-  assert.deepEqual(
-    [...files],
-    names.map((name) => join(directory, name)),
-  );
-
-  const { signal } = new AbortController();
-  const seen = versionOf(files);
-  const changed = nextChange(files, seen, signal);
-  write("limit.js", "// another length");
-  await changed;
-  await nextChange(files, seen, signal);
-  await nextChange(files, versionOf(files), AbortSignal.abort());
+  const [list = "", checked = "", lazy = ""] = ["list", "checked.js", "lazy.js"].map((name) => join(directory, name));
+  const sources = new SourceFiles(list, [[checked, versionOf(checked)]]);
+  writeFileSync(list, `${JSON.stringify([lazy, versionOf(lazy)])}\n["half`);
+  for (const path of [checked, lazy]) {
+    const changed = sources.nextChange(t.signal).then(() => versionOf(path));
+    await new Promise(setImmediate);
+    writeFileSync(path, "new");
+    assert.equal(await changed, versionOf(path));
+  }
 });

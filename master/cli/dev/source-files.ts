@@ -1,50 +1,51 @@
-/** Finds and watches the source files of a module: the file itself, and the local files that it imports. */
-import { readFileSync, statSync, unwatchFile, watchFile } from "node:fs";
-import { dirname, resolve } from "node:path";
+/**
+ * The source files of a module that `drumline dev` watches: those that its check has loaded, and those that the hosts
+ * load later, for example inside of a command. They are polled, because editors may replace a file, which ends a watch.
+ */
+import { existsSync, readFileSync, rmSync } from "node:fs";
+import { pause } from "../demo/demo-wait.js";
+import { type LoadedFile, versionOf } from "./loaded-files.js";
 
-/** `from "./x.js"`, `import "./x.js"` and `import("./x.js")`. */
-const IMPORT = /\b(?:from|import)\s*\(?\s*["'](\.{1,2}\/[^"']+)["']/g;
-const POLL_MS = 250;
+/** The file in their working directory to which the hosts append a line of JSON for each file that they load. */
+export const LOADED_LIST = "loaded-files.jsonl";
+export const POLL_MS = 250;
 
-/** All files of the module. A missing file is included, because it may appear. */
-export function sourceFiles(path: string): ReadonlySet<string> {
-  const files = new Set([path]);
-  // The loop also visits the files that it adds.
-  for (const file of files) {
-    for (const [, specifier = ""] of textOf(file).matchAll(IMPORT)) files.add(resolve(dirname(file), specifier));
+export class SourceFiles {
+  readonly #listPath: string;
+  readonly #versions = new Map<string, string>();
+
+  constructor(listPath: string, files: readonly LoadedFile[]) {
+    this.#listPath = listPath;
+    this.#add(files);
   }
-  return files;
-}
 
-function textOf(file: string): string {
-  try {
-    return readFileSync(file, "utf8");
-  } catch {
-    return "";
+  /** Watches these files instead of the present ones. */
+  replace(files: readonly LoadedFile[]): void {
+    rmSync(this.#listPath, { force: true });
+    this.#versions.clear();
+    this.#add(files);
   }
-}
 
-/** Changes when one of the files does. */
-export function versionOf(files: ReadonlySet<string>): string {
-  const partOf = (file: string): string => {
-    const found = statSync(file, { throwIfNoEntry: false });
-    return found === undefined ? "" : `${found.mtimeMs} ${found.size}`;
-  };
-  return [...files].map(partOf).join();
-}
+  /** Resolves when a file has changed since it was loaded or since the last call, after `limitMs`, or at `stop`. */
+  async nextChange(stop: AbortSignal, limitMs = Number.POSITIVE_INFINITY): Promise<void> {
+    const endMs = performance.now() + limitMs;
+    while (!this.#takeChanges() && !stop.aborted && performance.now() < endMs) await pause(POLL_MS);
+  }
 
-/** Resolves when the files have another version than `seen`, or when `stop` aborts. */
-export async function nextChange(files: ReadonlySet<string>, seen: string, stop: AbortSignal): Promise<void> {
-  const ends: (() => void)[] = [];
-  await new Promise<void>((resolve) => {
-    for (const file of files) {
-      const onChange = (): void => resolve();
-      // Polls, because editors may replace a file, which ends other watches.
-      watchFile(file, { interval: POLL_MS }, onChange);
-      ends.push(() => unwatchFile(file, onChange));
+  #takeChanges(): boolean {
+    const lines = existsSync(this.#listPath) ? readFileSync(this.#listPath, "utf8").split("\n") : [];
+    // The last line is empty, or is still being written.
+    this.#add(lines.slice(0, -1).map((line): LoadedFile => JSON.parse(line)));
+    let hasChanged = false;
+    for (const [path, before] of this.#versions) {
+      const version = versionOf(path);
+      hasChanged ||= version !== before;
+      this.#versions.set(path, version);
     }
-    if (stop.aborted || versionOf(files) !== seen) resolve();
-    else stop.addEventListener("abort", () => resolve(), { once: true });
-  });
-  for (const end of ends) end();
+    return hasChanged;
+  }
+
+  #add(files: readonly LoadedFile[]): void {
+    for (const [path, version] of files) if (!this.#versions.has(path)) this.#versions.set(path, version);
+  }
 }
