@@ -4,6 +4,7 @@ import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
 import type { App } from "../../../nodehost/index.js";
+import { isObjectDefinition } from "../../../nodehost/objects/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { objectAppOf } from "./object-module.js";
 
@@ -37,7 +38,21 @@ async function appOfFile(word: string, builtin: readonly string[]): Promise<App>
   } catch (error) {
     throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${whyNotLoaded(error)}`, { cause: error });
   }
-  return ("app" in namespace ? undefined : objectAppOf(namespace, path)) ?? appFromModule(namespace, word);
+  const exported = exportsOf(namespace);
+  const objects = "app" in namespace ? undefined : objectAppOf(exported, path);
+  return objects ?? appFromModule(exported, word);
+}
+
+/**
+ * The named exports, and the members of the default export: `export default { Account }`, and every `module.exports`
+ * whose names Node cannot find. A type of objects that is exported by name wins over another one with its name.
+ */
+function exportsOf(namespace: object): object {
+  const inner = "default" in namespace ? namespace.default : undefined;
+  if (typeof inner !== "object" || inner === null || isObjectDefinition(inner)) return namespace;
+  const types = new Set(Object.values(namespace).flatMap((value) => (isObjectDefinition(value) ? value.name : [])));
+  const members = Object.entries(inner).filter(([, value]) => !(isObjectDefinition(value) && types.has(value.name)));
+  return { ...Object.fromEntries(members), ...namespace };
 }
 
 function whyNotLoaded(error: unknown): string {
