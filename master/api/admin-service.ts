@@ -5,6 +5,7 @@
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
 import { Access, CallLimits, Guard } from "../../shared/access/index.js";
+import { publicServer } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -46,6 +47,8 @@ export interface AdminServiceOptions {
   readonly version: string;
   /** Default settings for the replicas of new shards. */
   readonly settings: ReplicaSettings;
+  /** The NATS servers of this master. Callers learn them without their credentials. */
+  readonly nats?: readonly string[];
   /** Certificates and roles. Default: everyone who can reach the port has all permissions. */
   readonly security?: MasterSecurity | undefined;
 }
@@ -93,19 +96,24 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
 function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<typeof MASTER_SERVICE> {
   const { master, version, settings, env } = options;
   const leading = (): Leading | undefined => leadingOf(master);
+  // Those of this master, also if the leader answers: a loopback address only has a meaning with its machine.
+  const natsServers = (options.nats ?? []).flatMap((server) => publicServer(server) ?? []);
   return {
     // The only call that must succeed without a leader, in order to report that there is none.
     async status(request, context) {
       const own = leading();
       if (own === undefined && !forwarder.isForwarded(context)) {
         try {
-          return await forwarder.forward(MASTER_SERVICE.status, request, context);
+          return { ...(await forwarder.forward(MASTER_SERVICE.status, request, context)), natsServers };
         } catch (error) {
-          return statusOf(master, version, { leading: undefined, counts: undefined, why: errorText(error) });
+          return {
+            ...statusOf(master, version, { leading: undefined, counts: undefined, why: errorText(error) }),
+            natsServers,
+          };
         }
       }
       const counts = own === undefined ? undefined : await inSlices(env.timers, shardCounts(own.view, own.plan));
-      return statusOf(master, version, { leading: own, counts, why: "" });
+      return { ...statusOf(master, version, { leading: own, counts, why: "" }), natsServers };
     },
     listHosts: forwarder.atLeader(MASTER_SERVICE.listHosts, leading, (_request, { view }) => hostList(view)),
     listShards: forwarder.atLeader(MASTER_SERVICE.listShards, leading, (request, own) => shardList(own, request)),

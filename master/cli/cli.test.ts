@@ -9,9 +9,11 @@ import { createServer, type Server } from "node:net";
 import * as path from "node:path";
 import { describe, it, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
+import { Access } from "../../shared/access/index.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { freePortTriples } from "./demo/demo-ports.js";
+import { askStatus } from "./process/find-shard-zero.js";
 
 const MAIN = fileURLToPath(new URL("./main.js", import.meta.url));
 const COMMAND_PROCESS = fileURLToPath(new URL("../../test/kit/command-process.js", import.meta.url));
@@ -118,6 +120,7 @@ describe("drumline: wrong use", () => {
       ["stauts", /unknown command 'stauts'.*Did you mean status/],
       ["shard create", /required option '--app <name>'/],
       ["shard create --app kv --voters three", /voters is "three", expected a number/],
+      ["shard scrub --release", /--release needs shards/],
       ["status --nonsense", /unknown option '--nonsense'/],
       ["status --timeout soon", /timeout is "soon"/],
       ["status --master nowhere", /DL_ERR_INVALID_ADDRESS.*expected host:port/],
@@ -254,6 +257,25 @@ describe("drumline: a NodeHost process", () => {
 });
 
 describe("drumline: a deployment of processes", () => {
+  it("a host learns the deployment and NATS from --masters, and starts again without them", async (t) => {
+    const dir = await tempDir();
+    const [base = 0] = await freePortTriples(1);
+    const url = String((await start(t, dir, ["broker", "--port", "0"])).ready["url"]);
+    const nats = ["--nats", url.replace("//", "//ann:secret@")];
+    const masterArgs = ["master", "--masters", `${base}`, "--ports", `${base}`, "--data", "m", "--deployment-id", "77"];
+    const hostArgs = (data: string) => ["nodehost", "--masters", `${base}`, "--ports", "0", "--data", data];
+    const connects = (host: Running) => eventually("it is on the bus", () => host.log().includes(url.slice(7)));
+    const master = await start(t, dir, [...masterArgs, ...nats]);
+    const host = await start(t, dir, hostArgs("h"));
+    assert.equal(host.ready["deploymentId"], 77);
+    await connects(host);
+    assert.deepEqual((await askStatus(`127.0.0.1:${base + 1}`, new Access({})))?.natsServers, [url]);
+
+    for (const { child } of [host, master]) child.kill("SIGKILL");
+    await Promise.all([host.exited, master.exited]);
+    await connects(await start(t, dir, hostArgs("h")));
+  });
+
   it("is created, used and inspected from the command line", async (t) => {
     const dir = await tempDir();
     const bases = await freePortTriples(3);

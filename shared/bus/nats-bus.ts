@@ -21,6 +21,8 @@ import { identityOf, parseServer, probeServer, type ServerAddress, serverText } 
 export interface NatsBusOptions {
   /** `nats://host:port`, or several servers of one cluster. The address may contain credentials. */
   readonly servers: string | readonly string[];
+  /** Called when all servers have failed. Its result replaces them, unless it is empty. @internal */
+  readonly findServers?: (() => Promise<readonly string[]>) | undefined;
   readonly env: Env;
   /** Name of this connection in the broker's monitoring. */
   readonly name?: string;
@@ -72,8 +74,9 @@ class Connector {
   readonly core: BusCore;
   readonly #options: NatsBusOptions;
   readonly #env: Env;
-  readonly #servers: readonly ServerAddress[];
   readonly #abort = new AbortController();
+  #servers: readonly ServerAddress[];
+  #isFinding = false;
   #nextServer: number;
   #failures = 0;
   #warned = false;
@@ -106,8 +109,24 @@ class Connector {
       } catch (error) {
         this.#failures += 1;
         this.#sayDown(server, errorText(error));
+        if (this.#failures >= this.#servers.length) void this.#findServers();
       }
       await this.#pause();
+    }
+  }
+
+  /** Runs beside the attempts, so that it delays neither them nor `close`. */
+  async #findServers(): Promise<void> {
+    const { findServers } = this.#options;
+    if (findServers === undefined || this.#isFinding || this.#abort.signal.aborted) return;
+    this.#isFinding = true;
+    try {
+      const found = await findServers();
+      if (found.length > 0) this.#servers = found.map(parseServer);
+    } catch (error) {
+      this.#env.logger.warn({ error: errorText(error) }, "cannot find the servers of the message bus");
+    } finally {
+      this.#isFinding = false;
     }
   }
 

@@ -51,6 +51,20 @@ export function serverText(server: ServerAddress): string {
   return `${server.host.includes(":") ? `[${server.host}]` : server.host}:${server.port}`;
 }
 
+/**
+ * Returns the address without credentials, or undefined if it is invalid. With `machine`, the address is one that a
+ * process on that machine uses, so a loopback address stands for that machine.
+ */
+export function publicServer(text: string, machine?: string): string | undefined {
+  try {
+    const server = parseServer(text);
+    const host = machine !== undefined && isLoopback(server.host) ? machine : server.host;
+    return `${server.tls ? "tls" : "nats"}://${serverText({ ...server, host })}`;
+  } catch {
+    return undefined;
+  }
+}
+
 /** Options for node:tls that check the server's certificate. */
 export interface ServerIdentity {
   readonly servername?: string;

@@ -1,5 +1,6 @@
 /** Asks the running masters for the state of shard 0, so that a starting master can identify itself (identify.ts). */
 import { Client } from "@grpc/grpc-js";
+import type { drumline } from "#gen/drumline.js";
 import { Access } from "../../../shared/access/index.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { Role } from "../../../shared/types/membership.js";
@@ -29,22 +30,28 @@ function isBetter(a: KnownMasters | undefined, b: KnownMasters | undefined): boo
 }
 
 async function ask(address: string, deploymentId: number, access: Access): Promise<KnownMasters | undefined> {
+  const status = await askStatus(address, access);
+  if (status === undefined) return undefined;
+  if (status.deploymentId !== deploymentId) {
+    const what = `the master at ${address} is of deployment ${status.deploymentId}, this is ${deploymentId}`;
+    throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
+  }
+  const members = status.masters.map((m) => {
+    const role: Role = m.role === "nonVoting" ? "nonVoting" : "voter";
+    return { replicaId: m.replicaId ?? 0, raftAddress: m.raftAddress ?? "", role };
+  });
+  const { lineage, configChangeIndex, leaderId } = status;
+  return { led: leaderId !== 0, lineage, configChangeIndex, members };
+}
+
+/** The status of the master with this API address; undefined if it does not answer. */
+export async function askStatus(address: string, access: Access): Promise<drumline.v1.StatusReply | undefined> {
   const { credentials, options } = access.channel(address);
   const client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
   try {
-    const status = await callUnary(client, MASTER_SERVICE.status, {}, { timeoutMs: ASK_MS });
-    if (status.deploymentId !== deploymentId) {
-      const what = `the master at ${address} is of deployment ${status.deploymentId}, this is ${deploymentId}`;
-      throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
-    }
-    const members = status.masters.map((m) => {
-      const role: Role = m.role === "nonVoting" ? "nonVoting" : "voter";
-      return { replicaId: m.replicaId ?? 0, raftAddress: m.raftAddress ?? "", role };
-    });
-    const { lineage, configChangeIndex, leaderId } = status;
-    return { led: leaderId !== 0, lineage, configChangeIndex, members };
+    return await callUnary(client, MASTER_SERVICE.status, {}, { timeoutMs: ASK_MS });
   } catch (error) {
-    if (isOpError(error) && error.code !== "DL_ERR_DEPLOYMENT_MISMATCH") return undefined;
+    if (isOpError(error)) return undefined;
     throw error;
   } finally {
     client.close();

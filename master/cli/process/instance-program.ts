@@ -11,7 +11,7 @@ import { type InstanceInput, settingsOfInstance } from "./run-instances.js";
 setLogVerbosity(logVerbosity.NONE);
 
 const parent = await awaitParent();
-const { json, values } = inputOf(parent.data);
+const { json, values, hasNats } = inputOf(parent.data);
 const settings = settingsOfInstance(values, parent.instance);
 const fields = { instance: parent.instance };
 const life = new ProcessLife(json);
@@ -24,7 +24,14 @@ function notReady(): string {
 
 async function open(): Promise<void> {
   try {
-    const host = await openNodeHost({ output: new Output(json), values: settings, life, logFields: fields, notReady });
+    const host = await openNodeHost({
+      output: new Output(json),
+      values: settings,
+      hasNats,
+      life,
+      logFields: fields,
+      notReady,
+    });
     parent.sendReady(readyLine(json, host, fields));
   } catch (error) {
     // The failure must be sent before `life` closes the channel.

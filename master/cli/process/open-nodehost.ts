@@ -1,10 +1,7 @@
-/**
- * Opens a NodeHost with its apps. A new host without a configured deployment id asks for it on the bus until a master
- * answers. The id is stored in the data directory, so later starts need no master.
- */
-import { type App, discoverDeployment, NodeHost, type NodeHostOptions, readIdentity } from "../../../nodehost/index.js";
+/** Opens a NodeHost with its apps, its ports and its connection to the masters. */
+import { type App, NodeHost, type NodeHostOptions } from "../../../nodehost/index.js";
 import { objectCalls, serveObjects } from "../../../nodehost/objects/index.js";
-import { type Bus, signedBus } from "../../../shared/bus/index.js";
+import type { Bus } from "../../../shared/bus/index.js";
 import { hostPortText, withPortOf } from "../../../shared/codec/host-port.js";
 import {
   addressesOf,
@@ -13,18 +10,16 @@ import {
   type NodeHostConfig,
 } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
-import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { createRealFiles } from "../../../shared/files/real-files.js";
+import { OpError } from "../../../shared/errors.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { securityOf } from "../access.js";
 import type { Output } from "../output.js";
 import { loadApps } from "./apps.js";
 import { startHttp } from "./http-server.js";
+import { joinMasters } from "./join-masters.js";
 import type { ProcessLife } from "./process-life.js";
-import { busOf, listenOption, processEnv } from "./process-setup.js";
+import { listenOption, processEnv } from "./process-setup.js";
 
-const ASK_TIMEOUT_MS = 5_000;
-const ASK_PAUSE_MS = 250;
 /** Fraction of the shutdown timeout for moving leaderships. Leaders that are left then step down. */
 const HANDOVER_SHARE = 1 / 3;
 /** Ticks to wait after leaders stepped down, so that others can take over. */
@@ -45,6 +40,8 @@ export interface ReadyHost {
 export interface HostProcess {
   readonly output: Output;
   readonly values: NodeHostConfig;
+  /** False if `values.nats` is only the default. */
+  readonly hasNats: boolean;
   readonly life: ProcessLife;
   /** Added to every line of the log. */
   readonly logFields?: object;
@@ -55,6 +52,7 @@ export interface HostProcess {
 export async function openNodeHost({
   output,
   values,
+  hasNats,
   life,
   logFields = {},
   notReady,
@@ -72,15 +70,16 @@ export async function openNodeHost({
     notReady: () =>
       late.host?.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault || (notReady?.() ?? ""),
   });
-  const bus = busOf(values, env, "nodehost");
+  const note = (text: string): void => output.note(text);
+  const { bus, deploymentId, onOpen } = await joinMasters({ values, hasNats, env, note, signal: life.signal });
   life.defer(() => bus.close());
-  const deploymentId = await deploymentOf(values, { bus, env, output, signal: life.signal });
   const host = await NodeHost.open(hostOptions(values, { apps, bus, env, deploymentId, onFatal: life.fatal }));
   late.host = host;
   objectCalls(host, { showErrors: process.env["NODE_ENV"] === "development" });
   const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
   life.defer(() => closeHost(host, env, { rttMs: values.rttMs, timeoutMs }));
   refuseMasterData(host, values.data);
+  onOpen();
   const objects = await startObjectsPort(host, values, life);
   life.becomeReady();
   const { hostId, raftAddress, apiAddress } = host;
@@ -158,32 +157,4 @@ function refuseMasterData(host: NodeHost, directory: string): void {
   const { logInfo } = host.getNodeHostInfo();
   if (!logInfo.some(({ shardId }) => shardId === MASTER_SHARD)) return;
   throw new OpError("DL_ERR_HOST_MISMATCH", `${directory} is the directory of a master`);
-}
-
-interface AskContext {
-  readonly bus: Bus;
-  readonly env: Env;
-  readonly output: Output;
-  readonly signal: AbortSignal;
-}
-
-/** The deployment id from the configuration, the data directory, or a master. */
-async function deploymentOf(values: NodeHostConfig, context: AskContext): Promise<number> {
-  const found = values.deploymentId ?? (await readIdentity(createRealFiles(), values.data))?.deploymentId;
-  if (found !== undefined) return found;
-  const { env, output, signal } = context;
-  const { mutualTls } = securityOf(values);
-  const bus = signedBus(context.bus, { mutualTls, signatures: values.controlSignatures, env });
-  let said = false;
-  while (!signal.aborted) {
-    try {
-      return await discoverDeployment(bus, env, { timeoutMs: ASK_TIMEOUT_MS, signal });
-    } catch (error) {
-      if (!isOpError(error) || error.code === "DL_ERR_DEPLOYMENT_MISMATCH") throw error;
-      if (!said) output.note(`waiting for a master to name the deployment (${errorText(error)})`);
-      said = true;
-    }
-    await new Promise<void>((resolve) => env.timers.after(ASK_PAUSE_MS, resolve));
-  }
-  throw new OpError("DL_ERR_ABORTED", "told to stop before a master named the deployment");
 }

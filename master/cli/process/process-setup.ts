@@ -44,8 +44,13 @@ function isLocal(address: string): boolean {
 }
 
 /** Connects in the background and retries forever. Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
-export function busOf(settings: MasterConfig | NodeHostConfig, env: Env, name: string): Bus {
-  return createNatsBus({ servers: settings.nats, env, name, ...natsAccess(settings) });
+export function busOf(
+  settings: MasterConfig | NodeHostConfig,
+  env: Env,
+  name: string,
+  findServers?: NatsBusOptions["findServers"],
+): Bus {
+  return createNatsBus({ servers: settings.nats, findServers, env, name, ...natsAccess(settings) });
 }
 
 type NatsSettings = Pick<

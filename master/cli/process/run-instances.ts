@@ -24,13 +24,19 @@ export interface InstanceInput {
   readonly json: boolean;
   /** Settings of the first instance. */
   readonly values: NodeHostConfig;
+  /** False if `values.nats` is only the default. */
+  readonly hasNats: boolean;
 }
 
-export async function runInstances(output: Output, values: NodeHostConfig, count: number): Promise<never> {
+export async function runInstances(
+  output: Output,
+  { values, hasNats }: Omit<InstanceInput, "json">,
+  count: number,
+): Promise<never> {
   const life = new ProcessLife(output.json);
   const limitMs = values.shutdownTimeout + EXIT_MS;
   return await life.run(limitMs + EXIT_MS, async () => {
-    const input: InstanceInput = { json: output.json, values };
+    const input: InstanceInput = { json: output.json, values, hasNats };
     const supervisor = new Supervisor({
       count,
       data: input,

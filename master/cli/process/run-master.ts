@@ -137,7 +137,15 @@ async function openMaster(context: MasterContext): Promise<void> {
   const address = listen.apiAddress ?? portAbove(listen.listenAddress ?? raftAddress, 1);
   const { mutualTls, tokenFile } = security;
   const apiSecurity = mutualTls === undefined ? {} : { security: { mutualTls, tokenFile } };
-  const api = await startAdminService({ env, master, address, version: programVersion(), settings, ...apiSecurity });
+  const api = await startAdminService({
+    env,
+    master,
+    address,
+    version: programVersion(),
+    settings,
+    nats: values.nats,
+    ...apiSecurity,
+  });
   late.api = api;
   life.defer(() => api.close());
   const schedules = new Schedules(env, master, schedulesOf(values));

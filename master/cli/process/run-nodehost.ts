@@ -15,8 +15,9 @@ import { ProcessLife } from "./process-life.js";
 const PORTS_MAX = 65_533;
 
 export async function runNodeHost(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
-  const { values, warnings } = loadSettings("nodehost", flags, configPath);
+  const { values, origins, warnings } = loadSettings("nodehost", flags, configPath);
   for (const text of warnings) loggerOf(output, values.logLevel).warn({}, text);
+  const hasNats = origins["nats"] !== "default";
   const count = await countOf(values);
   const { ports = 0 } = values;
   if (instancePort(ports, count) > PORTS_MAX) {
@@ -25,12 +26,12 @@ export async function runNodeHost(output: Output, flags: Flags, configPath: stri
   }
   if (count > 1) {
     const { runInstances } = await import("./run-instances.js");
-    return await runInstances(output, values, count);
+    return await runInstances(output, { values, hasNats }, count);
   }
   const { openNodeHost, readyLine } = await import("./open-nodehost.js");
   const life = new ProcessLife(output.json);
   return await life.run(values.shutdownTimeout, async () => {
-    output.line(readyLine(output.json, await openNodeHost({ output, values, life })));
+    output.line(readyLine(output.json, await openNodeHost({ output, values, hasNats, life })));
   });
 }
 
