@@ -28,7 +28,12 @@ export async function adoptShard(context: OrderContext, settings: ReplicaSetting
   const { env, master, view } = context;
   const { shardId, name, dryRun } = request;
   if (shardId < 1) invalid(`shard_id is ${shardId}, expected at least 1`);
-  if (view.db.shards.get(shardId) !== undefined) return { adopted: false, plan: [`shard ${shardId} is known already`] };
+  const known = view.db.shards.get(shardId);
+  if (known !== undefined && name !== "" && name !== known.spec.name) {
+    const what = `shard ${shardId} is known already, and not as ${JSON.stringify(name.slice(0, 128))}`;
+    throw new OpError("DL_ERR_SHARD_EXISTS", `${what}: rename it with shard change`);
+  }
+  if (known !== undefined) return { adopted: false, plan: [`shard ${shardId} is known already`] };
   const found = adoptionOf(view, shardId, settings);
   if (found === undefined) {
     const runs = view.image.replicasOf(shardId).length > 0;

@@ -22,6 +22,7 @@ test("adopts a shard with its members, refuses outdated changes, and moves it of
   assert.deepEqual([planned.adopted, planned.plan.length], [false, 1]);
   assert.equal((await eventually("it is taken over", () => adopt({ name: "byhand" }))).adopted, true);
   assert.equal((await adopt()).adopted, false);
+  await assert.rejects(adopt({ name: "other" }), codeIs("DL_ERR_SHARD_EXISTS", /rename it/));
   await d.allHealthy();
   await d.put(SHARD, "key", "value");
 

@@ -34,5 +34,10 @@ test("limits change while the masters run, one at a time, and every master has t
   );
   await assert.rejects(masters.setLimits({ copies: 1e6 }, PATIENT), { code: "DL_ERR_INVALID_ARGUMENT" });
   await assert.rejects(masters.setLimits({ snapshotBytesPerSecond: 20 }, PATIENT), /is 20, expected 1000000 to/);
+  await assert.rejects(masters.setLimits({ copies: 0 }, PATIENT), /copies is 0/);
+  await eventually("the feature level allows a rate", () =>
+    masters.setLimits({ snapshotBytesPerSecond: 2e6 }, PATIENT),
+  );
+  assert.deepEqual(await masters.setLimits({ snapshotBytesPerSecond: 0 }, PATIENT), after, "0 removes only the rate");
   assert.deepEqual(await masters.setLimits({}, { reset: true, ...PATIENT }), before);
 });

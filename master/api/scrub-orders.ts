@@ -4,14 +4,13 @@ import type { Master } from "../loop/index.js";
 import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 
-interface ScrubRequest {
+interface ScrubRequest extends Audit {
   readonly shardIds: readonly ShardId[];
   readonly progressOnly: boolean;
-  readonly by: string;
 }
 
-export function scrub({ master }: OrderContext, { shardIds, progressOnly, by }: ScrubRequest) {
-  if (!progressOnly) master.scrubber.begin(shardIds, auditText({ reason: "", by }));
+export function scrub({ master }: OrderContext, { shardIds, progressOnly, ...audit }: ScrubRequest) {
+  if (!progressOnly) master.scrubber.begin(shardIds, auditText(audit));
   return progressOf(master);
 }
 

@@ -1,4 +1,5 @@
 /** `shard scrub`: starts a comparison of replica states and waits for its result. */
+import { OpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { Call } from "./call.js";
 import { EXIT } from "./failure.js";
@@ -16,8 +17,7 @@ export async function scrubShards(call: Call, words: readonly string[], flags: S
   const shardIds: number[] = [];
   for (const word of words) shardIds.push(await shardIdOf(admin, word));
   if (flags.release === true) return await release(call, shardIds, flags);
-  const { by } = audit(flags);
-  const begun = await admin.call(MASTER_SERVICE.scrub, { shardIds, by });
+  const begun = await admin.call(MASTER_SERVICE.scrub, { shardIds, ...audit(flags) });
   const ours = begun.startedAtMs;
   let shown = -1;
   for (;;) {
@@ -54,6 +54,7 @@ export async function scrubShards(call: Call, words: readonly string[], flags: S
 }
 
 async function release({ output, admin }: Call, shardIds: readonly number[], flags: OrderFlags): Promise<number> {
+  if (shardIds.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "--release needs shards: name them");
   for (const shardId of shardIds) {
     const { replicaIds } = await admin.call(MASTER_SERVICE.releaseQuarantine, { shardId, ...audit(flags) });
     if (output.json) output.object({ shardId, replicaIds });

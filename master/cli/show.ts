@@ -91,7 +91,8 @@ export async function showHosts(output: Output, admin: AdminClient, flags: HostL
   const reported = hosts.map(hostFromWire);
   const shown = await askVersions(reported, admin.access);
   if (output.json) {
-    output.object({ hosts: shown, revision });
+    const machines = [...byMachine(shown)].map(([name, own]) => ({ name, hostIds: own.map((h) => h.hostId) }));
+    output.object({ hosts: shown, revision, ...(flags.machines === true ? { machines } : {}) });
     return;
   }
   const named = namesOf(hosts);

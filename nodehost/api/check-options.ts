@@ -2,7 +2,7 @@
  * Validates the options of NodeHost.open before anything is opened. Each error names the field, its value and the valid
  * values. A field that is no option only gets a warning, because callers may pass an object that holds more.
  */
-import { nearest } from "../../shared/codec/nearest.js";
+import { ignoredText, type Names, type UnknownField, unknownFields } from "../../shared/codec/option-names.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -24,8 +24,6 @@ const KINDS: readonly unknown[] = ["memory", "concurrent", "onDisk"];
 const LOGGER = ["debug", "info", "warn", "error", "child"] as const;
 const METRICS = ["counter", "gauge", "histogram"] as const;
 
-/** The compiler keeps these lists complete. */
-type Names<Options> = Readonly<Record<keyof Options, true>>;
 const OPTIONS: Names<NodeHostOptions> = {
   raftAddress: true,
   listenAddress: true,
@@ -64,12 +62,6 @@ const MASTER_OPTIONS: Names<MasterLink> = {
   controlSignatures: true,
 };
 const FACTORY_OPTIONS: Names<PortFactories> = { logDb: true, transport: true, registry: true, lock: true };
-
-interface UnknownField {
-  readonly name: string;
-  /** The most similar option, if there is one. */
-  readonly meant: string | undefined;
-}
 
 /** Throws DL_ERR_INVALID_CONFIG or DL_ERR_INVALID_ADDRESS. */
 export function checkOptions(options: NodeHostOptions): void {
@@ -111,22 +103,11 @@ export function checkOptions(options: NodeHostOptions): void {
   for (const field of unknown) warnOf(field, options);
 }
 
-function unknownFields(prefix: string, options: unknown, names: Readonly<Record<string, true>>): UnknownField[] {
-  if (!isObject(options)) return [];
-  return Object.keys(options)
-    .filter((name) => !Object.hasOwn(names, name) && fieldOf(options, name) !== undefined)
-    .map((name) => {
-      const meant = nearest(name, Object.keys(names));
-      return { name: `${prefix}${name}`, meant: meant === undefined ? undefined : `${prefix}${meant}` };
-    });
-}
-
-/** Leaves the value out, because it may be a secret. A host without a log warns through the process. */
-function warnOf({ name, meant }: UnknownField, { env, logger = env?.logger }: NodeHostOptions): void {
-  const hint = meant === undefined ? "" : `; did you mean ${meant}?`;
-  const text = `NodeHost.open ignores ${JSON.stringify(name)}, which is not an option${hint}`;
+/** A host without a log warns through the process. */
+function warnOf(field: UnknownField, { env, logger = env?.logger }: NodeHostOptions): void {
+  const text = ignoredText("NodeHost.open", field);
   if (logger === undefined || logger === silentLogger) process.emitWarning(text, "DrumlineWarning");
-  else logger.warn({ option: name }, text);
+  else logger.warn({ option: field.name }, text);
 }
 
 /** Only checks names. The content of the files is checked when they are opened. */

@@ -3,6 +3,7 @@
  * an effect. It never retries; ShardClient does, where that is safe.
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
+import { CALL_OPTIONS, OptionCheck } from "../../shared/access/option-check.js";
 import { type BytesInput, inputBytes, inputList } from "../../shared/codec/input-bytes.js";
 import type { NodeHostInfo, RegistryChange } from "../../shared/types/control.js";
 import {
@@ -84,6 +85,10 @@ interface Change {
   readonly configChangeIndex: Index;
 }
 
+const PROPOSE_OPTIONS = { ...CALL_OPTIONS, session: true } as const;
+const READ_OPTIONS = { ...CALL_OPTIONS, stale: true, maxAgeMs: true } as const;
+const WATCH_OPTIONS = { ...CALL_OPTIONS, after: true } as const;
+
 type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
 
 /**
@@ -93,6 +98,7 @@ type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
 export class HostClient {
   readonly address: string;
   readonly #link: HostLink;
+  readonly #check = new OptionCheck("HostClient");
 
   /** Connects at the first call. Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used. */
   constructor(address: string, access: ClientAccess | Access = {}) {
@@ -124,7 +130,7 @@ export class HostClient {
     atCommit: boolean,
   ): Promise<ProposeAnswer> {
     try {
-      const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+      const timeoutMs = this.#timeoutOf(options, PROPOSE_OPTIONS);
       const session = options?.session ?? null;
       const propose = { shardId, command: inputBytes(command, "command"), timeoutMs, session, atCommit };
       return this.#link.askFor(shardId, { propose }, limitOf(timeoutMs, options?.signal), proposeAnswerOf);
@@ -142,7 +148,7 @@ export class HostClient {
     commands: readonly BytesInput[],
     options?: ClientCallOptions,
   ): Promise<readonly ProposeAnswer[]> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     const request = { shardId, commands: inputList(commands, "commands"), timeoutMs };
     const limit = limitOf(timeoutMs, options?.signal);
     const { proposeBatch: reply } = await this.#link.ask(shardId, { proposeBatch: request }, limit);
@@ -159,9 +165,10 @@ export class HostClient {
     options?: ClientCallOptions & { readonly stale?: boolean; readonly maxAgeMs?: number },
   ): Promise<Uint8Array | undefined> {
     try {
-      const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+      const timeoutMs = this.#timeoutOf(options, READ_OPTIONS);
       const { stale = false, maxAgeMs = 0 } = options ?? {};
       checkUint("maxAgeMs", maxAgeMs);
+      if (stale && maxAgeMs > 0) this.#check.ignores("maxAgeMs beside stale, which allows any age: leave out stale");
       const read = { shardId, query: inputBytes(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
       return this.#link.askFor(shardId, { read }, limitOf(timeoutMs, options?.signal), readAnswerOf);
     } catch (error) {
@@ -174,7 +181,7 @@ export class HostClient {
     request: ObjectCall,
     options?: ClientCallOptions,
   ): Promise<ObjectAnswer & Pick<ProposeAnswer, "leader">> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = request;
     const question = { objectCall: { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs } };
     const { objectCall: reply } = await this.#link.ask(shardId, question, limitOf(timeoutMs, options?.signal));
@@ -185,7 +192,7 @@ export class HostClient {
 
   /** Returns keys of a shard's objects. @internal */
   async listObjects({ shardId, ...listing }: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     const question = { objectList: { ...listing, shardId, timeoutMs } };
     const { objectList: reply } = await this.#link.ask(shardId, question, limitOf(timeoutMs, options?.signal));
     return reply?.keys ?? [];
@@ -202,7 +209,7 @@ export class HostClient {
     query: BytesInput,
     options?: ClientCallOptions & { readonly after?: Index },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options, WATCH_OPTIONS);
     checkUint("shardId", shardId);
     const request = { shardId, query: inputBytes(query, "query"), afterIndex: options?.after ?? 0, timeoutMs };
     const replies = this.#link.newest(NODE_HOST_SERVICE.watch, request, limitOf(timeoutMs, options?.signal));
@@ -211,7 +218,7 @@ export class HostClient {
 
   /** Opens a session. The returned state is ready for the first proposal. */
   async openSession(shardId: ShardId, options?: ClientCallOptions): Promise<SessionState> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     return await this.#link.call(
       NODE_HOST_SERVICE.openSession,
       { shardId, timeoutMs },
@@ -221,19 +228,19 @@ export class HostClient {
 
   /** Closes a session. Rejects with DL_ERR_SESSION_NOT_FOUND if it is already closed or evicted. */
   async closeSession(session: SessionState, options?: ClientCallOptions): Promise<void> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     await this.#link.call(NODE_HOST_SERVICE.closeSession, { session, timeoutMs }, limitOf(timeoutMs, options?.signal));
   }
 
   /** The host's report about itself and its replicas. */
   async info(options?: ClientCallOptions): Promise<NodeHostInfo> {
-    const call = limitOf(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
+    const call = limitOf(this.#timeoutOf(options), options?.signal);
     return nodeHostInfoFromWire(await this.#link.call(NODE_HOST_SERVICE.getNodeHostInfo, {}, call));
   }
 
   /** Linearizable read of the shard's membership. */
   async membership(shardId: ShardId, options?: ClientCallOptions): Promise<Membership> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     checkUint("shardId", shardId);
     const request = { shardId, timeoutMs };
     const limit = limitOf(timeoutMs, options?.signal);
@@ -297,7 +304,8 @@ export class HostClient {
     target: Target,
     options?: ClientCallOptions & { readonly configChangeIndex?: number },
   ): Promise<number> {
-    return this.requestAddWitness(shardId, replicaId, target, options?.configChangeIndex ?? 0, options);
+    const { configChangeIndex, ...rest } = options ?? {};
+    return this.requestAddWitness(shardId, replicaId, target, configChangeIndex ?? 0, rest);
   }
 
   /** Transfers leadership of the shard to another voter. This host must be the leader's. Resolves to the new leader. */
@@ -306,7 +314,7 @@ export class HostClient {
     targetReplicaId: ReplicaId,
     options?: ClientCallOptions,
   ): Promise<{ readonly leaderId: ReplicaId; readonly term: Term }> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     checkUint("shardId", shardId);
     checkUint("targetReplicaId", targetReplicaId);
     const request = { shardId, targetReplicaId, timeoutMs };
@@ -331,6 +339,7 @@ export class HostClient {
     config: ReplicaConfig,
     options?: ClientCallOptions,
   ): Promise<void> {
+    this.#check.names(options);
     const { shardId, replicaId, isWitness = false, ...settings } = config;
     checkUint("shardId", shardId);
     checkUint("replicaId", replicaId);
@@ -358,6 +367,7 @@ export class HostClient {
   async stopReplica(shardId: ShardId, replicaId: ReplicaId, options?: ClientCallOptions): Promise<void> {
     checkUint("shardId", shardId);
     checkUint("replicaId", replicaId);
+    this.#check.names(options);
     const request = { shardId, replicaId, timeoutMs: options?.timeoutMs ?? 0 };
     await this.#link.call(NODE_HOST_SERVICE.stopReplica, request, unlimited(options));
   }
@@ -371,7 +381,10 @@ export class HostClient {
     snapshot: { readonly exportPath?: string; readonly compactionOverhead?: number },
     options?: ClientCallOptions,
   ): Promise<number> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
+    this.#check.names(snapshot, { exportPath: true, compactionOverhead: true });
+    if (snapshot.exportPath === "") this.#check.ignores("an empty exportPath: nothing is exported");
+    if (snapshot.compactionOverhead === 0) this.#check.ignores("compactionOverhead 0: the replica's setting applies");
     const { exportPath = "", compactionOverhead = 0 } = snapshot;
     const request = { shardId, exportPath, compactionOverhead, timeoutMs };
     const reply = await this.#link.call(
@@ -390,7 +403,8 @@ export class HostClient {
     range: { readonly firstIndex: Index; readonly lastIndex: Index; readonly maxBytes?: number },
     options?: ClientCallOptions,
   ): Promise<LogAnswer> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
+    this.#check.names(range, { firstIndex: true, lastIndex: true, maxBytes: true });
     const { firstIndex, lastIndex, maxBytes = 0 } = range;
     const request = { shardId, firstIndex, lastIndex, maxBytes, timeoutMs };
     const reply = await this.#link.call(NODE_HOST_SERVICE.queryRaftLog, request, limitOf(timeoutMs, options?.signal));
@@ -411,7 +425,7 @@ export class HostClient {
 
   /** Lets every replica hash its state at a new log entry; see NodeHost.markState. */
   async markState(shardId: ShardId, options?: ClientCallOptions): Promise<Index> {
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     const reply = await this.#link.call(
       NODE_HOST_SERVICE.markState,
       { shardId, timeoutMs },
@@ -426,13 +440,14 @@ export class HostClient {
     index: Index,
     options?: ClientCallOptions,
   ): Promise<{ readonly replicaId: ReplicaId; readonly state: string; readonly hash: string }> {
-    const call = limitOf(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
+    const call = limitOf(this.#timeoutOf(options), options?.signal);
     const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index }, call);
     return { replicaId: reply.replicaId ?? 0, state: reply.state ?? "", hash: reply.hash ?? "" };
   }
 
   /** Measures the round trip time to the host, in milliseconds. */
   ping(options?: ClientCallOptions): Promise<number> {
+    this.#check.names(options);
     return this.#link.ping(options);
   }
 
@@ -441,6 +456,7 @@ export class HostClient {
    * Throws when the connection to the host is lost; end it with `break`. ShardRegistry also moves on to other hosts.
    */
   async *watchRegistry(options?: { readonly signal?: AbortSignal }): AsyncGenerator<RegistryChange> {
+    this.#check.names(options, { signal: true });
     const changes = this.#link.follow(NODE_HOST_SERVICE.watchRegistry, {}, options?.signal);
     for await (const change of changes) yield registryChangeFromWire(change);
   }
@@ -450,12 +466,17 @@ export class HostClient {
     this.#link.close();
   }
 
+  #timeoutOf(options: ClientCallOptions | undefined, names?: Readonly<Record<string, true>>): number {
+    this.#check.names(options, names);
+    return options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+  }
+
   async #change(method: ChangeMethod, change: Change, options: ClientCallOptions | undefined): Promise<Index> {
     const { shardId, replicaId, configChangeIndex } = change;
     checkUint("shardId", shardId);
     checkUint("replicaId", replicaId, 1);
     checkUint("configChangeIndex", configChangeIndex);
-    const timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    const timeoutMs = this.#timeoutOf(options);
     const reply = await this.#link.call(method, { ...change, timeoutMs }, limitOf(timeoutMs, options?.signal));
     return reply.configChangeIndex ?? 0;
   }

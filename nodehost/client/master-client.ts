@@ -3,6 +3,7 @@
  * deployment. Calls, roles and errors are the same as on the command line.
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
+import { OptionCheck } from "../../shared/access/option-check.js";
 import { parseHostPort, splitList } from "../../shared/codec/host-port.js";
 import { OpError } from "../../shared/errors.js";
 import {
@@ -29,6 +30,7 @@ import {
 import type { ShardId } from "../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { ClientCallOptions } from "./host-client.js";
+import { checkCount, checkOrder, checkQuery, checkSelection, invalid, NAMES } from "./master-options.js";
 import { pause } from "./pause.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -182,6 +184,7 @@ export type ShardRef = ShardId | string;
  */
 export class MasterClient {
   readonly #calls: MasterCalls;
+  readonly #check = new OptionCheck("MasterClient");
 
   /**
    * `addresses`: host:port of the masters' gRPC API, as an array or a comma-separated string. One master is enough;
@@ -226,7 +229,13 @@ export class MasterClient {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", `count is ${count}, expected a number from 1 on`);
     }
     const members = membersToWire(options);
-    const reply = await this.#ask(options)(MASTER_SERVICE.createShard, { key, app, name, count, ...members });
+    const reply = await this.#order(options, NAMES.createShard)(MASTER_SERVICE.createShard, {
+      key,
+      app,
+      name,
+      count,
+      ...members,
+    });
     return reply.shardIds;
   }
 
@@ -240,8 +249,9 @@ export class MasterClient {
    * to all defaults.
    */
   async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
+    checkOrder(this.#check, defaults, NAMES.members);
     const request = { ...membersToWire(defaults), reset: options?.reset === true, ...orderOf(options) };
-    const reply = await this.#ask(options)(MASTER_SERVICE.setShardDefaults, request);
+    const reply = await this.#order(options, NAMES.setting)(MASTER_SERVICE.setShardDefaults, request);
     return { voters: reply.voters, nonVoters: reply.nonVotings, witnesses: reply.witnesses, place: reply.placement };
   }
 
@@ -260,7 +270,7 @@ export class MasterClient {
       readonly host?: string;
     },
   ): Promise<readonly ManagedShard[]> {
-    const ask = this.#ask(options);
+    const ask = this.#ask(options, NAMES.shards);
     const [hostId = ""] = options?.host === undefined ? [] : await hostIdsOf(ask, [options.host]);
     const found: ManagedShard[] = [];
     for (let afterShardId = 0; ; ) {
@@ -311,7 +321,7 @@ export class MasterClient {
    * then carry out step by step.
    */
   async changeShard(shard: ShardRef, options: ChangeShardOptions): Promise<readonly string[]> {
-    const ask = this.#ask(options);
+    const ask = this.#order(options, NAMES.changeShard);
     const request = { ...changeOf(options), shardId: await idOfShard(ask, shard), revision: options.revision ?? 0 };
     return (await ask(MASTER_SERVICE.updateShard, request)).plan;
   }
@@ -321,7 +331,9 @@ export class MasterClient {
    * would be refused. After an error, repeat the call to change the remaining shards.
    */
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
-    const changed = await changeShards(this.#ask(options), selection, changeOf(options));
+    checkSelection(this.#check, selection);
+    if ("revision" in options && options.revision !== undefined) invalid("revision is of one shard: use changeShard");
+    const changed = await changeShards(this.#order(options, NAMES.changeShard), selection, changeOf(options));
     return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
   }
 
@@ -330,7 +342,7 @@ export class MasterClient {
    * or the placement rules forbid it.
    */
   async moveReplica(shard: ShardRef, options: MoveReplicaOptions): Promise<ReplicaMove> {
-    const ask = this.#ask(options);
+    const ask = this.#order(options, NAMES.moveReplica);
     const [fromHostId = "", toHostId = ""] = await hostIdsOf(ask, [options.from, options.to]);
     const places = { shardId: await idOfShard(ask, shard), fromHostId, toHostId, force: options.force === true };
     const { operationId, plan } = await ask(MASTER_SERVICE.moveReplica, { ...places, ...orderOf(options) });
@@ -343,13 +355,13 @@ export class MasterClient {
    * (default 60,000).
    */
   async moveLeader(shard: ShardRef, host: string, options?: OrderOptions): Promise<void> {
-    const ask = this.#ask(options);
+    const ask = this.#order(options, NAMES.order);
     const [hostId = ""] = await hostIdsOf(ask, [host]);
     const shardId = await idOfShard(ask, shard);
     const { replicaId, leads } = await ask(MASTER_SERVICE.moveLeader, { shardId, hostId, ...orderOf(options) });
     if (leads || options?.dryRun === true) return;
     await this.#until(options, async () => {
-      const { leaderReplicaId } = await this.shard(shardId, options);
+      const { leaderReplicaId } = await ask(MASTER_SERVICE.getShard, { shardId });
       return leaderReplicaId === replicaId ? { done: undefined } : { waits: `replica ${leaderReplicaId} leads` };
     });
   }
@@ -359,7 +371,9 @@ export class MasterClient {
    * description of the plan; `waitForShards` waits until all replicas run.
    */
   async restoreShards(options: RestoreShardsOptions): Promise<readonly string[]> {
-    const ask = this.#ask(options);
+    const ask = this.#order(options, NAMES.restore);
+    if (options.shards?.length === 0)
+      invalid("shards is empty: name some, or leave it out to restore all that are lost");
     const shardIds = await Promise.all((options.shards ?? []).map((shard) => idOfShard(ask, shard)));
     const request = { directory: options.from, shardIds, ...orderOf(options) };
     return (await ask(MASTER_SERVICE.restoreShards, request)).plan;
@@ -367,7 +381,7 @@ export class MasterClient {
 
   /** Deletes a shard and its data permanently. Returns false if it was already deleted. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<boolean> {
-    const ask = this.#ask(options);
+    const ask = this.#order(options, NAMES.order);
     const request = { shardId: await idOfShard(ask, shard), ...orderOf(options) };
     return (await ask(MASTER_SERVICE.deleteShard, request)).deleted;
   }
@@ -377,7 +391,8 @@ export class MasterClient {
    * nothing; one with other options rejects with DL_ERR_KEYSPACE_EXISTS.
    */
   async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
-    const ask = this.#ask(options);
+    const ask = this.#order(options, NAMES.createKeyspace);
+    checkCount("shards", options.shards, 1);
     const { app, shards = 0, existingShards = [] } = options;
     const shardIds = await Promise.all(existingShards.map((shard) => idOfShard(ask, shard)));
     const members = membersToWire(options);
@@ -419,7 +434,7 @@ export class MasterClient {
     },
   ): Promise<boolean> {
     const request = { name, deleteShards: options?.deleteShards === true, ...orderOf(options) };
-    return (await this.#ask(options)(MASTER_SERVICE.deleteKeyspace, request)).deleted;
+    return (await this.#order(options, NAMES.deleteKeyspace)(MASTER_SERVICE.deleteKeyspace, request)).deleted;
   }
 
   /** Returns all hosts, also those that are down. */
@@ -478,23 +493,22 @@ export class MasterClient {
    * at once. Limits that are absent stay as they are. Resolves to all limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
-    const request = { limits, reset: options?.reset === true, ...orderOf(options) };
-    const reply = await this.#ask(options)(MASTER_SERVICE.setLimits, request);
-    const { copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond } = reply.limits ?? {};
-    return {
-      copies: copies ?? 0,
-      copiesPerHost: copiesPerHost ?? 0,
-      restartsPerHost: restartsPerHost ?? 0,
-      requestsPerHost: requestsPerHost ?? 0,
-      snapshotBytesPerSecond: snapshotBytesPerSecond ?? 0,
-    };
+    const ask = this.#order(options, NAMES.setting);
+    checkOrder(this.#check, limits, NAMES.limits);
+    let request = { limits, reset: options?.reset === true, ...orderOf(options) };
+    if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
+      // The protocol takes 0 for "unchanged". A reset that names all other limits removes only the rate.
+      const others = (await ask(MASTER_SERVICE.setLimits, { ...request, dryRun: true })).limits;
+      request = { ...request, limits: { ...workLimitsOf(others), snapshotBytesPerSecond: 0 }, reset: true };
+    }
+    return workLimitsOf((await ask(MASTER_SERVICE.setLimits, request)).limits);
   }
 
   /** Returns the operations of the masters. Default: only open ones. */
   async operations(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly finished?: boolean },
   ): Promise<readonly MasterOperation[]> {
-    const ask = this.#ask(options);
+    const ask = this.#ask(options, NAMES.operations);
     const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
     const request = { includeFinished: options?.finished === true, shardId };
     return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
@@ -513,7 +527,7 @@ export class MasterClient {
   /** Returns the events of the masters, oldest first. `after` is the id of the last event that the caller has seen. */
   async events(options?: ClientCallOptions & { readonly after?: number }): Promise<readonly MasterEvent[]> {
     const request = { after: options?.after ?? 0, limit: 0 };
-    return (await this.#ask(options)(MASTER_SERVICE.listEvents, request)).events.map(eventFromWire);
+    return (await this.#ask(options, NAMES.events)(MASTER_SERVICE.listEvents, request)).events.map(eventFromWire);
   }
 
   /** Closes the connections. Open calls end with outcome `unknown`. */
@@ -521,7 +535,14 @@ export class MasterClient {
     this.#calls.close();
   }
 
-  #ask(options: ClientCallOptions | undefined): Ask {
+  /** Throws DL_ERR_INVALID_ARGUMENT if the order would do something else than its options say. */
+  #order(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): Ask {
+    checkOrder(this.#check, options, names);
+    return this.#ask(options, names);
+  }
+
+  #ask(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>> = NAMES.call): Ask {
+    checkQuery(this.#check, options, names);
     const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options ?? {};
     return (method, request) => this.#calls.call(method, request, { timeoutMs, signal });
   }
@@ -531,7 +552,7 @@ export class MasterClient {
     change: { readonly wanted: string; readonly durationMs?: number },
     options: HostOrderOptions | undefined,
   ): Promise<readonly string[]> {
-    const ask = this.#ask(options);
+    const ask = this.#order(options, change.durationMs === undefined ? NAMES.hosts : NAMES.maintenance);
     const hostIds = await hostIdsOf(ask, hosts);
     const request = { hostIds, ...change, force: options?.force === true, ...orderOf(options) };
     return (await ask(MASTER_SERVICE.setHostState, request)).plan;
@@ -575,6 +596,16 @@ async function idOfShard(ask: Ask, shard: ShardRef): Promise<ShardId> {
   if (typeof shard === "string") return await shardIdOf(ask, shard);
   if (Number.isSafeInteger(shard) && shard > 0) return shard;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard is ${shard}, expected an id or a name`);
+}
+
+function workLimitsOf(wire: { readonly [Name in keyof WorkLimits]?: number | null } | null | undefined): WorkLimits {
+  return {
+    copies: wire?.copies ?? 0,
+    copiesPerHost: wire?.copiesPerHost ?? 0,
+    restartsPerHost: wire?.restartsPerHost ?? 0,
+    requestsPerHost: wire?.requestsPerHost ?? 0,
+    snapshotBytesPerSecond: wire?.snapshotBytesPerSecond ?? 0,
+  };
 }
 
 function orderOf(options: OrderOptions | undefined) {

@@ -4,6 +4,7 @@
  * the last known state. It is eventually consistent: it lags behind as far as the hosts lag behind their masters.
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
+import { OptionCheck } from "../../shared/access/option-check.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { type KnownLeader, RegistryTable } from "../../shared/registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../shared/types/control.js";
@@ -40,6 +41,7 @@ export class ShardRegistry {
   /** The hosts' wall clock minus the monotonic clock. Until a host has sent its time, the local wall clock is used. */
   #timeOffsetMs = Date.now() - performance.now();
   #lastError: OpError;
+  readonly #check = new OptionCheck("ShardRegistry");
 
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
     this.access = access instanceof Access ? access : new Access(access);
@@ -59,6 +61,7 @@ export class ShardRegistry {
   ): Promise<ShardRegistry> {
     if (addresses.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "no address is given, expected host:port");
     const registry = new ShardRegistry(addresses, access);
+    registry.#check.names(options);
     const isOpen = new Promise<void>((resolve) => void registry.#follow(resolve));
     try {
       await within(isOpen, options);
@@ -85,7 +88,9 @@ export class ShardRegistry {
   }
 
   /** Returns the matching shards, sorted by id: `shardsOf({ name: "orders" })`. */
-  shardsOf({ name, app }: ShardFilter): RegistryShard[] {
+  shardsOf(filter: ShardFilter): RegistryShard[] {
+    this.#check.names(filter, { name: true, app: true });
+    const { name, app } = filter;
     const fits = (shard: RegistryShard): boolean =>
       (name === undefined || shard.name === name) && (app === undefined || shard.app === app);
     return [...this.#table.shards.values()].filter(fits).sort((a, b) => a.shardId - b.shardId);
@@ -110,6 +115,7 @@ export class ShardRegistry {
    * `timeoutMs`.
    */
   async waitFor(filter: ShardFilter, options?: ClientCallOptions): Promise<RegistryShard> {
+    this.#check.names(options);
     const changes = this.watch()[Symbol.asyncIterator]();
     const find = async (): Promise<RegistryShard> => {
       for (let next = await changes.next(); next.done !== true; next = await changes.next()) {

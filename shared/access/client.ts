@@ -3,10 +3,12 @@ import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
 import { type ChannelCredentials, type ChannelOptions, credentials, experimental, Metadata } from "@grpc/grpc-js";
 import { parseHostPort } from "../codec/host-port.js";
+import type { Names } from "../codec/option-names.js";
 import { createRealEnv } from "../env/real-env.js";
 import { OpError } from "../errors.js";
 import { type Certificates, type ClientCertificateFiles, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
+import { OptionCheck } from "./option-check.js";
 
 /** TLS for connections to the servers of a deployment. */
 export interface ClientTls extends ClientCertificateFiles {
@@ -32,6 +34,9 @@ export interface Channel {
  */
 const NO_NAME = "address.invalid";
 
+const ACCESS_OPTIONS: Names<ClientAccess> = { tls: true, token: true };
+const TLS_OPTIONS: Names<ClientTls> = { caFile: true, certFile: true, keyFile: true, checkHostName: true };
+
 /** Reads the files once, for all connections. */
 export class Access {
   readonly #certificates: Certificates | undefined;
@@ -39,7 +44,11 @@ export class Access {
   readonly #token: string | undefined;
 
   /** Throws DL_ERR_INVALID_CONFIG. */
-  constructor({ tls, token }: ClientAccess) {
+  constructor(access: ClientAccess) {
+    const { tls, token } = access;
+    const check = new OptionCheck("The client");
+    check.names(access, ACCESS_OPTIONS);
+    check.names(tls, TLS_OPTIONS, "tls.");
     if (token !== undefined && tls === undefined) {
       throw new OpError("DL_ERR_INVALID_CONFIG", "a token needs tls: others could read it on its way");
     }

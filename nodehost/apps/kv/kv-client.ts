@@ -130,13 +130,13 @@ export class KvClient {
   async list(
     options?: KvListOptions,
   ): Promise<{ readonly entries: readonly KvEntry[]; readonly next: Uint8Array | undefined }> {
-    const { prefix = "", first = "", limit = LIMIT } = options ?? {};
+    const { prefix = "", first = "", limit = LIMIT, ...call } = options ?? {};
     if (!Number.isSafeInteger(limit) || limit < 1 || limit > KV_PAGE_KEYS_MAX) {
       const what = `limit is ${limit}, expected a number from 1 to ${KV_PAGE_KEYS_MAX}`;
       throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
     }
     const range = { prefix: keyBytes(prefix), first: inputBytes(first, "first") };
-    const answer = decodeKvAnswer(await this.#read({ op: "list", ...range, limit, values: true }, options));
+    const answer = decodeKvAnswer(await this.#read({ op: "list", ...range, limit, values: true }, call));
     if (!answer.found) {
       throw new OpError("DL_ERR_NOT_IMPLEMENTED", "the host cannot list keys: it is of version 0.1", {
         outcome: "rejected",

@@ -3,7 +3,9 @@
  * which shards have the objects, and which hosts have the shards.
  */
 import { Access, type ClientAccess } from "../../../shared/access/index.js";
+import { OptionCheck } from "../../../shared/access/option-check.js";
 import { parseHostPort, splitList } from "../../../shared/codec/host-port.js";
+import type { Names } from "../../../shared/codec/option-names.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -31,19 +33,22 @@ export interface ConnectOptions extends ClientAccess {
   readonly timeoutMs?: number;
 }
 
+const CONNECT_OPTIONS: Names<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
+
 /**
  * Connects to the objects of a deployment. `hosts` are the `host:port` of the gRPC API of some hosts, as an array or a
  * comma-separated string. Resolves when all shards of the keyspace are known. Rejects with DL_ERR_INVALID_ADDRESS,
  * DL_ERR_UNREACHABLE or DL_ERR_KEYSPACE_NOT_FOUND.
  */
 export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<ObjectClient> {
-  const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, ...access } = options;
+  const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
+  new OptionCheck("connect").names(options, CONNECT_OPTIONS);
   const addresses = typeof hosts === "string" ? splitList(hosts) : hosts;
   const wrong = addresses.find((address) => parseHostPort(address) === undefined);
   if (wrong !== undefined) {
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
-  const registry = await ShardRegistry.open(addresses, new Access(access), { timeoutMs });
+  const registry = await ShardRegistry.open(addresses, new Access({ tls, token }), { timeoutMs });
   const client = new ObjectClient(registry, new SlotMap(registry, keyspace), timeoutMs);
   try {
     await client.ready();
@@ -62,6 +67,7 @@ export class ObjectClient {
   readonly #timeoutMs: number;
   readonly #ids: CallIds;
   readonly #transport: HandleTransport = { call: this.#call.bind(this), watch: this.#watch.bind(this) };
+  readonly #check = new OptionCheck("ObjectClient");
   #isClosed = false;
 
   /** @internal */
@@ -92,6 +98,7 @@ export class ObjectClient {
 
   /** Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. */
   async *keys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
+    this.#check.names(options);
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
     for (const shardId of await this.#slots.shards(AbortSignal.timeout(timeoutMs))) {
@@ -130,7 +137,9 @@ export class ObjectClient {
     objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
     options?: { readonly replace?: boolean },
   ): Promise<ImportCounts> {
+    this.#check.names(options, { replace: true });
     const replace = options?.replace === true;
+    if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
     return importRecords(
       objects,
       (key) => this.#shardOf(key),

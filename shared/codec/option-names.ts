@@ -1,0 +1,28 @@
+/** Finds fields of an options object that are no options, and so would be ignored. */
+import { nearest } from "./nearest.js";
+
+/** The names of all options of a type. The compiler keeps such a list complete. */
+export type Names<Options> = Readonly<Record<keyof Options, true>>;
+
+export interface UnknownField {
+  readonly name: string;
+  /** The most similar option, if there is one. */
+  readonly meant: string | undefined;
+}
+
+/** A field with the value undefined counts as absent. `prefix` is put before all names of the result. */
+export function unknownFields(prefix: string, options: unknown, names: Readonly<Record<string, true>>): UnknownField[] {
+  if (typeof options !== "object" || options === null) return [];
+  return Object.keys(options)
+    .filter((name) => !Object.hasOwn(names, name) && Reflect.get(options, name) !== undefined)
+    .map((name) => {
+      const meant = nearest(name, Object.keys(names));
+      return { name: `${prefix}${name}`, meant: meant === undefined ? undefined : `${prefix}${meant}` };
+    });
+}
+
+/** Leaves the value out, because it may be a secret. */
+export function ignoredText(caller: string, { name, meant }: UnknownField): string {
+  const hint = meant === undefined ? "" : `; did you mean ${meant}?`;
+  return `${caller} ignores ${JSON.stringify(name)}, which is not an option${hint}`;
+}
