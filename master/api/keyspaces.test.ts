@@ -40,6 +40,8 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
 
   const [first = 0] = shards.map(({ shardId }) => shardId);
   await assert.rejects(masters.deleteShard(first, PATIENT), codeIs("DL_ERR_REJECTED", /keyspace accounts/));
+  const existing = { app: request.app, existingShards: [first], nonVoters: 1, ...PATIENT };
+  await assert.rejects(masters.createKeyspace("b", existing), /nonVotings is 1, but shard \d+ has 0/);
   assert.equal(await masters.deleteKeyspace("accounts", { deleteShards: true, dryRun: true, ...PATIENT }), false);
   assert.equal(await masters.deleteKeyspace("accounts", { deleteShards: true, ...PATIENT }), true);
   assert.deepEqual(await masters.keyspaces(PATIENT), []);

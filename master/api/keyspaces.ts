@@ -4,6 +4,7 @@
  */
 import { SLOTS } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
+import { MEMBER_FIELDS } from "../../shared/masters/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type KeyspaceRecord, type MasterView, type ShardSpec, slotsByShard, slotsOf } from "../db/index.js";
 import { type Audit, auditText, invalid } from "./audit.js";
@@ -43,6 +44,7 @@ export async function createKeyspace(
   const spec = specOf(request, view.db, settings);
   const shardIds = shardIdsOf(request);
   const known = view.db.keyspaces.has(spec.name);
+  if (!known) checkExisting(view.db, request);
   const plan = quorumAdvice(spec);
   if (!known && request.shardIds.length === 0) {
     const hostIds = placesFor(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
@@ -66,6 +68,19 @@ function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSetting
   checkSpec(spec);
   checkNewName(name);
   return spec;
+}
+
+/** Existing shards keep their members and rules, so a request must not ask for others. */
+function checkExisting(db: MasterView, request: CreateRequest): void {
+  const { defaulted = [] } = request;
+  const given = MEMBER_FIELDS.filter((field) => !defaulted.includes(field));
+  for (const shardId of request.shardIds) {
+    const spec = db.shards.get(shardId)?.spec;
+    const other = given.find((field) => spec !== undefined && String(spec[field]) !== String(request[field]));
+    if (other === undefined) continue;
+    const [wanted, has] = [request[other], spec?.[other]].map((value) => JSON.stringify(value));
+    invalid(`${other} is ${wanted}, but shard ${shardId} has ${has}: leave it out, or change the shard first`);
+  }
 }
 
 function shardIdsOf({ shards, shardIds }: CreateRequest): readonly number[] {

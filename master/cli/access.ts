@@ -9,11 +9,11 @@ import type { MutualTls } from "../../shared/tls/index.js";
 import { configFileKeys } from "./config-file.js";
 
 /** Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
-export function accessOf(configPath: string | undefined): Access {
-  return new Access(credentialsOf(configPath));
+export function accessOf(configPath: string | undefined, warn?: (text: string) => void): Access {
+  return new Access(credentialsOf(configPath, warn));
 }
 
-export function credentialsOf(configPath: string | undefined): ClientAccess {
+export function credentialsOf(configPath: string | undefined, warn?: (text: string) => void): ClientAccess {
   const settings = configFileKeys(configPath);
   const text = (key: string, env: string): string | undefined => {
     const value = process.env[env]?.trim() ?? settings.get(key)?.value;
@@ -22,7 +22,14 @@ export function credentialsOf(configPath: string | undefined): ClientAccess {
   const caFile = text("tlsCa", "DRUMLINE_TLS_CA");
   const certFile = text("tlsCert", "DRUMLINE_TLS_CERT");
   const keyFile = text("tlsKey", "DRUMLINE_TLS_KEY");
-  const checkHostName = !/^(false|no|off|0)$/i.test(text("tlsCheckNames", "DRUMLINE_TLS_CHECK_NAMES") ?? "true");
+  const checksNames = text("tlsCheckNames", "DRUMLINE_TLS_CHECK_NAMES") ?? "true";
+  const checkHostName = !/^(false|no|off|0)$/i.test(checksNames);
+  if (checkHostName && !/^(true|yes|on|1)$/i.test(checksNames)) {
+    warn?.(`tlsCheckNames is ${JSON.stringify(checksNames)}, expected true or false: names are checked`);
+  }
+  if (caFile === undefined && (certFile ?? keyFile) !== undefined) {
+    warn?.("tlsCert and tlsKey have no effect without tlsCa: the connection is not encrypted");
+  }
   const own = { ...(certFile === undefined ? {} : { certFile }), ...(keyFile === undefined ? {} : { keyFile }) };
   const tls = caFile === undefined ? undefined : { caFile, ...own, checkHostName };
   const token = process.env["DRUMLINE_TOKEN"]?.trim();

@@ -4,6 +4,7 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { credentialsOf } from "./access.js";
 import { configFileKeys } from "./config-file.js";
 import { masterAddresses } from "./masters.js";
 import { type Flags, loadSettings } from "./settings.js";
@@ -24,6 +25,9 @@ test("a file yields its settings; a missing file and invalid YAML are named", (t
   assert.deepEqual(masterAddresses(undefined, good, ignore), ["127.0.0.1:7401", "b:7501"]);
   assert.deepEqual(masterAddresses("c:1, d:2", good, ignore), ["c:1", "d:2"]);
   for (const text of ["", "# nothing\n", "null\n"]) assert.equal(configFileKeys(write("x.yaml", text)).size, 0);
+  const warnings: string[] = [];
+  credentialsOf(write("half.yaml", "tlsCert: c.pem\ntlsCheckNames: flase\n"), (text) => warnings.push(text));
+  assert.match(warnings.join("\n"), /^tlsCheckNames is "flase".*\n.*no effect without tlsCa/);
   const missing = join(folder, "missing.yaml");
   assert.throws(() => configFileKeys(missing), { code: "DL_ERR_INVALID_CONFIG", message: /missing\.yaml/ });
   const broken = write("broken.yaml", "masters: [7400\n");

@@ -40,6 +40,7 @@ test("an order that would do something else than its options say is refused", as
     ['data shrink --data d --shard 1 --target ""', /--target is empty/],
     ["host drain --machine a --machine b", /--machine is given several times/],
     ["recover --plan p.json --survivor 2", /--survivor .* --plan/],
+    ['keyspace show ""', /name of the keyspace is empty/],
     ["op list --shard 0", /--shard is 0/],
     ["master recover --survivor --data d --lineage 9", /--lineage .* without --from/],
     ["master remove 7400 --yes --masters other:7400", /--masters is a setting .* --master names/],

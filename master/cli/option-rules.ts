@@ -143,6 +143,10 @@ function findingsOf(command: Command, givenTo: (command: Command) => Given): Fin
   const master = path.startsWith("master ") ? command.parent : null;
   return [
     ...(RULES[path] ?? []).flatMap((rule) => rule(given) ?? []),
+    // The masters take an empty name for all keyspaces.
+    ...(/^(keyspace|object) /.test(path) && command.args[0] === ""
+      ? [refusal("the name of the keyspace is empty")]
+      : []),
     ...chain.flatMap((one) => repeated(one, givenTo(one), one === command && !PROCESSES.has(path))),
     ...(master === null ? [] : settingsBesideVerb(path, givenTo(master), given)),
   ];

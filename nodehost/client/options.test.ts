@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { KvClient } from "../apps/index.js";
-import { HostClient, MasterClient } from "./index.js";
+import { HostClient, MasterClient, ShardClient } from "./index.js";
 
 const NOWHERE = "127.0.0.1:1";
 const ignore = (): void => {};
@@ -41,12 +41,16 @@ test("a field that is no option gets one warning, with the nearest name and with
   const host = new HostClient(NOWHERE);
   masters.close();
   host.close();
+  const shards = new ShardClient(async () => []);
+  shards.close();
   for (let i = 0; i < 2; i++) {
     await assert.rejects(masters.createShard(loose({ app: "kv", voter: 5, other: undefined })), /closed/);
     await masters.drainHosts(["h"], loose({ force: "yes", reason: "r" })).catch(ignore);
     await host.read(1, "q", { stale: true, maxAgeMs: 5 }).catch(ignore);
     await host.addWitness(1, 2, "a:1", { configChangeIndex: 3 }).catch(ignore);
     await new KvClient(host, 1).list(loose({ prefix: "a", limit: 5, timeout: 5 })).catch(ignore);
+    await shards.propose(1, "c", loose({ stale: true })).catch(ignore);
+    await shards.read(1, "q", loose({ stale: true, from: "near" })).catch(ignore);
   }
   assert.deepEqual(warnings(), [
     'The client ignores "tokn", which is not an option; did you mean token?',
@@ -54,5 +58,7 @@ test("a field that is no option gets one warning, with the nearest name and with
     "MasterClient ignores force, which is a string, expected true or false",
     "HostClient ignores maxAgeMs beside stale, which allows any age: leave out stale",
     'HostClient ignores "timeout", which is not an option; did you mean timeoutMs?',
+    'ShardClient ignores "stale", which is not an option',
+    'ShardClient ignores from: "near", expected leader, nearest or random',
   ]);
 });

@@ -7,6 +7,7 @@
  * outcomes, too, because a series applies once. Reads are retried after every failure that another host may not have.
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
+import { CALL_OPTIONS, OptionCheck } from "../../shared/access/option-check.js";
 import { type BytesInput, inputBytes } from "../../shared/codec/input-bytes.js";
 import type { OpError } from "../../shared/errors.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
@@ -44,6 +45,9 @@ export interface ShardReadOptions extends ClientCallOptions {
   readonly from?: ReadFrom;
 }
 
+const WATCH_OPTIONS = { ...CALL_OPTIONS, from: true } as const;
+const READ_OPTIONS = { ...WATCH_OPTIONS, stale: true, maxAgeMs: true } as const;
+
 /** Time limit of one attempt within a session. Retrying is safe there, so the client moves on to another host early. */
 const SESSION_ATTEMPT_MS = 2_000;
 
@@ -57,6 +61,7 @@ export class ShardClient {
   /** Last result of `Route` for each shard, with the host that answered moved to the front. */
   readonly #addresses = new Map<ShardId, readonly string[]>();
   readonly #order = new HostOrder();
+  readonly #check = new OptionCheck("ShardClient");
   readonly #hosts: Hosts = {
     isClosed: () => this.#isClosed,
     of: (shardId, from) => this.#hostsOf(shardId, from),
@@ -105,6 +110,7 @@ export class ShardClient {
       const query = inputBytes(given, "query");
       const { stale = false, maxAgeMs = 0, signal } = options ?? {};
       return this.#try(shardId, options, {
+        names: READ_OPTIONS,
         call: (host, timeoutMs) =>
           host.read(shardId, query, signal ? { timeoutMs, stale, maxAgeMs, signal } : { timeoutMs, stale, maxAgeMs }),
         again: isReadAgain,
@@ -169,6 +175,7 @@ export class ShardClient {
     const query = inputBytes(given, "query");
     const open = (after: Index): Promise<OpenWatch> =>
       this.#try(shardId, options, {
+        names: WATCH_OPTIONS,
         call: async (host, timeoutMs) => {
           const values = host.watch(shardId, query, { ...callOf(timeoutMs, options), after });
           return { values, first: await values.next() };
@@ -244,7 +251,16 @@ export class ShardClient {
     if (leader !== undefined && this.#route instanceof ShardRegistry) this.#route.learnLeader(shardId, leader);
   }
 
-  #try<T>(shardId: ShardId, options: ClientCallOptions | undefined, attempt: Attempt<T>): Promise<T> {
+  #try<T>(
+    shardId: ShardId,
+    options: ClientCallOptions | undefined,
+    attempt: Attempt<T> & { readonly names?: Readonly<Record<string, true>> },
+  ): Promise<T> {
+    const { names, from = "leader" } = attempt;
+    this.#check.names(options, names);
+    if (from !== "leader" && from !== "nearest" && from !== "random") {
+      this.#check.ignores(`from: ${JSON.stringify(from)}, expected leader, nearest or random`);
+    }
     return new Attempts(this.#hosts, shardId, options?.signal, attempt).run(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS);
   }
 

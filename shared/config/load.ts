@@ -58,7 +58,7 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
   return { kind, values: parsed.data as Configs[Kind], origins, warnings };
 }
 
-/** Flags and variables that only the other kind of process knows. In the file they are normal, as both kinds read it. */
+/** Flags and variables that only the other kind of process knows. The file may have them, as both kinds read it. */
 function ofOtherKind(kind: ProcessKind, layers: readonly Layer[], origins: object): string[] {
   const other = kind === "master" ? "hosts" : "masters";
   return layers
