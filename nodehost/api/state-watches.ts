@@ -7,13 +7,17 @@
  *   of the same replica, whose state only moves forward.
  * - A reader does not mistake stale state for current: a replica that has not heard from a leader for an election
  *   timeout ends its watches.
+ * - A watch keeps no large answer. So the answers do not pass through a generator, which keeps its variables while it
+ *   waits.
  */
+import { createHash } from "node:crypto";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { Index, ShardId, TimeMs } from "../../shared/types/ids.js";
-import type { WatchedValue } from "../../shared/types/watched-value.js";
+import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { Replica } from "../engine/index.js";
+import type { LookUp } from "../objects/port.js";
 import type { CallOptions } from "./call-options.js";
 import { type Calls, completed } from "./calls.js";
 
@@ -24,6 +28,8 @@ const LOOK_MS = 100;
  * second, however many commands are applied.
  */
 const PAUSE_MS = 0.1;
+/** Of a longer answer a watch only remembers a hash. */
+const KEPT_LENGTH_MAX = 1024;
 
 /** Options of a watch. `timeoutMs` limits the time until the first value. */
 export interface WatchOptions extends CallOptions {
@@ -32,11 +38,19 @@ export interface WatchOptions extends CallOptions {
    * shard's state is older, which only happens after the restore of a backup.
    */
   readonly after?: Index;
+  /** Runs each query, for readers whose answers wait in the memory of this host. @internal */
+  readonly lookUp?: LookUp;
 }
+
+type Step = IteratorResult<WatchedValue<unknown>, undefined>;
 
 class Reader {
   /** Why the watch must end: an error for the reader, or "left". */
   end: OpError | "left" | undefined;
+  /** Applied index at the last query. */
+  seen: Index | undefined;
+  /** Fingerprint of the last answer. */
+  #last: unknown = NOTHING;
   readonly #ended = new AbortController();
   #resume: (() => void) | undefined;
   #isPausing = false;
@@ -44,6 +58,15 @@ class Reader {
   /** Aborts when the watch must end. */
   get ended(): AbortSignal {
     return this.#ended.signal;
+  }
+
+  /** Returns NOTHING if the reader has this answer already. */
+  ifNew(value: unknown): unknown {
+    if (value === UNCHANGED) return NOTHING;
+    const fingerprint = fingerprintOf(value);
+    if (fingerprint === this.#last) return NOTHING;
+    this.#last = fingerprint;
+    return value;
   }
 
   onStateChange(): void {
@@ -94,28 +117,48 @@ export class StateWatches {
   }
 
   open(shardId: ShardId, query: unknown, options: WatchOptions = {}): AsyncIterable<WatchedValue<unknown>> {
+    const { lookUp = async (find) => find(), ...rest } = options;
     return {
       [Symbol.asyncIterator]: () => {
         const reader = new Reader();
-        const values = this.#read(reader, { shardId, query }, options);
+        const changes = this.#changes(reader, shardId, rest);
+        const next = async (): Promise<Step> => {
+          for (;;) {
+            const change = await changes.next();
+            if (change.done === true) return change;
+            try {
+              const value = await lookUp(() => ask(change.value, query, reader));
+              if (value !== NOTHING) return { done: false, value: { value, index: reader.seen ?? 0 } };
+            } catch (error) {
+              await changes.throw(error);
+            }
+          }
+        };
+        let previous: Promise<unknown> = Promise.resolve();
         return {
-          next: () => values.next(),
-          // `values.return` alone would queue behind a pending `next` that waits for a change, so stop the reader
+          next: () => {
+            const step = previous.then(next);
+            previous = step.then(forget, forget);
+            return step;
+          },
+          // `changes.return` alone would queue behind a pending `next` that waits for a change, so stop the reader
           // first.
-          return: () => {
+          return: async () => {
             reader.stop("left");
-            return values.return(undefined);
+            await changes.return(undefined);
+            return { done: true, value: undefined };
           },
         };
       },
     };
   }
 
-  async *#read(
+  /** Yields the replica whenever the query is due. */
+  async *#changes(
     reader: Reader,
-    { shardId, query }: { readonly shardId: ShardId; readonly query: unknown },
+    shardId: ShardId,
     { after = 0, signal, ...rest }: WatchOptions,
-  ): AsyncGenerator<WatchedValue<unknown>, undefined> {
+  ): AsyncGenerator<Replica, undefined> {
     if (signal?.aborted === true) return;
     const leave = (): void => reader.stop("left");
     const replica = this.#calls.running(shardId);
@@ -124,21 +167,13 @@ export class StateWatches {
       this.#add(replica, reader);
       await completed(this.#calls.only(replica).read(shardId, { ...rest, signal: reader.ended }));
       if (replica.rsm.applied < after) throw olderThan(after, replica);
-      let seen: Index | undefined;
-      let last: unknown = NOTHING;
       while (reader.end === undefined) {
         if (!replica.working) throw replica.whyNotWorking();
-        const index = replica.rsm.applied;
-        if (index === seen) {
+        if (replica.rsm.applied === reader.seen) {
           await reader.change();
           continue;
         }
-        const value = await replica.rsm.lookup(query);
-        seen = index;
-        if (!isSame(value, last)) {
-          last = value instanceof Uint8Array ? Buffer.from(value) : value;
-          yield { value, index };
-        }
+        yield replica;
         await reader.pause(this.#env.timers, this.#count * PAUSE_MS);
       }
     } catch (error) {
@@ -197,10 +232,29 @@ export class StateWatches {
 /** Different from every answer of a state machine. */
 const NOTHING = Symbol("nothing");
 
-/** An object may have been mutated in place, so only bytes and primitive values can count as unchanged. */
-function isSame(value: unknown, last: unknown): boolean {
-  if (value instanceof Uint8Array) return last instanceof Uint8Array && Buffer.compare(value, last) === 0;
-  return (typeof value !== "object" || value === null) && value === last;
+function forget(): void {}
+
+/** Returns the answer, or NOTHING if it has not changed; a promise only if the state machine returns one. */
+function ask(replica: Replica, query: unknown, reader: Reader): unknown {
+  if (!replica.working) throw replica.whyNotWorking();
+  reader.seen = replica.rsm.applied;
+  const found = replica.rsm.lookup(query);
+  return isPromiseLike(found) ? Promise.resolve(found).then((value) => reader.ifNew(value)) : reader.ifNew(found);
+}
+
+function isPromiseLike(value: unknown): value is PromiseLike<unknown> {
+  return typeof value === "object" && value !== null && "then" in value && typeof value.then === "function";
+}
+
+/** An object may have been mutated in place, so only bytes and primitive values can have equal fingerprints. */
+function fingerprintOf(value: unknown): unknown {
+  const isText = typeof value === "string";
+  if (!isText && !(value instanceof Uint8Array)) return typeof value === "object" && value !== null ? {} : value;
+  if (value.length <= KEPT_LENGTH_MAX) {
+    return isText ? `text ${value}` : `bytes ${Buffer.from(value).toString("latin1")}`;
+  }
+  const hash = createHash("sha256").update(isText ? Buffer.from(value, "utf16le") : value);
+  return `hash of ${typeof value} ${hash.digest("base64")}`;
 }
 
 function olderThan(after: Index, { shardId, rsm }: Replica): OpError {

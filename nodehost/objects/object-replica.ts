@@ -4,14 +4,14 @@
  */
 import { type ErrorCode, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { WatchedValue } from "../../shared/types/watched-value.js";
+import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../index.js";
 import { Courier } from "./courier.js";
 import { checkKey, invalid, type ObjectDefinition } from "./define.js";
 import { Executor } from "./executor.js";
 import type { ObjectMachine } from "./machine.js";
 import { resultOf } from "./outcome.js";
-import type { ObjectAnswer, ObjectCall, ObjectListing, ObjectWatchOptions } from "./port.js";
+import type { ObjectAnswer, ObjectCall, ObjectCallOptions, ObjectListing, ObjectWatchOptions } from "./port.js";
 import { type ReplicaPort, shardTime } from "./replica-port.js";
 import { type Application, type Method, stateOf, tooNew } from "./run.js";
 import { RunnerRole } from "./runner-role.js";
@@ -84,12 +84,12 @@ export class ObjectReplica {
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
     const method = this.#admit(call);
     if (method.kind !== "query") throw invalid(`${method.what} is a command, expected a query to watch`);
-    let last: { readonly revision: number; readonly answer: Uint8Array } | undefined;
+    let seen: number | undefined;
     return this.#replica.watch((machine) => {
       const revision = machine.find(call.type, call.key)?.revision ?? 0;
-      if (last?.revision !== revision)
-        last = { revision, answer: encodeWatchAnswer(this.#query(machine, call, method)) };
-      return last.answer;
+      if (revision === seen) return UNCHANGED;
+      seen = revision;
+      return encodeWatchAnswer(this.#query(machine, call, method));
     }, options);
   }
 
@@ -128,10 +128,13 @@ export class ObjectReplica {
     throw invalid(`${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`);
   }
 
-  async #read<T>(options: CallOptions, read: (machine: ObjectMachine) => T): Promise<T> {
+  async #read<T>(options: ObjectCallOptions, read: (machine: ObjectMachine) => T): Promise<T> {
     await this.#replica.readPoint(options);
-    this.#replica.checkReadable();
-    return read(this.#replica.machine);
+    const find = (): T => {
+      this.#replica.checkReadable();
+      return read(this.#replica.machine);
+    };
+    return options.lookUp === undefined ? find() : options.lookUp(find);
   }
 
   #query(machine: ObjectMachine, call: Call, method: Method): ObjectAnswer {

@@ -6,10 +6,15 @@
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 
+/** Runs a query when there is memory for its answer, and counts the answer. Rejects with DL_ERR_SYSTEM_BUSY. */
+export type LookUp = <T>(find: () => T | Promise<T>) => Promise<T>;
+
 /** Time limit and cancellation of a call. */
-interface CallOptions {
+export interface ObjectCallOptions {
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
+  /** Runs each query, for callers whose answers wait in the memory of this host. @internal */
+  readonly lookUp?: LookUp;
 }
 
 /** Identifies a command over all of its attempts, so that the command is applied once. */
@@ -71,7 +76,7 @@ export interface ObjectListing {
 export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 
 /** Position and caller for `ObjectCalls.watch`, besides its time limit and cancellation. */
-export interface ObjectWatchOptions extends CallOptions {
+export interface ObjectWatchOptions extends ObjectCallOptions {
   /** Index of the last answer that the reader has seen. */
   readonly after?: Index;
   /** Returns the caller, given the one that the query names. Default: the one that it names. */
@@ -88,9 +93,9 @@ export interface ObjectWatchOptions extends CallOptions {
  */
 export interface ObjectCalls {
   /** Runs a command or query. Resolves also if the application refused it (`refusal`). */
-  call(call: ObjectCall, options?: CallOptions): Promise<ObjectAnswer>;
+  call(call: ObjectCall, options?: ObjectCallOptions): Promise<ObjectAnswer>;
   /** Resolves to a page of keys; an empty one is the last. */
-  list(listing: ObjectListing, options?: CallOptions): Promise<readonly string[]>;
+  list(listing: ObjectListing, options?: ObjectCallOptions): Promise<readonly string[]>;
   /** Watches a query of an object. watch-codec.ts has the form of the query and of the values. */
   watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
 }

@@ -5,7 +5,7 @@
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
-import type { WatchedValue } from "../../shared/types/watched-value.js";
+import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { importRecords } from "./client/transfer.js";
 import type { ObjectDefinition, ObjectHandle } from "./define.js";
 import { handleOf, returnedBy } from "./handle.js";
@@ -128,9 +128,12 @@ export class TestObjects {
     for (let last: Uint8Array = new Uint8Array(0); signal?.aborted !== true; ) {
       const value = query(this.#machine);
       // The wait rejects when the reader leaves.
-      if (Buffer.compare(value, last) === 0) await once(this.#changes, "change", { signal }).catch(() => {});
-      else yield { value, index: this.#machine.index };
+      if (value === UNCHANGED || Buffer.compare(value, last) === 0) {
+        await once(this.#changes, "change", { signal }).catch(() => {});
+        continue;
+      }
       last = value;
+      yield { value, index: this.#machine.index };
     }
   }
 }

@@ -7,3 +7,6 @@ export interface WatchedValue<Value> {
   /** Log index: the value includes every command up to it. */
   readonly index: Index;
 }
+
+/** A watched query returns this very object to say that its answer is the last one, which it then need not keep. */
+export const UNCHANGED: Uint8Array = new Uint8Array(0);

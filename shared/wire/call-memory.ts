@@ -9,6 +9,8 @@ import { LIMITS } from "../limits.js";
 
 /** Size of the answers that are looked up in one turn of the event loop. Larger turns would delay Raft messages. */
 const TURN_BYTES = 1024 * 1024;
+/** Answers up to this size are never dropped. The limits of open calls bound their memory. */
+const SMALL_BYTES = 1024;
 
 /** Memory use of the open calls of one connection. */
 interface Connection {
@@ -59,6 +61,15 @@ export class CallMemory {
     if (needed <= limit) return;
     const what = `the open calls of this connection need ${needed} bytes, the limit is ${limit}`;
     throw new OpError("DL_ERR_SYSTEM_BUSY", what);
+  }
+
+  /**
+   * For CallBytes only. True if the unread answers of the connection already exceed its share. An answer that exists
+   * counts against that share only when all memory is used, because dropping it is worse than refusing a call.
+   */
+  isFull(connection: Connection, bytes: number): boolean {
+    const free = this.#bytesMax - this.#bytes;
+    return connection.answers + (free < 0 ? bytes : 0) > Math.max(LIMITS.connectionCallBytesMin, free);
   }
 
   /** For CallBytes only. Resolves when the next lookup may run; undefined if it may run immediately. */
@@ -123,7 +134,7 @@ export class CallBytes {
    * Runs `find` and counts its result immediately, so that several lookups do not all use the same free memory. Throws
    * DL_ERR_SYSTEM_BUSY if there is no room for the answer, and DL_ERR_CANCELED if the caller no longer waits.
    */
-  async lookUp<T>(find: () => T | Promise<T>): Promise<T> {
+  async lookUp<T>(find: () => T | Promise<T>, sizeOf: (answer: T) => number = lengthOf): Promise<T> {
     // Several lookups may wait here. The first one to continue may use up the new turn, too.
     while (this.#memory.nextTurn !== undefined) await this.#memory.nextTurn;
     if (this.#isEnded) throw new OpError("DL_ERR_CANCELED", "the caller gave up, or its deadline has passed");
@@ -131,16 +142,34 @@ export class CallBytes {
     if (connection.bytes > LIMITS.connectionCallBytesMin) this.#memory.check(connection, connection.refused);
     const found = find();
     const answer = found instanceof Promise ? await found : found;
-    const bytes = answer instanceof Uint8Array || typeof answer === "string" ? answer.length : 0;
+    const bytes = sizeOf(answer);
     this.#memory.onLookup(bytes);
-    connection.refused = bytes;
-    this.#memory.check(connection, bytes);
-    connection.refused = 0;
-    this.setAnswer(bytes);
+    this.admit(bytes);
     return answer;
   }
 
-  /** Sets the size of the answer. Never throws, because the call has already been executed. */
+  /** Counts the answer of a query. Throws DL_ERR_SYSTEM_BUSY if there is no room for it. */
+  admit(bytes: number): void {
+    const connection = this.#connection;
+    connection.refused = bytes;
+    if (bytes > 0) this.#memory.check(connection, bytes);
+    connection.refused = 0;
+    this.setAnswer(bytes);
+  }
+
+  /**
+   * Counts the answer of a call that has run. Throws DL_ERR_SYSTEM_BUSY, outcome `unknown`, if the answer must be
+   * dropped because the client does not read. An answer that was admitted is never dropped.
+   */
+  takeAnswer(bytes: number): void {
+    if (this.#answer === 0 && bytes > SMALL_BYTES && this.#memory.isFull(this.#connection, bytes)) {
+      const what = `an answer of ${bytes} bytes is dropped: this connection has ${this.#connection.answers} unread`;
+      throw new OpError("DL_ERR_SYSTEM_BUSY", what, { outcome: "unknown" });
+    }
+    this.setAnswer(bytes);
+  }
+
+  /** Sets the size of the answer without a check. */
   setAnswer(bytes: number): void {
     if (this.#isEnded) return;
     this.#memory.add(this.#connection, bytes - this.#answer);
@@ -154,4 +183,8 @@ export class CallBytes {
     this.#isEnded = true;
     this.#memory.add(this.#connection, -this.#request);
   }
+}
+
+function lengthOf(answer: unknown): number {
+  return answer instanceof Uint8Array || typeof answer === "string" ? answer.length : 0;
 }

@@ -196,9 +196,8 @@ export function serve<Service extends Record<string, AnyMethod>>(
       return failure;
     };
     const onThrow = (error: unknown) => onBug(name, error);
-    result[name] = method.responseStream
-      ? serveStream(handler, failed, limits)
-      : serveUnary(handler, { failed, onThrow, encode: method.responseSerialize as UnaryParts["encode"], limits });
+    const parts = { failed, onThrow, encode: method.responseSerialize as MethodParts["encode"], limits };
+    result[name] = method.responseStream ? serveStream(handler, parts) : serveUnary(handler, parts);
   }
   return result as Record<keyof Service & string, handleUnaryCall<unknown, unknown>>;
 }
@@ -209,7 +208,7 @@ const INTERNAL = 13;
 type Limits = { of(metadata: Metadata): CallBytes | undefined } | undefined;
 type Failed = (error: unknown) => ReturnType<typeof statusOf>;
 
-interface UnaryParts {
+interface MethodParts {
   readonly failed: Failed;
   /** Gets errors that grpc-js throws for an answer. Unhandled, they would end the process. */
   readonly onThrow: (error: unknown) => void;
@@ -217,7 +216,7 @@ interface UnaryParts {
   readonly limits: Limits;
 }
 
-function serveUnary(handler: AnyHandler, parts: UnaryParts): handleUnaryCall<unknown, unknown> {
+function serveUnary(handler: AnyHandler, parts: MethodParts): handleUnaryCall<unknown, unknown> {
   const { failed, onThrow, encode, limits } = parts;
   return (call, callback) => {
     const context = contextOf(call, limits);
@@ -225,7 +224,7 @@ function serveUnary(handler: AnyHandler, parts: UnaryParts): handleUnaryCall<unk
     if (context.bytes.isEnded) return;
     const answer = async (): Promise<Buffer> => {
       const reply = encode(await (handler(call.request, context) as Promise<unknown>));
-      context.bytes.setAnswer(reply.length);
+      context.bytes.takeAnswer(reply.length);
       return reply;
     };
     answer()
@@ -237,13 +236,26 @@ function serveUnary(handler: AnyHandler, parts: UnaryParts): handleUnaryCall<unk
   };
 }
 
-function serveStream(handler: AnyHandler, failed: Failed, limits: Limits): handleServerStreamingCall<unknown, unknown> {
+function serveStream(handler: AnyHandler, parts: MethodParts): handleServerStreamingCall<unknown, unknown> {
+  const { failed, encode, limits } = parts;
   return (call) => {
     const context = contextOf(call, limits);
+    const { signal, bytes } = context;
+    // Not a `for await`, whose variable would keep the last reply in memory while the stream is idle.
+    const sendNext = async (replies: AsyncIterator<unknown>): Promise<boolean> => {
+      const next = await replies.next();
+      if (next.done === true || signal.aborted) return false;
+      const reply = encode(next.value);
+      bytes.takeAnswer(reply.length);
+      return sent(call, reply, signal).then(() => true);
+    };
     const send = async () => {
-      for await (const reply of handler(call.request, context) as AsyncIterable<unknown>) {
-        if (context.signal.aborted) return;
-        await sent(call, reply, context.signal);
+      const replies = (handler(call.request, context) as AsyncIterable<unknown>)[Symbol.asyncIterator]();
+      try {
+        while (await sendNext(replies)) bytes.setAnswer(0);
+      } finally {
+        bytes.setAnswer(0);
+        await replies.return?.();
       }
     };
     send().then(
@@ -262,14 +274,17 @@ function sent(
   reply: unknown,
   signal: AbortSignal,
 ): Promise<void> {
-  return new Promise((done) => {
-    const finish = () => {
+  let finish = (): void => {};
+  const finished = new Promise<void>((done) => {
+    finish = () => {
       signal.removeEventListener("abort", finish);
       done();
     };
-    signal.addEventListener("abort", finish);
-    call.write(reply, finish);
   });
+  signal.addEventListener("abort", finish);
+  // Outside of any closure, which would keep the reply beside the copy that grpc-js makes of it.
+  call.write(reply, finish);
+  return finished;
 }
 
 /** Shared by all calls, because otherwise each end of a call would create a DOMException with a stack. */

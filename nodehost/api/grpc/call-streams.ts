@@ -228,9 +228,10 @@ class CallStream {
       if (call.propose) answer = { id, propose: await calls.propose(call.propose, limit) };
       else if (call.read) answer = { id, read: await calls.read(call.read, limit) };
       else if (call.proposeBatch) answer = { id, proposeBatch: await calls.proposeBatch(call.proposeBatch, limit) };
-      else if (objects && call.objectCall) answer = { id, objectCall: await objects.call(call.objectCall, metadata) };
-      else if (objects && call.objectList) answer = { id, objectList: await objects.list(call.objectList, metadata) };
+      else if (objects && call.objectCall) answer = { id, objectCall: await objects.call(call.objectCall, limit) };
+      else if (objects && call.objectList) answer = { id, objectList: await objects.list(call.objectList, limit) };
       else throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
+      memory.takeAnswer(sizeOf(answer));
       const doneMs = env.now();
       this.#window.onAnswer(doneMs - sinceMs, doneMs, weightOf(call));
     } catch (error) {

@@ -10,6 +10,7 @@ import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { SessionState } from "../../../shared/types/session.js";
 import type { CallBytes } from "../../../shared/wire/call-memory.js";
 import { errorOf, type RequestResult } from "../../engine/index.js";
+import type { LookUp } from "../../objects/port.js";
 import type { Result } from "../../rsm/index.js";
 import type { CallOptions } from "../call-options.js";
 import type { HostCalls } from "../host-calls.js";
@@ -29,7 +30,7 @@ export interface CallLimit {
   readonly signal?: AbortSignal;
   /** Metadata of the gRPC call, or of the whole call stream. */
   readonly metadata: Metadata;
-  readonly bytes: Pick<CallBytes, "lookUp" | "setAnswer">;
+  readonly bytes: Pick<CallBytes, "lookUp" | "setAnswer" | "sibling">;
 }
 
 export type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
@@ -144,26 +145,30 @@ export class DataCalls {
     }
   }
 
-  /** Ends with an error, or when the signal of `limit` aborts. */
-  async *watch(request: WatchOnWire, limit: CallLimit): AsyncGenerator<WatchReply> {
+  /** Ends with an error, or when the signal of `limit` aborts. Keeps no reply after it has returned it. */
+  watch(request: WatchOnWire, limit: CallLimit): AsyncIterator<WatchReply> {
     const { query, afterIndex, timeoutMs } = request;
     const shardId = request.shardId ?? 0;
-    const options = { ...callOptions(timeoutMs, limit), after: afterIndex ?? 0 };
+    const lookUp: LookUp = (find) => limit.bytes.lookUp(find);
+    const options = { ...callOptions(timeoutMs, limit), after: afterIndex ?? 0, lookUp };
     const watch = holdsObjects(this.#host, shardId)
       ? this.#objects.watch(shardId, query ?? NOTHING, options, limit.metadata)
       : this.#host.watch(shardId, query ?? NOTHING, options);
     const values = watch[Symbol.asyncIterator]();
-    try {
-      for (;;) {
-        const { done, value: item } = await values.next().catch((error: unknown) => {
-          throw this.#lookupError(shardId, error);
-        });
-        if (done === true) return;
-        yield { ...foundToWire(item.value), index: item.index };
+    const leave = async (): Promise<IteratorReturnResult<undefined>> => {
+      await values.return?.();
+      return { done: true, value: undefined };
+    };
+    const next = async (): Promise<IteratorResult<WatchReply>> => {
+      try {
+        const step = await values.next();
+        return step.done === true ? step : { value: { ...foundToWire(step.value.value), index: step.value.index } };
+      } catch (error) {
+        await leave();
+        throw this.#lookupError(shardId, error);
       }
-    } finally {
-      void values.return?.();
-    }
+    };
+    return { next, return: leave };
   }
 
   async openSession(request: OpenOnWire, limit: CallLimit): Promise<SessionState> {

@@ -6,7 +6,13 @@
 import type { Metadata } from "@grpc/grpc-js";
 import { CALLER_KEY, demandRole } from "../../../shared/access/index.js";
 import { OpError } from "../../../shared/errors.js";
-import { HOLDS_OBJECTS, type ObjectCalls, type ObjectWatchOptions } from "../../objects/port.js";
+import type { CallBytes } from "../../../shared/wire/call-memory.js";
+import {
+  HOLDS_OBJECTS,
+  type ObjectCallOptions,
+  type ObjectCalls,
+  type ObjectWatchOptions,
+} from "../../objects/port.js";
 import type { HostCalls } from "../host-calls.js";
 import type { RegistryFeed } from "../registry-feed.js";
 import { FORWARDED } from "./forwarder.js";
@@ -33,6 +39,11 @@ export type ObjectListOnWire = Sent<{
   timeoutMs: number;
 }>;
 
+interface ObjectLimit {
+  readonly metadata: Metadata;
+  readonly bytes: Pick<CallBytes, "lookUp">;
+}
+
 const NOTHING = new Uint8Array(0);
 
 export interface ObjectServiceOptions {
@@ -49,8 +60,9 @@ export class ObjectService {
     this.#options = options;
   }
 
-  async call(request: ObjectCallOnWire, metadata: Metadata) {
+  async call(request: ObjectCallOnWire, limit: ObjectLimit) {
     const { registry } = this.#options;
+    const { metadata } = limit;
     const shardId = request.shardId ?? 0;
     const { type, key, name, args, callId } = request;
     const id = callId
@@ -74,7 +86,7 @@ export class ObjectService {
       caller,
       needsSchema,
     };
-    const { value, refusal, index } = await this.#objects().call(call, limitOf(request));
+    const { value, refusal, index } = await this.#objects().call(call, optionsOf(request, limit));
     const leader = registry.leaderOf(shardId);
     return {
       value,
@@ -85,14 +97,13 @@ export class ObjectService {
     };
   }
 
-  async list(request: ObjectListOnWire, metadata: Metadata) {
+  async list(request: ObjectListOnWire, callLimit: ObjectLimit) {
     const { shardId, type, after, limit } = request;
     const listing = { shardId: shardId ?? 0, type: type ?? "", limit: limit ?? 0, ...(after ? { after } : {}) };
-    const caller = this.#callerOf(metadata, undefined);
+    const caller = this.#callerOf(callLimit.metadata, undefined);
+    const options = optionsOf(request, callLimit);
     return {
-      keys: [
-        ...(await this.#objects().list(caller === undefined ? listing : { caller, ...listing }, limitOf(request))),
-      ],
+      keys: [...(await this.#objects().list(caller === undefined ? listing : { caller, ...listing }, options))],
     };
   }
 
@@ -129,6 +140,14 @@ export function refuseObjectShard(host: Pick<HostCalls, "machineOf">, shardId: n
   throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds objects: call their commands`);
 }
 
-function limitOf({ timeoutMs }: { readonly timeoutMs?: number | null }): { readonly timeoutMs?: number } {
-  return timeoutMs ? { timeoutMs } : {};
+function optionsOf({ timeoutMs }: { readonly timeoutMs?: number | null }, { bytes }: ObjectLimit): ObjectCallOptions {
+  const lookUp: ObjectCallOptions["lookUp"] = (find) => bytes.lookUp(find, sizeOf);
+  return timeoutMs ? { timeoutMs, lookUp } : { lookUp };
+}
+
+/** Size of the answer to a query, or of a page of keys. */
+function sizeOf(answer: unknown): number {
+  if (Array.isArray(answer)) return answer.reduce((sum: number, key: string) => sum + key.length, 0);
+  const value = typeof answer === "object" && answer !== null && "value" in answer ? answer.value : undefined;
+  return value instanceof Uint8Array ? value.length : 0;
 }

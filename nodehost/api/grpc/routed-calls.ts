@@ -1,6 +1,6 @@
 /** Serves each call with the replica on this host, or forwards it if this host cannot serve it. */
 import { type AnswerSent, NODE_HOST_SERVICE } from "../../../shared/wire/index.js";
-import { type HostLink, limitOf } from "../../client/port.js";
+import { type HostLink, limitOf, Newest } from "../../client/port.js";
 import type {
   BatchOnWire,
   CallLimit,
@@ -20,10 +20,8 @@ type Elsewhere<T> = (link: HostLink, timeoutMs: number) => Promise<T>;
 
 const NOTHING = new Uint8Array(0);
 
-interface OpenWatch {
-  readonly replies: AsyncGenerator<Sent<WatchReply>>;
-  readonly first: IteratorResult<Sent<WatchReply>>;
-}
+type Relayed = Omit<WatchReply, "data"> & { data: Uint8Array };
+type Replies = AsyncIterator<Sent<WatchReply>>;
 
 export class RoutedCalls {
   readonly #local: DataCalls;
@@ -73,33 +71,28 @@ export class RoutedCalls {
     }
   }
 
-  /** Ends with an error, or when the signal of `limit` aborts. */
-  async *watch(request: WatchOnWire, limit: CallLimit): AsyncGenerator<WatchReply> {
-    const { replies, first } = await this.#openWatch(request, limit);
-    try {
-      for (let next = first; next.done !== true; next = await replies.next()) {
-        const { data, index, found } = next.value;
-        // Refuses the answer if there is no memory for it.
-        await limit.bytes.lookUp(() => data);
-        yield { data: data ?? NOTHING, index: index ?? 0, found: found ?? false };
-        limit.bytes.setAnswer(0);
+  /** Ends with an error, or when the signal of `limit` aborts. Keeps no reply after it has returned it. */
+  watch(request: WatchOnWire, limit: CallLimit): AsyncIterable<Sent<WatchReply>> {
+    let replies: Replies | undefined;
+    const open = async (opened: Replies): Promise<IteratorResult<Sent<WatchReply>>> => {
+      const first = await opened.next();
+      replies = opened;
+      return first;
+    };
+    const next = async (): Promise<IteratorResult<Sent<WatchReply>>> => {
+      if (replies !== undefined) return replies.next();
+      try {
+        return await open(this.#local.watch(request, limit));
+      } catch (refusal) {
+        return await this.#forward(refusal, { request, limit }, (link, timeoutMs) => {
+          const call = limitOf(timeoutMs, limit.signal);
+          return open(relay(link.newest(NODE_HOST_SERVICE.watch, { ...request, timeoutMs }, call), limit));
+        });
       }
-    } finally {
-      void replies.return(undefined);
-    }
-  }
-
-  async #openWatch(request: WatchOnWire, limit: CallLimit): Promise<OpenWatch> {
-    const opened = async (replies: OpenWatch["replies"]) => ({ replies, first: await replies.next() });
-    try {
-      return await opened(this.#local.watch(request, limit));
-    } catch (refusal) {
-      return await this.#forward(refusal, { request, limit }, (link, timeoutMs) => {
-        return opened(
-          link.newest(NODE_HOST_SERVICE.watch, { ...request, timeoutMs }, limitOf(timeoutMs, limit.signal)),
-        );
-      });
-    }
+    };
+    const leave = async (): Promise<IteratorResult<Sent<WatchReply>>> =>
+      (await replies?.return?.()) ?? { done: true, value: undefined };
+    return { [Symbol.asyncIterator]: () => ({ next, return: leave }) };
   }
 
   async openSession(request: OpenOnWire, limit: CallLimit): Promise<NonNullable<CloseOnWire["session"]>> {
@@ -132,5 +125,35 @@ export class RoutedCalls {
     const { signal, metadata } = limit;
     const { timeoutMs, shardId } = request;
     return this.#forwarder.forward({ shardId: shardId ?? 0, refusal, metadata, timeoutMs, signal }, call);
+  }
+}
+
+/**
+ * Passes on the newest reply of another host, and counts it while it waits for a slow reader. The generators on the way
+ * keep the last reply while they wait, so its data is taken out of it.
+ */
+async function* relay(source: AsyncIterable<Relayed>, limit: CallLimit): AsyncGenerator<WatchReply> {
+  const waiting = limit.bytes.sibling();
+  const newest = new Newest<Relayed>();
+  const read = async (): Promise<void> => {
+    for await (const reply of source) {
+      waiting.setAnswer(0);
+      waiting.admit(reply.data.length);
+      newest.put(reply);
+    }
+  };
+  read().then(
+    () => newest.end(),
+    (error: unknown) => newest.end(error),
+  );
+  try {
+    for await (const reply of newest.read()) {
+      limit.bytes.setAnswer(reply.data.length);
+      waiting.setAnswer(0);
+      yield reply;
+      reply.data = NOTHING;
+    }
+  } finally {
+    waiting.end();
   }
 }
