@@ -5,6 +5,8 @@
  * `outcome` says what is known about the request. `rejected`: it certainly had no effect. `unknown`: it may have had an
  * effect, or may still have one. `applied`: it had its effect, but its result is lost.
  */
+import { isError } from "./codec/kinds.js";
+
 export type Outcome = "rejected" | "unknown" | "applied";
 
 interface CodeFacts {
@@ -266,9 +268,11 @@ export class FatalStorageError extends Error {
   }
 }
 
-/** True for every OpError, whatever its code. */
+/** True for every OpError, whatever its code, also for one of another copy of this package. */
 export function isOpError(value: unknown): value is OpError {
-  return value instanceof OpError;
+  if (value instanceof OpError) return true;
+  if (!isError(value) || value.name !== "OpError" || !("outcome" in value && "code" in value)) return false;
+  return typeof value.code === "string" && isErrorCode(value.code);
 }
 
 /**
@@ -286,7 +290,7 @@ export function isErrorCode(text: string): text is ErrorCode {
 
 /** Returns the message of a thrown value. */
 export function errorText(value: unknown): string {
-  return value instanceof Error ? value.message : String(value);
+  return isError(value) ? value.message : String(value);
 }
 
 /**
@@ -301,12 +305,12 @@ const FULL_CODES: readonly unknown[] = ["ENOSPC", "EDQUOT", 28, 122, 69];
  */
 export function isDiskFull(value: unknown): boolean {
   if (isOpError(value)) return value.code === "DL_ERR_DISK_FULL";
-  return value instanceof Error && "code" in value && FULL_CODES.includes(value.code);
+  return isError(value) && "code" in value && FULL_CODES.includes(value.code);
 }
 
 /** The code of an operating system error (EIO, ENOENT, …); undefined for other errors. */
 export function systemCode(value: unknown): string | undefined {
-  if (!(value instanceof Error) || isOpError(value) || !("code" in value)) return undefined;
+  if (!isError(value) || isOpError(value) || !("code" in value)) return undefined;
   return typeof value.code === "string" && /^E[A-Z]+$/.test(value.code) ? value.code : undefined;
 }
 

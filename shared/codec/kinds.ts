@@ -1,0 +1,16 @@
+/**
+ * Replaces `instanceof` for values of applications. These may come from another realm, such as the `vm` context of a
+ * test runner, whose classes are not ours.
+ */
+
+/** True for a Uint8Array or Buffer of any realm. */
+export function isBytes(value: unknown): value is Uint8Array {
+  if (value instanceof Uint8Array) return true;
+  return ArrayBuffer.isView(value) && Reflect.get(value, Symbol.toStringTag) === "Uint8Array";
+}
+
+/** True for an Error of any realm. */
+export function isError(value: unknown): value is Error {
+  if (value instanceof Error) return true;
+  return typeof value === "object" && Object.prototype.toString.call(value) === "[object Error]";
+}
