@@ -2,13 +2,14 @@
  * `defineObject` and `Refusal`: how applications describe replicated objects. The types of a definition are enough for
  * a client, which never runs it.
  */
-import { OpError } from "../../shared/errors.js";
+import { isError } from "../../shared/codec/kinds.js";
+import { errorText, OpError } from "../../shared/errors.js";
 import { type ArgumentSchema, type ArgumentsOf, isArgumentSchema, type WithOptional } from "./schemas.js";
-import { encodeValue, isPlain, type Tree } from "./value.js";
+import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
 
 /** First argument of a query, which cannot change the state. */
 export interface QueryContext<State> {
-  /** The object's state. A command changes it in place, and the changes count when the command returns. */
+  /** A proxy of the object's state. A command changes it in place, and the changes count when the command returns. */
   readonly state: State;
   readonly key: string;
   /** Time of the host in milliseconds since 1970. It never goes back, on whatever host the next command runs. */
@@ -19,7 +20,7 @@ export interface QueryContext<State> {
 
 /** First argument of a command. Its functions take effect together with the changes of the state, or not at all. */
 export interface CommandContext<State> extends QueryContext<State> {
-  /** Deletes the object and its alarm. The next command finds the initial state. */
+  /** Deletes the object and its alarm. The next command finds the initial state. Later changes and alarms throw. */
   remove(): void;
   /** Sets the object's one alarm, in milliseconds since 1970. `undefined` clears it. */
   wakeAt(timeMs: number | undefined): void;
@@ -146,7 +147,7 @@ export function defineObject<
     throw invalid(`the name of an object is ${JSON.stringify(name)}, expected up to 64 letters, digits, "_", "-", "."`);
   }
   if (typeof initial !== "function") throw invalid(`${name}: initial is no function that returns the first state`);
-  checkState(initial(), `${name}: the initial state`);
+  checkInitial(initial(), `${name}: the initial state`);
   checkMethods(name, "commands", commands);
   checkMethods(name, "queries", queries);
   const twice = Object.keys(queries).find((method) => Object.hasOwn(commands, method));
@@ -179,6 +180,25 @@ export function checkState(state: unknown, what: string): Tree {
   if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} is no plain object or array`);
   encodeValue(state, what);
   return state;
+}
+
+/**
+ * Returns a copy that is like a stored state: nothing in it is frozen, in it twice, or shared with the application.
+ * Throws DL_ERR_INVALID_ARGUMENT.
+ */
+export function storedForm(state: unknown, what: string, { exact, strict }: Omit<Encoding, "draft">): Tree {
+  if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} is no plain object or array`);
+  return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as Tree;
+}
+
+/** A getter or the like only causes a warning, because a module that throws here would stop its hosts. */
+function checkInitial(state: unknown, what: string): void {
+  checkState(state, what);
+  try {
+    storedForm(state, what, { exact: true, strict: true });
+  } catch (error) {
+    process.emitWarning(errorText(error), "DrumlineWarning");
+  }
 }
 
 function checkMethods(name: string, kind: "commands" | "queries", methods: unknown): void {
@@ -215,6 +235,12 @@ export function isObjectDefinition(value: unknown): value is ObjectDefinition {
 }
 
 const CODE_CHARS_MAX = 200;
+/** Marks the refusals of all copies of this package. */
+const REFUSAL = Symbol.for("drumline.refusal");
+
+function isCode(code: unknown): code is string {
+  return typeof code === "string" && code !== "" && code.length <= CODE_CHARS_MAX;
+}
 
 /**
  * The answer "no" of a command or query: thrown there, it rejects the call with the same code and data, and leaves the
@@ -228,15 +254,25 @@ export class Refusal extends Error {
 
   /** `code` has up to 200 characters. */
   constructor(code: string, data: Readonly<Record<string, unknown>> = {}) {
-    if (typeof code !== "string" || code === "" || code.length > CODE_CHARS_MAX)
-      throw new TypeError(`the code of a Refusal is a text of 1 to ${CODE_CHARS_MAX} characters`);
+    if (!isCode(code)) throw new TypeError(`the code of a Refusal is a text of 1 to ${CODE_CHARS_MAX} characters`);
     super(`refused: ${code}`);
     this.code = code;
     this.data = data;
   }
 }
 
-/** True if a call was refused by the application, with this code if one is given. */
+Object.defineProperty(Refusal.prototype, REFUSAL, { value: true });
+// `error instanceof Refusal` holds for other copies too. Subclasses inherit this function, and keep the usual check.
+Object.defineProperty(Refusal, Symbol.hasInstance, {
+  value(this: unknown, error: unknown): boolean {
+    return (this === Refusal && isRefusal(error)) || Function.prototype[Symbol.hasInstance].call(this, error);
+  },
+});
+
+/** True if a call was refused by the application, with this code if one is given. Any copy of the package counts. */
 export function isRefusal(error: unknown, code?: string): error is Refusal {
-  return error instanceof Refusal && (code === undefined || error.code === code);
+  if (!isError(error) || !("code" in error && "data" in error) || !isCode(error.code)) return false;
+  // The refusals of version 0.2 have no mark, and a bundler may have renamed their class.
+  const isMarked = REFUSAL in error || error.message === `refused: ${error.code}`;
+  return isMarked && (code === undefined || error.code === code);
 }

@@ -9,9 +9,14 @@
  *             new array, then u8 0: copied (u8 1): varint start, varint count · new (u8 2): value
  *
  * Map, Set and Uint8Array are copied when a command reads them, and written as a whole if they have changed.
+ *
+ * Invariants: the next state equals what the same code leaves in a plain value, or the command fails and names the
+ * place. The state is a tree as `decodeValue` makes it: no part is in it twice. The command never gets one of its
+ * objects, only proxies and copies.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
-import { decodeValue, encodeValue, isPlain, type Plain, type Tree, ValueReader, type ValueWriter } from "./value.js";
+import { Mistake, Part, type PartOwner, shallowCopy } from "./draft-part.js";
+import { decodeValue, EXACT, encodeWith, isPlain, type Plain, type Tree, ValueReader, ValueWriter } from "./value.js";
 
 const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
 const Run = { End: 0, Copy: 1, Value: 2 } as const;
@@ -19,21 +24,29 @@ const Run = { End: 0, Copy: 1, Value: 2 } as const;
 /** How far the elements of an array may have moved between two changes, to be found again. */
 const WINDOW = 16;
 
-export class Draft {
-  readonly #writable: boolean;
+/** What a command got for a Map, Set or Uint8Array. */
+interface Copy {
+  readonly value: object;
+  /** The encoded original. */
+  readonly before: Uint8Array;
+}
+
+export class Draft implements PartOwner {
   /** All parts that the command has seen, but the root, by their originals and by their proxies. */
   readonly #parts = new Map<unknown, Part>();
-  /** Copies of Map, Set and Uint8Array, by their originals. */
-  #copies: Map<object, unknown> | undefined;
+  /** By their originals. */
+  #copies: Map<object, Copy> | undefined;
   /** Objects that the command made and put into the state. */
   #fresh: Set<unknown> | undefined;
   readonly #root: Part;
-  #open = true;
+  /** Why nothing may be changed; undefined if it may. */
+  #closed: string | undefined;
+  #isRemoved = false;
 
   /** With `writable` false every change throws a TypeError. */
   constructor(state: Tree, writable: boolean) {
-    this.#writable = writable;
-    this.#root = new Part(this, state);
+    this.#closed = writable ? undefined : "a query cannot change the state";
+    this.#root = new Part(this, state, undefined, "");
   }
 
   get state(): Tree {
@@ -42,55 +55,73 @@ export class Draft {
 
   /** Later changes throw a TypeError. */
   close(): void {
-    this.#open = false;
+    this.#closed ??= "the command has ended, so it cannot change the state";
   }
 
-  /** Closes the draft and returns its changes; undefined if there were none. */
-  changes(writer: ValueWriter): Uint8Array | undefined {
-    this.close();
-    return this.#write(writer, this.#root) ? writer.take() : undefined;
+  /** The command has removed its object. Later changes throw a TypeError, because they would be lost. */
+  remove(): void {
+    this.#isRemoved = true;
   }
 
-  /** @internal */
-  checkWrite(): void {
-    if (!this.#writable) throw new TypeError("a query cannot change the state");
-    if (!this.#open) throw new TypeError("the command has ended, so it cannot change the state");
+  /** The changes so far; undefined if there are none. `what` names the state in errors, `exact` is as in value.ts. */
+  changes(writer: ValueWriter, what = "state", exact = false): Uint8Array | undefined {
+    return this.#write(writer.begin(what, { exact, strict: true, draft: this }), this.#root)
+      ? writer.take()
+      : undefined;
   }
 
-  #part(original: Tree): Part {
-    let part = this.#parts.get(original);
-    if (part === undefined) {
-      part = new Part(this, original);
-      this.#parts.set(original, part);
-      this.#parts.set(part.proxy, part);
+  /** Throws a TypeError in a query, and after the end of the command. */
+  checkOpen(): void {
+    if (this.#closed !== undefined) throw new TypeError(this.#closed);
+  }
+
+  checkWrite(part: Part, key: string | symbol | undefined): void {
+    if (this.#closed !== undefined) throw new TypeError(`${this.#closed} (${part.placeOf(key)})`);
+    if (this.#isRemoved) throw new Mistake(`${part.placeOf(key)} is changed after remove(): call remove() last`);
+  }
+
+  shown(value: object, parent: Part, key: string): unknown {
+    if (this.#fresh?.has(value) === true || value === this.#root.proxy) return value;
+    const known = this.#parts.get(value);
+    if (known !== undefined) return known.proxy;
+    if (Array.isArray(value) || isPlain(value)) {
+      const part = new Part(this, value, parent, key);
+      this.#parts.set(value, part).set(part.proxy, part);
+      return part.proxy;
     }
-    return part;
-  }
-
-  /** @internal What the command gets for a part of the state. */
-  shown(value: object): unknown {
-    if (this.#fresh?.has(value) === true || this.#parts.get(value)?.proxy === value) return value;
-    if (Array.isArray(value) || isPlain(value)) return this.#part(value).proxy;
     this.#copies ??= new Map();
     let copy = this.#copies.get(value);
     if (copy === undefined) {
-      copy = decodeValue(encodeValue(value, "state"));
+      const before = encodeWith(value, "state", EXACT);
+      copy = { value: decodeValue(before) as object, before };
       this.#copies.set(value, copy);
     }
-    return copy;
+    return copy.value;
   }
 
-  /** @internal The command put this value into the state. */
   put(value: unknown): void {
     if (typeof value !== "object" || value === null || this.#parts.has(value)) return;
     this.#fresh ??= new Set();
     this.#fresh.add(value);
   }
 
-  /** An old value with the changes within it. */
-  #current(value: unknown): unknown {
-    if (typeof value !== "object" || value === null) return value;
-    return this.#parts.get(value)?.proxy ?? this.#copies?.get(value) ?? value;
+  /** An object as the command has left it. Its parts may be proxies or originals again. */
+  contentOf(value: object): object {
+    const part = value === this.#root.proxy ? this.#root : this.#parts.get(value);
+    return part?.content ?? this.#copies?.get(value)?.value ?? value;
+  }
+
+  /** True if a Map, Set or Uint8Array was changed in place. No proxy guards these against a query. */
+  hasChangedCopies(): boolean {
+    for (const { value, before } of this.#copies?.values() ?? []) {
+      try {
+        if (Buffer.compare(new ValueWriter(2 * before.length).begin("", EXACT).value(value).finish(), before))
+          return true;
+      } catch {
+        return true;
+      }
+    }
+    return false;
   }
 
   /** True if both are the same part of the state, apart from changes within it. */
@@ -104,14 +135,18 @@ export class Draft {
   #write(writer: ValueWriter, part: Part): boolean {
     const { original, copy, read } = part;
     const start = writer.length;
-    writer.enter();
+    if (part.hasExtra) writer.checkWhole(part.content);
+    writer.enter(part.content);
     if (Array.isArray(original)) {
       if (copy !== undefined) this.#writeArray(writer, original, copy as unknown[]);
-      else for (const key of read ?? []) this.#into(writer, Number(key), original[Number(key)]);
-    } else if (copy !== undefined) this.#writeObject(writer, original, copy as Plain);
+      else for (const key of read ?? []) this.#into(writer.at(Number(key)), Number(key), original[Number(key)]);
+    } else if (copy !== undefined) this.#writeObject(writer, original, copy as Plain, part.deleted);
     else if (read !== undefined) {
       const keys = Object.keys(original);
-      for (const key of read) this.#into(writer.at(key), keys.indexOf(key), original[key]);
+      for (let position = 0; position < keys.length; position++) {
+        const key = keys[position] ?? "";
+        if (read.has(key)) this.#into(writer.at(key), position, original[key]);
+      }
     }
     writer.leave();
     if (writer.length === start) return false;
@@ -119,12 +154,13 @@ export class Draft {
     return true;
   }
 
-  #writeObject(writer: ValueWriter, original: Plain, copy: Plain): void {
+  /** A key that was deleted and set again is deleted and added, which makes it the last one. */
+  #writeObject(writer: ValueWriter, original: Plain, copy: Plain, deleted: ReadonlySet<unknown> | undefined): void {
     const keys = Object.keys(original);
     let kept = 0;
     for (let position = 0; position < keys.length; position++) {
       const key = keys[position] ?? "";
-      if (!Object.hasOwn(copy, key)) {
+      if (deleted?.has(key) === true) {
         writer.u8(Op.Delete).varint(position);
         continue;
       }
@@ -136,7 +172,10 @@ export class Draft {
     }
     const now = Object.keys(copy);
     if (now.length === kept) return;
-    for (const key of now) if (!Object.hasOwn(original, key)) writer.at(key).u8(Op.Add).key(key).value(copy[key]);
+    for (const key of now) {
+      if (deleted?.has(key) === true || !Object.hasOwn(original, key))
+        writer.at(key).u8(Op.Add).key(key).value(copy[key]);
+    }
   }
 
   /** Writes the changes within one value, which stays where it is. */
@@ -145,9 +184,8 @@ export class Draft {
     const start = writer.length;
     const copy = this.#copies?.get(original);
     if (copy !== undefined) {
-      const before = encodeValue(original, "state");
       const valueStart = writer.u8(Op.Set).varint(position).length;
-      if (Buffer.compare(writer.value(copy).since(valueStart), before) === 0) writer.cut(start);
+      if (Buffer.compare(writer.value(copy.value).since(valueStart), copy.before) === 0) writer.cut(start);
       return;
     }
     const part = this.#parts.get(original);
@@ -164,7 +202,7 @@ export class Draft {
       for (let i = 0; i < copy.length; i++) {
         const start = sources[i] ?? -1;
         if (start === -1) {
-          writer.at(i).u8(Run.Value).value(this.#current(copy[i]));
+          writer.at(i).u8(Run.Value).element(copy, i);
           continue;
         }
         let count = 1;
@@ -188,106 +226,25 @@ export class Draft {
   #sources(original: readonly unknown[], copy: readonly unknown[]): number[] {
     const moved = original.length - copy.length;
     let tail = Math.min(original.length, copy.length);
-    for (let i = 1; i <= tail; i++) if (!this.#same(copy.at(-i), original.at(-i))) tail = i - 1;
+    for (let i = 1; i <= tail; i++) {
+      if (!this.#sameElement(copy, copy.length - i, original, original.length - i)) tail = i - 1;
+    }
     const sources: number[] = [];
     let next = 0;
     for (let i = 0; i < copy.length; i++) {
-      const source = i < copy.length - tail ? this.#find(copy[i], original, next, original.length - tail) : i + moved;
+      let source = i < copy.length - tail ? -1 : i + moved;
+      const end = Math.min(original.length - tail, next + WINDOW);
+      for (let at = next; source === -1 && at < end; at++) if (this.#sameElement(copy, i, original, at)) source = at;
       sources.push(source);
       if (source !== -1) next = source + 1;
     }
     return sources;
   }
 
-  /** Index of the value in the old array, from `next` on and near it; -1 if there is none. */
-  #find(value: unknown, original: readonly unknown[], next: number, end: number): number {
-    for (let i = next; i < Math.min(end, next + WINDOW); i++) if (this.#same(value, original[i])) return i;
-    return -1;
-  }
-}
-
-/** One object or array of the state, as the command sees it. */
-class Part implements ProxyHandler<Tree> {
-  readonly original: Tree;
-  readonly proxy: Tree;
-  /** Made before the first change. Its untouched values are those of `original`. */
-  copy: Tree | undefined;
-  /** Keys whose values the command has read, and so may have modified in place. */
-  read: Set<string> | undefined;
-  readonly #draft: Draft;
-
-  constructor(draft: Draft, original: Tree) {
-    this.#draft = draft;
-    this.original = original;
-    this.proxy = new Proxy(original, this);
-  }
-
-  #changed(): Tree {
-    this.#draft.checkWrite();
-    this.copy ??= Array.isArray(this.original) ? this.original.slice() : { ...this.original };
-    return this.copy;
-  }
-
-  get(_: Tree, key: string | symbol): unknown {
-    const from = this.copy ?? this.original;
-    const value: unknown = Reflect.get(from, key);
-    if (typeof value === "function" && Array.isArray(from)) return this.#quick(key) ?? value;
-    if (typeof value !== "object" || value === null || typeof key === "symbol" || !Object.hasOwn(from, key))
-      return value;
-    if (this.copy === undefined) {
-      this.read ??= new Set();
-      this.read.add(key);
-    }
-    return this.#draft.shown(value);
-  }
-
-  /** Fast `shift`, `unshift` and `splice`, which bypass the proxy's traps: a queue in a state may be long. */
-  #quick(key: string | symbol): unknown {
-    const shown = (value: unknown): unknown =>
-      typeof value === "object" && value !== null ? this.#draft.shown(value) : value;
-    const list = (): unknown[] => this.#changed() as unknown[];
-    if (key === "shift") return () => shown(list().shift());
-    if (key !== "unshift" && key !== "splice") return undefined;
-    return (...args: unknown[]) => {
-      for (const value of key === "splice" ? args.slice(2) : args) this.#draft.put(value);
-      const result: unknown = Reflect.apply(Array.prototype[key], list(), args);
-      return Array.isArray(result) ? result.map(shown) : result;
-    };
-  }
-
-  set(_: Tree, key: string | symbol, value: unknown): boolean {
-    if (typeof key === "symbol" || key === "__proto__") throw new TypeError(`${String(key)} cannot be part of a state`);
-    this.#draft.put(value);
-    return Reflect.set(this.#changed(), key, value);
-  }
-
-  deleteProperty(_: Tree, key: string | symbol): boolean {
-    return Reflect.deleteProperty(this.#changed(), key);
-  }
-
-  has(_: Tree, key: string | symbol): boolean {
-    return Reflect.has(this.copy ?? this.original, key);
-  }
-
-  ownKeys(): (string | symbol)[] {
-    return Reflect.ownKeys(this.copy ?? this.original);
-  }
-
-  getOwnPropertyDescriptor(target: Tree, key: string | symbol): PropertyDescriptor | undefined {
-    const found = Reflect.getOwnPropertyDescriptor(this.copy ?? this.original, key);
-    return found === undefined ? undefined : { ...found, value: this.get(target, key) };
-  }
-
-  defineProperty(): boolean {
-    throw new TypeError("a state has plain properties only: assign the value");
-  }
-
-  setPrototypeOf(): boolean {
-    throw new TypeError("a state has plain objects only");
-  }
-
-  preventExtensions(): boolean {
-    throw new TypeError("a state cannot be frozen");
+  /** A hole is not the same as undefined. */
+  #sameElement(copy: readonly unknown[], index: number, original: readonly unknown[], source: number): boolean {
+    const value = copy[index];
+    return this.#same(value, original[source]) && (value !== undefined || index in copy === source in original);
   }
 }
 
@@ -303,7 +260,7 @@ export function applyChanges(state: Tree, bytes: Uint8Array): Tree {
 export function readChanges(tree: unknown, reader: ValueReader): Tree {
   if (Array.isArray(tree)) return changedArray(tree, reader);
   if (!isPlain(tree)) throw new MalformedError("changes of a value that has no parts");
-  const next: Plain = { ...tree };
+  const next = shallowCopy(tree);
   const keys = Object.keys(tree);
   for (let op = reader.u8(); op !== Op.End; op = reader.u8()) {
     const key = op === Op.Add ? reader.key() : keys[reader.varint()];
@@ -333,12 +290,15 @@ function changedArray(list: readonly unknown[], reader: ValueReader): unknown[] 
 function reordered(list: readonly unknown[], reader: ValueReader): unknown[] {
   const next: unknown[] = [];
   for (let run = reader.u8(); run !== Run.End; run = reader.u8()) {
-    if (run === Run.Value) next.push(reader.value());
+    if (run === Run.Value) reader.element(next);
     else if (run === Run.Copy) {
       const start = reader.varint();
       const end = start + reader.varint();
       if (end > list.length) throw new MalformedError(`elements up to ${end} of ${list.length}`);
-      for (let i = start; i < end; i++) next.push(list[i]);
+      for (let i = start; i < end; i++) {
+        if (list[i] !== undefined || i in list) next.push(list[i]);
+        else next.length += 1;
+      }
     } else throw new MalformedError(`run ${run} of an array`);
   }
   return next;

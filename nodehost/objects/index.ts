@@ -22,4 +22,4 @@ export type { CallId, ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, Obje
 export type { ObjectPeers } from "./replica-port.js";
 export type { ArgumentSchema } from "./schemas.js";
 export type { FailingTask, ObjectRecord, ObjectShardStatus } from "./shard-operations.js";
-export { decodeValue, encodeValue } from "./value.js";
+export { copyValue, decodeValue, encodeValue } from "./value.js";

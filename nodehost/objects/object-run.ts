@@ -8,7 +8,7 @@ import type { CallId } from "./port.js";
 import { failure, type Ran, type Subject, stateOf } from "./run.js";
 import type { Stored } from "./snapshot.js";
 import type { Message, Task } from "./tasks.js";
-import { encodeValue, type Tree } from "./value.js";
+import { EXACT, encodeWith, type Tree } from "./value.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
 const CALL_BYTES = 100;
@@ -58,7 +58,8 @@ export class ObjectRun implements Subject {
 
   state(definition: ObjectDefinition): Tree {
     if (!this.#hasState) {
-      this.#state = stateOf(this.#effect === EffectKind.Removed ? undefined : this.stored, definition);
+      const { level }: Subject["machine"] = this.machine;
+      this.#state = stateOf(this.#effect === EffectKind.Removed ? undefined : this.stored, definition, level);
       this.#hasState = true;
       this.#version = definition.version;
     }
@@ -97,7 +98,7 @@ export class ObjectRun implements Subject {
 
   outcome(): Outcome {
     const effect = this.#effect;
-    const whole = effect === EffectKind.Whole ? encodeValue(this.#current(), "state") : undefined;
+    const whole = effect === EffectKind.Whole ? encodeWith(this.#current(), "state", EXACT) : undefined;
     return {
       type: this.#type,
       key: this.#key,
@@ -126,7 +127,8 @@ export class ObjectRun implements Subject {
     let size = this.#size + (changes?.length ?? 0);
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
-      size = encodeValue(changes === undefined ? this.#state : applyChanges(this.#state, changes), "state").length;
+      const next = changes === undefined ? this.#state : applyChanges(this.#state, changes);
+      size = encodeWith(next, "state", EXACT).length;
     }
     if (size > LIMITS.objectStateBytesMax) {
       return failure(`${this.#type}: the state would have ${size} bytes, at most ${LIMITS.objectStateBytesMax}`);

@@ -3,17 +3,20 @@
  * command works on a draft and returns its changes. No exception of the application leaves this file.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
+import { isError } from "../../shared/codec/kinds.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { checkKey, checkState, invalid, isObjectDefinition, type ObjectDefinition, Refusal } from "./define.js";
+import { checkKey, invalid, isObjectDefinition, isRefusal, type ObjectDefinition, storedForm } from "./define.js";
 import { Draft } from "./draft.js";
+import { Mistake } from "./draft-part.js";
 import type { ObjectMachine } from "./machine.js";
 import { type Answer, AnswerKind } from "./outcome.js";
-import { type ArgumentSchema, checkArguments, WrongArguments } from "./schemas.js";
+import { type ArgumentSchema, checkArguments, isPromised, WrongArguments } from "./schemas.js";
 import type { Stored } from "./snapshot.js";
 import { ALARM, bytesOf, type Message } from "./tasks.js";
-import { decodeValue, encodeValue, type Tree, ValueWriter } from "./value.js";
+import { copyValue, decodeValue, type Encoding, isExactAt, type Tree, ValueWriter } from "./value.js";
+import { placeOf } from "./value-kinds.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -21,6 +24,10 @@ const NOTHING = new Uint8Array(0);
 const ERROR_CHARS_MAX = 1000;
 /** The last time that a Date can hold. */
 const TIME_MAX_MS = 8.64e15;
+/** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
+const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
+/** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */
+const QUERIES_PER_CHECK = 100;
 
 export interface Method {
   readonly definition: ObjectDefinition;
@@ -39,7 +46,7 @@ export interface Invocation {
 
 /** The object on which a method runs, and its shard. */
 export interface Subject {
-  readonly machine: Pick<ObjectMachine, "definitions" | "outbox">;
+  readonly machine: Pick<ObjectMachine, "definitions" | "outbox"> & { readonly level?: number };
   readonly now: number;
   /** May throw, because `initial` and `migrate` are the application's. */
   state(definition: ObjectDefinition): Tree;
@@ -63,15 +70,14 @@ export interface ApplicationOptions {
   readonly watchdog?: Pick<Watchdog, "begin" | "end" | "close" | "hasHung"> | undefined;
 }
 
-/** An error of a call whose text may be shown to the caller, because the application did not write it. */
-class Mistake extends Error {}
-
 const NO_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
 
 export class Application {
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
-  readonly #writer = new ValueWriter();
+  readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
+  /** Runs of each query; -1 once it was found to change the state. */
+  readonly #queryRuns = new Map<Method, number>();
   readonly #methods = new Map<ObjectDefinition, ReadonlyMap<string, Method>>();
 
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
@@ -102,7 +108,7 @@ export class Application {
     try {
       if (atOnce(definition.authorize(caller, key, name), what) === true) return;
     } catch (error) {
-      if (!(error instanceof Refusal)) throw new OpError("DL_ERR_COMMAND_FAILED", this.#failed(error, what, key).code);
+      if (!isRefusal(error)) throw new OpError("DL_ERR_COMMAND_FAILED", this.#failed(error, what, key).code);
     } finally {
       this.#options.watchdog?.end();
     }
@@ -114,30 +120,45 @@ export class Application {
     const { what, kind } = method;
     const ran = answered(NO_ANSWER);
     let draft: Draft | undefined;
+    const inherited = inheritedKeys();
     this.#options.watchdog?.begin(what);
     try {
       const given = argumentsOf(args, method);
       draft = new Draft(subject.state(method.definition), kind !== "query");
       const seen = { state: draft.state, key, now: subject.now, caller };
-      const context = kind === "query" ? seen : commandContext(seen, { method, subject, draft, ran });
+      const running: Running = { method, subject, draft, ran, atRemoval: undefined };
+      const context = kind === "query" ? seen : commandContext(seen, running);
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
-      ran.answer = {
-        kind: AnswerKind.Returned,
-        code: "",
-        value: encoded(value, `the answer of ${what}`, this.#writer),
-      };
-      ran.changes = draft.changes(this.#writer.begin(`the state after ${what}`));
+      const answer = encoded(value, `the answer of ${what}`, this.#writer, { exact: false, strict: false, draft });
+      ran.answer = { kind: AnswerKind.Returned, code: "", value: answer };
+      draft.close();
+      const polluted = restorePrototype(inherited);
+      if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
+      if (kind === "query") this.#checkQuery(method, draft);
+      else ran.changes = finalChanges(context.state, running, this.#writer);
       return ran;
     } catch (error) {
       draft?.close();
+      restorePrototype(inherited);
       return answered(this.#failed(error, what, key));
     } finally {
       this.#options.watchdog?.end();
     }
   }
 
+  /** Such a query is not refused, because its answer is right if it only sorts a list in a Map, for example. */
+  #checkQuery(method: Method, draft: Draft): void {
+    const runs = this.#queryRuns.get(method) ?? 0;
+    if (runs === -1) return;
+    const hasChanged = runs % QUERIES_PER_CHECK === 0 && draft.hasChangedCopies();
+    this.#queryRuns.set(method, hasChanged ? -1 : runs + 1);
+    if (!hasChanged) return;
+    const message = "a query changes a Map, Set or Uint8Array of the state, which is not stored: use a command";
+    this.#env.logger.warn({ method: method.what }, message);
+  }
+
   #failed(error: unknown, what: string, key: string): Answer {
-    if (error instanceof Refusal) {
+    if (isRefusal(error)) {
       try {
         const value = encoded(error.data, `the data of refusal ${error.code}`, this.#writer);
         return { kind: AnswerKind.Refused, code: error.code, value };
@@ -145,12 +166,22 @@ export class Application {
         return this.#failed(cause, what, key);
       }
     }
-    if (error instanceof WrongArguments) return failure(error.message, AnswerKind.WrongArguments);
+    if (error instanceof WrongArguments) {
+      const text = "cause" in error ? `${error.message}, ${this.#logged(error.cause, what, key)}` : error.message;
+      return failure(text, AnswerKind.WrongArguments);
+    }
     if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
       return failure(errorText(error));
+    const isClone = isError(error) && error.name === "DataCloneError";
+    const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
+    return failure(`${what}, ${this.#logged(error, what, key)}${hint}`);
+  }
+
+  /** Logs an exception of the application, and returns what its caller may know of it. */
+  #logged(error: unknown, what: string, key: string): string {
     const errorId = this.#env.random.hex(4);
     this.#env.logger.error({ errorId, method: what, key, err: error }, "a command or query failed");
-    return failure(`${what}, ${errorId}${this.#options.showErrors === true ? `: ${textOf(error)}` : ""}`);
+    return this.#options.showErrors === true ? `${errorId}: ${textOf(error)}` : errorId;
   }
 }
 
@@ -180,20 +211,43 @@ interface Running {
   readonly subject: Subject;
   readonly draft: Draft;
   readonly ran: Ran;
+  /** The changes that the command had made when it called `remove`. */
+  atRemoval: Uint8Array | undefined;
 }
 
-function commandContext({ state, key, now, caller }: Record<string, unknown>, running: Running): object {
+function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
+  return draft.changes(writer, `after ${method.what}, state`, isExactAt(subject.machine.level ?? 2));
+}
+
+/** `state` is what the context holds at the end. Throws if the command has done something that would be lost. */
+function finalChanges(state: unknown, running: Running, writer: ValueWriter): Uint8Array | undefined {
+  const { method, draft, ran, atRemoval } = running;
+  if (state !== draft.state) {
+    throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
+  }
+  const changes = changesOf(running, writer);
+  // The proxies refuse changes after `remove`, but Maps, Sets, bytes and new objects have none.
+  if (!ran.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
+  throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
+}
+
+function commandContext({ state, key, now, caller }: Record<string, unknown>, running: Running): { state: unknown } {
   const { method, subject, draft, ran } = running;
   const remove = (): void => {
-    draft.checkWrite();
+    draft.checkOpen();
+    if (!ran.removed) running.atRemoval = changesOf(running, new ValueWriter(WRITTEN_BYTES_MAX));
     ran.removed = true;
+    draft.remove();
   };
   const wakeAt = (timeMs: unknown): void => {
-    draft.checkWrite();
+    draft.checkOpen();
     ran.alarmMs = alarmOf(timeMs, method.definition);
+    if (ran.removed && ran.alarmMs !== null) {
+      throw new Mistake(`${method.what} calls wakeAt after remove(), but a removed object has no alarm`);
+    }
   };
   const send = (...given: unknown[]): void => {
-    draft.checkWrite();
+    draft.checkOpen();
     const message = messageOf(given, subject.machine);
     const bytes = ran.sentBytes + bytesOf(message);
     if (bytes > LIMITS.objectSentBytesMax) {
@@ -203,7 +257,29 @@ function commandContext({ state, key, now, caller }: Record<string, unknown>, ru
     ran.sent ??= [];
     ran.sent.push(message);
   };
-  return { state, key, now, caller, remove, wakeAt, send };
+  const context = { state, key, now, caller, remove, wakeAt, send };
+  return context;
+}
+
+/** The enumerable keys of `Object.prototype`. Usually there are none. */
+function inheritedKeys(): readonly string[] {
+  const keys: string[] = [];
+  for (const key in {}) keys.push(key);
+  return keys;
+}
+
+/**
+ * Removes what was added to `Object.prototype`, and names it. Keys of callers lead there through an object in a Map, or
+ * through `constructor`, also where the application made a dictionary: version 0.2 has stored those with a prototype.
+ */
+function restorePrototype(before: readonly string[]): string | undefined {
+  let added: string | undefined;
+  for (const key in {}) {
+    if (before.includes(key)) continue;
+    Reflect.deleteProperty(Object.prototype, key);
+    added = `Object.prototype${placeOf([key])}`;
+  }
+  return added;
 }
 
 /** Checks the time of an alarm. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -229,7 +305,12 @@ function messageOf([target, key, name, ...args]: readonly unknown[], machine: Su
   }
   const schemas = Object.hasOwn(target.args, name) ? target.args[name] : undefined;
   if (schemas !== undefined) checkArguments(args, schemas, `send to ${type}.${name}`);
-  return { type, key, name, args: encoded(args, `the arguments of ${type}.${name}`, new ValueWriter()) };
+  return {
+    type,
+    key,
+    name,
+    args: encoded(args, `the arguments of ${type}.${name}`, new ValueWriter(WRITTEN_BYTES_MAX)),
+  };
 }
 
 function argumentsOf(bytes: Uint8Array, { what, kind, schemas }: Method): readonly unknown[] {
@@ -239,14 +320,12 @@ function argumentsOf(bytes: Uint8Array, { what, kind, schemas }: Method): readon
 }
 
 function atOnce(value: unknown, what: string): unknown {
-  if (!(value instanceof Promise)) return value;
-  // An unhandled rejection of this promise would end the process.
-  value.catch(() => {});
+  if (!isPromised(value)) return value;
   throw new Mistake(`${what} returned a promise, but commands and queries run at once`);
 }
 
-function encoded(value: unknown, what: string, writer: ValueWriter): Uint8Array {
-  const bytes = writer.begin(what).value(value).take();
+function encoded(value: unknown, what: string, writer: ValueWriter, encoding?: Encoding): Uint8Array {
+  const bytes = writer.begin(what, encoding).value(value).take();
   if (bytes.length <= LIMITS.objectCallBytesMax) return bytes;
   throw new Mistake(`${what} has ${bytes.length} bytes, at most ${LIMITS.objectCallBytesMax}`);
 }
@@ -267,11 +346,13 @@ export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefi
 }
 
 /** The state of an object in the form of the definition's version. For `Subject.state`. */
-export function stateOf(stored: Stored | undefined, definition: ObjectDefinition): Tree {
+export function stateOf(stored: Stored | undefined, definition: ObjectDefinition, level = 2): Tree {
   const { name, version, initial, migrate } = definition;
-  if (stored === undefined) return checkState(initial(), `${name}: the initial state`);
+  const exact = isExactAt(level);
+  // `defineObject` has warned if the initial state would fail the strict check.
+  if (stored === undefined) return storedForm(initial(), `${name}: the initial state`, { exact, strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
-  const copy = decodeValue(encodeValue(stored.state, "state"));
+  const copy = copyValue(stored.state);
   const migrated = atOnce(Reflect.apply(migrate, undefined, [copy, stored.version]), `${name}.migrate`);
-  return checkState(migrated, `${name}: the migrated state`);
+  return storedForm(migrated, `${name}: the migrated state`, { exact, strict: true });
 }

@@ -5,10 +5,19 @@
  *   value   u8 tag, then by tag: number: f64 · integer: varint of its magnitude · text: varint length, UTF-8 ·
  *           text16: the same in UTF-16, for text with half of a surrogate pair · bytes: varint length, bytes ·
  *           bigint: text of its digits in hexadecimal · array, set: varint count, values · object: varint count, then
- *           text (without tag) and value · map: varint count, then key and value
+ *           text (without tag) and value · map: varint count, then key and value · dictionary: as an object ·
+ *           hole (only as an element of an array): nothing
+ *
+ * Version 0.2 cannot read the last two tags. They are written only with `exact`; otherwise a dictionary is written as
+ * an object, and a hole as undefined.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
+import { isBytes } from "../../shared/codec/kinds.js";
 import { OpError } from "../../shared/errors.js";
+import { FEATURES } from "../../shared/types/features.js";
+import { isDictionary, isMap, isPlain, isSet, lossOf, type Plain, placeOf, type Tree } from "./value-kinds.js";
+
+export { isPlain, type Plain, type Tree };
 
 const Tag = {
   Undefined: 0,
@@ -27,6 +36,8 @@ const Tag = {
   Object: 13,
   Map: 14,
   Set: 15,
+  Dictionary: 16,
+  Hole: 17,
 } as const;
 
 /** Maximum nesting of a value. It also stops the encoding of a cyclic value. */
@@ -35,19 +46,47 @@ export const DEPTH_MAX = 100;
 const SHORT_TEXT = 24;
 const SHORT_READ = 8;
 
-export type Plain = Record<string, unknown>;
-/** A plain object or an array: the parts of a state that are changed in place. */
-export type Tree = Plain | unknown[];
+/** Far above all limits of objects. It ends the encoding of a huge sparse array, or of parts that repeat each other. */
+const VALUE_BYTES_MAX = 64 * 1024 * 1024;
+const ALLOWED =
+  "allowed are plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map and Set; " +
+  "a time is a number";
 
-export function isPlain(value: unknown): value is Plain {
-  if (typeof value !== "object" || value === null) return false;
-  const prototype: unknown = Object.getPrototypeOf(value);
-  return prototype === Object.prototype || prototype === null;
+/** How a value is written. */
+export interface Encoding {
+  /** Keeps dictionaries and the holes of arrays. Only for readers of version 0.3 or later. */
+  readonly exact: boolean;
+  /** Refuses a value of which something else would be lost, such as a getter. Otherwise that is left out. */
+  readonly strict: boolean;
+  /** Gives the present content of an object, which is faster than reading it through a proxy. */
+  readonly draft: { contentOf(value: object): object } | undefined;
+}
+
+/** For arguments, answers and messages, which every version must read. */
+const PORTABLE: Encoding = { exact: false, strict: false, draft: undefined };
+/** For stored states. They hold only what their shard's feature level allows. */
+export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };
+
+/** True if the states of a shard with this feature level keep dictionaries and holes. */
+export function isExactAt(level: number): boolean {
+  return level >= FEATURES.objectsOf03;
 }
 
 /** `what` names the value in the message of an error. Throws DL_ERR_INVALID_ARGUMENT with the path of a wrong part. */
 export function encodeValue(value: unknown, what: string): Uint8Array {
-  return new ValueWriter().begin(what).value(value).finish();
+  return encodeWith(value, what, PORTABLE);
+}
+
+export function encodeWith(value: unknown, what: string, encoding: Encoding): Uint8Array {
+  return new ValueWriter(VALUE_BYTES_MAX).begin(what, encoding).value(value).finish();
+}
+
+/**
+ * Returns a deep copy of a state or of a part of it, for which `structuredClone` fails because it is a proxy. Throws
+ * DL_ERR_INVALID_ARGUMENT for values that a state cannot hold.
+ */
+export function copyValue<Value>(value: Value): Value {
+  return decodeValue(encodeWith(value, "the value to copy", EXACT)) as Value;
 }
 
 /** Throws MalformedError. */
@@ -70,12 +109,21 @@ export class ValueWriter {
   #length = 0;
   #depth = 0;
   #what = "";
-  /** Keys from the outermost value to the present one. */
+  #encoding = PORTABLE;
+  readonly #bytesMax: number;
+  /** Keys from the outermost value to the present one, and the values that have these keys. */
   readonly #path: unknown[] = [];
+  readonly #owners: object[] = [];
+
+  /** Writing throws DL_ERR_INVALID_ARGUMENT instead of growing beyond `bytesMax`. */
+  constructor(bytesMax = Number.POSITIVE_INFINITY) {
+    this.#bytesMax = bytesMax;
+  }
 
   /** Starts anew. `what` names the value in the message of an error. */
-  begin(what: string): this {
+  begin(what: string, encoding = PORTABLE): this {
     this.#what = what;
+    this.#encoding = encoding;
     this.#length = 0;
     this.#depth = 0;
     return this;
@@ -119,8 +167,9 @@ export class ValueWriter {
   }
 
   /** Enters an object or array. Throws if it is nested deeper than `DEPTH_MAX`. */
-  enter(): void {
-    if (this.#depth === DEPTH_MAX) throw this.#refusal(`is nested deeper than ${DEPTH_MAX} levels, or in itself`);
+  enter(owner: object): void {
+    if (this.#depth === DEPTH_MAX) throw this.#refusal(`is nested deeper than ${DEPTH_MAX} levels`);
+    this.#owners[this.#depth] = owner;
     this.#depth += 1;
   }
 
@@ -137,6 +186,7 @@ export class ValueWriter {
   #room(extra: number): void {
     const need = this.#length + extra;
     if (need <= this.#bytes.length) return;
+    if (need > this.#bytesMax) throw this.#refusal(`makes it larger than ${this.#bytesMax} bytes`);
     const next = Buffer.allocUnsafe(Math.max(need, this.#bytes.length * 2));
     this.#bytes.copy(next, 0, 0, this.#length);
     this.#bytes = next;
@@ -201,6 +251,22 @@ export class ValueWriter {
     return true;
   }
 
+  /** A stored state among other fields. */
+  exact(state: Tree): this {
+    const encoding = this.#encoding;
+    this.#encoding = EXACT;
+    this.value(state);
+    this.#encoding = encoding;
+    return this;
+  }
+
+  /** An element of an array, or its hole. */
+  element(list: readonly unknown[], index: number): this {
+    const value = list[index];
+    const isHole = value === undefined && this.#encoding.exact && !(index in list);
+    return isHole ? this.u8(Tag.Hole) : this.at(index).value(value);
+  }
+
   value(value: unknown): this {
     switch (typeof value) {
       case "undefined":
@@ -219,7 +285,7 @@ export class ValueWriter {
       case "object":
         return value === null ? this.u8(Tag.Null) : this.#object(value);
       default:
-        throw this.#refusal(`is a ${typeof value}`);
+        throw this.#refusal(`is a ${typeof value}; ${ALLOWED}`);
     }
   }
 
@@ -227,24 +293,41 @@ export class ValueWriter {
     if (Number.isSafeInteger(value) && !Object.is(value, -0)) {
       return value < 0 ? this.u8(Tag.NegativeInteger).varint(-value) : this.u8(Tag.Integer).varint(value);
     }
-    if (!Number.isFinite(value)) throw this.#refusal(`is ${value}`);
+    if (!Number.isFinite(value)) throw this.#refusal(`is ${value}; ${ALLOWED}`);
     this.u8(Tag.Number).#room(8);
     this.#length = this.#bytes.writeDoubleLE(value, this.#length);
     return this;
   }
 
-  #object(value: object): this {
-    if (Array.isArray(value)) this.#list(Tag.Array, value.length, value);
+  #object(given: object): this {
+    const { strict, draft } = this.#encoding;
+    const value = draft === undefined ? given : draft.contentOf(given);
+    if (strict) this.checkWhole(value);
+    if (Array.isArray(value)) this.#array(value);
     else if (isPlain(value)) this.#record(value);
-    else if (value instanceof Uint8Array) this.u8(Tag.Bytes).blob(value);
-    else if (value instanceof Map) this.#map(value);
-    else if (value instanceof Set) this.#list(Tag.Set, value.size, value);
-    else throw this.#refusal(`is a ${value.constructor?.name ?? "special object"}`);
+    else if (isBytes(value)) this.u8(Tag.Bytes).blob(value);
+    else if (isMap(value)) this.#map(value);
+    else if (isSet(value)) this.#set(value);
+    else throw this.#refusal(`is a ${value.constructor?.name ?? "special object"}; ${ALLOWED}`);
     return this;
   }
 
-  #list(tag: number, count: number, values: Iterable<unknown>): void {
-    this.u8(tag).varint(count).enter();
+  /** Throws if something of the value that is written next would be lost. */
+  checkWhole(value: object): void {
+    const loss = lossOf(value);
+    if (loss !== undefined) throw this.#refusal(loss.reason, loss.key);
+  }
+
+  #array(list: readonly unknown[]): void {
+    const { length } = list;
+    this.u8(Tag.Array).varint(length).#room(length);
+    this.enter(list);
+    for (let index = 0; index < length; index++) this.element(list, index);
+    this.leave();
+  }
+
+  #set(values: ReadonlySet<unknown>): void {
+    this.u8(Tag.Set).varint(values.size).enter(values);
     let index = 0;
     for (const value of values) {
       this.at(index).value(value);
@@ -255,7 +338,8 @@ export class ValueWriter {
 
   #record(value: Plain): void {
     const keys = Object.keys(value);
-    this.u8(Tag.Object).varint(keys.length).enter();
+    const tag = this.#encoding.exact && isDictionary(value) ? Tag.Dictionary : Tag.Object;
+    this.u8(tag).varint(keys.length).enter(value);
     for (const key of keys) this.at(key).key(key).value(value[key]);
     this.leave();
   }
@@ -268,19 +352,21 @@ export class ValueWriter {
   }
 
   #map(value: ReadonlyMap<unknown, unknown>): void {
-    this.u8(Tag.Map).varint(value.size).enter();
+    this.u8(Tag.Map).varint(value.size).enter(value);
     for (const [key, item] of value) this.at(key).value(key).value(item);
     this.leave();
   }
 
-  #refusal(found: string): OpError {
-    const steps = this.#path.slice(1, this.#depth + 1).map((key) => {
-      if (typeof key === "string" && /^[\w$]+$/.test(key)) return `.${key}`;
-      return `[${typeof key === "number" ? key : JSON.stringify(String(key))}]`;
-    });
-    const path = `${this.#what}${steps.join("")}`;
-    const allowed = "plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map and Set";
-    return new OpError("DL_ERR_INVALID_ARGUMENT", `${path} ${found}; allowed are ${allowed}; a time is a number`);
+  /** A cycle shows as a value that is too deep or too large, so it is looked for first. */
+  #refusal(reason: string, key?: string | symbol): OpError {
+    const path = this.#path.slice(1, this.#depth + 1);
+    const owners = this.#owners.slice(0, this.#depth);
+    const cycle = owners.findIndex((owner, depth) => owners.indexOf(owner) < depth);
+    const text =
+      cycle === -1
+        ? `${placeOf(key === undefined ? path : [...path, key])} ${reason}`
+        : `${placeOf(path.slice(0, cycle))} refers to a value that contains it, which is a cycle: store an id instead`;
+    return new OpError("DL_ERR_INVALID_ARGUMENT", `${this.#what}${text}`);
   }
 }
 
@@ -416,8 +502,9 @@ export class ValueReader {
     if (this.#depth === DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${DEPTH_MAX} levels`);
     this.#depth += 1;
     let value: unknown;
-    if (tag === Tag.Object) value = this.#record();
-    else if (tag === Tag.Array) value = this.items(() => this.value());
+    if (tag === Tag.Object) value = this.#record({});
+    else if (tag === Tag.Array) value = this.#array();
+    else if (tag === Tag.Dictionary) value = this.#record(Object.create(null));
     else if (tag === Tag.Set) value = new Set(this.items(() => this.value()));
     else if (tag === Tag.Map) value = new Map(this.items(() => [this.value(), this.value()]));
     else throw new MalformedError(`tag ${tag} of a value is unknown`);
@@ -425,8 +512,21 @@ export class ValueReader {
     return value;
   }
 
-  #record(): Plain {
-    const record: Plain = {};
+  #array(): unknown[] {
+    const list: unknown[] = [];
+    for (let left = this.#count(); left > 0; left--) this.element(list);
+    return list;
+  }
+
+  /** Appends an element or a hole to the array. */
+  element(list: unknown[]): void {
+    if (this.#bytes[this.#at] === Tag.Hole) {
+      this.#at += 1;
+      list.length += 1;
+    } else list.push(this.value());
+  }
+
+  #record(record: Plain): Plain {
     for (let left = this.#count(); left > 0; left--) {
       const key = this.key();
       record[key] = this.value();

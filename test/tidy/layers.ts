@@ -123,6 +123,7 @@ export const LAYERS: readonly Layer[] = [
       "node:path",
       "node:events",
       "node:timers",
+      "node:util",
     ],
   },
   { folder: "nodehost/objects/http/", may: ["shared/", "nodehost/index.ts", "nodehost/objects/"], packages: NODE },
