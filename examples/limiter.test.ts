@@ -15,3 +15,15 @@ test("five calls at once are allowed, then one a minute", async () => {
   await objects.advance(40_000);
   assert.equal(await alice.take(), 0);
 });
+
+test("a key is removed when it has all its tokens again", async () => {
+  const objects = new TestObjects([Limiter]);
+  const alice = objects.object(Limiter, "alice");
+  await alice.take();
+  await alice.take();
+  await objects.advance(119_999);
+  assert.deepEqual(objects.keys(Limiter), ["alice"]);
+  await objects.advance(1);
+  assert.deepEqual(objects.keys(Limiter), []);
+  assert.equal(await alice.take(), 4);
+});
