@@ -10,7 +10,9 @@
  * - A watch keeps no large answer. So the answers do not pass through a generator, which keeps its variables while it
  *   waits.
  */
+
 import { createHash } from "node:crypto";
+import { isBytes } from "../../shared/codec/kinds.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -249,7 +251,7 @@ function isPromiseLike(value: unknown): value is PromiseLike<unknown> {
 /** An object may have been mutated in place, so only bytes and primitive values can have equal fingerprints. */
 function fingerprintOf(value: unknown): unknown {
   const isText = typeof value === "string";
-  if (!isText && !(value instanceof Uint8Array)) return typeof value === "object" && value !== null ? {} : value;
+  if (!isText && !isBytes(value)) return typeof value === "object" && value !== null ? {} : value;
   if (value.length <= KEPT_LENGTH_MAX) {
     return isText ? `text ${value}` : `bytes ${Buffer.from(value).toString("latin1")}`;
   }

@@ -103,7 +103,7 @@ export class HostClient {
   /** Connects at the first call. Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used. */
   constructor(address: string, access: ClientAccess | Access = {}) {
     this.address = address;
-    this.#link = new HostLink(address, access instanceof Access ? access : new Access(access));
+    this.#link = new HostLink(address, Access.of(access));
   }
 
   /**

@@ -197,7 +197,7 @@ export class MasterClient {
     if (wrong !== undefined) {
       throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
     }
-    this.#calls = new MasterCalls(list, access instanceof Access ? access : new Access(access));
+    this.#calls = new MasterCalls(list, Access.of(access));
   }
 
   /** Which master leads, whether the masters plan changes, and how many hosts and shards are healthy. */

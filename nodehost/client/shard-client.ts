@@ -18,7 +18,7 @@ import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnsw
 import { DEFAULT_TIMEOUT_MS } from "./host-link.js";
 import { HostOrder, type ReadFrom } from "./host-order.js";
 import { isElsewhere } from "./retry.js";
-import { ShardRegistry } from "./shard-registry.js";
+import type { ShardRegistry } from "./shard-registry.js";
 import { ShardSession } from "./shard-session.js";
 import { type OpenWatch, watchShard } from "./shard-watch.js";
 import { SilentHosts } from "./silent-hosts.js";
@@ -80,8 +80,8 @@ export class ShardClient {
    */
   constructor(route: Route | ShardRegistry, access?: ClientAccess | Access) {
     this.#route = route;
-    const known = access ?? (route instanceof ShardRegistry ? route.access : {});
-    this.#access = known instanceof Access ? known : new Access(known);
+    const known = access ?? (isRegistry(route) ? route.access : {});
+    this.#access = Access.of(known);
   }
 
   /**
@@ -244,11 +244,11 @@ export class ShardClient {
 
   /** The replica that linearizable reads ask first. */
   get #readFrom(): ReadFrom {
-    return this.#route instanceof ShardRegistry ? "random" : "leader";
+    return isRegistry(this.#route) ? "random" : "leader";
   }
 
   #learnLeader(shardId: ShardId, leader: ProposeAnswer["leader"]): void {
-    if (leader !== undefined && this.#route instanceof ShardRegistry) this.#route.learnLeader(shardId, leader);
+    if (leader !== undefined && isRegistry(this.#route)) this.#route.learnLeader(shardId, leader);
   }
 
   #try<T>(
@@ -266,7 +266,7 @@ export class ShardClient {
 
   #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<Hosts["of"]> {
     const route = this.#route;
-    if (route instanceof ShardRegistry) return this.#ordered(route.addressesOf(shardId), from);
+    if (isRegistry(route)) return this.#ordered(route.addressesOf(shardId), from);
     const known = this.#addresses.get(shardId);
     if (known !== undefined && known.length > 0) return this.#ordered(known, from);
     return Promise.resolve(route(shardId)).then((found) => {
@@ -294,4 +294,9 @@ function isReadAgain(error: OpError): boolean {
 
 function callOf(timeoutMs: number, options: ClientCallOptions | undefined): ClientCallOptions {
   return options?.signal === undefined ? { timeoutMs } : { timeoutMs, signal: options.signal };
+}
+
+/** Also true for a registry of another copy of this package. */
+function isRegistry(route: Route | ShardRegistry): route is ShardRegistry {
+  return typeof route === "object" && route !== null && "addressesOf" in route;
 }

@@ -44,7 +44,7 @@ export class ShardRegistry {
   readonly #check = new OptionCheck("ShardRegistry");
 
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
-    this.access = access instanceof Access ? access : new Access(access);
+    this.access = Access.of(access);
     this.#seeds = addresses;
     this.#lastError = new OpError("DL_ERR_UNREACHABLE", addresses.join(", "), { outcome: "rejected" });
   }

@@ -2,9 +2,11 @@
  * Reads blocks from the segments. Ranges that are close to each other in a segment are fetched with one read. Every
  * block's form, checksum, shard, term and range are verified before it is returned.
  */
+
 import { type EntryBlock, openBlock } from "../../shared/codec/block.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
+import { isError } from "../../shared/codec/kinds.js";
 import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";
 import { nameOf } from "./update-check.js";
@@ -121,5 +123,5 @@ function outside(replica: WalReplica, wanted: Wanted): OpError {
 }
 
 function isSystemError(error: unknown): boolean {
-  return error instanceof Error && "code" in error;
+  return isError(error) && "code" in error;
 }

@@ -2,6 +2,7 @@
  * Detects that a machine's error means a full disk. A full disk does not fence the replica of an on-disk machine: the
  * replica is restarted and continues from the index that the machine's `open` returns.
  */
+import { isError } from "../../shared/codec/kinds.js";
 import { isDiskFull } from "../../shared/errors.js";
 import { EntryFailure } from "./results.js";
 
@@ -11,6 +12,6 @@ export async function saysNoRoom(error: unknown): Promise<boolean> {
 
 /** lmdb puts the cause of a failed commit in `commitError`, a promise that rejects and so must be handled. */
 async function reasonOf(error: unknown): Promise<unknown> {
-  if (!(error instanceof Error) || !("commitError" in error)) return error;
+  if (!isError(error) || !("commitError" in error)) return error;
   return Promise.resolve(error.commitError).catch((reason: unknown) => reason);
 }

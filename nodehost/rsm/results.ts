@@ -2,6 +2,7 @@
  * Checks the results of machines and formats their errors. Failure texts must be equal on all replicas, also when one
  * of them runs its machine in a worker thread.
  */
+import { isBytes, isError } from "../../shared/codec/kinds.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Result } from "./state-machine.js";
 
@@ -29,12 +30,12 @@ export function resultsProblem(results: unknown, count: number): string | undefi
 
 /** Text of an error without its stack, which names files of this host and so differs between replicas. */
 export function failureText(error: unknown): string {
-  return error instanceof Error ? `${error.name}: ${error.message}` : String(error);
+  return isError(error) ? `${error.name}: ${error.message}` : String(error);
 }
 
 function isResult(value: unknown): value is Result {
   if (typeof value !== "object" || value === null || !("value" in value) || !Number.isSafeInteger(value.value)) {
     return false;
   }
-  return !("data" in value) || value.data === undefined || value.data instanceof Uint8Array;
+  return !("data" in value) || value.data === undefined || isBytes(value.data);
 }

@@ -5,6 +5,7 @@
  * Invariant: `bytes` of a request or an answer has a buffer of its own, which is transferred and so unusable
  * afterwards.
  */
+import { isBytes, isError } from "../../shared/codec/kinds.js";
 import { type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
 import type { Machine, MachinePlace, SnapshotFileInfo } from "../rsm/index.js";
 
@@ -66,7 +67,7 @@ export function packThrown(error: unknown): Thrown {
     return { code, outcome, detail: message.slice(new OpError(code, "").message.length) };
   }
   if (error instanceof BadAnswer) return { text: error.message };
-  if (!(error instanceof Error)) return { text: String(error) };
+  if (!isError(error)) return { text: String(error) };
   return { name: error.name, message: error.message, system: systemCode(error) };
 }
 
@@ -89,5 +90,5 @@ export function ownBytes(bytes: Uint8Array): Uint8Array {
 
 /** Copies a view before it is cloned, because cloning it would clone its whole buffer. */
 export function compact(value: unknown): unknown {
-  return value instanceof Uint8Array && value.length < value.buffer.byteLength ? ownBytes(value) : value;
+  return isBytes(value) && value.length < value.buffer.byteLength ? ownBytes(value) : value;
 }

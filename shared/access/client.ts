@@ -37,6 +37,10 @@ const NO_NAME = "address.invalid";
 const ACCESS_OPTIONS: Names<ClientAccess> = { tls: true, token: true };
 const TLS_OPTIONS: Names<ClientTls> = { caFile: true, certFile: true, keyFile: true, checkHostName: true };
 
+function isAccess(access: ClientAccess | Access): access is Access {
+  return typeof Object(access).channel === "function";
+}
+
 /** Reads the files once, for all connections. */
 export class Access {
   readonly #certificates: Certificates | undefined;
@@ -61,6 +65,11 @@ export class Access {
     this.#certificates = tls === undefined ? undefined : openCertificates(tls, "client", createRealEnv());
     this.#checkHostName = tls?.checkHostName ?? true;
     this.#token = token;
+  }
+
+  /** Accepts an Access of another copy of this package too: read as options, it would mean "no TLS". @internal */
+  static of(access: ClientAccess | Access): Access {
+    return isAccess(access) ? access : new Access(access);
   }
 
   channel(address: string): Channel {

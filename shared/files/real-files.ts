@@ -5,8 +5,10 @@
  * Invariants: a durable write is one system call where O_DSYNC works (Linux), otherwise write + fdatasync. A handle is
  * closed only after its last operation has settled, so that a stuck write can never hit a reused descriptor.
  */
+
 import * as fs from "node:fs";
 import { resolve as absolute, dirname, join } from "node:path";
+import { isError } from "../codec/kinds.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "./port.js";
 
 /** Only the user of the process may read or list the data. */
@@ -211,5 +213,5 @@ function finish(start: (done: (error: NodeJS.ErrnoException | null) => void) => 
 }
 
 function isCode(error: unknown, code: string): boolean {
-  return error instanceof Error && "code" in error && error.code === code;
+  return isError(error) && "code" in error && error.code === code;
 }

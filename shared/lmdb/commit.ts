@@ -5,9 +5,11 @@
  *
  * A failed commit has changed nothing, and the environment can still be used.
  */
+
 import { open, rm } from "node:fs/promises";
 import { constants } from "node:os";
 import { join } from "node:path";
+import { isError } from "../codec/kinds.js";
 import { isDiskFull, OpError } from "../errors.js";
 
 /**
@@ -36,7 +38,7 @@ export function fullDisk(directory: string, cause: unknown): OpError {
 }
 
 async function reasonOf(error: unknown): Promise<unknown> {
-  if (!(error instanceof Error) || !("commitError" in error)) return error;
+  if (!isError(error) || !("commitError" in error)) return error;
   return Promise.resolve(error.commitError).then(
     () => error,
     (reason: unknown) => reason,
@@ -44,7 +46,7 @@ async function reasonOf(error: unknown): Promise<unknown> {
 }
 
 function isShortWrite(error: unknown): boolean {
-  return error instanceof Error && "code" in error && error.code === constants.errno.EIO;
+  return isError(error) && "code" in error && error.code === constants.errno.EIO;
 }
 
 /** Tests by writing, because statfs does not know quotas. */

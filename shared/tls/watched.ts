@@ -4,8 +4,10 @@
  * may have written only some of the files yet. They are retried every time, because the cause may be outside of the
  * files, such as their permissions or the clock.
  */
+
 import { readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
+import { isError } from "../codec/kinds.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { LogRateLimit } from "../env/log-rate-limit.js";
 import { errorText, OpError } from "../errors.js";
@@ -120,7 +122,7 @@ async function readAgain(path: string | undefined, deleted: "refused" | "absent"
   try {
     return { bytes: await readFile(path), mode: (await stat(path)).mode & PERMISSIONS };
   } catch (error) {
-    if (deleted === "absent" && error instanceof Error && "code" in error && error.code === "ENOENT") return undefined;
+    if (deleted === "absent" && isError(error) && "code" in error && error.code === "ENOENT") return undefined;
     throw error;
   }
 }

@@ -4,6 +4,7 @@
  * A connection may use as much memory as is still free. So if some clients do not read their answers, only their calls
  * are refused, and part of the memory stays free for others. Each connection may always use a small minimum.
  */
+import { isBytes } from "../codec/kinds.js";
 import { OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 
@@ -186,5 +187,5 @@ export class CallBytes {
 }
 
 function lengthOf(answer: unknown): number {
-  return answer instanceof Uint8Array || typeof answer === "string" ? answer.length : 0;
+  return isBytes(answer) || typeof answer === "string" ? answer.length : 0;
 }

@@ -2,8 +2,10 @@
  * Proposals, reads and sessions of gRPC clients, both as separate calls and within a call stream. Takes decoded
  * requests and returns replies to encode.
  */
+
 import type { Metadata } from "@grpc/grpc-js";
 import { inputBytes } from "../../../shared/codec/input-bytes.js";
+import { isBytes, isError } from "../../../shared/codec/kinds.js";
 import type { Env } from "../../../shared/env/env.js";
 import { LogRateLimit } from "../../../shared/env/log-rate-limit.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -190,7 +192,7 @@ export class DataCalls {
     if (isOpError(error)) return error;
     const text = errorText(error);
     if (this.#lookupFailures.due(`${shardId}`)) {
-      const stack = error instanceof Error ? (error.stack ?? text) : text;
+      const stack = isError(error) ? (error.stack ?? text) : text;
       this.#env.logger.error({ shardId, error: stack }, "the application's lookup threw");
     }
     return new OpError("DL_ERR_APP_FAILED", `shard ${shardId}: ${text}`, { cause: error });
@@ -209,7 +211,7 @@ export function completedOf(outcome: RequestResult): RequestResult {
 
 function foundToWire(answer: unknown): Omit<ReadReply, "applied"> {
   if (answer === undefined || answer === null) return { data: NOTHING, found: false };
-  if (answer instanceof Uint8Array || typeof answer === "string") {
+  if (isBytes(answer) || typeof answer === "string") {
     return { data: inputBytes(answer, "what the app's lookup answers"), found: true };
   }
   throw new OpError("DL_ERR_INVALID_OPERATION", "over gRPC an app's lookup must answer bytes, a text, or nothing");
