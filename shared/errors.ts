@@ -129,6 +129,10 @@ export const ERROR_CODES = {
     "the call arrived after its latest time",
     "call again; read first if an earlier attempt of this call ended unknown",
   ),
+  DL_ERR_CALL_ID_REUSED: rejected(
+    "the call id or idempotency key was already used for another call",
+    "use a new one for each command, and repeat a command only with the same arguments",
+  ),
   DL_ERR_APP_INVALID: rejected(
     "the app module does not have the required form",
     "export objects made by defineObject, or app: { name, kind, create }",

@@ -110,12 +110,14 @@ export const LIMITS = {
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */
   objectCallsMax: 16_384,
-  /** Size of the answers that a shard keeps for repeated calls. A full shard refuses commands until clients confirm. */
+  /** Size of the answers that a shard keeps for repeated calls. Above it, the largest users are refused. */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */
   objectSentBytesMax: 512 * 1024,
-  /** Size of a shard's undelivered messages. The same limit applies to received messages that wait to run. */
+  /** Size of a shard's undelivered messages for one other shard, and of its received messages that wait to run. */
   objectMessagesBytesMax: 64 * 1024 * 1024,
+  /** Size of a shard's messages that have failed. Above it, the objects that have most of them take no more. */
+  objectParkedBytesMax: 128 * 1024 * 1024,
   /** How far ahead a client may set `latestMs` of a call. Hosts accept twice this, to allow for clock skew. */
   objectCallLatestMs: 300_000,
   /** If a command or query of an object runs longer, the host ends, because its event loop is blocked. */

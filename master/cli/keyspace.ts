@@ -5,6 +5,7 @@ import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { AdminClient } from "./admin-client.js";
 import type { Call, Run } from "./call.js";
 import { EXIT } from "./failure.js";
+import type { RepairFlags } from "./object-repair.js";
 import type { TransferFlags } from "./object-transfer.js";
 import { audit, type OrderFlags, tell } from "./orders.js";
 import { type Output, stateCell } from "./output.js";
@@ -72,6 +73,43 @@ function addObjectVerbs(program: Command, run: Run): void {
     .option("--replace", "overwrite objects that exist")
     .action((name: string, file: string, flags: TransferFlags) =>
       run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
+    );
+  addRepairVerbs(object, run);
+}
+
+function addRepairVerbs(object: Command, run: Run): void {
+  const load = (): Promise<typeof import("./object-repair.js")> => import("./object-repair.js");
+  const command = ["--command <name>", 'only messages for this command, or "alarm"'] as const;
+  object
+    .command("list <keyspace> <type>")
+    .description("list the keys of a type, also if the module no longer has it")
+    .action((name: string, type: string) => run(async (call) => (await load()).listObjects(call, name, type))());
+  object
+    .command("retry <keyspace> [type] [key]")
+    .description("run failing alarms and messages again now, also those that were stopped for ending a host")
+    .option(...command)
+    .option("--dry-run", "only count them")
+    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).retryTasks(call, { keyspace, type, key }, flags))(),
+    );
+  object
+    .command("drop <keyspace> <type> [key]")
+    .description("discard failing alarms and messages permanently")
+    .option(...command)
+    .option("--waiting", "also discard messages that have arrived and not run yet")
+    .option("--dry-run", "only count them (also without --yes)")
+    .option("--yes", "execute it")
+    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).dropTasks(call, { keyspace, type, key }, flags))(),
+    );
+  object
+    .command("remove <keyspace> <type> [key]")
+    .description("remove objects with their alarms and messages permanently, without running their code")
+    .option("--all", "all objects of the type, in the place of a key")
+    .option("--dry-run", "only count them (also without --yes)")
+    .option("--yes", "execute it")
+    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).removeObjects(call, { keyspace, type, key }, flags))(),
     );
 }
 

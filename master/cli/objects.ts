@@ -36,6 +36,14 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
       return [shard.shardId, objects, shard.alarms, shard.messages, shard.failingCount, versionsText(shard)];
     }),
   );
+  const delays = shards.flatMap(({ shardId, delays: all = [] }) => all.map((delay) => ({ shardId, ...delay })));
+  if (delays.length > 0) {
+    output.line("");
+    output.table(
+      ["SHARD", "WAITING", "MESSAGES", "WHY"],
+      delays.map(({ shardId, what, messages, reason }) => [shardId, what, messages, reason]),
+    );
+  }
   const failing = shards.flatMap((shard) => shard.failing);
   if (failing.length === 0) return;
   output.line("");
@@ -45,7 +53,7 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
       `${task.type}.${task.name}`,
       task.key,
       task.failures,
-      new Date(task.dueMs).toISOString(),
+      task.isStopped === true ? "stopped" : new Date(task.dueMs).toISOString(),
       task.error,
     ]),
   );

@@ -1,38 +1,60 @@
 /**
  * Carries the messages of a shard's outbox to the shards of their targets, on the replica that runs commands. Each
- * target shard has a queue of its own, so one that is down delays no other.
+ * target shard has a queue and a budget of its own, so one that is down delays no other.
  *
  * Invariant: a batch begins with the oldest message that its target may lack, and has no gaps. The target ignores
  * numbers below its last one, so a message that was overtaken would be lost.
  */
-import { OpError } from "../../shared/errors.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
 import type { ShardId } from "../index.js";
-import { deliveredEntry, messagesEntry } from "./entry.js";
+import { type Closure, refusalOf, Sender } from "./backlog.js";
+import { deliveredEntry, messagesEntry, rewindEntry } from "./entry.js";
+import type { Inbox, Receipt } from "./inbox.js";
 import type { SentMessage } from "./outbox.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import type { RunnerRole } from "./runner-role.js";
-import { deliver, operationCall } from "./shard-operations.js";
-import { bytesOf } from "./tasks.js";
+import { type Delay, operationCall } from "./shard-operations.js";
+import { bytesOf, type Message } from "./tasks.js";
+import { decodeValue } from "./value.js";
 import { WorkerLoop } from "./worker-loop.js";
 
+/** A batch never has more. One message is always smaller. */
 const BATCH_BYTES = 256 * 1024;
+/** Interval at which a target with closed objects is asked whether they are open again. */
+const PROBE_MS = 500;
+/** Tasks may fill a link further than callers, so that they drain while callers are refused. */
+const TASK_FACTOR = 1.5;
+/** When the whole outbox has the budget of this many links, each link gets only `SMALL_BYTES`. */
+const FULL_LINKS_MAX = 4;
+const SMALL_BYTES = 1024 * 1024;
+const NO_RECEIPT: Receipt = { closed: [], last: 0 };
 
 interface Link {
+  readonly target: ShardId;
   readonly queue: SentMessage[];
   readonly loop: WorkerLoop;
+  bytes: number;
+  closed: readonly Closure[];
+  /** Why the last delivery failed; "" if it did not. */
+  error: string;
 }
 
 export class Courier {
   readonly #replica: ReplicaPort;
   readonly #role: RunnerRole;
+  readonly #inbox: Inbox;
   readonly loop: WorkerLoop;
   readonly #links = new Map<ShardId, Link>();
   /** Messages that are in no queue yet. Undefined unless this replica is the runner. */
   #unrouted: SentMessage[] | undefined;
+  /** The last message number from before this replica became the runner. */
+  #inherited = 0;
 
-  constructor(replica: ReplicaPort, role: RunnerRole) {
+  constructor(replica: ReplicaPort, role: RunnerRole, inbox: Inbox) {
     this.#replica = replica;
     this.#role = role;
+    this.#inbox = inbox;
     this.loop = new WorkerLoop(replica, "messages of objects wait for their keyspace", async () => void this.#route());
   }
 
@@ -49,6 +71,29 @@ export class Courier {
     this.#unrouted = undefined;
   }
 
+  /** Says why there is no room for this message of a kind of `Sender`; undefined if there is. */
+  refusalOf(message: Message, sender: number): string | undefined {
+    const { machine, peers, shardId } = this.#replica;
+    const budget = LIMITS.objectMessagesBytesMax * (sender === Sender.Caller ? 1 : TASK_FACTOR);
+    const target = peers.shardOf(shardId, message.key);
+    if (target === undefined || this.#unrouted === undefined) {
+      return machine.outbox.bytes > budget ? "too many messages of this shard wait for delivery" : undefined;
+    }
+    const link = this.#links.get(target);
+    if (link === undefined) return undefined;
+    if (link.bytes > (machine.outbox.bytes > FULL_LINKS_MAX * budget ? SMALL_BYTES : budget)) {
+      return `too many messages of this shard wait for delivery to shard ${target}`;
+    }
+    return refusalOf(link.closed, message, sender);
+  }
+
+  /** The links whose last delivery failed. */
+  *delays(): Iterable<Delay> {
+    for (const { target, queue, error } of this.#links.values()) {
+      if (error !== "" && queue.length > 0) yield { what: `to shard ${target}`, messages: queue.length, reason: error };
+    }
+  }
+
   #route(): void {
     if (!this.#role.isRunner) {
       this.reset();
@@ -56,13 +101,17 @@ export class Courier {
     }
     const { machine, peers, shardId } = this.#replica;
     this.#replica.checkReadable();
-    this.#unrouted ??= [...machine.outbox.all.values()];
+    if (this.#unrouted === undefined) {
+      this.#unrouted = [...machine.outbox.all.values()];
+      this.#inherited = machine.outbox.lastNumber;
+    }
     let routed = 0;
     for (const message of this.#unrouted) {
       const target = peers.shardOf(shardId, message.key);
       if (target === undefined) break;
       const link = this.#link(target);
       link.queue.push(message);
+      link.bytes += bytesOf(message);
       link.loop.wake();
       routed += 1;
     }
@@ -71,31 +120,59 @@ export class Courier {
   }
 
   #link(target: ShardId): Link {
-    let link = this.#links.get(target);
-    if (link === undefined) {
-      const queue: SentMessage[] = [];
-      const problem = `messages of objects wait for shard ${target}`;
-      link = { queue, loop: new WorkerLoop(this.#replica, problem, () => this.#carry(target, queue)) };
-      this.#links.set(target, link);
-    }
+    const known = this.#links.get(target);
+    if (known !== undefined) return known;
+    const loop = new WorkerLoop(this.#replica, `messages of objects wait for shard ${target}`, () =>
+      this.#carry(link).catch((error: unknown) => {
+        link.error = errorText(error);
+        throw error;
+      }),
+    );
+    const link: Link = { target, queue: [], loop, bytes: 0, closed: [], error: "" };
+    this.#links.set(target, link);
     return link;
   }
 
-  async #carry(target: ShardId, queue: SentMessage[]): Promise<number | undefined> {
-    const { shardId, peers } = this.#replica;
+  async #carry(link: Link): Promise<number | undefined> {
+    const { shardId } = this.#replica;
     const batch: SentMessage[] = [];
     let bytes = 0;
-    for (const message of queue) {
+    for (const message of link.queue) {
+      if (batch.length > 0 && bytes + bytesOf(message) > BATCH_BYTES) break;
       batch.push(message);
       bytes += bytesOf(message);
-      if (bytes >= BATCH_BYTES) break;
     }
-    if (batch.length === 0) return undefined;
-    const entry = messagesEntry(shardId, batch);
-    if (target === shardId) await deliver(this.#replica, entry);
-    else await peers.call(operationCall(target, "deliver", entry), OWN_REQUEST);
+    if (batch.length === 0 && link.closed.length === 0) return undefined;
+    const inherited = this.#inherited;
+    const { closed, last } = await this.#deliver(link.target, messagesEntry(shardId, batch));
+    link.closed = closed;
+    link.error = "";
+    if (batch.length === 0) return PROBE_MS;
+    if (await this.#wasNeverSent(last)) {
+      // This shard was restored from a backup, and the target has ignored the batch. The inherited messages stay
+      // ignored, because it got them before the restore.
+      await this.#deliver(link.target, rewindEntry(shardId, last, inherited));
+      return 0;
+    }
     await commit(this.#replica, deliveredEntry(batch));
-    queue.splice(0, batch.length);
+    link.queue.splice(0, batch.length);
+    link.bytes -= bytes;
     return 0;
+  }
+
+  async #wasNeverSent(number: number): Promise<boolean> {
+    const { machine } = this.#replica;
+    if (number <= machine.outbox.lastNumber) return false;
+    // Another runner may have sent it, which this replica does not know yet.
+    await this.#replica.readPoint(OWN_REQUEST);
+    this.#replica.checkReadable();
+    return number > machine.outbox.lastNumber;
+  }
+
+  async #deliver(target: ShardId, entry: Uint8Array): Promise<Receipt> {
+    const { shardId, peers } = this.#replica;
+    if (target === shardId) return await this.#inbox.deliver(entry);
+    const { value } = await peers.call(operationCall(target, "deliver", entry), OWN_REQUEST);
+    return (decodeValue(value) as Receipt | undefined) ?? NO_RECEIPT;
   }
 }

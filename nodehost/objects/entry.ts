@@ -6,15 +6,40 @@
  *   messages   (1) varint sending shard; varint count, each a varint number and a message
  *   delivered  (2) varint count, numbers of messages that leave the outbox
  *   versions   (3) varint replica; varint count, each a text type and a varint version. Count 0 forgets the replica
+ *   level      (4) varint feature level. The following kinds need level 3, because 0.2 would skip them
+ *   bound      (5) outcomes whose answers are bound to their callers: outcome.ts
+ *   hold       (6) text id, varint end time, u8 state (holds.ts)
+ *   rewind     (7) varint sending shard, varint its last number here, varint the lower number that replaces it
+ *   suspect    (8) varint task, varint id of the process that ended while the task ran (crashes.ts)
+ *   amend      (9) varint count, tasks as in an outcome, where an empty text keeps the failures as they are; varint
+ *              count, each a text type and a text key of an object to remove
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
+import { FEATURES } from "../../shared/types/features.js";
+import { type Hold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
+import type { Message, TaskResult } from "./tasks.js";
 import { type ValueReader, ValueWriter } from "./value.js";
 
 const VERSION = 1;
 
-export const EntryKind = { Outcomes: 0, Messages: 1, Delivered: 2, Versions: 3 } as const;
+export const EntryKind = {
+  Outcomes: 0,
+  Messages: 1,
+  Delivered: 2,
+  Versions: 3,
+  Level: 4,
+  BoundOutcomes: 5,
+  Hold: 6,
+  Rewind: 7,
+  Suspect: 8,
+  Amend: 9,
+} as const;
+
+/** The feature level of a shard without an entry that raises it, and the highest one that this version knows. */
+export const FIRST_LEVEL: number = FEATURES.createKeyspace;
+export const LEVEL_3: number = FEATURES.objectsOf03;
 
 /** Versions of objects, by type. */
 export type Versions = ReadonlyMap<string, number>;
@@ -44,6 +69,39 @@ export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {
 
 export function versionsEntry(replicaId: number, versions: Versions): Uint8Array {
   return writeVersions(beginEntry(EntryKind.Versions).varint(replicaId), versions).finish();
+}
+
+export function levelEntry(level: number): Uint8Array {
+  return beginEntry(EntryKind.Level).varint(level).finish();
+}
+
+export function readLevel(r: ValueReader): number {
+  const level = r.varint();
+  r.end();
+  return level;
+}
+
+export function holdEntry(hold: Hold): Uint8Array {
+  return writeHold(beginEntry(EntryKind.Hold), hold).finish();
+}
+
+export function rewindEntry(fromShardId: number, last: number, lower: number): Uint8Array {
+  return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();
+}
+
+export function suspectEntry(taskId: number, processId: number): Uint8Array {
+  return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
+}
+
+export function amendEntry(
+  tasks: readonly TaskResult[],
+  removed: readonly Pick<Message, "type" | "key">[],
+): Uint8Array {
+  const w = beginEntry(EntryKind.Amend).varint(tasks.length);
+  for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
+  w.varint(removed.length);
+  for (const { type, key } of removed) w.text(type).text(key);
+  return w.finish();
 }
 
 export function writeVersions(w: ValueWriter, versions: Versions): ValueWriter {

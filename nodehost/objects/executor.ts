@@ -10,15 +10,21 @@ import { type ErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import type { CallOptions, RequestResult } from "../index.js";
+import { SWEEP_MS as ANSWERS_SWEEP_MS, type Binding, bindingOf } from "./answers.js";
+import { type Obstacle, Sender, senderOf } from "./backlog.js";
+import type { Courier } from "./courier.js";
+import type { Crashes } from "./crashes.js";
+import { checkNotTooFar, tooLate } from "./deadline.js";
 import { invalid } from "./define.js";
-import { OUTCOMES_MAX } from "./machine.js";
+import { LEVEL_3 } from "./entry.js";
+import { type ObjectMachine, OUTCOMES_MAX } from "./machine.js";
 import { ObjectRun } from "./object-run.js";
 import { type Answer, AnswerKind, answerOfCall, encodeEntry, type Outcome, resultOf } from "./outcome.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "./port.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import { type Application, failure, type Method, tooNew } from "./run.js";
 import type { RunnerRole } from "./runner-role.js";
-import { ALARM, type Task } from "./tasks.js";
+import { ALARM, type Message, methodOf, type Task } from "./tasks.js";
 
 /** Time for commands between two turns of the event loop. */
 const TURN_MS = 5;
@@ -42,6 +48,14 @@ interface Command {
   readonly call: ObjectCall;
   readonly id: CallId;
   readonly method: Method;
+  readonly binding: Binding;
+}
+
+export interface ExecutorParts {
+  readonly role: RunnerRole;
+  readonly application: Application;
+  readonly courier: Pick<Courier, "refusalOf">;
+  readonly crashes: Pick<Crashes, "refusalOf" | "begin">;
 }
 
 /** A command or task that waits, or whose outcome is proposed. */
@@ -79,6 +93,10 @@ export class Executor {
   readonly #replica: ReplicaPort;
   readonly #role: RunnerRole;
   readonly #application: Application;
+  readonly #courier: ExecutorParts["courier"];
+  readonly #crashes: ExecutorParts["crashes"];
+  /** Tasks of the present slice that found no room for their messages, or come after such a task. */
+  #obstacles = new Map<Task, Obstacle>();
   /** By type and key. Idle ones stay for a while: removing each at once costs more memory management than it saves. */
   #queues = new Map<string, Queue>();
   #queuesMax = IDLE_QUEUES;
@@ -88,10 +106,12 @@ export class Executor {
   #openCount = 0;
   #sweeping = false;
 
-  constructor(replica: ReplicaPort, role: RunnerRole, application: Application) {
+  constructor(replica: ReplicaPort, { role, application, courier, crashes }: ExecutorParts) {
     this.#replica = replica;
     this.#role = role;
     this.#application = application;
+    this.#courier = courier;
+    this.#crashes = crashes;
   }
 
   /** Throws an OpError if the command is not accepted. */
@@ -100,27 +120,25 @@ export class Executor {
     if (id === undefined) throw invalid(`${method.what} is a command: it needs a call id, and POST over HTTP`);
     checkId(id);
     const now = shardTime(this.#replica);
-    if (id.latestMs - now > 2 * LIMITS.objectCallLatestMs) {
-      throw invalid(`the latest time of the call is ${Math.round((id.latestMs - now) / 1000)} s away, at most 300 s`);
-    }
+    checkNotTooFar(id, now);
     if (this.#openCount >= LIMITS.objectCallsMax) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId}`);
     }
-    if (this.#replica.machine.answers.bytes > LIMITS.objectAnswersBytesMax) {
-      // Stored answers expire only when an entry advances the shard's time. Commands are refused here, so propose an
-      // empty entry.
-      if (this.#proposed.size === 0) this.#propose([], now);
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `clients have not confirmed enough answers of shard ${shardId}`);
-    }
-    return this.#enqueue(this.#queueOf(call), { call, id, method }, this.#replica.env.now() + timeoutMs, signal);
+    const command = { call, id, method, binding: bindingOf(call, id, now) };
+    return this.#enqueue(this.#queueOf(call), command, this.#replica.env.now() + timeoutMs, signal);
   }
 
-  /** Settles when all tasks have settled. Rejects if the outcome of any task may not have been applied. */
-  async runTasks(tasks: readonly Task[]): Promise<void> {
+  /**
+   * Settles when all tasks have settled, and resolves to those that must wait for room. Rejects if the outcome of any
+   * task may not have been applied.
+   */
+  async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Obstacle>> {
+    this.#obstacles = new Map();
     // All tasks share one deadline, so that a message cannot run after an earlier one has timed out.
     const deadlineMs = this.#replica.env.now() + OWN_REQUEST.timeoutMs;
     const results = await Promise.allSettled(tasks.map((task) => this.#enqueue(this.#queueOf(task), task, deadlineMs)));
     for (const result of results) if (result.status === "rejected") throw result.reason;
+    return this.#obstacles;
   }
 
   /** Ends all open calls. */
@@ -234,50 +252,73 @@ export class Executor {
       }
       pending.runs += 1;
       pending.answer = "call" in work ? this.#runCommand(work, run) : this.#runTask(work, run);
-      calls.push(pending);
+      if (pending.answer !== undefined) calls.push(pending);
+      else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#obstacles.get(work));
     }
     queue.waiting = queue.waiting.slice(taken);
     return calls.length === 0 ? undefined : { queue, outcome: run.outcome(), calls, bytes: run.bytes };
   }
 
   /** The result of a call that has run already, or must not run. */
-  #knownResult({ id, method }: Command, { machine, now, stored }: ObjectRun): ObjectAnswer | OpError | undefined {
-    const known = machine.answers.find(id);
-    if (known !== undefined && known !== "late") return resultOf(answerOfCall(known), known.index);
-    if (known === undefined && id.latestMs >= now) {
-      const refusal = tooNew(stored, method.definition);
-      return refusal === undefined ? undefined : new OpError("DL_ERR_INVALID_OPERATION", refusal);
+  #knownResult(command: Command, { machine, now, stored }: ObjectRun): ObjectAnswer | OpError | undefined {
+    const known = storedResult(machine, command, command.method.what, now);
+    if (known !== undefined) return known;
+    const refusal = tooNew(stored, command.method.definition);
+    return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
+  }
+
+  /** Gives the tasks among these back to the scheduler, so that none overtakes the first. */
+  #defer(rest: readonly Pending[], obstacle: Obstacle | undefined): void {
+    for (const pending of rest) {
+      if ("call" in pending.work || !pending.open) continue;
+      if (obstacle !== undefined) this.#obstacles.set(pending.work, obstacle);
+      this.#settle(pending, DONE);
     }
-    const late = id.latestMs < now ? `${now - id.latestMs} ms late` : "its answer was confirmed";
-    return new OpError("DL_ERR_CALL_EXPIRED", `${method.what}, call ${id.number}: ${late}`);
   }
 
   #isGone({ id, name }: Task, run: ObjectRun): boolean {
     return !run.machine.tasks.all.has(id) || (name === ALARM && run.replacesAlarm);
   }
 
-  #runCommand({ call, id, method }: Command, run: ObjectRun): Answer {
-    const answer = run.keep(this.#application.run(method, call, run));
-    run.addCall(id, answer);
+  #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
+    const { answers, level } = this.#replica.machine;
+    const shortage = answers.shortage(call, id, level >= LEVEL_3 ? binding : undefined);
+    if (shortage === undefined) return undefined;
+    // Stored answers expire only when an entry advances the shard's time, and all commands may be refused.
+    if (this.#proposed.size === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
+    return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage} (shard ${call.shardId})`);
+  }
+
+  #runCommand({ call, id, method, binding }: Command, run: ObjectRun): Answer {
+    const answer = run.keep(this.#application.run(method, call, run, this.#refusalOfSend));
+    // The caller may correct the request and keep its idempotency key.
+    if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
+    run.addCall({ id, answer, binding: run.machine.level >= LEVEL_3 ? binding : undefined });
     return answer;
   }
 
-  #runTask(task: Task, run: ObjectRun): Answer {
+  readonly #refusalOfSend = (message: Message): string | undefined => this.#courier.refusalOf(message, Sender.Caller);
+
+  /** Undefined if the task must wait for room. */
+  #runTask(task: Task, run: ObjectRun): Answer | undefined {
     const answer = this.#answerOfTask(task, run);
-    run.addTask(task, answer);
+    if (answer !== undefined) run.addTask(task, answer);
     return answer;
   }
 
-  #answerOfTask(task: Task, run: ObjectRun): Answer {
+  #answerOfTask(task: Task, run: ObjectRun): Answer | undefined {
     const definition = run.machine.definitions.get(task.type);
     const method = definition && this.#application.methods(definition).get(task.name);
-    if (method === undefined) return failure(`the module has no ${task.type}.${task.name || "alarm"}`);
-    // A task is in the log, unlike a call, so a method that hangs would kill the host again after each restart.
-    if (this.#application.hasHung(method)) {
-      return failure(`${method.what} did not return and ended this host: correct it and restart the host`);
-    }
-    const refusal = tooNew(run.stored, method.definition);
-    return refusal === undefined ? run.keep(this.#application.run(method, task, run)) : failure(refusal);
+    if (method === undefined) return failure(`the module has no ${methodOf(task)}`);
+    const refusal = this.#crashes.refusalOf(task) ?? tooNew(run.stored, method.definition);
+    if (refusal !== undefined) return failure(refusal);
+    this.#crashes.begin(task);
+    const ran = this.#application.run(method, task, run);
+    const sender = senderOf(task, ran.sentBytes);
+    const blocked = ran.sent?.find((message) => this.#courier.refusalOf(message, sender) !== undefined);
+    if (blocked === undefined) return run.keep(ran);
+    this.#obstacles.set(task, () => this.#courier.refusalOf(blocked, sender));
+    return undefined;
   }
 
   #propose(groups: readonly Group[], timeMs: number): void {
@@ -363,6 +404,22 @@ export class Executor {
   }
 }
 
+/** The stored answer of a call, or the reason why it must not run. Undefined if it has not run and still may. */
+export function storedResult(
+  { answers }: ObjectMachine,
+  { id, binding }: Pick<Command, "id" | "binding">,
+  what: string,
+  now: number,
+): ObjectAnswer | OpError | undefined {
+  const known = answers.find(id, binding.caller);
+  if (known !== undefined && known !== "late") {
+    const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
+    return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : resultOf(answerOfCall(known), known.index);
+  }
+  if (id.latestMs < now) return tooLate(what, id, now);
+  return known && new OpError("DL_ERR_CALL_EXPIRED", `${what}, call ${id.number}: its answer was confirmed`);
+}
+
 /** A second attempt of a call waits until the first one is applied, and gets its answer. */
 function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
   if (!("call" in next)) return false;
@@ -370,7 +427,7 @@ function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
   return calls.some(({ work }) => "call" in work && work.id.number === number && work.id.client === client);
 }
 
-function checkId({ client, number, latestMs, confirmed }: CallId): void {
+export function checkId({ client, number, latestMs, confirmed }: CallId): void {
   const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
   if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;
   throw invalid(`call id ${JSON.stringify({ client, number, latestMs, confirmed })}`);

@@ -1,4 +1,5 @@
 /** Connects objects to a NodeHost: the app that its object shards run, and the calls of its objects. */
+import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
 import type { Env } from "../../shared/env/env.js";
@@ -12,8 +13,10 @@ import type { ObjectDefinition } from "./define.js";
 import { ObjectMachine } from "./machine.js";
 import { ObjectReplica } from "./object-replica.js";
 import type { ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, ObjectWatchOptions } from "./port.js";
+import { HOLDS_OBJECTS } from "./port.js";
 import type { ObjectPeers, ReplicaPort } from "./replica-port.js";
 import { Application } from "./run.js";
+import { TaskNote } from "./task-note.js";
 import { Watchdog } from "./watchdog.js";
 
 /** Replaces the scheduling of an `objectApp` in simulations. */
@@ -48,11 +51,17 @@ export function objectApp(name: string, definitions: readonly ObjectDefinition[]
     throw new OpError("DL_ERR_APP_INVALID", `app ${name} has two objects of one name`);
   }
   const { giveWay = nextTurn } = options;
-  return {
+  const app: App = {
     name,
     kind: "concurrent",
     create: (_, replicaId) => new ObjectMachine(replicaId, byName, { giveWay }),
   };
+  return Object.assign(app, { [HOLDS_OBJECTS]: true });
+}
+
+/** True if `objectApp` made the app. @internal */
+export function isObjectApp(app: App): boolean {
+  return HOLDS_OBJECTS in app;
 }
 
 /**
@@ -69,10 +78,17 @@ export function envOf({ options: { env, logger } }: NodeHost): Env {
   return env ?? createRealEnv(logger === undefined ? {} : { logger });
 }
 
+function openNote(dataDir: string, { random }: Env): TaskNote {
+  // Version 0.2 listed the methods that hung in this file.
+  rmSync(join(dataDir, "hung-commands"), { force: true });
+  return new TaskNote(join(dataDir, "running-task"), random.int(2 ** 32));
+}
+
 class HostObjects implements ObjectCalls {
   readonly #host: NodeHost;
   readonly #env: Env;
   readonly #application: Application;
+  readonly #note: TaskNote | undefined;
   readonly #peers: ObjectPeers;
   /** By state machine, because a replica that is started again gets a new one. */
   readonly #replicas = new Map<unknown, ObjectReplica>();
@@ -82,10 +98,12 @@ class HostObjects implements ObjectCalls {
     const defaultMs = inspectorUrl() === undefined ? LIMITS.objectCommandMs : 0;
     const { showErrors = false, commandLimitMs = defaultMs } = options;
     const { dataDir } = host.options;
-    const watchdog = commandLimitMs > 0 ? new Watchdog(commandLimitMs, join(dataDir, "hung-commands")) : undefined;
+    this.#env = envOf(host);
+    const note = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
+    const watchdog = note && new Watchdog(commandLimitMs, note.fd);
     const peers = new HostPeers(host);
     this.#host = host;
-    this.#env = envOf(host);
+    this.#note = note;
     this.#application = new Application(this.#env, { showErrors, watchdog });
     this.#peers = options.peers ?? peers;
     const closing = host.observe({ types: ["hostShuttingDown"] });
@@ -93,6 +111,7 @@ class HostObjects implements ObjectCalls {
       this.#isClosed = true;
       for (const replica of this.#replicas.values()) replica.close("DL_ERR_CLOSED");
       watchdog?.close();
+      note?.close();
       peers.close();
       closing.close();
     });
@@ -135,9 +154,8 @@ class HostObjects implements ObjectCalls {
         `shard ${shardId} holds no objects here`,
       );
     }
-    const replica = new ObjectReplica(this.#portOf(shardId, machine), this.#application, () =>
-      this.#replicas.delete(machine),
-    );
+    const onClosed = (): void => void this.#replicas.delete(machine);
+    const replica = new ObjectReplica(this.#portOf(shardId, machine), this.#application, onClosed, this.#note);
     this.#replicas.set(machine, replica);
     return replica;
   }
@@ -154,6 +172,8 @@ class HostObjects implements ObjectCalls {
       machine,
       peers: this.#peers,
       time: () => host.time(),
+      level: () => host.featureLevelOf(shardId),
+      keepLevel: (level) => void host.level.keep(level),
       knowsTime: () => host.clock.isSettled,
       checkReadable: () => void host.staleRead(shardId, isThis),
       leader: () => host.getLeaderId(shardId),

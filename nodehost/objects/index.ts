@@ -2,6 +2,8 @@
  * `import { defineObject } from "drumline/objects"`: replicated objects. Clients import this, too, so nothing here may
  * load the parts of a host.
  */
+
+export type { AmendedCounts, TaskSelection } from "./amendments.js";
 export { type ConnectOptions, connect, type ObjectClient } from "./client/index.js";
 export type { ImportCounts } from "./client/transfer.js";
 export {
@@ -15,11 +17,11 @@ export {
   type QueryContext,
   Refusal,
 } from "./define.js";
-export { type ObjectAppOptions, type ObjectCallsOptions, objectApp, objectCalls } from "./host.js";
+export { isObjectApp, type ObjectAppOptions, type ObjectCallsOptions, objectApp, objectCalls } from "./host.js";
 export { type ServeObjectsOptions, serveObjects } from "./http/gateway.js";
 export { valueFromJson, valueToJson } from "./json.js";
 export type { CallId, ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, ObjectWatchOptions } from "./port.js";
 export type { ObjectPeers } from "./replica-port.js";
 export type { ArgumentSchema } from "./schemas.js";
-export type { FailingTask, ObjectRecord, ObjectShardStatus } from "./shard-operations.js";
+export type { Delay, FailingTask, ObjectRecord, ObjectShardStatus } from "./shard-operations.js";
 export { copyValue, decodeValue, encodeValue } from "./value.js";

@@ -10,11 +10,13 @@ import { crc32 } from "node:zlib";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { hex32, mix32 } from "../../shared/codec/mix.js";
 import { OpError } from "../../shared/errors.js";
+import { versionOfLevel } from "../../shared/types/features.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../index.js";
 import { Answers } from "./answers.js";
 import type { ObjectDefinition } from "./define.js";
 import { readChanges } from "./draft.js";
-import { EntryKind, readKind, readVersions, type Versions } from "./entry.js";
+import { EntryKind, FIRST_LEVEL, LEVEL_3, readKind, readLevel, readVersions, type Versions } from "./entry.js";
+import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EffectKind, EntryReader } from "./outcome.js";
 import { HOLDS_OBJECTS } from "./port.js";
@@ -29,20 +31,22 @@ import {
   writeObject,
   writeSnapshot,
 } from "./snapshot.js";
-import { type Task, Tasks, writeTask } from "./tasks.js";
+import { readTaskResult, type Task, Tasks, writeTask } from "./tasks.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "./value.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
 /** Maximum number of outcomes in an entry: a position is one byte. */
 export const OUTCOMES_MAX = 255;
+/** The result of a delivery to a shard that holds. */
+export const HELD: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
 /** Observes the local state machine. Its methods run while an entry is applied, so they must only record work. */
 export interface MachineListener {
   onTask(task: Task): void;
   onSent(message: SentMessage): void;
-  /** Called when `announced` or `written` has changed. */
+  /** Called when `announced`, `written` or `level` has changed. */
   onVersions(): void;
   /** Called when a snapshot has replaced the whole state. */
   onRestored(): void;
@@ -66,6 +70,8 @@ export class ObjectMachine implements ConcurrentStateMachine {
   #written = new Map<string, number>();
   #announced = new Map<number, Announcement>();
   #index = 0;
+  #level = FIRST_LEVEL;
+  #holds: Holds = [];
   /** Keys in order, by type. Made when a listing needs them. */
   #sorted = new Map<string, readonly string[]>();
 
@@ -80,16 +86,30 @@ export class ObjectMachine implements ConcurrentStateMachine {
     return this.#index;
   }
 
-  get answers(): Pick<Answers, "find" | "timeMs" | "bytes"> {
+  /** The feature level of the shard. Nothing of a higher level may be written to its log or into a state. */
+  get level(): number {
+    return this.#level;
+  }
+
+  get holds(): Holds {
+    return this.#holds;
+  }
+
+  get answers(): Pick<Answers, "find" | "shortage" | "timeMs" | "bytes"> {
     return this.#answers;
   }
 
-  get tasks(): Pick<Tasks, "all" | "alarms" | "alarmOf" | "messageBytes"> {
+  get tasks(): Readonly<Omit<Tasks, "add" | "remove" | "restore" | "setAlarm" | "suspect">> {
     return this.#tasks;
   }
 
-  get outbox(): Pick<Outbox, "all" | "bytes"> {
+  get outbox(): Pick<Outbox, "all" | "bytes" | "lastNumber"> {
     return this.#outbox;
+  }
+
+  /** Number of the last accepted message, by sending shard. */
+  get received(): ReadonlyMap<number, number> {
+    return this.#received;
   }
 
   /** The highest versions that have written a state. */
@@ -131,10 +151,18 @@ export class ObjectMachine implements ConcurrentStateMachine {
     try {
       const r = new ValueReader(cmd);
       const kind = readKind(r);
-      if (kind === EntryKind.Outcomes) return this.#applyOutcomes(new EntryReader(r, index));
-      if (kind === EntryKind.Messages) this.#receive(r.varint(), r.items(readSent));
-      else if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
+      if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
+      if (kind === EntryKind.Outcomes || kind === EntryKind.BoundOutcomes) {
+        return this.#applyOutcomes(new EntryReader(r, index, kind === EntryKind.BoundOutcomes));
+      }
+      if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
+      if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
       else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
+      else if (kind === EntryKind.Level) this.#raise(readLevel(r));
+      else if (kind === EntryKind.Hold) this.#holds = withHold(this.#holds, readHold(r));
+      else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
+      else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
+      else if (kind === EntryKind.Amend) this.#amend(r);
       else return MALFORMED;
       return ALL_APPLIED;
     } catch (error) {
@@ -152,12 +180,43 @@ export class ObjectMachine implements ConcurrentStateMachine {
     return refused.length === 0 ? ALL_APPLIED : { value: refused.length, data: Uint8Array.from(refused) };
   }
 
-  #receive(fromShardId: number, messages: readonly SentMessage[]): void {
+  #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
+    if (activeHold(this.#holds) !== undefined) return HELD;
     for (const message of messages) {
       if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
       this.#received.set(fromShardId, message.number);
       this.#tasks.add(message, this.#answers.timeMs);
     }
+    return ALL_APPLIED;
+  }
+
+  #amend(r: ValueReader): void {
+    const tasks = r.items(readTaskResult);
+    const removed = r.items(() => ({ type: r.text(), key: r.text() }));
+    for (const { id, retryMs, error } of tasks) {
+      const task = this.#tasks.remove(id);
+      if (task === undefined || retryMs === 0) continue;
+      this.#tasks.add(task, retryMs, task.failures + (error === "" ? 0 : 1), error || task.error);
+    }
+    for (const object of removed) {
+      this.#replace(object, this.find(object.type, object.key), undefined);
+      this.#tasks.setAlarm(object.type, object.key, null);
+    }
+  }
+
+  #rewind(fromShardId: number, last: number, lower: number): void {
+    if (this.#received.get(fromShardId) === last) this.#received.set(fromShardId, lower);
+  }
+
+  /** A replica stops at a level that it does not know. If it skipped such entries, it could lead with a stale state. */
+  #raise(level: number): void {
+    if (level > LEVEL_3) {
+      const what = `the shard is at feature level ${level}: install version ${versionOfLevel(level)} or later`;
+      throw new OpError("DL_ERR_VERSION", what);
+    }
+    if (level <= this.#level) return;
+    this.#level = level;
+    this.listener?.onVersions();
   }
 
   #announce(replicaId: number, versions: Versions): void {
@@ -171,10 +230,14 @@ export class ObjectMachine implements ConcurrentStateMachine {
     const { type, key, revision, calls, tasks, sent, alarmMs } = outcome;
     const before = this.find(type, key);
     if ((before?.revision ?? 0) !== revision) return false;
-    for (const call of calls) if (this.#answers.find(call) !== undefined) return false;
+    for (const call of calls) {
+      // An unbound call cannot find a bound answer, so one that was proposed just before the level rose must run again.
+      if (call.caller === undefined && this.#level >= LEVEL_3) return false;
+      if (this.#answers.find(call, call.caller) !== undefined) return false;
+    }
     for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;
     if (outcome.effect !== EffectKind.None) this.#replace(outcome, before, this.#after(outcome, before, reader, end));
-    for (const call of calls) this.#answers.store(call);
+    for (const call of calls) this.#answers.store(call, outcome);
     for (const { id, retryMs, error } of tasks) {
       const task = this.#tasks.remove(id);
       if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
@@ -239,6 +302,9 @@ export class ObjectMachine implements ConcurrentStateMachine {
       received: new Map(this.#received),
       written: new Map(this.#written),
       announced: new Map(this.#announced),
+      level: this.#level,
+      holds: this.#holds,
+      suspects: new Map(this.#tasks.suspects),
     };
   }
 
@@ -253,7 +319,7 @@ export class ObjectMachine implements ConcurrentStateMachine {
         const stored = readObject(r, this.#shared);
         this.#replace(stored, undefined, stored);
       },
-      client: (r) => this.#answers.restore(r),
+      client: (r, version) => this.#answers.restore(r, version),
       task: (r) => this.#tasks.restore(r),
       sent: (r) => this.#outbox.put(readSent(r)),
     });
@@ -264,6 +330,10 @@ export class ObjectMachine implements ConcurrentStateMachine {
     this.#received = new Map(head.received);
     this.#written = new Map(head.written);
     this.#announced = new Map(head.announced);
+    this.#holds = head.holds;
+    this.#tasks.suspects = new Map(head.suspects);
+    this.#level = FIRST_LEVEL;
+    this.#raise(head.level);
     this.listener?.onRestored();
   }
 

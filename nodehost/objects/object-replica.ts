@@ -6,9 +6,12 @@ import { type ErrorCode, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../index.js";
+import { WaitList } from "./backlog.js";
 import { Courier } from "./courier.js";
+import { Crashes } from "./crashes.js";
 import { checkKey, invalid, type ObjectDefinition } from "./define.js";
 import { Executor } from "./executor.js";
+import { Inbox } from "./inbox.js";
 import type { ObjectMachine } from "./machine.js";
 import { resultOf } from "./outcome.js";
 import type { ObjectAnswer, ObjectCall, ObjectCallOptions, ObjectListing, ObjectWatchOptions } from "./port.js";
@@ -16,7 +19,9 @@ import { type ReplicaPort, shardTime } from "./replica-port.js";
 import { type Application, type Method, stateOf, tooNew } from "./run.js";
 import { RunnerRole } from "./runner-role.js";
 import { Scheduler } from "./scheduler.js";
-import { runOperation } from "./shard-operations.js";
+import { type Delay, type Operated, runOperation } from "./shard-operations.js";
+import type { TaskNote } from "./task-note.js";
+import { ALARM } from "./tasks.js";
 import { encodeValue } from "./value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "./watch-codec.js";
 
@@ -31,17 +36,25 @@ export class ObjectReplica {
   readonly #executor: Executor;
   readonly #scheduler: Scheduler;
   readonly #courier: Courier;
+  readonly #crashes: Crashes;
+  readonly #waiting = new WaitList();
+  readonly #operated: Operated;
 
-  constructor(replica: ReplicaPort, application: Application, onClosed: () => void) {
+  constructor(replica: ReplicaPort, application: Application, onClosed: () => void, note?: TaskNote) {
     this.#replica = replica;
     this.#application = application;
     this.#role = new RunnerRole(replica, () => {
       this.#scheduler.loop.wake();
       this.#courier.loop.wake();
     });
-    this.#executor = new Executor(replica, this.#role, application);
-    this.#scheduler = new Scheduler(replica, this.#role, this.#executor);
-    this.#courier = new Courier(replica, this.#role);
+    const role = this.#role;
+    const inbox = new Inbox(replica, this.#waiting);
+    const crashes = new Crashes(replica, note, () => this.#scheduler.loop.wake());
+    this.#crashes = crashes;
+    this.#courier = new Courier(replica, role, inbox);
+    this.#executor = new Executor(replica, { role, application, courier: this.#courier, crashes });
+    this.#scheduler = new Scheduler(replica, { role, executor: this.#executor, crashes, waiting: this.#waiting });
+    this.#operated = { replica, inbox, delays: () => this.#delays() };
     replica.machine.listener = {
       onTask: (task) => this.#scheduler.onTask(task),
       onSent: (message) => this.#courier.onSent(message),
@@ -66,7 +79,7 @@ export class ObjectReplica {
 
   /** Throws or rejects with an OpError. */
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
-    if (call.type === "") return runOperation(this.#replica, call, options);
+    if (call.type === "") return runOperation(this.#operated, call, options);
     const method = this.#admit(call);
     if (method.kind === "query") return this.#read(options, (machine) => this.#query(machine, call, method));
     if (this.#role.check()) return this.#executor.command(call, method, options);
@@ -96,10 +109,20 @@ export class ObjectReplica {
   /** Stops all background work, and ends open calls with this code. */
   close(code: ErrorCode): void {
     this.#role.stop();
+    this.#crashes.loop.stop();
     this.#scheduler.loop.stop();
     this.#courier.loop.stop();
     this.#courier.reset();
     this.#executor.close(code);
+  }
+
+  *#delays(): Iterable<Delay> {
+    yield* this.#courier.delays();
+    for (const { tasks, obstacle } of this.#waiting.objects) {
+      const what = `for ${tasks[0]?.type} ${JSON.stringify(tasks[0]?.key)}`;
+      const messages = tasks.filter(({ name }) => name !== ALARM).length;
+      yield { what, messages, reason: `it cannot send: ${obstacle() ?? "there was no room"}` };
+    }
   }
 
   #definition(type: string): ObjectDefinition {

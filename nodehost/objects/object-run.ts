@@ -3,11 +3,10 @@ import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition } from "./define.js";
 import { applyChanges } from "./draft.js";
 import type { ObjectMachine } from "./machine.js";
-import { type Answer, AnswerKind, EffectKind, type Outcome, type TaskResult } from "./outcome.js";
-import type { CallId } from "./port.js";
+import { type Answer, AnswerKind, type CallResult, EffectKind, type Outcome } from "./outcome.js";
 import { failure, type Ran, type Subject, stateOf } from "./run.js";
 import type { Stored } from "./snapshot.js";
-import type { Message, Task } from "./tasks.js";
+import type { Message, Task, TaskResult } from "./tasks.js";
 import { EXACT, encodeWith, type Tree } from "./value.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
@@ -22,7 +21,7 @@ export class ObjectRun implements Subject {
   readonly stored: Stored | undefined;
   readonly #type: string;
   readonly #key: string;
-  readonly #calls: { id: CallId; answer: Answer }[] = [];
+  readonly #calls: CallResult[] = [];
   readonly #tasks: TaskResult[] = [];
   readonly #sent: Message[] = [];
   readonly #changes: Uint8Array[] = [];
@@ -83,8 +82,9 @@ export class ObjectRun implements Subject {
     return answer;
   }
 
-  addCall(id: CallId, answer: Answer): void {
-    this.#calls.push({ id, answer });
+  addCall(call: CallResult): void {
+    const { answer } = call;
+    this.#calls.push(call);
     this.#bytes += CALL_BYTES + answer.value.length + answer.code.length;
   }
 

@@ -1,13 +1,8 @@
 /** Commands, queries, refusals and failures of objects, as callers see them. */
 import assert from "node:assert/strict";
-import { join } from "node:path";
 import { test } from "node:test";
-import { fileURLToPath } from "node:url";
 import { type ErrorCode, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { runProgram } from "../../test/kit/child.js";
-import { tempDir } from "../../test/kit/temp.js";
-import { HANG_MS } from "../../test/kit/wait.js";
 import { defineObject, isRefusal, Refusal } from "./define.js";
 import { TestObjects } from "./testing.js";
 
@@ -159,24 +154,4 @@ test("commands that arrive together run one after the other", async () => {
   const answers = await Promise.allSettled([job.note("a"), job.note(""), job.note("b"), job.finish(), job.note("c")]);
   const values = answers.map((answer) => (answer.status === "fulfilled" ? answer.value : "failed"));
   assert.deepEqual(values, [1, "failed", 2, { key: "a", caller: undefined }, 1]);
-});
-
-test("a command that never returns ends its host and is named", async () => {
-  const script = fileURLToPath(new URL("./testing/endless.js", import.meta.url));
-  const { code, errors } = await runProgram([script, join(await tempDir(), "host"), "forever"], {
-    cwd: process.cwd(),
-    stallMs: HANG_MS,
-  });
-  assert.equal(code, "SIGKILL", errors);
-  assert.match(errors, /drumline: loop\.forever has not returned for 300 ms/);
-});
-
-test("an alarm that never returns ends its host once, and is listed as failing after the restart", async () => {
-  const script = fileURLToPath(new URL("./testing/endless.js", import.meta.url));
-  const directory = join(await tempDir(), "host");
-  const run = (command: string) => runProgram([script, directory, command], { cwd: process.cwd(), stallMs: HANG_MS });
-  assert.match((await run("wake")).errors, /drumline: loop\.alarm has not returned/);
-  const { code, lines, errors } = await run("once");
-  assert.equal(code, 0, errors);
-  assert.match(lines.join(), /loop\.alarm did not return and ended this host/);
 });

@@ -6,13 +6,16 @@
  *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); effect
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
+ *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
+ *            keyed; then comes a varint fingerprint (answers.ts), and the rest of the call
  *   answer   u8 kind, text code, bytes of the value
  *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
  */
 import { OpError } from "../../shared/errors.js";
+import type { Binding } from "./answers.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import type { CallId, ObjectAnswer } from "./port.js";
-import { type Message, readMessage, writeMessage } from "./tasks.js";
+import { type Message, readMessage, readTaskResult, type TaskResult, writeMessage } from "./tasks.js";
 import type { ValueReader } from "./value.js";
 
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
@@ -25,12 +28,12 @@ export interface Answer {
   readonly value: Uint8Array;
 }
 
-/** An alarm or message that has run. */
-export interface TaskResult {
-  readonly id: number;
-  /** Time of the next run after a failure; 0 if the task is done. */
-  readonly retryMs: number;
-  readonly error: string;
+/** A command that has run. */
+export interface CallResult {
+  readonly id: CallId;
+  readonly answer: Answer;
+  /** From feature level 3 on. Either all calls of an entry have one, or none. */
+  readonly binding?: Binding | undefined;
 }
 
 /** The outcomes of consecutive commands on one object. They apply together or not at all. */
@@ -41,7 +44,7 @@ export interface Outcome {
   readonly revision: number;
   /** Version of the definition that ran. */
   readonly version: number;
-  readonly calls: readonly { readonly id: CallId; readonly answer: Answer }[];
+  readonly calls: readonly CallResult[];
   readonly tasks: readonly TaskResult[];
   readonly sent: readonly Message[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
@@ -53,7 +56,9 @@ export interface Outcome {
 }
 
 /** A call of an applied entry, with its answer. `value` has one character per byte: a text costs less than an array. */
-export interface AnsweredCall extends CallId {
+export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
+  /** Undefined if the answer is unbound. */
+  readonly caller: string | undefined;
   readonly kind: number;
   readonly code: string;
   readonly value: string;
@@ -62,13 +67,21 @@ export interface AnsweredCall extends CallId {
 }
 
 export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
-  const w = beginEntry(EntryKind.Outcomes).varint(timeMs).varint(outcomes.length);
-  let last = "";
+  const isBound = outcomes.some(({ calls }) => calls[0]?.binding !== undefined);
+  const w = beginEntry(isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes);
+  w.varint(timeMs).varint(outcomes.length);
+  let last: CallResult | undefined;
   for (const { type, key, revision, version, calls, tasks, sent, alarmMs, effect, size, bytes } of outcomes) {
     w.text(type).text(key).varint(revision).varint(version).varint(calls.length);
-    for (const { id, answer } of calls) {
-      w.text(id.client === last ? "" : id.client);
-      last = id.client;
+    for (const call of calls) {
+      const { id, answer, binding } = call;
+      const isSame = id.client === last?.id.client && binding?.caller === last.binding?.caller;
+      w.text(isSame ? "" : id.client);
+      last = call;
+      if (binding !== undefined) {
+        if (!isSame) w.text(binding.caller).u8(binding.isKeyed ? 1 : 0);
+        w.varint(binding.fingerprint);
+      }
       w.varint(id.number).varint(id.latestMs).varint(id.confirmed);
       w.u8(answer.kind).text(answer.code).blob(answer.value);
     }
@@ -87,11 +100,14 @@ export class EntryReader {
   readonly #reader: ValueReader;
   readonly #index: number;
   #client = "";
+  #caller: string | undefined;
+  #isKeyed = false;
   readonly timeMs: number;
   readonly count: number;
 
-  constructor(r: ValueReader, index: number) {
+  constructor(r: ValueReader, index: number, isBound: boolean) {
     this.#reader = r;
+    this.#caller = isBound ? "" : undefined;
     this.#index = index;
     this.timeMs = r.varint();
     this.count = r.varint();
@@ -118,9 +134,17 @@ export class EntryReader {
 
   readonly #call = (r: ValueReader): AnsweredCall => {
     const client = r.text();
+    const isBound = this.#caller !== undefined;
     if (client !== "") this.#client = client;
+    if (client !== "" && isBound) {
+      this.#caller = r.text();
+      this.#isKeyed = r.u8() === 1;
+    }
     return {
       client: this.#client,
+      caller: this.#caller,
+      isKeyed: this.#isKeyed,
+      fingerprint: isBound ? r.varint() : 0,
       number: r.varint(),
       latestMs: r.varint(),
       confirmed: r.varint(),
@@ -130,10 +154,6 @@ export class EntryReader {
       index: this.#index,
     };
   };
-}
-
-function readTaskResult(r: ValueReader): TaskResult {
-  return { id: r.varint(), retryMs: r.varint(), error: r.text() };
 }
 
 export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };

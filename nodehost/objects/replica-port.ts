@@ -25,6 +25,10 @@ export interface ReplicaPort {
   readonly peers: ObjectPeers;
   /** Whole milliseconds since 1970. */
   time(): number;
+  /** The feature level that all replicas of the shard are known to support. */
+  level(): number;
+  /** Tells the host that the shard has reached a level, so that no older version opens its directory. */
+  keepLevel(level: number): void;
   /** False while the host waits to learn the time of the deployment. */
   knowsTime(): boolean;
   /** Throws an OpError if the machine cannot be read, for example while it restores a snapshot. */

@@ -46,7 +46,7 @@ export interface Invocation {
 
 /** The object on which a method runs, and its shard. */
 export interface Subject {
-  readonly machine: Pick<ObjectMachine, "definitions" | "outbox"> & { readonly level?: number };
+  readonly machine: Pick<ObjectMachine, "definitions"> & { readonly level?: number };
   readonly now: number;
   /** May throw, because `initial` and `migrate` are the application's. */
   state(definition: ObjectDefinition): Tree;
@@ -67,7 +67,7 @@ export interface Ran {
 export interface ApplicationOptions {
   /** Tells callers the text of the application's exceptions. For development. Default false. */
   readonly showErrors?: boolean;
-  readonly watchdog?: Pick<Watchdog, "begin" | "end" | "close" | "hasHung"> | undefined;
+  readonly watchdog?: Pick<Watchdog, "begin" | "end" | "close"> | undefined;
 }
 
 const NO_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
@@ -95,11 +95,6 @@ export class Application {
     return methods;
   }
 
-  /** True if the method ended the previous process of this host. */
-  hasHung({ what }: Method): boolean {
-    return this.#options.watchdog?.hasHung(what) === true;
-  }
-
   /** Throws DL_ERR_NOT_AUTHORIZED, or DL_ERR_COMMAND_FAILED if `authorize` throws. */
   authorize(definition: ObjectDefinition, caller: string | undefined, key: string, name: string): void {
     if (definition.authorize === undefined) return;
@@ -116,17 +111,19 @@ export class Application {
     throw new OpError("DL_ERR_NOT_AUTHORIZED", `${what} refuses ${name} of ${JSON.stringify(key)} to ${who}`);
   }
 
-  run(method: Method, { key, args, caller }: Invocation, subject: Subject): Ran {
+  /** `refusalOfSend` says why there is no room for a message. */
+  run(method: Method, invocation: Invocation, subject: Subject, refusalOfSend?: Running["refusalOfSend"]): Ran {
+    const { key, args, caller } = invocation;
     const { what, kind } = method;
     const ran = answered(NO_ANSWER);
     let draft: Draft | undefined;
     const inherited = inheritedKeys();
-    this.#options.watchdog?.begin(what);
+    this.#options.watchdog?.begin(what, "dueMs" in invocation);
     try {
       const given = argumentsOf(args, method);
       draft = new Draft(subject.state(method.definition), kind !== "query");
       const seen = { state: draft.state, key, now: subject.now, caller };
-      const running: Running = { method, subject, draft, ran, atRemoval: undefined };
+      const running: Running = { method, subject, draft, ran, refusalOfSend, atRemoval: undefined };
       const context = kind === "query" ? seen : commandContext(seen, running);
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
       const answer = encoded(value, `the answer of ${what}`, this.#writer, { exact: false, strict: false, draft });
@@ -211,6 +208,7 @@ interface Running {
   readonly subject: Subject;
   readonly draft: Draft;
   readonly ran: Ran;
+  readonly refusalOfSend: ((message: Message) => string | undefined) | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
 }
@@ -249,6 +247,8 @@ function commandContext({ state, key, now, caller }: Record<string, unknown>, ru
   const send = (...given: unknown[]): void => {
     draft.checkOpen();
     const message = messageOf(given, subject.machine);
+    const refusal = running.refusalOfSend?.(message);
+    if (refusal !== undefined) throw new Mistake(`send: ${refusal}; see drumline object status`);
     const bytes = ran.sentBytes + bytesOf(message);
     if (bytes > LIMITS.objectSentBytesMax) {
       throw new Mistake(`${method.what} sends more than ${LIMITS.objectSentBytesMax} bytes: send the rest later`);
@@ -299,9 +299,6 @@ function messageOf([target, key, name, ...args]: readonly unknown[], machine: Su
   if (typeof name !== "string" || !Object.hasOwn(target.commands, name)) {
     const names = Object.keys(target.commands).join(", ");
     throw new Mistake(`send: "${type}" has no command "${textOf(name)}", expected one of ${names}`);
-  }
-  if (machine.outbox.bytes > LIMITS.objectMessagesBytesMax) {
-    throw new Mistake("send: too many messages of this shard wait for delivery; see drumline object status");
   }
   const schemas = Object.hasOwn(target.args, name) ? target.args[name] : undefined;
   if (schemas !== undefined) checkArguments(args, schemas, `send to ${type}.${name}`);

@@ -5,10 +5,12 @@
  *
  * Replicas announce their versions in the log. One that stands in for the leader repeats that every second, and the
  * leader removes an announcement that is not repeated. Two runners at a time are safe: only one outcome fits.
+ *
+ * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
  */
 import { isOpError, OpError } from "../../shared/errors.js";
 import type { CallOptions } from "../index.js";
-import { type Versions, versionsEntry } from "./entry.js";
+import { LEVEL_3, levelEntry, type Versions, versionsEntry } from "./entry.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import { WorkerLoop } from "./worker-loop.js";
 
@@ -48,6 +50,7 @@ export class RunnerRole {
     const others = [...announced].filter(([id]) => id !== replicaId);
     this.#preferred = others.filter(([, other]) => goesFirst(other.versions, this.#own, written)).map(([id]) => id);
     this.#standsInFor = others.filter(([, other]) => goesFirst(this.#own, other.versions, written)).map(([id]) => id);
+    this.#replica.keepLevel(this.#replica.machine.level);
     this.#loop.wake();
   }
 
@@ -65,7 +68,7 @@ export class RunnerRole {
     // A clock that is ahead would advance the shard's time for good.
     if (!this.#replica.knowsTime())
       throw new OpError("DL_ERR_SHARD_NOT_READY", "this host asks the masters for the time");
-    return term === this.#caughtUpTerm;
+    return term === this.#caughtUpTerm && !this.#canRaise();
   }
 
   get isRunner(): boolean {
@@ -80,7 +83,12 @@ export class RunnerRole {
   async catchUp(options: CallOptions): Promise<void> {
     const term = this.#replica.leader()?.term ?? -1;
     await this.#replica.readPoint(options);
+    if (this.#canRaise()) await commit(this.#replica, levelEntry(LEVEL_3), options.timeoutMs);
     this.#caughtUpTerm = Math.max(this.#caughtUpTerm, term);
+  }
+
+  #canRaise(): boolean {
+    return this.#replica.machine.level < LEVEL_3 && this.#replica.level() >= LEVEL_3;
   }
 
   stop(): void {
@@ -91,7 +99,7 @@ export class RunnerRole {
     const { machine, env } = this.#replica;
     const leader = this.#replica.leader();
     if (leader === undefined) return undefined;
-    if (leader.term !== this.#caughtUpTerm) await this.catchUp(OWN_REQUEST);
+    if (leader.term !== this.#caughtUpTerm || this.#canRaise()) await this.catchUp(OWN_REQUEST);
     this.#onChange();
     if (!isEqual(machine.announced.get(machine.replicaId)?.versions ?? new Map(), this.#own)) await this.#announce();
     const isWaiting = leader.leaderId === machine.replicaId && this.#preferred.length > 0;
@@ -103,7 +111,8 @@ export class RunnerRole {
     }
     if (!this.#replica.knowsTime()) return TIME_POLL_MS;
     this.#onChange();
-    return isMixed ? Math.max(1, this.#nextRoundMs - env.now()) : undefined;
+    if (isMixed) return Math.max(1, this.#nextRoundMs - env.now());
+    return machine.level < LEVEL_3 ? ROUND_MS : undefined;
   }
 
   async #announce(): Promise<void> {

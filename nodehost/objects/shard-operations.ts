@@ -1,18 +1,26 @@
 /**
- * Operations on a whole object shard: delivery of messages, status, export and import. They travel as calls without a
- * type, and every replica serves them. They bypass `authorize`, so the gRPC service demands role admin for them.
+ * Operations on a whole object shard: delivery of messages, status, export, import, holds and an operator's changes.
+ * They travel as calls without a type, and every replica serves them. They bypass `authorize`, so the gRPC service
+ * demands role admin for them.
  */
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { CallOptions, ShardId } from "../index.js";
+import { type AmendedPage, type Amendment, amend } from "./amendments.js";
+import { bindingOf } from "./answers.js";
+import { checkNotTooFar } from "./deadline.js";
 import { checkKey, checkState, invalid } from "./define.js";
-import { EntryKind, readKind } from "./entry.js";
+import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
+import { checkId, storedResult } from "./executor.js";
+import { HoldState } from "./holds.js";
+import type { Inbox, Receipt } from "./inbox.js";
 import { type ObjectMachine, OUTCOMES_MAX } from "./machine.js";
-import { EffectKind, encodeEntry, type Outcome } from "./outcome.js";
+import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
 import type { ObjectAnswer, ObjectCall } from "./port.js";
-import { commit, type ReplicaPort } from "./replica-port.js";
+import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { alarmOf } from "./run.js";
-import { decodeValue, encodeValue, isPlain, ValueReader } from "./value.js";
+import { isStopped, objectOf, type Task } from "./tasks.js";
+import { decodeValue, encodeValue, isPlain, type Plain } from "./value.js";
 
 /** One object, as it is exported and imported. */
 export interface ObjectRecord {
@@ -38,6 +46,16 @@ export interface FailingTask {
   readonly error: string;
   /** Time of the next run, in milliseconds since 1970. */
   readonly dueMs: number;
+  /** Set if it has ended a host, and runs again only after `retry` or with other code. */
+  readonly isStopped?: true;
+}
+
+/** Messages that wait for something other than their turn. */
+export interface Delay {
+  /** The object that they are for, or the shard. */
+  readonly what: string;
+  readonly messages: number;
+  readonly reason: string;
 }
 
 /** The objects of one shard, and their open work. */
@@ -53,22 +71,39 @@ export interface ObjectShardStatus {
   /** The versions that the code of each replica has, by replica id and type. */
   readonly versions: Readonly<Record<string, Readonly<Record<string, number>>>>;
   readonly failingCount: number;
-  /** The first 100 failing tasks. */
+  /** The first 100 failing tasks, the stopped ones first. */
   readonly failing: readonly FailingTask[];
+  /** The first 100 delays that the answering replica knows. Hosts of version 0.2 leave it out. */
+  readonly delays?: readonly Delay[];
 }
 
 /** The argument and the result of each operation. */
 export interface Operations {
-  readonly deliver: readonly [Uint8Array, undefined];
+  readonly deliver: readonly [Uint8Array, Receipt | undefined];
   readonly status: readonly [undefined, ObjectShardStatus];
   /** An empty page is the last. */
   readonly export: readonly [{ readonly type: string; readonly after: string | undefined }, readonly EncodedRecord[]];
   /** Resolves to the number of objects that were written. */
   readonly import: readonly [{ readonly records: readonly EncodedRecord[]; readonly replace: boolean }, number];
+  /** Lists keys also if the module lacks the type. An empty page is the last. */
+  readonly keys: readonly [{ readonly type: string; readonly after: string | undefined }, readonly string[]];
+  readonly amend: readonly [Amendment, AmendedPage];
+  /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
+  readonly hold: readonly [{ readonly id: string; readonly forMs: number }, undefined];
+  /** Resolves to true if the hold has lasted unbroken until its release. */
+  readonly release: readonly [{ readonly id: string }, boolean];
 }
 
-/** A page of an export or import ends when it reaches one of these. */
-export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX } as const;
+/** The parts of a replica that operations use. */
+export interface Operated {
+  readonly replica: ReplicaPort;
+  readonly inbox: Inbox;
+  delays(): Iterable<Delay>;
+}
+
+/** A page of an export or import ends when it reaches one of these. One outcome is left for the answer of an import. */
+export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1 } as const;
+const HOLD_MAX_MS = 3_600_000;
 const FAILING_MAX = 100;
 
 export function operationCall<Name extends keyof Operations>(
@@ -79,42 +114,114 @@ export function operationCall<Name extends keyof Operations>(
   return { shardId, type: "", key: "", name, args: encodeValue(argument, name) };
 }
 
-export async function runOperation(
-  replica: ReplicaPort,
-  call: ObjectCall,
-  options: CallOptions,
-): Promise<ObjectAnswer> {
-  const result = await resultOf(replica, call.name, decodeValue(call.args), options);
-  return { value: encodeValue(result, call.name), index: replica.machine.index };
+export async function runOperation(parts: Operated, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
+  const result = await resultOf(parts, call, options);
+  return { value: encodeValue(result, call.name), index: parts.replica.machine.index };
 }
 
-async function resultOf(replica: ReplicaPort, name: string, argument: unknown, options: CallOptions): Promise<unknown> {
-  if (name === "deliver" && argument instanceof Uint8Array) return await deliver(replica, argument);
+async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions): Promise<unknown> {
+  const { replica, inbox } = parts;
+  const { name } = call;
+  const argument = decodeValue(call.args);
+  if (name === "deliver" && argument instanceof Uint8Array) return await inbox.deliver(argument);
   await replica.readPoint(options);
   replica.checkReadable();
   const { machine } = replica;
-  const { type, after, records, replace } = isPlain(argument) ? argument : {};
-  if (name === "status") return statusOf(replica);
-  if (name === "export") return pageOf(machine, String(type), typeof after === "string" ? after : undefined);
-  if (name !== "import" || !Array.isArray(records) || records.length > PAGE.records) {
+  const fields = isPlain(argument) ? argument : {};
+  const { type, records, replace } = fields;
+  const after = typeof fields["after"] === "string" ? fields["after"] : undefined;
+  if (name === "status") return { ...statusOf(replica), delays: [...parts.delays()].slice(0, FAILING_MAX) };
+  if (name === "export") return pageOf(machine, String(type), after);
+  if (name === "keys") return machine.keys(String(type), after, LIMITS.objectListMax);
+  if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
+    const outcomes = records.map((record) => outcomeOf(machine, record, replace === true));
+    return await importPage(replica, outcomes, call, options);
+  }
+  if (name !== "amend" && name !== "hold" && name !== "release") {
     throw invalid('the type of the object is "", expected the name given to defineObject');
   }
-  const outcomes = records.map((record) => outcomeOf(machine, record, replace === true));
-  return records.length - (await commit(replica, encodeEntry(0, outcomes), options.timeoutMs)).value;
+  await demandLevel(replica, options);
+  if (name === "amend") return await amend(replica, amendmentOf(fields), options.timeoutMs);
+  return await hold(replica, name, fields, options);
 }
 
-/** Stores messages of another shard, or of this one. Idempotent. */
-export async function deliver(replica: ReplicaPort, entry: Uint8Array): Promise<void> {
-  if (readKind(new ValueReader(entry)) !== EntryKind.Messages) throw invalid("the delivery holds no messages");
-  if (replica.machine.tasks.messageBytes > LIMITS.objectMessagesBytesMax) {
-    throw new OpError("DL_ERR_SYSTEM_BUSY", `too many messages wait to run in shard ${replica.shardId}`);
+async function demandLevel(replica: ReplicaPort, { timeoutMs }: CallOptions): Promise<void> {
+  if (replica.machine.level >= LEVEL_3) return;
+  if (replica.level() < LEVEL_3) {
+    const what = `shard ${replica.shardId} is below feature level ${LEVEL_3}: all hosts and masters need version 0.3`;
+    throw new OpError("DL_ERR_VERSION", what);
   }
-  await commit(replica, entry);
+  await commit(replica, levelEntry(LEVEL_3), timeoutMs);
+}
+
+function amendmentOf(fields: Plain): Amendment {
+  const { action, type, key, name } = fields;
+  const isAction = action === "retry" || action === "drop" || action === "dropAll" || action === "remove";
+  const isNamed = [type, key, name].every((text) => text === undefined || typeof text === "string");
+  if (isAction && isNamed && (action === "retry" || type !== undefined)) return fields as Plain & Amendment;
+  throw invalid("the order names no type of objects, or its type, key or name is no text");
+}
+
+async function hold(
+  replica: ReplicaPort,
+  name: "hold" | "release",
+  { id, forMs = 0 }: Plain,
+  { timeoutMs }: CallOptions,
+): Promise<boolean | undefined> {
+  if (typeof id !== "string" || typeof forMs !== "number" || !(forMs >= 0 && forMs <= HOLD_MAX_MS)) {
+    throw invalid(`a hold needs an id, and a time of at most ${HOLD_MAX_MS} ms`);
+  }
+  const state = name === "hold" ? HoldState.Active : HoldState.Released;
+  await commit(replica, holdEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }), timeoutMs);
+  if (name === "hold") return undefined;
+  return replica.machine.holds.some((one) => one.id === id && one.state === HoldState.Released);
+}
+
+/**
+ * Resolves to the number of objects that were written. With a call id the entry also stores an answer, so that a
+ * repeated page overwrites nothing. A repeat that overtakes the first attempt is harmless, because of the revisions.
+ */
+async function importPage(
+  replica: ReplicaPort,
+  outcomes: readonly Outcome[],
+  call: ObjectCall,
+  { timeoutMs }: CallOptions,
+): Promise<unknown> {
+  const { machine } = replica;
+  const { id } = call;
+  if (id === undefined || outcomes.length > PAGE.records) {
+    return outcomes.length - (await commit(replica, encodeEntry(0, outcomes), timeoutMs)).value;
+  }
+  const now = shardTime(replica);
+  checkId(id);
+  checkNotTooFar(id, now);
+  const binding = bindingOf(call, id, now);
+  const stored = (): ObjectAnswer | undefined => {
+    const result = storedResult(machine, { id, binding }, "import", now);
+    if (result instanceof OpError) throw result;
+    return result;
+  };
+  const known = stored();
+  if (known !== undefined) return decodeValue(known.value);
+  const fitting = outcomes.filter(({ type, key, revision }) => (machine.find(type, key)?.revision ?? 0) === revision);
+  const value = encodeValue(new Set(fitting.map(objectOf)).size, "import");
+  const answer = { kind: AnswerKind.Returned, code: "", value };
+  const calls = [{ id, answer, binding: machine.level >= LEVEL_3 ? binding : undefined }];
+  const nothing = { tasks: [], sent: [], alarmMs: undefined, effect: EffectKind.None, size: 0, bytes: [] };
+  const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
+  const timeMs = replica.knowsTime() ? now : 0;
+  const { data = [] } = await commit(replica, encodeEntry(timeMs, [...outcomes, marker]), timeoutMs);
+  const refused = [...data].filter((position) => position < outcomes.length).length;
+  const first = refused < data.length ? stored() : undefined;
+  return first === undefined ? outcomes.length - refused : decodeValue(first.value);
 }
 
 export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): ObjectShardStatus {
   const { tasks, outbox, announced, written } = machine;
-  const failing = [...tasks.all.values()].filter(({ failures }) => failures > 0);
+  const failing = [
+    ...tasks.stopped,
+    ...[...tasks.all.values()].filter((task) => task.failures > 0 && !isStopped(task)),
+  ];
   return {
     shardId,
     objects: Object.fromEntries(machine.counts()),
@@ -123,10 +230,13 @@ export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "ma
     written: Object.fromEntries(written),
     versions: Object.fromEntries([...announced].map(([id, { versions }]) => [id, Object.fromEntries(versions)])),
     failingCount: failing.length,
-    failing: failing.slice(0, FAILING_MAX).map(({ type, key, name, failures, error, dueMs }) => {
-      return { type, key, name: name || "alarm", failures, error, dueMs };
-    }),
+    failing: failing.slice(0, FAILING_MAX).map(failingOf),
   };
+}
+
+function failingOf(task: Task): FailingTask {
+  const { type, key, name, failures, error, dueMs } = task;
+  return { type, key, name: name || "alarm", failures, error, dueMs, ...(isStopped(task) && { isStopped: true }) };
 }
 
 function pageOf(machine: ObjectMachine, type: string, after: string | undefined): EncodedRecord[] {

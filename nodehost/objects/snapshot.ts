@@ -2,20 +2,23 @@
  * The snapshot of an object shard: frames of u32 length and content. The first frame is the head; each further one
  * holds one object, client (answers.ts), task (tasks.ts) or sent message (outbox.ts), in this order.
  *
- *   head    u8 version (1); varints: log index, time, last task id, last message number; varint count, each a varint
+ *   head    u8 version (1, 2); varints: log index, time, last task id, last message number; varint count, each a varint
  *           sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
- *           varint log index and its versions; varints: numbers of objects, clients, tasks and sent messages
+ *           varint log index and its versions; in version 2 varint feature level, varint count and holds (holds.ts),
+ *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages
  *   object  text type, text key, varint revision, varint version, varint size, state
+ *
+ * A shard writes version 2 from feature level 3 on.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { SnapshotSink, SnapshotSource } from "../index.js";
 import { type ClientView, writeClient } from "./answers.js";
-import { readVersions, type Versions, writeVersions } from "./entry.js";
+import { FIRST_LEVEL, LEVEL_3, readVersions, type Versions, writeVersions } from "./entry.js";
+import { type Holds, readHold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
 import { type Task, writeTask } from "./tasks.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "./value.js";
 
-const VERSION = 1;
 const HEAD_BYTES = 4;
 const CHUNK_BYTES = 64 * 1024;
 
@@ -51,6 +54,9 @@ export interface SnapshotHead {
   readonly written: Versions;
   /** Keyed by replica id. */
   readonly announced: ReadonlyMap<number, Announcement>;
+  readonly level: number;
+  readonly holds: Holds;
+  readonly suspects: ReadonlyMap<number, number>;
 }
 
 /** Everything in a snapshot. */
@@ -88,19 +94,29 @@ export async function writeSnapshot(
   };
   await frames([view], writeHead);
   await frames(view.objects, writeObject);
-  await frames(view.answers, writeClient);
+  await frames(view.answers, (to, client) => writeClient(to, client, versionOf(view)));
   await frames(view.tasks, writeTask);
   await frames(view.sent, writeSent);
   await flush();
 }
 
+function versionOf({ level }: SnapshotHead): number {
+  return level >= LEVEL_3 ? 2 : 1;
+}
+
 export function writeHead(w: ValueWriter, view: MachineView): ValueWriter {
-  w.u8(VERSION).varint(view.index).varint(view.timeMs).varint(view.lastTaskId).varint(view.lastNumber);
+  w.u8(versionOf(view)).varint(view.index).varint(view.timeMs).varint(view.lastTaskId).varint(view.lastNumber);
   w.varint(view.received.size);
   for (const [shardId, number] of view.received) w.varint(shardId).varint(number);
   writeVersions(w, view.written).varint(view.announced.size);
   for (const [replicaId, { index, versions }] of view.announced) {
     writeVersions(w.varint(replicaId).varint(index), versions);
+  }
+  if (versionOf(view) > 1) {
+    w.varint(view.level).varint(view.holds.length);
+    for (const hold of view.holds) writeHold(w, hold);
+    w.varint(view.suspects.size);
+    for (const [taskId, processId] of view.suspects) w.varint(taskId).varint(processId);
   }
   for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
   return w;
@@ -108,7 +124,7 @@ export function writeHead(w: ValueWriter, view: MachineView): ValueWriter {
 
 function readHead(r: ValueReader): SnapshotHead {
   const version = r.u8();
-  if (version !== VERSION) throw new MalformedError(`a snapshot of objects of version ${version}`);
+  if (version !== 1 && version !== 2) throw new MalformedError(`a snapshot of objects of version ${version}`);
   return {
     index: r.varint(),
     timeMs: r.varint(),
@@ -117,6 +133,9 @@ function readHead(r: ValueReader): SnapshotHead {
     received: new Map(r.items(() => [r.varint(), r.varint()])),
     written: readVersions(r),
     announced: new Map(r.items(() => [r.varint(), { index: r.varint(), versions: readVersions(r) }])),
+    level: version > 1 ? r.varint() : FIRST_LEVEL,
+    holds: version > 1 ? r.items(readHold) : [],
+    suspects: new Map(version > 1 ? r.items(() => [r.varint(), r.varint()]) : []),
   };
 }
 
@@ -130,7 +149,9 @@ export function readObject(r: ValueReader, shared: (type: string) => string): St
   return { type, key, state: readTree(r), revision, version, size, hash: undefined };
 }
 
-export type SnapshotParts = Readonly<Record<"object" | "client" | "task" | "sent", (reader: ValueReader) => void>>;
+export type SnapshotParts = Readonly<
+  Record<"object" | "client" | "task" | "sent", (reader: ValueReader, version: number) => void>
+>;
 
 /** Throws MalformedError if the stream is not a complete snapshot. */
 export async function readSnapshot(
@@ -149,7 +170,7 @@ export async function readSnapshot(
       const section = sections.find(({ left }) => left > 0);
       if (section === undefined) throw new MalformedError("a snapshot of objects goes on after its end");
       section.left -= 1;
-      section.read(r);
+      section.read(r, versionOf(head));
     }
     r.end();
   });

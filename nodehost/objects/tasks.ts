@@ -24,8 +24,18 @@ export interface Task extends Message {
   readonly error: string;
 }
 
+/** An alarm or message that has run. */
+export interface TaskResult {
+  readonly id: number;
+  /** Time of the next run after a failure; 0 if the task is done. */
+  readonly retryMs: number;
+  readonly error: string;
+}
+
 /** No command can have this name. */
 export const ALARM = "";
+/** The time of a task that runs only after an operator's order or a change of its code: the last one of a Date. */
+export const NEVER_MS = 8.64e15;
 const NOTHING = new Uint8Array(0);
 /** Memory of a message besides its key and arguments. */
 const MESSAGE_BYTES = 300;
@@ -35,7 +45,11 @@ export class Tasks {
   /** By type and key. */
   readonly #alarms = new Map<string, Task>();
   readonly #onAdded: (task: Task) => void;
+  readonly #stopped = new Set<Task>();
+  /** Tasks that were running when a process ended, with the id of the first such process (crashes.ts). */
+  suspects = new Map<number, number>();
   #messageBytes = 0;
+  #parkedBytes = 0;
   lastId = 0;
 
   constructor(onAdded: (task: Task) => void) {
@@ -51,8 +65,19 @@ export class Tasks {
     return this.#alarms.size;
   }
 
+  /** Size of the messages that have not run yet. */
   get messageBytes(): number {
     return this.#messageBytes;
+  }
+
+  /** Size of the messages that have failed. They are parked outside the budget of the others. */
+  get parkedBytes(): number {
+    return this.#parkedBytes;
+  }
+
+  /** Tasks that are not tried again, because they ended a host (crashes.ts). */
+  get stopped(): ReadonlySet<Task> {
+    return this.#stopped;
   }
 
   alarmOf(type: string, key: string): Task | undefined {
@@ -76,9 +101,15 @@ export class Tasks {
     const task = this.#tasks.get(id);
     if (task === undefined) return undefined;
     this.#tasks.delete(id);
+    this.suspects.delete(id);
     if (task.name === ALARM) this.#alarms.delete(`${task.type} ${task.key}`);
-    else this.#messageBytes -= bytesOf(task);
+    else this.#count(task, -bytesOf(task));
+    if (isStopped(task)) this.#stopped.delete(task);
     return task;
+  }
+
+  suspect(id: number, processId: number): void {
+    if (this.#tasks.has(id) && !this.suspects.has(id)) this.suspects.set(id, processId);
   }
 
   /** Adds one task of a snapshot. */
@@ -90,8 +121,28 @@ export class Tasks {
   #put(task: Task): void {
     this.#tasks.set(task.id, task);
     if (task.name === ALARM) this.#alarms.set(`${task.type} ${task.key}`, task);
-    else this.#messageBytes += bytesOf(task);
+    else this.#count(task, bytesOf(task));
+    if (isStopped(task)) this.#stopped.add(task);
   }
+
+  #count({ failures }: Task, bytes: number): void {
+    if (failures > 0) this.#parkedBytes += bytes;
+    else this.#messageBytes += bytes;
+  }
+}
+
+export function isStopped({ dueMs, failures }: Task): boolean {
+  return dueMs === NEVER_MS && failures > 0;
+}
+
+/** Identifies an object within its shard. */
+export function objectOf({ type, key }: Pick<Message, "type" | "key">): string {
+  return `${type} ${key}`;
+}
+
+/** Type and command, for messages to people. */
+export function methodOf({ type, name }: Pick<Message, "type" | "name">): string {
+  return `${type}.${name || "alarm"}`;
 }
 
 /** Approximate size, in memory and in an entry. */
@@ -106,6 +157,10 @@ export function writeMessage(w: ValueWriter, { type, key, name, args }: Message)
 export function readMessage(r: ValueReader): Message {
   const [type, key, name, args] = [r.text(), r.text(), r.text(), r.blob()];
   return { type, key, name, args: args.length === 0 ? NOTHING : new Uint8Array(args) };
+}
+
+export function readTaskResult(r: ValueReader): TaskResult {
+  return { id: r.varint(), retryMs: r.varint(), error: r.text() };
 }
 
 export function writeTask(w: ValueWriter, task: Task): ValueWriter {

@@ -8,6 +8,7 @@ import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { importRecords } from "./client/transfer.js";
 import type { ObjectDefinition, ObjectHandle } from "./define.js";
+import { LEVEL_3, levelEntry } from "./entry.js";
 import { handleOf, returnedBy } from "./handle.js";
 import { ObjectMachine } from "./machine.js";
 import { ObjectReplica } from "./object-replica.js";
@@ -34,6 +35,7 @@ export class TestObjects {
     const application = new Application({ random, logger: silentLogger }, { showErrors: true });
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
+    this.#machine.update([{ index: 1, cmd: levelEntry(LEVEL_3) }]);
     this.#replica = new ObjectReplica(this.#port(), application, () => {});
   }
 
@@ -107,6 +109,8 @@ export class TestObjects {
       machine: this.#machine,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.call(call, options) },
       time: () => this.#nowMs,
+      level: () => LEVEL_3,
+      keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},
       leader: () => ({ leaderId: 1, term: 1 }),

@@ -1,14 +1,18 @@
 /** The thread of watchdog.ts. It needs no event loop: it sleeps, and looks whether the same command still runs. */
-import { writeFileSync, writeSync } from "node:fs";
+import { writeSync } from "node:fs";
+import { Session } from "node:inspector";
 import { workerData } from "node:worker_threads";
-import { Shared, type WatchdogData } from "./watchdog.js";
+import { NoteState } from "./task-note.js";
+import { FIELDS, Shared, type WatchdogData } from "./watchdog.js";
 
 /** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
 const LOOKS = 10;
 const STDERR = 2;
+/** The code with which a shell reports SIGKILL. */
+const KILLED = 137;
 
-function watch({ memory, limitMs, file, hung }: WatchdogData): void {
-  const fields = new Int32Array(memory, 0, 3);
+function watch({ memory, limitMs, fd }: WatchdogData): void {
+  const fields = new Int32Array(memory, 0, FIELDS);
   let seen = 0;
   let runs = 0;
   while (Atomics.wait(fields, Shared.Closed, 0, limitMs / LOOKS) === "timed-out") {
@@ -16,19 +20,25 @@ function watch({ memory, limitMs, file, hung }: WatchdogData): void {
     const now = Atomics.load(fields, Shared.Runs);
     seen = at !== 0 && now === runs ? seen + 1 : 0;
     runs = now;
-    if (seen < LOOKS) continue;
+    if (seen !== LOOKS) continue;
     const names = new Uint8Array(memory);
     const name = Buffer.from(names.slice(at + 1, at + 1 + (names[at] ?? 0))).toString();
     try {
-      writeSync(
-        STDERR,
-        `drumline: ${name} has not returned for ${limitMs} ms. This host ends, and others take over.\n`,
-      );
-      writeFileSync(file, [...new Set([...hung, name])].join("\n"), { mode: 0o600 });
+      if (Atomics.load(fields, Shared.IsTask) === 1) writeSync(fd, Uint8Array.of(NoteState.Hung), 0, 1, 0);
+      const text = `drumline: ${name} has not returned for ${limitMs} ms. This host ends, and others take over.\n`;
+      writeSync(STDERR, text);
     } finally {
-      process.kill(process.pid, "SIGKILL");
+      endProcess();
     }
   }
+}
+
+function endProcess(): void {
+  process.kill(process.pid, "SIGKILL");
+  // The first process of a container cannot kill itself. The inspector interrupts the main thread and opens no port.
+  const session = new Session();
+  session.connectToMainThread();
+  session.post("Runtime.evaluate", { expression: `process.reallyExit(${KILLED})` });
 }
 
 watch(workerData);

@@ -2,58 +2,60 @@
  * Ends the process if a command or query does not return. It blocks the event loop, so the host could not even say that
  * it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to stderr and kills
  * the process, so that other hosts take over. A call is in no log, so it does not come back with a restart. Alarms
- * and messages do, so the thread also leaves the name in a file, and the next process does not run them.
+ * and messages do, so the thread also marks their note (task-note.ts).
  */
-
-import { existsSync, readFileSync, rmSync } from "node:fs";
 import { Worker } from "node:worker_threads";
 
 /** Positions in the shared memory, as int32. The names follow: each a byte for its length, then UTF-8. */
-export const Shared = { Closed: 0, Running: 1, Runs: 2, NamesAt: 12 } as const;
+export const Shared = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, NamesAt: 16 } as const;
+export const FIELDS = Shared.NamesAt / 4;
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 
 export interface WatchdogData {
   readonly memory: SharedArrayBuffer;
   readonly limitMs: number;
-  readonly file: string;
-  /** Names in the file at the start. They are written again, or two hanging commands would kill the host in turn. */
-  readonly hung: readonly string[];
+  /** Descriptor of the note. */
+  readonly fd: number;
 }
 
 export class Watchdog {
-  readonly #file: string;
-  readonly #hung: readonly string[];
+  readonly #fd: number;
   readonly #limitMs: number;
   readonly #memory = new SharedArrayBuffer(MEMORY_BYTES);
-  readonly #fields = new Int32Array(this.#memory, 0, 3);
+  readonly #fields = new Int32Array(this.#memory, 0, FIELDS);
   /** Position of each command's name. */
   readonly #names = new Map<string, number>();
   #end: number = Shared.NamesAt;
+  /** Name of the last task of this turn of the event loop, or 0. */
+  #lastTask = 0;
   #worker: Worker | undefined;
 
-  /** Reads and removes the file, so that a restart with corrected code runs everything again. */
-  constructor(limitMs: number, file: string) {
+  constructor(limitMs: number, fd: number) {
     this.#limitMs = limitMs;
-    this.#file = file;
-    this.#hung = existsSync(file) ? readFileSync(file, "utf8").split("\n") : [];
-    if (this.#hung.length > 0) rmSync(file);
+    this.#fd = fd;
   }
 
-  /** True if this command ended the previous process. */
-  hasHung(what: string): boolean {
-    return this.#hung.includes(what);
-  }
-
-  begin(what: string): void {
+  begin(what: string, isTask = false): void {
     const name = this.#names.get(what) ?? this.#add(what);
     this.#fields[Shared.Runs] = ((this.#fields[Shared.Runs] ?? 0) + 1) | 0;
+    this.#fields[Shared.IsTask] = isTask ? 1 : 0;
     Atomics.store(this.#fields, Shared.Running, name);
+    if (!isTask) return;
+    // A task may start a chain of promises that never ends, so the watch goes on until the event loop has turned.
+    if (this.#lastTask === 0) setImmediate(this.#afterTurn);
+    this.#lastTask = name;
   }
 
   end(): void {
-    Atomics.store(this.#fields, Shared.Running, 0);
+    this.#fields[Shared.IsTask] = 0;
+    Atomics.store(this.#fields, Shared.Running, this.#lastTask);
   }
+
+  readonly #afterTurn = (): void => {
+    this.#lastTask = 0;
+    this.end();
+  };
 
   close(): void {
     Atomics.store(this.#fields, Shared.Closed, 1);
@@ -75,12 +77,7 @@ export class Watchdog {
   }
 
   #start(): Worker {
-    const workerData: WatchdogData = {
-      memory: this.#memory,
-      limitMs: this.#limitMs,
-      file: this.#file,
-      hung: this.#hung,
-    };
+    const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd };
     const worker = new Worker(new URL("./watchdog-thread.js", import.meta.url), { workerData, execArgv: [] });
     worker.unref();
     return worker;

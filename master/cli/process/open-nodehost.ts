@@ -1,6 +1,6 @@
 /** Opens a NodeHost with its apps, its ports and its connection to the masters. */
 import { type App, NodeHost, type NodeHostOptions } from "../../../nodehost/index.js";
-import { objectCalls, serveObjects } from "../../../nodehost/objects/index.js";
+import { isObjectApp, objectCalls, serveObjects } from "../../../nodehost/objects/index.js";
 import type { Bus } from "../../../shared/bus/index.js";
 import { hostPortText, withPortOf } from "../../../shared/codec/host-port.js";
 import {
@@ -19,6 +19,7 @@ import { startHttp } from "./http-server.js";
 import { joinMasters } from "./join-masters.js";
 import type { ProcessLife } from "./process-life.js";
 import { listenOption, processEnv } from "./process-setup.js";
+import { surviveStrayErrors } from "./stray-errors.js";
 
 /** Fraction of the shutdown timeout for moving leaderships. Leaders that are left then step down. */
 const HANDOVER_SHARE = 1 / 3;
@@ -75,6 +76,7 @@ export async function openNodeHost({
   life.defer(() => bus.close());
   const host = await NodeHost.open(hostOptions(values, { apps, bus, env, deploymentId, onFatal: life.fatal }));
   late.host = host;
+  if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env));
   objectCalls(host, { showErrors: process.env["NODE_ENV"] === "development" });
   const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
   life.defer(() => closeHost(host, env, { rttMs: values.rttMs, timeoutMs }));

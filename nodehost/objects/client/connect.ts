@@ -7,10 +7,11 @@ import { OptionCheck } from "../../../shared/access/option-check.js";
 import { parseHostPort, splitList } from "../../../shared/codec/host-port.js";
 import type { Names } from "../../../shared/codec/option-names.js";
 import { slotOf } from "../../../shared/codec/slots.js";
-import { OpError } from "../../../shared/errors.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../../client/index.js";
+import type { AmendedCounts, AmendedPage, Amendment, TaskSelection } from "../amendments.js";
 import type { ObjectDefinition, ObjectHandle } from "../define.js";
 import { type HandleTransport, handleOf } from "../handle.js";
 import type { ObjectAnswer } from "../port.js";
@@ -96,8 +97,26 @@ export class ObjectClient {
     return handleOf(type, key, this.#transport);
   }
 
-  /** Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. */
+  /**
+   * Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. Listing a
+   * type that the module no longer has needs role admin.
+   */
   async *keys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
+    let hasBegun = false;
+    try {
+      for await (const key of this.#listedKeys(type, options)) {
+        hasBegun = true;
+        yield key;
+      }
+    } catch (error) {
+      const isUnknown = !hasBegun && isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT";
+      const shards = isUnknown ? await this.status().catch(() => []) : [];
+      if (!shards.some(({ objects }) => Object.hasOwn(objects, type))) throw error;
+      yield* this.storedKeys(type);
+    }
+  }
+
+  async *#listedKeys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
     this.#check.names(options);
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
@@ -145,6 +164,67 @@ export class ObjectClient {
       (key) => this.#shardOf(key),
       (shardId, records) => this.#operate(shardId, "import", { records, replace }),
     );
+  }
+
+  /** Runs failing alarms and messages again now, and resolves to their number. Needs role admin. */
+  async retry(selection: TaskSelection = {}, options?: { readonly dryRun?: boolean }): Promise<number> {
+    return (await this.#amend(selection, "retry", options?.dryRun)).tasks;
+  }
+
+  /**
+   * Discards failing alarms and messages permanently, and resolves to their number. With `waiting` it also discards
+   * messages that have arrived and not run yet. Needs role admin.
+   */
+  async drop(
+    selection: TaskSelection & { readonly type: string },
+    options?: { readonly waiting?: boolean; readonly dryRun?: boolean },
+  ): Promise<number> {
+    return (await this.#amend(selection, options?.waiting === true ? "dropAll" : "drop", options?.dryRun)).tasks;
+  }
+
+  /**
+   * Removes one object, or all of a type, with their alarms and the messages that have arrived for them. It runs no
+   * code of the application, so it works if the type is gone or its `migrate` throws. Needs role admin.
+   */
+  async remove(
+    target: { readonly type: string; readonly key: string } | { readonly type: string; readonly all: true },
+    options?: { readonly dryRun?: boolean },
+  ): Promise<AmendedCounts> {
+    const key = "key" in target ? target.key : undefined;
+    if ((key === undefined) !== ("all" in target && target.all === true)) {
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", "remove needs either a key, or all: true");
+    }
+    return await this.#amend({ type: target.type, key }, "remove", options?.dryRun);
+  }
+
+  /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
+  async *storedKeys(type: string): AsyncGenerator<string> {
+    for (const shardId of await this.#shardIds()) {
+      let after: string | undefined;
+      do {
+        const keys: readonly string[] = await this.#operate(shardId, "keys", { type, after });
+        yield* keys;
+        after = keys.at(-1);
+      } while (after !== undefined);
+    }
+  }
+
+  async #amend(selection: TaskSelection, action: Amendment["action"], dryRun = false): Promise<AmendedCounts> {
+    const { type, key, name, ...unknown } = selection;
+    // A misspelt field would select more than was meant.
+    const [field] = Object.keys(unknown);
+    if (field !== undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `"${field}", expected type, key or name`);
+    const counts = { tasks: 0, objects: 0 };
+    for (const shardId of key === undefined ? await this.#shardIds() : [await this.#shardOf(key)]) {
+      let from: Amendment["from"];
+      do {
+        const page: AmendedPage = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
+        counts.tasks += page.tasks;
+        counts.objects += page.objects;
+        from = page.next;
+      } while (from !== undefined);
+    }
+    return counts;
   }
 
   /** Closes all connections. Open calls end with outcome `unknown`, and the loops of watches end. */

@@ -1,6 +1,6 @@
 /**
- * A host with a command and an alarm that never return, for the tests of the watchdog. Its arguments are a directory
- * and a command. It ends when the alarm is listed as failing.
+ * A host whose objects end its process, for the tests of crashes. Its arguments are a directory, a
+ * command or "wait", and a kind of ending. It prints what has run and what is stopped once no task is left to run.
  */
 import { setTimeout as pause } from "node:timers/promises";
 import { NodeHost } from "../../index.js";
@@ -9,33 +9,51 @@ import { objectApp, objectCalls } from "../host.js";
 import { ObjectMachine } from "../machine.js";
 import { encodeValue } from "../value.js";
 
-const Loop = defineObject("loop", {
-  initial: () => ({ n: 0 }),
-  commands: {
-    once: ({ state }) => state.n++,
-    forever({ state }) {
-      while (state.n >= 0) state.n += 1;
-    },
-    wake: ({ wakeAt, now }) => wakeAt(now),
+const ENDINGS: Readonly<Record<string, () => unknown>> = {
+  hang() {
+    for (;;);
   },
-  alarm({ state }) {
-    while (state.n >= 0) state.n += 1;
+  async hangLater() {
+    for (;;) await null;
+  },
+  reject: () => Promise.reject(new Error("left behind")),
+  exit: () => process.exit(3),
+  exhaust() {
+    for (const all = []; ; ) all.push(new Array(1e6).fill(0.5));
+  },
+};
+
+const Loop = defineObject("loop", {
+  initial: () => ({ done: [] as string[] }),
+  commands: {
+    now: (_, how: string) => void ENDINGS[how]?.(),
+    post({ send }, how: string) {
+      for (const what of ["1", how, "2"]) send(Loop, "bad", "work", what);
+      send(Loop, "good", "work", "3");
+    },
+    work({ state }, what: string) {
+      state.done.push(what);
+      void ENDINGS[what]?.();
+    },
   },
 });
 
-const host = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: process.argv[2] ?? "", rttMs: 10 });
+const [dataDir = "", name = "", how] = process.argv.slice(2);
+const host = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir, rttMs: 10 });
 const members = new Map([[1, host.hostId]]);
 await host.startApp(members, false, objectApp("loops", [Loop]), { shardId: 1, replicaId: 1 });
 await host.waitReady(1);
-const calls = objectCalls(host, { commandLimitMs: 300 });
-const args = encodeValue([], "arguments");
-for (const [i, name] of ["once", process.argv[3] ?? ""].entries()) {
-  const id = { client: `${process.pid}`, number: i + 1, latestMs: Date.now() + 60_000, confirmed: 0 };
-  await calls.call({ shardId: 1, type: "loop", key: "a", name, args, id });
+// Exhausting the heap may take longer than the short limit.
+const calls = objectCalls(host, { commandLimitMs: how === "exhaust" ? 600_000 : 300 });
+if (name !== "wait") {
+  const id = { client: `${process.pid}`, number: 1, latestMs: Date.now() + 60_000, confirmed: 0 };
+  await calls.call({ shardId: 1, type: "loop", key: "a", name, args: encodeValue([how], "arguments"), id });
 }
 const machine = host.machineOf(1);
-const error = (): string | undefined =>
-  machine instanceof ObjectMachine ? machine.tasks.alarmOf("loop", "a")?.error : undefined;
-while (!error()) await pause(10);
-process.stdout.write(`${error()}\n`);
+if (machine instanceof ObjectMachine) {
+  const { tasks, outbox } = machine;
+  while (outbox.all.size > 0 || tasks.all.size > tasks.stopped.size) await pause(10);
+  const done = ["bad", "good"].map((key) => machine.find("loop", key)?.state);
+  process.stdout.write(`${JSON.stringify(done)}\n${[...tasks.stopped].map(({ error }) => error).join("\n")}\n`);
+}
 await host.close();

@@ -1,0 +1,46 @@
+/**
+ * Keeps a host running when an object leaves an error behind: a promise that nobody awaits, or an exception in a timer.
+ * Node would end the process, and with it the replicas of all shards. An error of Drumline's own code still ends it.
+ */
+import { fileURLToPath } from "node:url";
+import type { Env } from "../../../shared/env/env.js";
+
+/** The directory of the package's compiled code. */
+const OWN = new URL("../../../", import.meta.url);
+
+/** Returns the function that removes the handler. */
+export function surviveStrayErrors({ logger, metrics }: Pick<Env, "logger" | "metrics">): () => void {
+  const count = metrics.counter(
+    "drumline_object_stray_errors_total",
+    "Rejected promises and exceptions that the application left unhandled",
+  );
+  const stop = (): void => void process.off("uncaughtException", onError);
+  const onError = (error: unknown, origin: NodeJS.UncaughtExceptionOrigin): void => {
+    if (isOfApplication(String(Object(error).stack), origin)) {
+      count.add();
+      logger.error({ err: error, origin }, "the application left an error unhandled; the host goes on");
+      return;
+    }
+    stop();
+    // Throw it again, so that Node prints it and ends the process, unless the application has a handler of its own.
+    if (process.listenerCount("uncaughtException") > 0) return;
+    process.nextTick(() => {
+      throw error;
+    });
+  };
+  process.on("uncaughtException", onError);
+  return stop;
+}
+
+/**
+ * Judges by the stack. An exception must have left no function of Drumline half done, so the application's code must be
+ * at the bottom. A rejection interrupts nothing, and counts as the application's unless only Drumline appears.
+ */
+export function isOfApplication(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
+  const isOwn = (frame: string): boolean => frame.includes(OWN.href) || frame.includes(fileURLToPath(OWN));
+  const frames = stack.split("\n").filter((line) => /^\s+at (.*[ (])?(file:\/\/)?\//.test(line));
+  const named = frames.filter((frame) => isOwn(frame) || !frame.includes("/node_modules/"));
+  if (origin === "unhandledRejection") return named.length === 0 || !named.every(isOwn);
+  const bottom = named.at(-1);
+  return bottom !== undefined && !isOwn(bottom);
+}

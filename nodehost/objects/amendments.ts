@@ -1,0 +1,75 @@
+/**
+ * An operator's changes of a shard that need no code of the application: run failing tasks again, drop tasks, remove
+ * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
+ */
+import { amendEntry } from "./entry.js";
+import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
+import { ALARM, type Task } from "./tasks.js";
+
+const PAGE_TASKS = 10_000;
+const PAGE_OBJECTS = 1_000;
+
+/** Names alarms and messages. A field that is left out matches all. */
+export interface TaskSelection {
+  readonly type?: string | undefined;
+  readonly key?: string | undefined;
+  /** Name of a command, or "alarm". */
+  readonly name?: string | undefined;
+}
+
+export interface Amendment extends TaskSelection {
+  /** `drop` takes failing tasks, `dropAll` also messages that have not run yet, `remove` objects with their tasks. */
+  readonly action: "retry" | "drop" | "dropAll" | "remove";
+  readonly dryRun: boolean;
+  /** `next` of the previous page. */
+  readonly from?: Cursor | undefined;
+}
+
+interface Cursor {
+  readonly afterId: number;
+  /** A task that fails again gets a higher id, and is not taken a second time. */
+  readonly lastId: number;
+  readonly afterKey: string | undefined;
+}
+
+/** What an order has changed, or would change. */
+export interface AmendedCounts {
+  /** Alarms and messages. */
+  readonly tasks: number;
+  readonly objects: number;
+}
+
+export type AmendedPage = AmendedCounts & { readonly next: Cursor | undefined };
+
+export async function amend(replica: ReplicaPort, order: Amendment, timeoutMs?: number): Promise<AmendedPage> {
+  const { machine } = replica;
+  const { action, type = "", key, from = { afterId: 0, lastId: machine.tasks.lastId, afterKey: undefined } } = order;
+  const tasks: Task[] = [];
+  for (const task of machine.tasks.all.values()) {
+    if (task.id > from.lastId || tasks.length === PAGE_TASKS) break;
+    if (task.id > from.afterId && isSelected(task, order)) tasks.push(task);
+  }
+  let keys: readonly string[] = [];
+  if (action === "remove" && key === undefined) keys = machine.keys(type, from.afterKey, PAGE_OBJECTS);
+  else if (action === "remove" && key !== undefined && from.afterKey === undefined && machine.find(type, key))
+    keys = [key];
+  if (!order.dryRun && tasks.length + keys.length > 0) {
+    const retryMs = action === "retry" ? Math.max(1, shardTime(replica)) : 0;
+    const changed = tasks.map(({ id }) => ({ id, retryMs, error: "" }));
+    const removed = keys.map((one) => ({ type, key: one }));
+    await commit(replica, amendEntry(changed, removed), timeoutMs);
+  }
+  const next = {
+    afterId: tasks.length === PAGE_TASKS ? (tasks.at(-1)?.id ?? 0) : from.lastId,
+    lastId: from.lastId,
+    afterKey: keys.at(-1) ?? from.afterKey,
+  };
+  const isLast = tasks.length < PAGE_TASKS && keys.length < PAGE_OBJECTS;
+  return { tasks: tasks.length, objects: keys.length, next: isLast ? undefined : next };
+}
+
+function isSelected(task: Task, { action, type, key, name }: Amendment): boolean {
+  const isNamed = (name ?? (task.name || "alarm")) === (task.name || "alarm");
+  if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !isNamed) return false;
+  return task.failures > 0 || action === "remove" || (action === "dropAll" && task.name !== ALARM);
+}

@@ -1,0 +1,144 @@
+/**
+ * Shards of objects with one replica each and no Raft, on virtual time: for tests of what happens between shards and
+ * within their budgets. A key that begins with a digit belongs to that shard, every other key to shard 1.
+ */
+import type { ObjectDefinition } from "../../nodehost/objects/define.js";
+import { returnedBy } from "../../nodehost/objects/handle.js";
+import { ObjectMachine } from "../../nodehost/objects/machine.js";
+import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
+import type { ObjectAnswer, ObjectCall } from "../../nodehost/objects/port.js";
+import type { ReplicaPort } from "../../nodehost/objects/replica-port.js";
+import { Application } from "../../nodehost/objects/run.js";
+import { type Operations, operationCall } from "../../nodehost/objects/shard-operations.js";
+import type { TaskNote } from "../../nodehost/objects/task-note.js";
+import { decodeValue, encodeValue } from "../../nodehost/objects/value.js";
+import { silentLogger } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import { VirtualWorld } from "../hosts/virtual-world.js";
+
+export const EPOCH_MS = Date.UTC(2030, 0, 1);
+
+interface Shard {
+  readonly machine: ObjectMachine;
+  readonly replica: ObjectReplica;
+}
+
+export class ObjectShards {
+  readonly world = new VirtualWorld(1);
+  /** Shards that deliveries do not reach. */
+  readonly away = new Set<number>();
+  /** Sizes of the deliveries between shards. */
+  readonly deliveries: number[] = [];
+  /** The feature level that the hosts support. */
+  level = 3;
+  aheadMs = 0;
+  definitions: readonly ObjectDefinition[];
+  readonly #env = this.world.hostEnv(silentLogger).env;
+  readonly #shards = new Map<number, Shard>();
+  #number = 0;
+
+  constructor(definitions: readonly ObjectDefinition[]) {
+    this.definitions = definitions;
+  }
+
+  get now(): number {
+    return EPOCH_MS + Math.floor(this.world.nowMs) + this.aheadMs;
+  }
+
+  machine(shardId = 1): ObjectMachine {
+    return this.#shard(shardId).machine;
+  }
+
+  /** Calls an object of the first type, as a client that confirms its answers, unless `fields` has another id. */
+  call(key: string, name: string, args: unknown[] = [], fields: Partial<ObjectCall> = {}) {
+    const type = this.definitions[0]?.name ?? "";
+    this.#number += 1;
+    const id = { client: "c", number: this.#number, latestMs: this.now + 40_000, confirmed: this.#number - 1 };
+    const call = { shardId: shardOf(key), type, key, name, args: encodeValue(args, "arguments"), id, ...fields };
+    return this.world.until(this.#send(call).then(returnedBy));
+  }
+
+  async operate<Name extends keyof Operations>(
+    shardId: number,
+    name: Name,
+    argument: Operations[Name][0],
+    fields: Partial<ObjectCall> = {},
+  ): Promise<Operations[Name][1]> {
+    const { value } = await this.world.until(this.#send({ ...operationCall(shardId, name, argument), ...fields }));
+    return decodeValue(value) as Operations[Name][1];
+  }
+
+  async snapshot(shardId = 1): Promise<Uint8Array[]> {
+    const machine = this.machine(shardId);
+    const chunks: Uint8Array[] = [];
+    const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
+    await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);
+    return chunks;
+  }
+
+  /** Starts the shard again with the present `definitions`, from its state or from an older snapshot. */
+  async restart(shardId = 1, from: { readonly snapshot?: Uint8Array[]; readonly note?: TaskNote } = {}): Promise<void> {
+    const chunks = from.snapshot ?? (await this.snapshot(shardId));
+    this.machine(shardId).close();
+    const machine = this.#newMachine();
+    async function* source(): AsyncGenerator<Uint8Array> {
+      yield* chunks;
+    }
+    await machine.recoverFromSnapshot(source(), new AbortController().signal);
+    this.#start(shardId, machine, from.note);
+  }
+
+  async #send(call: ObjectCall): Promise<ObjectAnswer> {
+    return await this.#shard(call.shardId).replica.call(call, {});
+  }
+
+  #shard(shardId: number): Shard {
+    return this.#shards.get(shardId) ?? this.#start(shardId, this.#newMachine());
+  }
+
+  #newMachine(): ObjectMachine {
+    return new ObjectMachine(1, new Map(this.definitions.map((one) => [one.name, one])), { giveWay: async () => {} });
+  }
+
+  #start(shardId: number, machine: ObjectMachine, note?: TaskNote): Shard {
+    const application = new Application(this.#env, { showErrors: true });
+    const shard = { machine, replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note) };
+    this.#shards.set(shardId, shard);
+    return shard;
+  }
+
+  #port(shardId: number, machine: ObjectMachine): ReplicaPort {
+    const deliver = async (call: ObjectCall): Promise<ObjectAnswer> => {
+      if (this.away.has(call.shardId)) throw new OpError("DL_ERR_UNREACHABLE", `shard ${call.shardId}`);
+      this.deliveries.push(call.args.length);
+      return await this.#send(call);
+    };
+    return {
+      env: this.#env,
+      shardId,
+      machine,
+      peers: { shardOf: (_, key) => shardOf(key), call: deliver },
+      time: () => this.now,
+      level: () => this.level,
+      keepLevel() {},
+      knowsTime: () => true,
+      checkReadable() {},
+      leader: () => ({ leaderId: 1, term: 1 }),
+      readPoint: async () => {},
+      propose: (cmd, _, settled) =>
+        this.#env.timers.after(1, () => {
+          if (this.#shards.get(shardId)?.machine !== machine) return;
+          const index = machine.index + 1;
+          const [result] = machine.update([{ index, cmd }]);
+          if (result !== undefined) settled({ code: "completed", index, result });
+        }),
+      watch: () => {
+        throw new OpError("DL_ERR_NOT_IMPLEMENTED");
+      },
+    };
+  }
+}
+
+function shardOf(key: string): number {
+  return Number(key[0]) || 1;
+}
