@@ -62,6 +62,15 @@ describe("a list of 11,000 shards", () => {
     assert.ok(shard.replicas.every((replica) => !("copy" in replica)));
   });
 
+  it("adds the reads of followers to the load", () => {
+    const followers = big.view.image.replicasOf(1_016).flatMap(({ info }) => (info?.isLeader === false ? [info] : []));
+    const loadOf = () => shardList(big, { ...ANY, name: "name-1016" }).shards[0]?.load;
+    const led = loadOf();
+    const load = { writesPerSecond: 0, readsPerSecond: 50, bytesPerSecond: 0, sizeBytes: 0 };
+    for (const info of followers) Object.assign(info, { load });
+    assert.deepEqual(loadOf(), { ...led, readsPerSecond: 2 + 2 * 50 });
+  });
+
   it("counts healthy shards without visiting them", () => {
     const counting = shardCounts(big.view, big.plan);
     let slice = counting.next();

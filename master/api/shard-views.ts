@@ -1,5 +1,6 @@
 /** Converts the state of shards into the messages of the admin API: state, reason, and places of the replicas. */
 import { OpError } from "../../shared/errors.js";
+import type { ShardLoad } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
@@ -154,6 +155,7 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason }: S
   const { shardId, spec, confirmed, operationId } = shard;
   const fresh = (hostId: HostId): boolean => view.detector.hosts.get(hostId)?.fresh === true;
   const claim = view.image.leaderOf(shardId, fresh);
+  const load = loadOf(view, shardId);
   const replicas = placesOf(shard).map(({ replicaId, hostId, role }) => {
     const info = view.image.replicaOn(hostId, shardId, replicaId);
     const running = info !== undefined && info.fault === "" && fresh(hostId);
@@ -183,8 +185,20 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason }: S
     replicas,
     operationId,
     revision: shard.specRevision,
-    ...(claim?.info.load === undefined ? {} : { load: claim.info.load }),
+    ...(load === undefined ? {} : { load }),
   };
+}
+
+/** The load that the leader reports, with the reads of all replicas on hosts that still report. */
+export function loadOf(view: PlanView, shardId: ShardId): ShardLoad | undefined {
+  const fresh = (hostId: HostId): boolean => view.detector.hosts.get(hostId)?.fresh === true;
+  const led = view.image.leaderOf(shardId, fresh)?.info.load;
+  let readsPerSecond = 0;
+  for (const { hostId, info } of view.image.replicasOf(shardId)) {
+    if (fresh(hostId)) readsPerSecond += info?.load?.readsPerSecond ?? 0;
+  }
+  if (readsPerSecond === 0) return led;
+  return { writesPerSecond: 0, bytesPerSecond: 0, sizeBytes: 0, ...led, readsPerSecond };
 }
 
 function faultOf(view: PlanView, hostId: HostId, fault: string | undefined): string {

@@ -105,11 +105,9 @@ function progressOf({ snapshotter }: Replica, peer: PeerStatus, nowMs: TimeMs): 
   return copy === undefined ? progress : { ...progress, copy };
 }
 
-/**
- * Adds the load of a shard that is led here. Its size serves as the estimate for snapshot transfers of unknown size.
- */
+/** Adds the load of a replica. Its size serves as the estimate for snapshot transfers of unknown size. */
 function withLoad(row: ClusterInfo, loads: Pick<ShardLoads, "of">): ClusterInfo {
-  const load = row.isLeader ? loads.of(row.shardId) : undefined;
+  const load = loads.of(row.shardId);
   if (load === undefined) return row;
   if (row.progress.every(({ copy }) => copy?.totalBytes !== 0)) return { ...row, load };
   const progress = row.progress.map((member): MemberProgress => {

@@ -41,18 +41,21 @@ export interface ClusterInfo {
    * entries, or for a leader.
    */
   readonly waiting: string;
-  /** Only in reports of leaders. Undefined if the shard is idle and empty, or if its host does not measure it. */
+  /**
+   * Replicas that do not lead report only their reads. Undefined if all values are 0, or if the host does not measure
+   * them.
+   */
   readonly load?: ShardLoad | undefined;
 }
 
 /**
- * Load and size of a shard on the host of its leader. Rates are means over some seconds. A report repeats the earlier
- * values until one of them has changed noticeably.
+ * Load and size of a shard. Rates are means over some seconds. A report repeats the earlier values
+ * until one of them has changed noticeably.
  */
 export interface ShardLoad {
   /** Committed entries per second. */
   readonly writesPerSecond: number;
-  /** Queries of the leader's state machine per second. Other replicas may answer more. */
+  /** Queries per second: in a report those of one replica, in the masters' answers those of all replicas. */
   readonly readsPerSecond: number;
   /** Size of the committed entries per second. */
   readonly bytesPerSecond: number;

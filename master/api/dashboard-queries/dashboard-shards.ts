@@ -9,7 +9,7 @@ import { membersOfShard, type ShardRecord } from "../../db/index.js";
 import type { Plan, ShardStatus } from "../../plan/index.js";
 import type { Leading } from "../leading.js";
 import { planShown } from "../plan-view.js";
-import { shardDetails, shardOf, stateOf } from "../shard-views.js";
+import { loadOf, shardDetails, shardOf, stateOf } from "../shard-views.js";
 import type { Sliced } from "../time-slices.js";
 import { operationsOfShard } from "./dashboard-operations.js";
 import { wholeNumber } from "./query-params.js";
@@ -67,7 +67,6 @@ export function* selectShards(leading: Leading, wanted: Wanted) {
   const { view, plan } = leading;
   const first = new First(wanted.limit);
   const { after, sort } = wanted;
-  const fresh = (hostId: HostId): boolean => view.detector.hosts.get(hostId)?.fresh === true;
   let found = 0;
   let before = 0;
   let looked = 0;
@@ -76,7 +75,7 @@ export function* selectShards(leading: Leading, wanted: Wanted) {
     if (looked % RECORDS_PER_SLICE === 0) yield;
     if (!isFound(shard, wanted)) continue;
     found += 1;
-    const load = sort === undefined ? undefined : view.image.leaderOf(shard.shardId, fresh)?.info.load;
+    const load = sort === undefined ? undefined : loadOf(view, shard.shardId);
     if (sort !== undefined) first.offer(shard.shardId, load === undefined ? 0 : SORTS[sort](load));
     else if (shard.shardId > after) first.offer(shard.shardId, 0);
     else before += 1;

@@ -72,3 +72,12 @@ test("a replica that was started again, or leads again, has no rate from the tim
   raft.role = "leader";
   assert.equal((await window(5_000))?.writesPerSecond, 0);
 });
+
+test("a follower reports its reads, and nothing while nobody reads from it", async () => {
+  const { window, raft } = rig();
+  raft.role = "follower";
+  assert.equal(await window(500), undefined);
+  await window(500, 1);
+  assert.deepEqual(await window(500, 5_000), { ...NO_RATES, readsPerSecond: 1_000, sizeBytes: 0 });
+  assert.deepEqual(await window(500), { ...NO_RATES, sizeBytes: 0 });
+});

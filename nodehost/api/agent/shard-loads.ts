@@ -1,6 +1,6 @@
 /**
- * Measures the load and size of each shard that this host leads, for its reports. It compares counters that the
- * replicas have anyway, once per `WINDOW_MS`, so a command costs nothing.
+ * Measures the load and size of each shard that this host leads, and the reads of its other replicas, for its reports.
+ * It compares counters that the replicas have anyway, once per `WINDOW_MS`, so a command costs nothing.
  *
  * Invariant: the load of a shard stays the same object until one of its values has changed noticeably. So idle and
  * steadily used shards add no rows to the reports.
@@ -28,6 +28,7 @@ export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> 
 /** Counters of a shard at the beginning of its window, and its load as reported. */
 interface Metered {
   readonly replicaId: ReplicaId;
+  readonly isLeader: boolean;
   readonly sinceMs: TimeMs;
   readonly writes: number;
   readonly reads: number;
@@ -51,7 +52,7 @@ export class ShardLoads {
     this.#options = options;
   }
 
-  /** The load of a shard that is led here. Its rates are 0 until its first window has ended. */
+  /** The load of a replica on this host. Its rates are 0 until its first window has ended. */
   of(shardId: ShardId): ShardLoad | undefined {
     return this.#metered.get(shardId)?.load;
   }
@@ -63,8 +64,10 @@ export class ShardLoads {
     const nowMs = env.now();
     const metered = new Map<ShardId, Metered>();
     for (const replica of replicas()) {
-      if (!replica.working || replica.raft.role !== "leader") continue;
-      const known = this.#metered.get(replica.shardId);
+      const isLeader = replica.raft.role === "leader";
+      if (!replica.working || (!isLeader && replica.rsm.queries === 0)) continue;
+      const last = this.#metered.get(replica.shardId);
+      const known = last?.isLeader === isLeader ? last : undefined;
       const isOpen = known?.replicaId === replica.replicaId && nowMs - known.sinceMs < WINDOW_MS;
       metered.set(replica.shardId, isOpen ? known : this.#next(replica, known, nowMs));
     }
@@ -73,7 +76,10 @@ export class ShardLoads {
 
   #next(replica: MeteredReplica, known: Metered | undefined, nowMs: TimeMs): Metered {
     const { replicaId, raft, rsm } = replica;
-    const counts = { replicaId, sinceMs: nowMs, writes: raft.commit, reads: rsm.queries, bytes: rsm.enqueuedBytes };
+    const isLeader = raft.role === "leader";
+    // Writes and size are the same on all replicas, so only the leader reports them.
+    const [writes, bytes] = isLeader ? [raft.commit, rsm.enqueuedBytes] : [0, 0];
+    const counts = { replicaId, isLeader, sinceMs: nowMs, writes, reads: rsm.queries, bytes };
     // A replica that was started again counts from 0.
     const isSame = known?.replicaId === replicaId && known.reads <= counts.reads && known.bytes <= counts.bytes;
     const was = isSame ? known : counts;
@@ -82,7 +88,7 @@ export class ShardLoads {
       writesPerSecond: Math.round((counts.writes - was.writes) / seconds),
       readsPerSecond: Math.round((counts.reads - was.reads) / seconds),
       bytesPerSecond: Math.round((counts.bytes - was.bytes) / seconds),
-      sizeBytes: this.#sizeOf(replica),
+      sizeBytes: isLeader ? this.#sizeOf(replica) : 0,
     };
     const reported = known?.load;
     const isIdle = counts.writes === was.writes && counts.reads === was.reads;
