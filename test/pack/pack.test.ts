@@ -28,6 +28,7 @@ export const options: NodeHostOptions = { raftAddress: "127.0.0.1:0", dataDir: "
 export const open: Promise<NodeHost> = NodeHost.open(options);
 export const client = new HostClient("127.0.0.1:1");
 export type Machine = StateMachine;
+${ENTRIES.map(([entry], i) => `export * as entry${i} from "${entry}";`).join("\n")}
 `;
 /** A module with a state machine, and a program that runs it in a worker thread. */
 const MACHINE = `
@@ -50,7 +51,6 @@ const SETTINGS = {
     types: ["node"],
     strict: true,
     noEmit: true,
-    skipLibCheck: true,
   },
   files: ["consumer.ts"],
 };

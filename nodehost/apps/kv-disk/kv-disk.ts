@@ -26,6 +26,7 @@ export function kvDiskApp(options: KvOptions = {}): App {
   return { name: "kv-disk", kind: "onDisk", create: (_shard, _replica, place) => new KvDisk(place.dataDir, options) };
 }
 
+/** Not in the published declarations, which would otherwise reach those of lmdb. @internal */
 export class KvDisk implements OnDiskStateMachine {
   readonly #directory: string;
   readonly #options: KvOptions;
