@@ -101,11 +101,23 @@ export class Calls {
     return new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
   }
 
+  /** True while the host opens the replica's state machine again. */
+  isRestarting(shardId: ShardId): boolean {
+    return this.#engine.restarts.has(shardId);
+  }
+
+  #notRunning(shardId: ShardId): OpError {
+    const restart = this.#engine.closed ? undefined : this.#engine.restarts.get(shardId);
+    if (restart === undefined) return this.#notHere(shardId);
+    return new OpError(restart.code, `the state machine of shard ${shardId} is being opened again`);
+  }
+
   /**
    * Like `found`, but also throws DL_ERR_REPLICA_REMOVED or DL_ERR_REPLICA_FENCED if the replica has stopped working.
    */
   running(shardId: ShardId): Replica {
-    const replica = this.found(shardId);
+    const replica = this.#find(shardId);
+    if (replica === undefined) throw this.#notRunning(shardId);
     if (!replica.working) throw replica.whyNotWorking();
     return replica;
   }
@@ -158,7 +170,7 @@ export class Calls {
     // Repeats `#open`, to save the allocation of its result for each read.
     const request = this.#request("readIndex", shardId, options);
     const replica = this.#find(shardId);
-    if (replica === undefined) refuse(request, this.#notHere(shardId));
+    if (replica === undefined) refuse(request, this.#notRunning(shardId));
     if (replica === undefined || request.settled) return request;
     const isFresh = maxAgeMs > 0 && replica.requestCounts.freshMs >= this.#env.now() - maxAgeMs;
     if (isFresh && replica.working) request.settle({ code: "completed", index: replica.rsm.applied });
@@ -348,7 +360,7 @@ export class Calls {
   #open(kind: RequestKind, shardId: ShardId, options?: ProposalOptions, count = 1): Opened {
     const request = this.#request(kind, shardId, options, count);
     const replica = this.#find(shardId);
-    if (replica === undefined) refuse(request, this.#notHere(shardId));
+    if (replica === undefined) refuse(request, this.#notRunning(shardId));
     return { request, replica: request.settled ? undefined : replica };
   }
 }

@@ -5,7 +5,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type DiskKv, diskKvApp } from "../../test/hosts/disk-kv.js";
-import { SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
+import { kvPut, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
+import { noOpSession } from "../index.js";
 import type { App, Result, SmEntry } from "../rsm/index.js";
 
 const HOSTS = [0, 1, 2];
@@ -78,3 +79,42 @@ for (const [name, fullDisk] of WAYS) {
     await cluster.close();
   });
 }
+
+test("while a machine cannot be opened on its full disk, calls say so, and a stop ends the attempts", async () => {
+  const cluster = await SimCluster.open({ hosts: 1 });
+  const { world } = cluster;
+  const host = cluster.host(0);
+  const disk = { isFull: false, refusedOpens: 0 };
+  const noSpace = (): Error => Object.assign(new Error("no space left on device"), { code: "ENOSPC" });
+  const app = diskKvApp(cluster.machine(0).disk, (machine) => {
+    const update = machine.update.bind(machine);
+    machine.update = (entries) => {
+      if (disk.isFull) throw noSpace();
+      return update(entries);
+    };
+    if (!disk.isFull) return;
+    disk.refusedOpens += 1;
+    machine.open = () => Promise.reject(noSpace());
+  });
+  await world.until(host.startApp(cluster.members(1), false, app, { shardId: SHARD, replicaId: 1 }));
+  const fill = async (): Promise<void> => {
+    await cluster.put(0, "a", "1");
+    Object.assign(disk, { isFull: true, refusedOpens: 0 });
+    host.propose(noOpSession(SHARD), kvPut("b", "2"));
+    await world.when("opening fails", () => disk.refusedOpens > 1);
+  };
+  await fill();
+  const full = { code: "DL_ERR_DISK_FULL", outcome: "rejected", retryable: true };
+  await assert.rejects(host.syncPropose(noOpSession(SHARD), kvPut("c", "3")), full);
+  await assert.rejects(host.syncRead(SHARD, ""), full);
+  assert.throws(() => host.staleRead(SHARD, ""), full);
+  disk.isFull = false;
+  await world.until(host.waitReady(SHARD));
+  assert.equal(await cluster.get(0, "b"), "2");
+  await fill();
+  await world.until(host.stopShard(SHARD));
+  disk.isFull = false;
+  await world.run(5_000);
+  assert.throws(() => host.staleRead(SHARD, ""), { code: "DL_ERR_SHARD_NOT_FOUND" });
+  await cluster.close();
+});

@@ -87,7 +87,7 @@ async function startInEngine(engine: Engine, spec: StartSpec, again: Again): Pro
   const replica = await engine.startReplica({ ...spec, make: noting, noRoom });
   void lost?.then(() => {
     again.logger.warn(nameOf(replica), "the state machine was lost with its thread: the replica is started again");
-    return startAgain(engine, replica, { spec, again });
+    return startAgain(engine, replica, { spec, again }, "DL_ERR_SHARD_NOT_READY");
   });
   void full.then(() => startWithRoom(engine, replica, { spec, again }));
 }
@@ -114,24 +114,34 @@ async function startWithRoom(
     again.logger.warn(nameOf(replica), "the state machine found its disk full: it is opened again until there is room");
   }
   await engine.pause(Math.min(NO_ROOM_RETRY_MS * 2 ** times, NO_ROOM_RETRY_MS_MAX));
-  await startAgain(engine, replica, { spec, again: { ...again, stuckAt, times } });
+  await startAgain(engine, replica, { spec, again: { ...again, stuckAt, times } }, "DL_ERR_DISK_FULL");
 }
 
-/** Restarts the replica with its current configuration, unless someone else has stopped or replaced it. */
+/**
+ * Restarts the replica with its current configuration, unless someone else stops or replaces it. Meanwhile calls fail
+ * with `code`, which callers retry.
+ */
 async function startAgain(
   engine: Engine,
   replica: Replica,
   { spec, again }: { readonly spec: StartSpec; readonly again: Again },
+  code: "DL_ERR_DISK_FULL" | "DL_ERR_SHARD_NOT_READY",
 ): Promise<void> {
   const { shardId, replicaId, config } = replica;
   if (engine.replica(shardId) !== replica || engine.closed) return;
   const next = { ...spec, config, initialMembers: new Map(), join: false, signal: undefined };
+  const restart = { replicaId, code };
+  const isWanted = (): boolean => engine.restarts.get(shardId) === restart;
   try {
-    await engine.stopReplica(shardId, replicaId);
-    while (!(await startsWithRoom(engine, next, again))) await engine.pause(NO_ROOM_RETRY_MS);
+    const stopped = engine.stopReplica(shardId, replicaId);
+    engine.restarts.set(shardId, restart);
+    await stopped;
+    while (isWanted() && !(await startsWithRoom(engine, next, again))) await engine.pause(NO_ROOM_RETRY_MS);
   } catch (error) {
     if (!engine.closed)
       again.logger.error({ ...nameOf(replica), error: errorText(error) }, "replica not started again");
+  } finally {
+    if (isWanted()) engine.restarts.delete(shardId);
   }
 }
 
@@ -166,6 +176,9 @@ export function recordedStart(
   const config: ReplicaConfig = { ...JSON.parse(bootstrap.config), shardId, replicaId };
   if (bootstrap.kind === "witness") return { ...WITNESS, config };
   const app = apps.get(bootstrap.app);
-  if (app === undefined) throw new OpError("DL_ERR_APP_UNKNOWN", `shard ${shardId} runs ${bootstrap.app}`);
+  if (app === undefined) {
+    const known = [...apps.keys()].join(", ");
+    throw new OpError("DL_ERR_APP_UNKNOWN", `shard ${shardId} runs ${bootstrap.app}, this host has ${known}`);
+  }
   return { ...appMachine(app, config), config };
 }

@@ -25,10 +25,10 @@ export async function waitReady(
 ): Promise<void> {
   const endMs = env.now() + timeoutOf(options);
   for (;;) {
-    const replica = calls.running(shardId);
     const leftMs = endMs - env.now();
-    if (leftMs <= 0) throw notReady(replica);
-    if (replica.config.isWitness) {
+    if (leftMs <= 0) throw notReady(calls.running(shardId));
+    const replica = calls.isRestarting(shardId) ? undefined : calls.running(shardId);
+    if (replica?.config.isWitness === true) {
       if (replica.serving && replica.raft.leaderId !== 0) return;
     } else if (await serves(calls, shardId, { ...options, timeoutMs: leftMs })) return;
     await pause(env, Math.min(rttMs, leftMs), options?.signal);

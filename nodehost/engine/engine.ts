@@ -43,6 +43,12 @@ import { WalQueue } from "./wal-queue.js";
 const TURN_BUDGET_MS = 10;
 const RELEASE_AFTER_FATAL_MS = 1_000;
 
+interface Restart {
+  readonly replicaId: ReplicaId;
+  /** The error of calls until the replica runs again. */
+  readonly code: "DL_ERR_DISK_FULL" | "DL_ERR_SHARD_NOT_READY";
+}
+
 export class Engine {
   readonly #options: EngineOptions;
   readonly #replicas = new Map<ShardId, Replica>();
@@ -50,6 +56,8 @@ export class Engine {
   readonly #locks = new ShardLocks();
   /** Replicas whose data cannot be used. They are reported, so that a master can replace them. */
   readonly #broken = new Map<ShardId, BrokenReplica>();
+  /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
+  readonly restarts = new Map<ShardId, Restart>();
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
   readonly #pressure: LogPressure;
@@ -216,6 +224,12 @@ export class Engine {
 
   /** Stops a replica. Its open requests end as `terminated`. Resolves when no part of the replica runs any more. */
   async stopReplica(shardId: ShardId, replicaId?: ReplicaId): Promise<void> {
+    const restart = this.restarts.get(shardId);
+    if (restart !== undefined && (replicaId ?? restart.replicaId) === restart.replicaId) {
+      this.restarts.delete(shardId);
+      await this.whenFree(shardId);
+      if (!this.#replicas.has(shardId)) return;
+    }
     const replica = this.#replicas.get(shardId);
     if (replica === undefined || (replicaId !== undefined && replica.replicaId !== replicaId)) {
       const name = `shard ${shardId}${replicaId === undefined ? "" : ` replica ${replicaId}`}`;

@@ -102,7 +102,7 @@ export class Forwarder {
 /** True if the replica on this host, or its absence, is the reason, and repeating the call here would not help. */
 function isOfThisReplica(refusal: unknown): boolean {
   if (!isOpError(refusal) || !isElsewhere(refusal)) return false;
-  return !refusal.retryable || refusal.code === "DL_ERR_WITNESS";
+  return !refusal.retryable || refusal.code === "DL_ERR_WITNESS" || refusal.code === "DL_ERR_DISK_FULL";
 }
 
 /** The connection broke during the call. The caller can still reach this host, so the error must not say otherwise. */
