@@ -1,0 +1,72 @@
+/** When a restarted host is ready, in whole hosts on virtual time. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { KV, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
+import type { App, NodeHostOptions } from "../index.js";
+import type { Readiness } from "./readiness.js";
+
+async function openThree(): Promise<SimCluster> {
+  const cluster = await SimCluster.open({ hostOptions: () => ({ apps: [KV] }) }, 3);
+  await cluster.put(0, "a", "1");
+  return cluster;
+}
+
+async function restart(cluster: SimCluster, number: number, extra: Partial<NodeHostOptions> = {}): Promise<Readiness> {
+  if (cluster.machine(number).host !== undefined) cluster.crash(number);
+  return (await cluster.world.until(cluster.openHost(number, extra))).watchReadiness();
+}
+
+test("a host is ready when its replica has applied what it missed, and stays ready without its peers", async () => {
+  const cluster = await openThree();
+  const { world } = cluster;
+  cluster.crash(0);
+  for (let i = 0; i < 20; i++) await cluster.put(1, `k${i}`, "v");
+  const missed = cluster.host(1).appliedIndex(SHARD);
+  await world.run(5_000);
+  const update = async (entries: readonly unknown[]): Promise<{ value: number }[]> => {
+    await new Promise<void>((resolve) => cluster.env.timers.after(1_000 * entries.length, resolve));
+    return entries.map(() => ({ value: 0 }));
+  };
+  const nothing = async (): Promise<void> => {};
+  const snapshots = { prepareSnapshot: () => {}, saveSnapshot: nothing, recoverFromSnapshot: nothing };
+  const machine = { ...snapshots, update, lookup: nothing, close: nothing };
+  const slow: App = { name: KV.name, kind: "concurrent", create: () => machine };
+  const readiness = await restart(cluster, 0, { apps: [slow] });
+  await world.run(10_000);
+  assert.equal(readiness.why, `shard ${SHARD} replica 1 is catching up`);
+  await world.until(readiness.whenReady);
+  assert.ok(cluster.host(0).appliedIndex(SHARD) >= missed);
+  cluster.crash(1);
+  cluster.crash(2);
+  await world.run(10_000);
+  assert.equal(readiness.why, "");
+  await cluster.close();
+});
+
+test("a host does not wait for a shard without a leader, but first looks for one", async () => {
+  const cluster = await openThree();
+  cluster.crash(1);
+  cluster.crash(2);
+  const readiness = await restart(cluster, 0);
+  assert.match(readiness.why, /is looking for its leader/);
+  await cluster.world.run(5_000);
+  assert.equal(readiness.why, "");
+  await cluster.close();
+});
+
+test("a replica that cannot start is named, until it runs or its data is removed", async () => {
+  const cluster = await openThree();
+  const { world } = cluster;
+  const remedies = [
+    () => cluster.host(0).restartReplica(SHARD, 1, new Map([[KV.name, KV]])),
+    () => cluster.host(0).removeData(SHARD, 1),
+  ];
+  for (const remedy of remedies) {
+    const readiness = await restart(cluster, 0, { apps: [{ ...KV, name: "other" }] });
+    await world.run(60_000);
+    assert.match(readiness.why, new RegExp(`^shard ${SHARD} replica 1 cannot start: .*runs ${KV.name}`));
+    await world.until(remedy());
+    await world.until(readiness.whenReady);
+  }
+  await cluster.close();
+});
