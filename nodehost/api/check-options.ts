@@ -3,7 +3,6 @@
  * values. A field that is no option only gets a warning, because callers may pass an object that holds more.
  */
 import { ignoredText, type Names, type UnknownField, unknownFields } from "../../shared/codec/option-names.js";
-import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
@@ -17,6 +16,7 @@ import {
   type PortFactories,
   shown,
 } from "./options.js";
+import { warn } from "./warn.js";
 
 /** At a lower rate one chunk takes so long that the receiver considers the stream stalled. */
 const SNAPSHOT_RATE_MIN = 64 * 1024;
@@ -103,11 +103,8 @@ export function checkOptions(options: NodeHostOptions): void {
   for (const field of unknown) warnOf(field, options);
 }
 
-/** A host without a log warns through the process. */
 function warnOf(field: UnknownField, { env, logger = env?.logger }: NodeHostOptions): void {
-  const text = ignoredText("NodeHost.open", field);
-  if (logger === undefined || logger === silentLogger) process.emitWarning(text, "DrumlineWarning");
-  else logger.warn({ option: field.name }, text);
+  warn(logger, { option: field.name }, ignoredText("NodeHost.open", field));
 }
 
 /** Only checks names. The content of the files is checked when they are opened. */
@@ -192,13 +189,13 @@ function checkPart(name: string, part: unknown, methods: readonly string[]): voi
 }
 
 function checkMaster(master: MasterLink, isSigning: boolean): void {
-  if (!isObject(master)) bad("master", master, "an object with nats");
+  if (!isObject(master)) bad("master", master, "an object with nats or client");
   const given: { [K in keyof MasterLink]: unknown } = master;
   const { nats, client, reportIntervalMs, peerSilenceMs, controlSignatures } = given;
   const isBus = isObject(nats) && hasMethods(nats, ["publish", "subscribe"]);
-  if (!isName(nats) && !(Array.isArray(nats) && nats.length > 0 && nats.every(isName)) && !isBus) {
-    bad("master.nats", nats, "servers, or a bus");
-  }
+  const areServers = isName(nats) || (Array.isArray(nats) && nats.length > 0 && nats.every(isName));
+  const isUnused = client !== undefined && (nats === undefined || nats === "");
+  if (!areServers && !isBus && !isUnused) bad("master.nats", nats, "servers, or a bus");
   if (client !== undefined && typeof client !== "function") bad("master.client", client, "a function");
   if (controlSignatures !== undefined && controlSignatures !== "accept" && controlSignatures !== "require") {
     bad("master.controlSignatures", controlSignatures, "accept or require");

@@ -25,12 +25,14 @@ import { DurableAddressBook } from "./hostdir/address-book.js";
 import { dataPaths } from "./hostdir/data-paths.js";
 import { DirectoryWatch } from "./hostdir/directory-watch.js";
 import {
+  DEFAULT_DEPLOYMENT_ID,
   type ExpectedIdentity,
   type HostIdentity,
   lockDirectory,
   openHostFile,
   readIdentity,
   type StoredLevels,
+  storeDeployment,
   storeLevels,
   withOwner,
 } from "./hostdir/host-dir.js";
@@ -60,6 +62,8 @@ export interface Parts {
   readonly events: EventHub;
   readonly contacts: PeerContacts;
   readonly level: HostLevel;
+  /** Set if the host has the default deployment id, which nobody has chosen. Replaces it, durably first. */
+  readonly takeDeployment: ((deploymentId: number) => Promise<void>) | undefined;
   /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */
   readonly refuse: (refusal: DirectoryRefusal) => void;
   /** Rejects with DL_ERR_TIMEOUT if it takes longer; see cleanup-stack.ts. */
@@ -80,6 +84,8 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     if (options.factories?.logDb === undefined) await checkLogDirectory(files, options.dataDir);
     const expected = await expectedIdentityOf(options, files, env);
     const { identity, levels } = await openHostFile(files, options.dataDir, expected, env);
+    const isChosen = expected.deploymentId !== undefined || levels.levelInForce > 0;
+    const takeDeployment = isChosen ? undefined : deploymentTaker(files, options.dataDir, identity);
     const fatal = new FatalRelay(options);
     const logDb = await openLogDb(options, { env, files, identity, fatal });
     cleanup.add("log", () => logDb.close());
@@ -124,7 +130,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
       await cleanup.run(env, patienceMs);
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
-    const network = { raftAddress, transport, addressBook, contacts, level };
+    const network = { raftAddress, transport, addressBook, contacts, level, takeDeployment };
     return { ...network, env, metrics, files, identity, logDb, engine, leaders, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
@@ -140,6 +146,15 @@ async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: E
   if ((await readIdentity(files, dataDir)) !== undefined) return { hostId, deploymentId };
   const newId = hostId ?? env.random.uuid();
   return { hostId: newId, deploymentId: await findDeployment(master, newId, { env, name: newId, mutualTls }) };
+}
+
+/** All parts of the host share `identity`, and read the deployment from it when they need it. */
+function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity): Parts["takeDeployment"] {
+  if (identity.deploymentId !== DEFAULT_DEPLOYMENT_ID) return undefined;
+  return async (deploymentId) => {
+    await storeDeployment(files, dataDir, deploymentId);
+    Object.assign(identity, { deploymentId });
+  };
 }
 
 /** Sends metrics to the host's own registry and to the one that the caller gave. */
@@ -323,9 +338,17 @@ async function openRegistry(options: NodeHostOptions, context: Omit<LogContext, 
 /** The returned register owns the file, and closes it in `close`. */
 async function openPeers(options: NodeHostOptions, context: LogContext): Promise<PeerRegister> {
   const { env, files, identity } = context;
-  const { hostId, dataSetId, deploymentId, incarnation } = identity;
+  const { hostId, dataSetId, incarnation } = identity;
   const file = { files, directory: options.dataDir, name: PEERS_FILE, crc32: env.crc32 };
-  return new PeerRegister({ hostId, dataSetId, deploymentId, ...incarnation }, await RowFile.open(file), env);
+  const self = {
+    hostId,
+    dataSetId,
+    ...incarnation,
+    get deploymentId() {
+      return identity.deploymentId;
+    },
+  };
+  return new PeerRegister(self, await RowFile.open(file), env);
 }
 
 function recordedSnapshots(logDb: LogDb): Map<string, SnapshotMeta> {

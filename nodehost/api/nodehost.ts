@@ -10,6 +10,7 @@ import { checkOptions } from "./check-options.js";
 import { openParts, type Parts } from "./compose.js";
 import { HostCalls } from "./host-calls.js";
 import { CLOSE_PATIENCE_MS, type NodeHostOptions, timeoutOf } from "./options.js";
+import { Readiness } from "./readiness.js";
 import { type Services, startServices } from "./services.js";
 import { noLongerThan } from "./waiting.js";
 
@@ -57,6 +58,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
         engine: parts.engine,
         refuse: parts.refuse,
         contacts: parts.contacts,
+        takeDeployment: parts.takeDeployment,
         asked: () => parts.engine.whenAsked(),
       });
     } catch (error) {
@@ -69,6 +71,12 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   /** Address of the gRPC API, with the port that is actually bound. "" if the host serves none. */
   get apiAddress(): string {
     return this.#services?.apiAddress ?? "";
+  }
+
+  /** Begins to watch whether the replicas with data on this host have started and caught up. @internal */
+  watchReadiness(): Readiness {
+    const { engine, logDb, env } = this.parts;
+    return new Readiness({ engine, logDb, env, calls: this.calls, failures: this.#services?.startFailures });
   }
 
   /**

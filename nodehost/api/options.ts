@@ -32,7 +32,8 @@ export interface NodeHostOptions {
   readonly hostId?: HostId;
   /**
    * Integer ≥ 1. The host refuses messages and data of other deployments. Default: the value stored in `dataDir`. A new
-   * directory gets the id of the masters, or 1 without masters.
+   * directory gets the id of the masters, or 1 without masters. If the masters do not answer in time, it has the id 1
+   * until they do, or permanently if a replica starts before.
    */
   readonly deploymentId?: number;
   /** Length of a Raft tick in milliseconds, about the round trip time between hosts; 1 to 60,000. Default 50. */
@@ -105,8 +106,11 @@ export interface HostLimits {
 
 /** How a host connects to its masters. */
 export interface MasterLink {
-  /** URLs of NATS servers, or a bus, which the caller must close. */
-  readonly nats: string | readonly string[] | Bus;
+  /**
+   * URLs of NATS servers, or a bus, which the caller must close. With `client` it is optional and may be any text: the
+   * host does not connect to it, and passes it to the client's methods as `url`.
+   */
+  readonly nats?: string | readonly string[] | Bus;
   /** Creates the client for the masters. Default: a client on NATS. */
   readonly client?: MasterClientFactory;
   /** Longest interval of reports to the masters, in milliseconds. Masters may need shorter ones. Default 3,000. */

@@ -9,19 +9,22 @@ import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
+import type { ShardId } from "../../shared/types/ids.js";
 import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { App } from "../rsm/index.js";
 import { MasterAgent } from "./agent/agent.js";
+import { awaitDeployment } from "./agent/find-deployment.js";
 import { FullestDisk } from "./agent/fullest-disk.js";
 import type { MasterClientHost } from "./agent/imaster-client.js";
 import { LoadMeter } from "./agent/load-meter.js";
 import { MachineSizes } from "./agent/machine-sizes.js";
-import { openMasterBus } from "./agent/master-bus.js";
-import { NatsMasterClient } from "./agent/nats-master-client.js";
+import { connectMasters } from "./agent/master-bus.js";
 import { ReportPace } from "./agent/report-pace.js";
 import { RequestExecutor } from "./agent/request-executor.js";
 import { ShardLoads } from "./agent/shard-loads.js";
+import type { CallOptions } from "./call-options.js";
+import type { Parts } from "./compose.js";
 import { startNodeHostService } from "./grpc/grpc-service.js";
 import type { HostCalls } from "./host-calls.js";
 import { MachineDirectories } from "./hostdir/machine-directories.js";
@@ -30,6 +33,8 @@ import type { MasterLink } from "./options.js";
 import type { PeerContacts } from "./peers/peer-contacts.js";
 import { REFUSED_TODO } from "./peers/peer-gate.js";
 import { RegistryFeed } from "./registry-feed.js";
+import { pause } from "./waiting.js";
+import { warn } from "./warn.js";
 
 export interface ServicesContext {
   readonly host: HostCalls;
@@ -40,6 +45,7 @@ export interface ServicesContext {
   readonly engine: Pick<Engine, "replicas" | "setSnapshotRate">;
   readonly refuse: (refusal: DirectoryRefusal) => void;
   readonly contacts: PeerContacts;
+  readonly takeDeployment: Parts["takeDeployment"];
   /** Resolves when the peers have answered about the restarted replicas, or could not be asked. */
   readonly asked: () => Promise<void>;
 }
@@ -47,6 +53,8 @@ export interface ServicesContext {
 export interface Services {
   /** Address of the gRPC API with the port that is actually bound, "" if there is none. */
   readonly apiAddress: string;
+  /** Why the replica of a shard was not restarted when the host opened. */
+  readonly startFailures: ReadonlyMap<ShardId, string>;
   close(): Promise<void>;
 }
 
@@ -57,7 +65,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
   const { host, env, files } = context;
   const { options } = host;
   const apps = new Map((options.apps ?? []).map((app) => [app.name, app]));
-  await restartAll(host, apps, env);
+  const startFailures = await restartAll(host, apps, env);
   const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   const openedMs = env.now();
   const disk = new FullestDisk(files, options);
@@ -74,7 +82,6 @@ export async function startServices(context: ServicesContext): Promise<Services>
   };
   try {
     let apiAddress = "";
-    let agent: RunningAgent | undefined;
     if (options.apiAddress !== undefined) {
       const { mutualTls, tokenFile } = options;
       const guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env });
@@ -86,19 +93,12 @@ export async function startServices(context: ServicesContext): Promise<Services>
       undo.push(service.close, async () => registry.close());
       apiAddress = withPortOf(options.apiAddress, service.address);
     }
-    if (options.master !== undefined) {
-      agent = await startAgent(context, options.master, {
-        apps,
-        apiAddress,
-        openedMs,
-        meter,
-        loads,
-        disk,
-        registry,
-      });
-      undo.push(agent.close);
+    const { master } = options;
+    if (master !== undefined) {
+      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry };
+      undo.push(await runAgent(context, () => startAgent(context, master, parts)));
     }
-    return { apiAddress, close };
+    return { apiAddress, startFailures, close };
   } catch (error) {
     await close();
     throw error;
@@ -106,15 +106,18 @@ export async function startServices(context: ServicesContext): Promise<Services>
 }
 
 /** A replica that cannot start is logged and skipped, so that the others run. */
-async function restartAll(host: HostCalls, apps: ReadonlyMap<string, App>, env: Env): Promise<void> {
-  if (apps.size === 0) return;
+async function restartAll(host: HostCalls, apps: ReadonlyMap<string, App>, env: Env): Promise<Map<ShardId, string>> {
+  const failures = new Map<ShardId, string>();
+  if (apps.size === 0) return failures;
   for (const { shardId, replicaId } of host.getNodeHostInfo().logInfo) {
     try {
       await host.restartReplica(shardId, replicaId, apps);
     } catch (error) {
       env.logger.error({ shardId, replicaId, error: errorText(error) }, "replica not restarted");
+      failures.set(shardId, errorText(error));
     }
   }
+  return failures;
 }
 
 /**
@@ -133,7 +136,65 @@ const REMOVED_TODO = "stop it; the machine joins as a new host with an empty dir
 
 interface RunningAgent {
   readonly close: () => Promise<void>;
+  readonly askDeployment: (options: CallOptions) => Promise<number>;
 }
+
+/**
+ * Runs the agent, and returns the function that stops it. A host that has only the default deployment id moves to the
+ * deployment of the first masters that answer. Its agent then starts anew, because the id is part of every subject.
+ */
+async function runAgent(context: ServicesContext, start: () => Promise<RunningAgent>): Promise<() => Promise<void>> {
+  const { host, env, logDb, takeDeployment } = context;
+  let agent: RunningAgent | undefined = await start();
+  if (takeDeployment === undefined) return agent.close;
+  const isUnused = (): boolean => logDb.list().present.length + logDb.list().removed.length === 0;
+  const move = async (deploymentId: number): Promise<void> => {
+    if (deploymentId === host.identity.deploymentId) return;
+    if (isUnused()) {
+      await stopAgent();
+      try {
+        if (isUnused()) await takeDeployment(deploymentId);
+      } finally {
+        agent = await start();
+      }
+    }
+    if (deploymentId === host.identity.deploymentId)
+      env.logger.info({ deploymentId }, "deployment of the masters taken");
+    else warn(env.logger, { deploymentId }, `the masters have deployment ${deploymentId}, but ${KEEPS_DEFAULT}`);
+  };
+  const stopAgent = async (): Promise<void> => {
+    const running = agent;
+    agent = undefined;
+    await running?.close();
+  };
+  const closing = new AbortController();
+  let moving: Promise<void> | undefined;
+  const follow = async (): Promise<void> => {
+    const ask = async (options: CallOptions): Promise<number> => (await agent?.askDeployment(options)) ?? 0;
+    for (let isDone = false; !isDone; await pause(env, MOVE_RETRY_MS, closing.signal)) {
+      const deploymentId = await awaitDeployment(ask, env, closing.signal);
+      closing.signal.throwIfAborted();
+      moving = move(deploymentId).then(
+        () => {
+          isDone = true;
+        },
+        (error: unknown) => env.logger.error({ error: errorText(error) }, "deployment of the masters not taken"),
+      );
+      await moving;
+    }
+  };
+  // It only rejects when the host closes.
+  follow().catch(() => {});
+  return async () => {
+    closing.abort();
+    await moving;
+    await stopAgent();
+  };
+}
+
+const MOVE_RETRY_MS = 5_000;
+const KEEPS_DEFAULT =
+  "this host has had replicas of deployment 1: to join them, give it an empty directory and their deploymentId";
 
 interface AgentContext {
   readonly openedMs: number;
@@ -155,7 +216,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
   await executor.open();
   const { mutualTls } = host.options;
   const pace = new ReportPace(link);
-  const masters = openMasterBus(link, { env, name: host.hostId, mutualTls });
+  const masters = connectMasters(link, { env, name: host.hostId, mutualTls });
   const clientHost: MasterClientHost = {
     hostId: host.hostId,
     execute: (request) => executor.execute(request),
@@ -175,9 +236,7 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
   const { deploymentId } = host.identity;
   const onPushed = (): void => late.agent?.poke();
   const { reportIntervalMs } = pace;
-  const client =
-    link.client?.(clientHost) ??
-    new NatsMasterClient({ bus: masters.bus, env, host: clientHost, deploymentId, reportIntervalMs, onPushed });
+  const client = masters.createClient(clientHost, { deploymentId, reportIntervalMs, onPushed });
   const readRegistry = client.readRegistry?.bind(client);
   if (readRegistry !== undefined) {
     registry.connect((afterShardId) => readRegistry(afterShardId, { timeoutMs: REGISTRY_PAGE_MS }));
@@ -208,5 +267,5 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
     await agent.stop();
     await masters.close();
   };
-  return { close };
+  return { close, askDeployment: (options) => client.getDeploymentId(masters.url, options) };
 }

@@ -5,6 +5,7 @@ import { type TestContext, test } from "node:test";
 import { silentLogger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
+import { KV, SimCluster } from "../../../test/hosts/sim-cluster.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { createSteadyEnv } from "../../../test/kit/steady.js";
 import { tempDir } from "../../../test/kit/temp.js";
@@ -65,4 +66,43 @@ test("a host whose masters name no deployment opens with id 1 and says so", asyn
   const host = await open(t, { nats: "nats://127.0.0.1:1", client }, { env });
   assert.equal(host.identity.deploymentId, 1);
   assert.match(JSON.stringify(warnings), /two of them answer/);
+});
+
+test("a custom master client needs no NATS, and gets any URL", async (t) => {
+  for (const nats of [undefined, "https://masters.invalid/v1"]) {
+    const urls = new Set<string>();
+    const getDeploymentId = async (url: string): Promise<number> => urls.add(url).size + 6;
+    const client = (): IMasterClient => ({ ...clientOf(async () => 0), getDeploymentId });
+    const host = await open(t, nats === undefined ? { client } : { client, nats });
+    assert.deepEqual([host.identity.deploymentId, [...urls]], [7, [nats ?? ""]]);
+  }
+});
+
+test("hosts that open before their masters join them later, unless they have had a replica", async () => {
+  const warnings: string[] = [];
+  const masters = { isUp: false, reported: new Map<string, number>() };
+  const client: MasterLink["client"] = () => ({
+    ...clientOf(async () => (masters.isUp ? 777 : Promise.reject(new OpError("DL_ERR_UNREACHABLE")))),
+    sendNodeHostInfo: async (_url, { hostId, deploymentId }) => void masters.reported.set(hostId, deploymentId),
+  });
+  const logger = { ...silentLogger, warn: (_fields: object, text: string) => void warnings.push(text) };
+  const cluster = await SimCluster.open({ logger: () => logger, hostOptions: () => ({ master: { client } }) });
+  const { world } = cluster;
+  const alone = new Map([[1, cluster.machine(2).address]]);
+  await world.until(cluster.host(2).startApp(alone, false, KV, { shardId: 9, replicaId: 1 }));
+  cluster.crash(1);
+  await world.until(cluster.openHost(1));
+  masters.isUp = true;
+  await world.run(10_000);
+  assert.deepEqual(
+    [0, 1, 2].map((n) => masters.reported.get(cluster.host(n).hostId)),
+    [777, 777, 1],
+  );
+  assert.equal(warnings.filter((text) => /masters have deployment 777, but this host has had/.test(text)).length, 1);
+  await cluster.startKv(2);
+  await cluster.put(0, "a", "1");
+  masters.isUp = false;
+  cluster.crash(0);
+  assert.equal((await world.until(cluster.openHost(0))).identity.deploymentId, 777);
+  await cluster.close();
 });

@@ -1,15 +1,24 @@
-/** Asks the masters for the deployment of a new data directory, which never changes afterwards. */
+/**
+ * Asks the masters for the deployment of a new data directory. If none answers in time, the host opens with the default
+ * id and keeps asking.
+ *
+ * Invariant: the id of a directory that has had a replica never changes.
+ */
+import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import type { HostId } from "../../../shared/types/ids.js";
+import { type HostId, isSafeUint } from "../../../shared/types/ids.js";
 import type { MasterLink } from "../options.js";
-import type { IMasterClient, MasterClientHost } from "./imaster-client.js";
-import { type MasterBusOptions, openMasterBus } from "./master-bus.js";
-import { discoverDeployment } from "./nats-master-client.js";
+import { pause } from "../waiting.js";
+import { warn } from "../warn.js";
+import type { MasterClientHost } from "./imaster-client.js";
+import { connectMasters, type MasterBusOptions } from "./master-bus.js";
 
 /** Time limit. Masters that start at the same time as the host need a moment. */
 const PATIENCE_MS = 10_000;
 const ASK_MS = 2_000;
 const PAUSE_MS = 250;
+/** Pause between the questions of a host that is open. */
+const LATE_PAUSE_MS = 1_000;
 
 /** Undefined if no master answers in time. The host then opens with the default id, and logs a warning. */
 export async function findDeployment(
@@ -18,39 +27,44 @@ export async function findDeployment(
   options: MasterBusOptions,
 ): Promise<number | undefined> {
   const { env } = options;
-  const masters = openMasterBus(link, options);
-  const client = link.client?.(hostToBe(hostId));
+  const masters = connectMasters(link, options);
+  const client = masters.createAsker(hostToBe(hostId));
   const endMs = env.now() + PATIENCE_MS;
   try {
     for (;;) {
       try {
-        return await ask(masters, client, options);
+        return await client.getDeploymentId(masters.url, { timeoutMs: ASK_MS });
       } catch (error) {
         const isFinal = isOpError(error) && error.code === "DL_ERR_DEPLOYMENT_MISMATCH";
         if (isFinal || env.now() >= endMs) {
           const why = errorText(error);
-          env.logger.warn(
-            { why },
-            "no master named a deployment, so this host takes id 1: give deploymentId if it differs",
-          );
+          warn(env.logger, { why }, "no master has named the deployment: this host has the id 1 until one does");
           return undefined;
         }
       }
       await new Promise<void>((resolve) => env.timers.after(PAUSE_MS, resolve));
     }
   } finally {
-    await client?.stop().catch(() => {});
+    await client.stop().catch(() => {});
     await masters.close();
   }
 }
 
-function ask(
-  { bus, url }: ReturnType<typeof openMasterBus>,
-  client: IMasterClient | undefined,
-  { env }: MasterBusOptions,
+/** Asks until the masters name their deployment. Rejects with DL_ERR_CANCELED when the signal aborts. */
+export async function awaitDeployment(
+  ask: (options: { readonly timeoutMs: number }) => Promise<number>,
+  env: Env,
+  signal: AbortSignal,
 ): Promise<number> {
-  const limit = { timeoutMs: ASK_MS };
-  return client === undefined ? discoverDeployment(bus, env, limit) : client.getDeploymentId(url, limit);
+  for (;;) {
+    try {
+      const deploymentId = await ask({ timeoutMs: ASK_MS });
+      if (isSafeUint(deploymentId) && deploymentId >= 1 && !signal.aborted) return deploymentId;
+    } catch (error) {
+      env.logger.debug({ error: errorText(error) }, "no master names the deployment");
+    }
+    await pause(env, LATE_PAUSE_MS, signal);
+  }
 }
 
 /**

@@ -1,15 +1,22 @@
-/** The message bus between a host and its masters, with signatures if the host has a certificate. */
+/**
+ * The connection between a host and its masters: the caller's own client, or one on the message bus, with signatures if
+ * the host has a certificate.
+ */
 import { createNatsBus, signedBus } from "../../../shared/bus/index.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
 import type { MasterLink } from "../options.js";
+import type { IMasterClient, MasterClientHost } from "./imaster-client.js";
+import { discoverDeployment, NatsMasterClient, type NatsMasterClientOptions } from "./nats-master-client.js";
 
-export interface MasterBus {
-  readonly bus: Bus;
-  /** The NATS servers; "" for a bus that the caller owns. */
+export interface MasterConnection {
+  /** For the methods of the client: the configured servers, or "" if there are none. */
   readonly url: string;
-  /** Closes the connection, unless the caller owns the bus. */
+  createClient(host: MasterClientHost, options: Omit<NatsMasterClientOptions, "bus" | "env" | "host">): IMasterClient;
+  /** Creates a client that only asks for the deployment. */
+  createAsker(host: MasterClientHost): Pick<IMasterClient, "getDeploymentId" | "stop">;
+  /** Closes the connection to NATS, if this host has opened one. */
   close(): Promise<void>;
 }
 
@@ -20,15 +27,21 @@ export interface MasterBusOptions {
   readonly name: string;
 }
 
-export function openMasterBus(link: MasterLink, { env, name, mutualTls }: MasterBusOptions): MasterBus {
-  const { nats, controlSignatures: signatures } = link;
-  if (isBus(nats)) return { bus: signedBus(nats, { mutualTls, signatures, env }), url: "", close: async () => {} };
-  const servers = [nats].flat();
-  const own = createNatsBus({ servers, env, name });
+export function connectMasters(link: MasterLink, { env, name, mutualTls }: MasterBusOptions): MasterConnection {
+  const { nats = [], client, controlSignatures: signatures } = link;
+  const servers = isBus(nats) ? [] : [nats].flat();
+  const url = servers.join(",");
+  if (client !== undefined) {
+    const create = (host: MasterClientHost): IMasterClient => client.call(link, host);
+    return { url, createClient: create, createAsker: create, close: async () => {} };
+  }
+  const plain = isBus(nats) ? nats : createNatsBus({ servers, env, name });
+  const bus = signedBus(plain, { mutualTls, signatures, env });
   return {
-    bus: signedBus(own, { mutualTls, signatures, env }),
-    url: servers.join(","),
-    close: () => own.close(),
+    url,
+    createClient: (host, options) => new NatsMasterClient({ ...options, bus, env, host }),
+    createAsker: () => ({ getDeploymentId: (_url, call) => discoverDeployment(bus, env, call), stop: async () => {} }),
+    close: async () => (plain === nats ? undefined : plain.close()),
   };
 }
 

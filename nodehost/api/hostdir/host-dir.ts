@@ -47,6 +47,8 @@ export interface DirectoryLock {
   release(): Promise<void>;
 }
 
+export const DEFAULT_DEPLOYMENT_ID = 1;
+
 /** Replaced as a whole at each start. DirectoryWatch checks that it still exists. */
 export const IDENTITY = "host.json";
 
@@ -141,7 +143,7 @@ export async function openHostFile(
     version: 1,
     ...found,
     hostId: found?.hostId ?? expected.hostId ?? env.random.uuid(),
-    deploymentId: found?.deploymentId ?? expected.deploymentId ?? 1,
+    deploymentId: found?.deploymentId ?? expected.deploymentId ?? DEFAULT_DEPLOYMENT_ID,
     dataSetId: found?.dataSetId ?? env.random.uuid(),
     incarnation: (found?.incarnation ?? 0) + 1,
   };
@@ -153,9 +155,18 @@ export async function openHostFile(
 
 /** Releases before 0.3 cannot open the directory afterwards. */
 export async function storeLevels(files: Files, dataDir: string, levels: StoredLevels): Promise<void> {
+  await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), version: 2, ...levels });
+}
+
+/** Only for a directory that has never had a replica. */
+export async function storeDeployment(files: Files, dataDir: string, deploymentId: number): Promise<void> {
+  await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), deploymentId });
+}
+
+async function existingIdentity(files: Files, dataDir: string): Promise<IdentityFile> {
   const found = await readIdentity(files, dataDir);
   if (found === undefined) throw new OpError("DL_ERR_DATA_LOST", `${path.join(dataDir, IDENTITY)} is gone`);
-  await writeIdentity(files, dataDir, { ...found, version: 2, ...levels });
+  return found;
 }
 
 function writeIdentity(files: Files, dataDir: string, identity: IdentityFile): Promise<void> {

@@ -1,0 +1,7 @@
+/** Warnings about the set-up of a host, which its owner must see even if the host has no log. */
+import { type Logger, silentLogger } from "../../shared/env/env.js";
+
+export function warn(logger: Logger | undefined, fields: object, text: string): void {
+  if (logger === undefined || logger === silentLogger) process.emitWarning(text, "DrumlineWarning");
+  else logger.warn(fields, text);
+}
