@@ -188,6 +188,7 @@ the same ones in milliseconds (\`…_ms\`) serve older dashboards.
 ${table(head, rows(ofHosts))}
 
 \`drumline_directory_refused\` appears, with value 1, on a host whose data directory peers or masters refuse.
+\`drumline_object_stray_errors_total\` counts the rejections and exceptions that objects left unhandled.
 
 ## Replicas
 
