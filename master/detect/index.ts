@@ -2,7 +2,7 @@
 export { type ClockStep, DeploymentClock, STEP_WAIT_MS } from "./deployment-clock.js";
 export { FailureDetector } from "./detector.js";
 export type { ReportVerdict } from "./host.js";
-export type { LoadCurves } from "./load-history.js";
+export { type LoadCurves, writeWeight } from "./load-history.js";
 export {
   type HostReport,
   type LeaderClaim,

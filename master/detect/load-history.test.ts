@@ -16,7 +16,7 @@ test("a step has the mean of its reports, and a step without reports is a gap", 
   assert.equal(curves?.stepMs, 30_000);
   assert.equal(curves.writesPerSecond.length, 120);
   assert.deepEqual(curves.writesPerSecond.slice(-4), [null, 20, null, 7]);
-  assert.deepEqual(curves.writeMs.slice(-3), [2, null, null], "no value without writes");
+  assert.deepEqual(curves.writeMs.slice(-3), [2.25, null, null], "weighted by writes; no value without them");
   assert.deepEqual(curves.cpuPercent.slice(-3), [30, null, 0]);
   assert.deepEqual(curves.diskPercent.slice(-3), [null, null, 75], "no value without a known size");
 });

@@ -1,6 +1,6 @@
 /**
  * The load of every host during the last hour, for the curves of the dashboard. Every master keeps its own, so a new
- * leader has them, too. Needs about 2 kB per host.
+ * leader has them, too. Needs about 4 kB per host.
  */
 import type { HostLoad } from "../../shared/types/control.js";
 import type { HostId, TimeMs } from "../../shared/types/ids.js";
@@ -12,7 +12,7 @@ const STEPS = 120;
 export interface LoadCurves {
   readonly stepMs: number;
   readonly writesPerSecond: readonly (number | null)[];
-  /** Mean time from a proposal on this host to its answer. */
+  /** Mean time from a proposal on this host to its answer, weighted by writes. */
   readonly writeMs: readonly (number | null)[];
   readonly cpuPercent: readonly (number | null)[];
   /** Used part of the disk. */
@@ -29,29 +29,37 @@ function sampleOf(load: HostLoad): Sample {
   return { writesPerSecond, writeMs: writeMicros === 0 ? Number.NaN : writeMicros / 1_000, cpuPercent, diskPercent };
 }
 
+/**
+ * The weight of a time of writes in a mean. A host may have measured a time although its rate is 0: the rate is
+ * rounded, and counts only the shards that the host leads.
+ */
+export function writeWeight(writesPerSecond: number): number {
+  return Math.max(writesPerSecond, 0.01);
+}
+
 /** One curve: a ring with the mean of each step. Unknown values (NaN) do not count. */
 class Ring {
   readonly #means = new Float32Array(STEPS);
-  readonly #counts = new Uint16Array(STEPS);
+  readonly #weights = new Float32Array(STEPS);
   #last = 0;
 
-  add(value: number, step: number): void {
+  add(value: number, step: number, weight: number): void {
     // Steps that have passed without a report are gaps.
-    for (let gone = Math.max(this.#last + 1, step - STEPS + 1); gone <= step; gone++) this.#counts[gone % STEPS] = 0;
+    for (let gone = Math.max(this.#last + 1, step - STEPS + 1); gone <= step; gone++) this.#weights[gone % STEPS] = 0;
     this.#last = step;
     if (Number.isNaN(value)) return;
     const at = step % STEPS;
-    const count = (this.#counts[at] ?? 0) + 1;
-    const before = count === 1 ? 0 : (this.#means[at] ?? 0);
-    this.#counts[at] = count;
-    this.#means[at] = before + (value - before) / count;
+    const sum = (this.#weights[at] ?? 0) + weight;
+    const before = sum === weight ? 0 : (this.#means[at] ?? 0);
+    this.#weights[at] = sum;
+    this.#means[at] = before + ((value - before) * weight) / sum;
   }
 
   valuesTo(lastStep: number): (number | null)[] {
     return Array.from({ length: STEPS }, (_, i) => {
       const step = lastStep - STEPS + 1 + i;
       const at = ((step % STEPS) + STEPS) % STEPS;
-      const isKnown = step <= this.#last && step > this.#last - STEPS && (this.#counts[at] ?? 0) > 0;
+      const isKnown = step <= this.#last && step > this.#last - STEPS && (this.#weights[at] ?? 0) > 0;
       return isKnown ? Math.round((this.#means[at] ?? 0) * 100) / 100 : null;
     });
   }
@@ -74,7 +82,9 @@ export class LoadHistory {
     this.#hosts.set(hostId, rings);
     rings.lastStep = step;
     const sample = sampleOf(load);
-    for (const field of FIELDS) rings[field].add(sample[field], step);
+    for (const field of FIELDS) {
+      rings[field].add(sample[field], step, field === "writeMs" ? writeWeight(sample.writesPerSecond) : 1);
+    }
   }
 
   #forget(step: number): void {

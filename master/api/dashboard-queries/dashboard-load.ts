@@ -1,6 +1,6 @@
 /** Dashboard query about load: curves of the last hour, for the whole deployment and for its busiest hosts. */
 import type { HostId } from "../../../shared/types/ids.js";
-import type { LoadCurves } from "../../detect/index.js";
+import { type LoadCurves, writeWeight } from "../../detect/index.js";
 import type { PlanView } from "../../plan/index.js";
 import type { Sliced } from "../time-slices.js";
 
@@ -52,8 +52,12 @@ function* totalOf(hosts: readonly HostCurves[]): Sliced<LoadCurves | undefined> 
     if (i % HOSTS_PER_SLICE === HOSTS_PER_SLICE - 1) yield;
     for (let at = 0; at < steps; at++) {
       add(writesPerSecond, at, curves.writesPerSecond[at]);
-      add(writeMs, at, curves.writeMs[at]);
-      add(timed, at, typeof curves.writeMs[at] === "number" ? 1 : null);
+      const meanMs = curves.writeMs[at];
+      if (typeof meanMs === "number") {
+        const weight = writeWeight(curves.writesPerSecond[at] ?? 0);
+        add(writeMs, at, meanMs * weight);
+        add(timed, at, weight);
+      }
       raise(cpuPercent, at, curves.cpuPercent[at]);
       raise(diskPercent, at, curves.diskPercent[at]);
     }

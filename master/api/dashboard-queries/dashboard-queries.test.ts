@@ -132,6 +132,12 @@ describe("dashboard queries with 2,100 hosts", () => {
     assert.equal(total.cpuPercent.at(-1), 80);
     assert.equal(hosts[0]?.hostId, hostIdOf(9));
     assert.equal(hosts.length + more, SIZE.hosts);
+
+    const [busy, idle] = big.view.image.reports();
+    assert.ok(busy !== undefined && idle !== undefined);
+    history.note(busy.hostId, { ...busy.load, writesPerSecond: 990, writeMicros: 1_000 }, 30_000);
+    history.note(idle.hostId, { ...idle.load, writesPerSecond: 10, writeMicros: 101_000 }, 30_000);
+    assert.equal((await ask("load")).total.writeMs.at(-1), 2, "the mean of all writes, not of the hosts");
   });
 
   it("shards by load or size, the highest first", async () => {
