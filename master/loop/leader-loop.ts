@@ -24,6 +24,7 @@ import {
 import type { BootstrapGuard } from "./bootstrap-guard.js";
 import { EventDetector } from "./event-detector.js";
 import { EventLog } from "./event-log.js";
+import { LeaderEvents } from "./leader-events.js";
 import { LeaderOrders } from "./leader-orders.js";
 import { type Fence, LeadershipProof } from "./leadership-proof.js";
 import type { Dispatcher } from "./request-dispatch.js";
@@ -82,6 +83,7 @@ export class LeaderLoop {
   #notInitialised = "";
   #balanceUntilMs = Number.POSITIVE_INFINITY;
   readonly #eventDetector = new EventDetector();
+  readonly #leaderEvents = new LeaderEvents();
   readonly #log: EventLog;
   readonly #dirtyShards = new DirtyShards();
   readonly #leaderOrders: LeaderOrders;
@@ -202,7 +204,8 @@ export class LeaderLoop {
     onStep("planned");
     dispatcher.set(plan.actions);
     onStep("dispatched");
-    const recorded = await this.#record(plan, this.#eventDetector.of(view, plan));
+    const news = [...this.#eventDetector.of(view, plan), ...this.#leaderEvents.of(view, plan)];
+    const recorded = await this.#record(plan, news);
     this.#again ||= recorded > 0;
     this.#goesOn = recorded > 0 && !wentOn && this.#planMs <= cycleMs;
     onStep("recorded");
@@ -249,6 +252,7 @@ export class LeaderLoop {
     this.#leaderOrders.clear();
     this.#planner = undefined;
     this.#eventDetector.clear();
+    this.#leaderEvents.clear();
     this.#log.clear();
     this.#notInitialised = "";
     this.#options.bootstrapGuard.stop();

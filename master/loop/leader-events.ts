@@ -1,0 +1,51 @@
+/**
+ * Records the leader transfers that the masters start by themselves. A new host can attract thousands of leaderships,
+ * and their events would push all others out of the history. So the first transfer is recorded at once, and those that
+ * follow within a period share one event.
+ */
+import type { ShardId } from "../../shared/types/ids.js";
+import type { Command } from "../db/index.js";
+import type { Plan, PlanView } from "../plan/index.js";
+
+const PERIOD_MS_MAX = 60_000;
+const SHARDS_SHOWN = 10;
+
+export class LeaderEvents {
+  /** The reason of each transfer that has no event yet. */
+  readonly #pending = new Map<ShardId, string>();
+  /** The transfers of the last plan, because a request is planned again until it has had its effect. */
+  #planned: ReadonlySet<string> = new Set();
+  #nextMs = Number.NEGATIVE_INFINITY;
+
+  /** Must be called at the end of a leadership. */
+  clear(): void {
+    this.#pending.clear();
+    this.#planned = new Set();
+    this.#nextMs = Number.NEGATIVE_INFINITY;
+  }
+
+  of({ db, detector, config, leaderOrders, wallClockMs: atMs }: PlanView, { actions }: Plan): Command[] {
+    const planned = new Set<string>();
+    for (const action of actions) {
+      if (action.kind !== "request" || action.request.action.kind !== "transferLeader") continue;
+      const { shardId, hostId, reason } = action;
+      // Orders of operators and operations have events of their own.
+      if (leaderOrders?.has(shardId) === true || db.shards.get(shardId)?.operationId !== 0) continue;
+      const key = `${shardId} ${hostId}`;
+      planned.add(key);
+      if (!this.#planned.has(key)) this.#pending.set(shardId, reason);
+    }
+    this.#planned = planned;
+    const [first] = this.#pending;
+    if (first === undefined || detector.effectiveMs < this.#nextMs) return [];
+    this.#nextMs = detector.effectiveMs + Math.min(PERIOD_MS_MAX, config.timing.downMs);
+    const shardIds = [...this.#pending.keys()];
+    this.#pending.clear();
+    const [shardId, reason] = first;
+    const event = { kind: "appendEvent", severity: "info", event: "shard.leader", atMs } as const;
+    if (shardIds.length === 1) return [{ ...event, subject: `shard:${shardId}`, text: reason }];
+    const listed = `${shardIds.slice(0, SHARDS_SHOWN).join(", ")}${shardIds.length > SHARDS_SHOWN ? ", …" : ""}`;
+    const text = `moving the leaders of ${shardIds.length} shards (${listed}); in shard ${shardId}, ${reason}`;
+    return [{ ...event, subject: "", text }];
+  }
+}
