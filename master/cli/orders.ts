@@ -101,7 +101,7 @@ export interface OrderResult {
 /** Prints what a command does or would do. */
 export function tell(output: Output, result: OrderResult): void {
   if (output.json) output.object(result);
-  else for (const line of result.plan) output.line(result.dryRun ? `would: ${line}` : line);
+  else for (const line of result.plan) output.line(output.named(result.dryRun ? `would: ${line}` : line));
 }
 
 export async function drainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {

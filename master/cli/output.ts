@@ -13,6 +13,8 @@ export const POLL_MS = 1_000;
 
 export class Output {
   readonly json: boolean;
+  /** Replaces host ids by names in a text of the masters, once their client has learned the names. */
+  named = (text: string): string => text;
   readonly #colours: boolean;
 
   constructor(json: boolean) {

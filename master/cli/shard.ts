@@ -28,7 +28,7 @@ export async function createShard(output: Output, admin: AdminClient, flags: Cre
   const dryRun = flags.dryRun === true;
   const reply = await admin.call(MASTER_SERVICE.createShard, { key, app, name, dryRun, ...numbers });
   if (output.json) output.object({ shardIds: reply.shardIds, created: reply.created, key, dryRun, plan: reply.plan });
-  else if (dryRun) for (const line of reply.plan) output.line(line);
+  else if (dryRun) for (const line of reply.plan) output.line(output.named(line));
   else {
     const ids = reply.shardIds.join(", ");
     output.line(`${reply.created ? "created" : "known already:"} shard${reply.shardIds.length > 1 ? "s" : ""} ${ids}`);
@@ -97,7 +97,16 @@ export async function listShards(output: Output, admin: AdminClient, flags: List
       const leader = s.replicas.find((r) => r.isLeader);
       const places = s.replicas.map((r) => `${r.replicaId}@${named(r.hostId)}`).join(" ");
       const on = leader === undefined ? "-" : named(leader.hostId);
-      return [s.shardId, s.name === "" ? "-" : s.name, s.app, stateCell(s.state), strength, on, places, s.reason];
+      return [
+        s.shardId,
+        s.name === "" ? "-" : s.name,
+        s.app,
+        stateCell(s.state),
+        strength,
+        on,
+        places,
+        output.named(s.reason),
+      ];
     }),
   );
 }
@@ -121,7 +130,7 @@ export async function showShard(output: Output, admin: AdminClient, word: string
     output.object(shard);
     return;
   }
-  for (const line of shard.reason.split("\n")) output.line(line);
+  for (const line of shard.reason.split("\n")) output.line(output.named(line));
   output.line(`revision ${shard.revision} of what is wanted of it`);
   const { writesPerSecond, readsPerSecond, bytesPerSecond } = shard;
   const rates = `${writesPerSecond} writes/s, ${readsPerSecond} reads/s, ${bytesText(bytesPerSecond)}/s`;

@@ -27,20 +27,24 @@ export async function showPlan(output: Output, admin: AdminClient, flags: PlanFl
     output.object({ actions, notDone, shards, healthyShards: reply.healthyShards });
     return;
   }
-  for (const { text } of notDone.filter((r) => r.shardId === 0)) output.line(text);
+  for (const { text } of notDone.filter((r) => r.shardId === 0)) output.line(output.named(text));
   output.line(`${reply.healthyShards} shards are healthy, ${shards.length} have something to tell`);
   if (shards.length > 0) {
     output.line("");
     output.table(
       ["SHARD", "STATE", "MARGIN", "IS DONE", "IS NOT DONE, AND WHY"],
-      shards.map((s) => [s.shardId, stateCell(s.health), s.margin, s.doing || "-", s.waiting]),
+      shards.map((s) => [s.shardId, stateCell(s.health), s.margin, ...[s.doing || "-", s.waiting].map(output.named)]),
     );
   }
   if (actions.length > 0) {
     output.line("");
     output.table(
       ["ACTION", "SHARD", "HOST", "WHY"],
-      actions.map((a) => [a.kind, a.shardId === 0 ? "-" : a.shardId, a.hostId === "" ? "masters" : a.hostId, a.reason]),
+      actions.map((a) => [
+        a.kind,
+        a.shardId === 0 ? "-" : a.shardId,
+        ...[a.hostId || "masters", a.reason].map(output.named),
+      ]),
     );
   }
 }

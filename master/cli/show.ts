@@ -31,7 +31,7 @@ export async function showStatus(output: Output, admin: AdminClient): Promise<vo
     return;
   }
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
-  const why = reason === "" ? "" : `: ${reason}`;
+  const why = reason === "" ? "" : `: ${output.named(reason)}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
   output.line(
     `masters    ${leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`}; ${mode}${why}`,
@@ -196,7 +196,7 @@ export async function waitForOperation(output: Output, admin: AdminClient, word:
     const found = await operationOf(admin, word);
     const { operationId, state, step, steps, detail } = found;
     const line = `operation ${operationId}: ${state === "open" ? `${step + 1}/${steps.length}` : state}: ${detail}`;
-    if (!output.json && line !== shown) output.line(line);
+    if (!output.json && line !== shown) output.line(output.named(line));
     shown = line;
     if (state !== "open") {
       if (output.json) output.object(found);
@@ -215,18 +215,18 @@ export async function showOperation(output: Output, admin: AdminClient, word: st
   }
   const { operationId, kind, shardId, state, reason, detail, ageMs } = found;
   output.line(`operation ${operationId}, ${kind} of shard ${shardId}: ${state}, ${ageText(ageMs)} old`);
-  output.line(`because:  ${reason}`);
-  if (detail !== "") output.line(`${state === "open" ? "waits for" : "ended"}: ${detail}`);
+  output.line(`because:  ${output.named(reason)}`);
+  if (detail !== "") output.line(`${state === "open" ? "waits for" : "ended"}: ${output.named(detail)}`);
   output.line("");
   const mark = (at: number): string => (state === "open" && at === found.step ? "now" : at < found.step ? "done" : "");
   output.table(
     ["STEP", "", "WHAT"],
-    found.steps.map((text, at) => [at + 1, mark(at), text]),
+    found.steps.map((text, at) => [at + 1, mark(at), output.named(text)]),
   );
   output.line("");
   output.table(
     ["TIME", "WHAT HAPPENED"],
-    found.history.map((note) => [note.at, note.text]),
+    found.history.map((note) => [note.at, output.named(note.text)]),
   );
 }
 
@@ -251,6 +251,12 @@ export async function showEvents(
   }
   output.table(
     ["SEQ", "TIME", "KIND", "SUBJECT", "TEXT"],
-    shown.map((e) => [e.sequence, e.at, e.kind, e.shardId === 0 ? e.hostId : `shard ${e.shardId}`, e.text]),
+    shown.map((e) => [
+      e.sequence,
+      e.at,
+      e.kind,
+      e.shardId === 0 ? output.named(e.hostId) : `shard ${e.shardId}`,
+      output.named(e.text),
+    ]),
   );
 }

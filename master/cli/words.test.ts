@@ -5,7 +5,7 @@ import { type ErrorCode, OpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { AdminClient } from "./admin-client.js";
 import { membersFlag } from "./data.js";
-import { namesOf } from "./host-names.js";
+import { namesOf, uniqueNamesOf } from "./host-names.js";
 import { givenValue, runKv, valueFields } from "./kv.js";
 import { Output } from "./output.js";
 import { listShards } from "./shard.js";
@@ -104,6 +104,13 @@ test("tables show hosts by name, or by the beginning of their id", () => {
   assert.equal(named(`moves from ${A} to ${B}: x`), "moves from web-1 to e5cebd99: x");
   assert.equal(named("shard 5, 12345678-1234"), "shard 5, 12345678-1234");
 });
+
+test("sentences keep the id of a host without a name, and of hosts that share one", () => {
+  const web = { hostId: A, labels: { name: "web-1" } };
+  assert.equal(uniqueNamesOf([web, { hostId: B }])(`${A} and ${B}`), `web-1 and ${B}`);
+  assert.equal(uniqueNamesOf([web, { ...web, hostId: B }])(A), A);
+});
+
 const silent = new Silent(false);
 
 test("lists accept hosts and shards in every form, and refuse unknown ones", async () => {
