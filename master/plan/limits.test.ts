@@ -20,3 +20,24 @@ test("with a limit of one copy, balancing moves one replica at a time; without i
     assert.equal(most > 1, repairsMax > 1, `${most} at a time`);
   }
 });
+
+test("the plan says how many repairs wait for which limit, and about how long all will take", () => {
+  for (const [limits, named] of [
+    [{ repairsMax: 2 }, "--copies)"],
+    [{ repairsPerHostMax: 1 }, "--copies-per-host)"],
+  ] as const) {
+    const world = World.ready(4, many(24));
+    settled(world);
+    world.commit({ kind: "setLimits", limits: { ...world.state.limits, ...limits } });
+    world.kill(1);
+    const note = (): string => world.lastPlan?.notDone.find(({ text }) => /^\d+ repairs? wait/.test(text))?.text ?? "";
+    assert.ok(world.runUntil(() => note() !== "", LONG_MS));
+    assert.ok(note().includes(`${named}; the time is estimated once one has ended`), note());
+    assert.ok(world.runUntil(() => note().includes("in about"), LONG_MS));
+    const estimateMs = 1_000 * Number(/about (\d+) s$/.exec(note())?.[1]);
+    const sinceMs = world.view().wallClockMs;
+    assert.ok(world.runUntil(() => (world.view().db.placedCounts.get("h1") ?? 0) === 0, LONG_MS));
+    const tookMs = world.view().wallClockMs - sinceMs;
+    assert.ok(tookMs < 2 * estimateMs && estimateMs < 2 * tookMs, `${estimateMs} ms estimated, ${tookMs} ms taken`);
+  }
+});

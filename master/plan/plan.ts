@@ -18,6 +18,7 @@ import { registrations } from "./host-registration.js";
 import { missingShards } from "./keyspaces.js";
 import { orderedLeaders } from "./orders/leader-move.js";
 import { followPlanner } from "./orders/planner-moves.js";
+import { type Backlog, backlogNotes } from "./repair/backlog.js";
 import { commit } from "./repair/host-requests.js";
 import { isQuiet } from "./settled.js";
 import { passShard, type ShardPass } from "./shard-rules.js";
@@ -62,11 +63,13 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   const opened: PlannedAction[] = [];
   // Reported replica ids above the counter are committed first. Otherwise an id could be assigned twice.
   if (replicaIds(view).length === 0) {
+    const backlog: Backlog = { inAll: 0, perHost: 0 };
     for (const [i, { pass }] of wanting.entries()) {
-      opened.push(...openWanted(ctx, pass, statuses));
+      opened.push(...openWanted(ctx, pass, statuses, backlog));
       // Each placement looks at all hosts.
       if (i % WISHES_PER_SLICE === 0) yield;
     }
+    notDone.push(...backlogNotes(view, backlog, ctx.repairsOpen, repairsMaxOf(view)));
     const missing = yield* missingShards(ctx);
     opened.push(...missing.actions);
     notDone.push(...missing.notDone);
@@ -75,7 +78,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   notDone.push(...ordered.notDone);
   const leaving = ctx.mayPlan ? yield* leaveSlowHosts(ctx) : [];
   for (const [hostId, why] of ctx.slow.hosts) {
-    notDone.push({ shardId: 0, text: `host ${hostId} is to lead nothing, it is slow: ${why}` });
+    notDone.push({ shardId: 0, text: `moving leaders off slow host ${hostId}: ${why}` });
   }
   for (const { hostId, state, reason } of detector.hosts.values()) {
     if (state === "Isolated") notDone.push({ shardId: 0, text: `host ${hostId} gets no replicas: ${reason}` });
@@ -245,22 +248,31 @@ function wantedInOrder(ctx: PlanContext, passes: readonly ShardPass[]): Wanting[
   );
 }
 
-function openWanted(ctx: PlanContext, pass: ShardPass, statuses: Map<ShardId, ShardStatus>): PlannedAction[] {
+function repairsMaxOf({ db, detector }: PlanView): number {
+  return Math.max(1, Math.floor(db.limits.repairsMax * detector.repairFraction));
+}
+
+function openWanted(
+  ctx: PlanContext,
+  pass: ShardPass,
+  statuses: Map<ShardId, ShardStatus>,
+  backlog: Backlog,
+): PlannedAction[] {
   const { wantedOperation, shard, facts, status } = pass;
   if (wantedOperation === undefined || facts === undefined) return [];
-  const { limits } = ctx.view.db;
-  const fraction = ctx.view.detector.repairFraction;
-  const max = Math.max(1, Math.floor(limits.repairsMax * fraction));
+  const max = repairsMaxOf(ctx.view);
   const settle = (change: Partial<ShardStatus>): void => {
     const waiting = [change.waiting ?? "", status.waiting].filter((t) => t !== "").join("; ");
     statuses.set(shard.shardId, { ...status, ...change, waiting });
   };
   if (ctx.repairsOpen >= max) {
+    backlog.inAll += 1;
     settle({ waiting: `${wantedOperation.reason}; waits: ${max} repairs are going on` });
     return [];
   }
   const built = wantedOperation.build();
   if (!("steps" in built)) {
+    if (built.busy === true) backlog.perHost += 1;
     settle({
       health: built.temporary ? status.health : "unplaceable",
       waiting: `${wantedOperation.reason}; ${built.reason}`,

@@ -26,9 +26,22 @@ export function operationsOfShard({ view, plan }: Leading, shardId: number) {
   return all.reverse().map((operation) => operationRow(plan, operation));
 }
 
+/**
+ * An operation that gives the vote to a member which exists already has the steps of a copy too, but skips them. A step
+ * that was never the current one has no membership to expect. Returns the number of skipped steps; 0 for a copy.
+ */
+function skippedCopySteps({ steps, step }: Operation): number {
+  const join = steps.findIndex(({ kind }) => kind === "join");
+  const isPromotion = join >= 0 && step > join && steps[join]?.expectedCci === 0;
+  return isPromotion ? Math.min(step, join + 2) : 0;
+}
+
 function operationRow(plan: Plan, operation: Operation) {
-  const { operationId, shardId, kind, reason, state, step, createdAtMs, updatedAtMs } = operation;
-  const steps = operation.steps.map((s) => {
+  const { operationId, shardId, reason, state, createdAtMs, updatedAtMs } = operation;
+  const skipped = skippedCopySteps(operation);
+  const kind = skipped === 0 ? operation.kind : "promote";
+  const step = operation.step - skipped;
+  const steps = operation.steps.slice(skipped).map((s) => {
     return { kind: s.kind, targets: s.targets.map(({ replicaId, hostId }) => ({ replicaId, hostId })) };
   });
   const notes = operation.history.slice(-NOTES_MAX).map(({ atMs, text }) => ({ wallClockMs: atMs, text }));

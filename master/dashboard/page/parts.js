@@ -147,7 +147,7 @@ const KINDS = {
   addWitness: "One witness more for",
   remove: "Remove a replica of",
   move: "Move a replica of",
-  promote: "Give a vote in",
+  promote: "Promote a non-voting replica of",
 };
 
 /** An operation with its completed, current and future steps. */
@@ -157,7 +157,8 @@ export function operation(row, { head, names }) {
     const mark = state === "done" || at < step ? "done" : at > step ? "later" : state === "open" ? "now" : "failed";
     const where = one.targets.map((target, i) => [i > 0 && ", ", hostLink(target.hostId, names)]);
     const current = mark === "now" && { "aria-current": "step" };
-    return h("li", { class: mark, ...current }, h("b", {}, STEPS[one.kind] ?? one.kind), h("small", {}, where));
+    const label = kind === "promote" && one.kind === "catchUp" ? "catch up" : (STEPS[one.kind] ?? one.kind);
+    return h("li", { class: mark, ...current }, h("b", {}, label), h("small", {}, where));
   });
   const took = state === "open" ? head.wallClockMs - createdAtMs : endedAtMs - createdAtMs;
   const title = [KINDS[kind] ?? kind, " ", shardLink(shardId)];
@@ -174,7 +175,7 @@ export function operation(row, { head, names }) {
     ),
     h("p", {}, linked(reason, names)),
     h("ol", { class: "steps" }, marks),
-    detail !== "" && h("p", { class: "quiet" }, state === "open" ? "Waits for: " : "", linked(detail, names)),
+    detail !== "" && h("p", { class: "quiet" }, state === "open" ? "Now: " : "", linked(detail, names)),
     notes.length > 0 && history(notes, { head, names }),
   );
 }

@@ -51,10 +51,7 @@ test("leaders leave a host that is slow for long, replicas stay; after its recov
     world.runUntil(() => led(world).get("h1") === 0, LONG_MS),
     JSON.stringify([...led(world)]),
   );
-  assert.match(
-    reported(world),
-    /host h1 is to lead nothing, it is slow: a write of its log takes 400 ms, 4 ms elsewhere/,
-  );
+  assert.match(reported(world), /moving leaders off slow host h1: a write of its log takes 400 ms, 4 ms elsewhere/);
   assert.match(explainSlowHosts(world.view()).get("h1") ?? "", /400 ms/);
   const { length } = world.transfers;
   world.run(LONG_MS);

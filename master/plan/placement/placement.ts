@@ -31,8 +31,8 @@ export interface PlacementRequest {
 
 export type Placement =
   | { readonly place: ReplicaPlace }
-  /** `temporary`: the same hosts may accept the replica later. */
-  | { readonly reason: string; readonly temporary: boolean };
+  /** `temporary`: the same hosts may accept the replica later. `busy`: one of them is at its limit of copies. */
+  | { readonly reason: string; readonly temporary: boolean; readonly busy?: boolean };
 
 /** With more than `MANY_HOSTS` hosts, `ASKED_FIRST` random ones are checked first. */
 const MANY_HOSTS = 256;
@@ -68,7 +68,7 @@ export function placeReplica(ctx: PlanContext, request: PlacementRequest): Place
   }
   const list = [...rejected].map(([reason, count]) => `${count} ${reason}`).sort();
   const reason = `no host may take a replica: ${list.length === 0 ? "none is registered" : list.join(", ")}`;
-  return { reason, temporary };
+  return rejected.has(BUSY) ? { reason, temporary, busy: true } : { reason, temporary };
 }
 
 /**

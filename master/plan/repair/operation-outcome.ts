@@ -26,7 +26,7 @@ export interface WantedOperation {
   readonly kind: OperationKind;
   readonly reason: string;
   /** Called when the operation is opened, because the choice of a host depends on earlier decisions. */
-  readonly build: () => Built | { readonly reason: string; readonly temporary: boolean };
+  readonly build: () => Built | { readonly reason: string; readonly temporary: boolean; readonly busy?: boolean };
 }
 
 export interface Built {
