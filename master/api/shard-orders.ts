@@ -5,7 +5,7 @@
 import { OpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
-import { placeChange } from "../plan/index.js";
+import { checkNotHalfReplaced, placeChange } from "../plan/index.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import { checkNewName, checkSpec, quorumAdvice } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
@@ -29,6 +29,7 @@ export async function cancelOperation({ env, master, view }: OrderContext, reque
   const ended = view.db.history.find((o) => o.operationId === operationId);
   if (ended !== undefined) return { canceled: false, reason: `it ended before: ${ended.state}: ${ended.note}` };
   checkHold("hold_ms", holdMs);
+  checkNotHalfReplaced(view.db, operationId);
   const atMs = env.wallClockMs();
   const holdUntilMs = holdMs === 0 ? 0 : Math.round(atMs + holdMs);
   const reason = auditText(request);

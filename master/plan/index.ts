@@ -51,3 +51,4 @@ export function placeNewShard(
   return placeShard(new PlanContext(view, view.detector.effectiveMs, seed), spec);
 }
 export { levelLines, levelNote, levelOfHosts } from "./host-levels.js";
+export { checkNotHalfReplaced } from "./repair/replacement.js";

@@ -29,7 +29,7 @@ test("create: all initial members start, the operation ends, then nothing is emi
   assert.deepEqual(world.lastPlan?.notDone, []);
 });
 
-test("V3, P60: 1 of 4 hosts lost for ever is replaced by learner, catch-up, promotion, removal (M4)", () => {
+test("V3, P60: 1 of 4 hosts lost for ever is replaced by learner, catch-up, removal, promotion (M4, M9)", () => {
   const world = World.ready(4, [{}, {}, {}]);
   world.kill(2);
   settled(world);
@@ -37,7 +37,7 @@ test("V3, P60: 1 of 4 hosts lost for ever is replaced by learner, catch-up, prom
     .map((r) => r.action.kind)
     .filter((k) => ["addNonVoting", "promote", "remove"].includes(k));
   assert.equal(kinds[0], "addNonVoting");
-  assert.ok(kinds.indexOf("promote") < kinds.indexOf("remove"), "the dead voter goes only after the new one votes");
+  assert.ok(kinds.indexOf("remove") < kinds.indexOf("promote"), "the dead voter goes before the quorum can rise");
   for (const shard of world.shards.values()) assert.ok(![...shard.membership.voters.values()].includes("h2"));
   quiet(world);
 });
@@ -218,7 +218,7 @@ test("D11, V8: a shard without a quorum of data is listed and never touched", ()
 });
 
 test("V7: after a failover in the middle of each step, the same operation continues", () => {
-  for (const stepKind of ["addNonVoting", "join", "catchUp", "promote", "remove"] as const) {
+  for (const stepKind of ["addNonVoting", "join", "catchUp", "remove", "promote"] as const) {
     const world = World.ready(4, [{}]);
     const shard = world.shards.get(1);
     if (shard !== undefined) shard.commit += 3_000; // so that catching up takes a while
@@ -243,7 +243,7 @@ test("V7: after a failover in the middle of each step, the same operation contin
       stepKind,
     );
     assert.ok(
-      world.requests.some((r) => r.operationId === operationId && r.fence.masterTerm === 2) || stepKind === "remove",
+      world.requests.some((r) => r.operationId === operationId && r.fence.masterTerm === 2) || stepKind === "promote",
     );
     quiet(world);
   }

@@ -43,7 +43,9 @@ for (const first of BLOWS) {
           watch.run(15_000);
           const name = `${first}, then ${blow} of host ${host} at ${atMs}`;
           watch.allBack();
-          const lost = first === "wiped" && blow === "wiped" && !hasData(watch);
+          // A voter that is removed is of no use when its host returns, just like one that was wiped.
+          const isFirstGone = first === "wiped" || watch.membership.voters.size < 3;
+          const lost = isFirstGone && blow === "wiped" && !hasData(watch);
           if (lost) watch.run(20_000);
           else watch.assertHealed(name);
           watch.assertSafe(name);

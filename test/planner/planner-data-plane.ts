@@ -4,7 +4,7 @@
  * Forbidden events are collected in `violations`.
  */
 
-import { MasterState, type ShardRecord, type ShardSpec } from "../../master/db/index.js";
+import { MasterState, type ShardRecord, type ShardSpec, targetOf as stepTarget } from "../../master/db/index.js";
 import { deriveTiming } from "../../master/detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../../master/plan/index.js";
 import { fits, parseRules } from "../../master/plan/placement/placement-rules.js";
@@ -20,6 +20,7 @@ import {
 } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf, quorumSize, roleOf, targetOf } from "../../shared/types/membership.js";
+import { newlyFatal } from "../kit/survival.js";
 
 export const TIMING = deriveTiming(5_000);
 export const CONFIG = derivePlanConfig(TIMING);
@@ -248,6 +249,7 @@ export class WorldModel {
     }
     const next = { ...m, voters, nonVotings, witnesses, removed, configChangeIndex: shard.commit + 1 };
     this.#checkSafe(shardId, shard, next, action.kind);
+    this.#checkNotWeaker(shardId, m, next, action.kind);
     shard.membership = next;
     shard.commit += 1;
     return "";
@@ -294,6 +296,23 @@ export class WorldModel {
     }
     if (live < quorumSize(next))
       this.violations.push(`M1: ${kind} leaves ${live} live of ${counting.size} voters of shard ${shardId}`);
+  }
+
+  /** M9: while a lost voter is replaced, each step survives all further failures that the shard survived before it. */
+  #checkNotWeaker(shardId: ShardId, before: Membership, next: Membership, kind: string): void {
+    const operation = this.state.operations.get(this.state.shards.get(shardId)?.operationId ?? 0);
+    const old = operation === undefined ? undefined : stepTarget(operation, "remove");
+    const lost = [...before.voters].filter(([id, hostId]) => this.isLost(shardId, id, hostId)).map(([id]) => id);
+    const fatal = old !== undefined && lost.includes(old.replicaId) ? newlyFatal(before, next, lost) : undefined;
+    if (fatal === undefined) return;
+    this.violations.push(`M9: after ${kind}, a failure of ${fatal} costs shard ${shardId} its quorum; lost: ${lost}`);
+  }
+
+  /** True if the replica has failed, its data is gone, or its host has been dead long enough for masters to notice. */
+  isLost(shardId: ShardId, replicaId: ReplicaId, hostId: HostId): boolean {
+    const host = this.hosts.get(hostId);
+    if (host?.replica(shardId, replicaId)?.fault !== "") return true;
+    return !host.up && this.nowMs - host.diedMs >= this.config.timing.suspectMs + 1_000;
   }
 
   /** Simulates elections, replication, and contact between members. */

@@ -1,7 +1,7 @@
 /**
  * Test helper: a small world with one shard, checked after every step. Invariants: one membership change at a time,
- * each one requested at the current index (M2); a new voter is caught up, and an old one keeps its data until its
- * successor votes (M4).
+ * each one requested at the current index (M2); a new voter is caught up, and an old one stays until its
+ * successor votes, or, if it is lost, until its successor has caught up (M4).
  */
 
 import { explainShard } from "../../master/plan/index.js";
@@ -80,7 +80,13 @@ export class Watch {
     const kept = lost.filter(
       (id) => this.world.hosts.get(before.voters.get(id) ?? "")?.replica(SHARD, id) !== undefined,
     );
-    if (kept.length > 0 && now.voters.size < wanted) {
+    const isReplaced = (id: number): boolean =>
+      this.world.isLost(SHARD, id, before.voters.get(id) ?? "") &&
+      [...now.nonVotings].some(([successor, hostId]) => {
+        const match = this.world.hosts.get(hostId)?.replica(SHARD, successor)?.match ?? 0;
+        return match > 0 && match + CONFIG.catchUpEntries + 1 >= commit && !this.world.isLost(SHARD, successor, hostId);
+      });
+    if (!kept.every(isReplaced) && now.voters.size < wanted) {
       this.#problem(`M4: ${lost} went, ${now.voters.size} voters are left of ${wanted}`);
     }
   }

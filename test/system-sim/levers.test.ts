@@ -1,6 +1,6 @@
 /**
  * Operator controls in the whole system, in most scenarios with a crash of the leading master. Each scenario checks the
- * effect, M1–M8 at every moment, and V1–V7 at the end.
+ * effect, M1–M9 at every moment, and V1–V7 at the end.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";

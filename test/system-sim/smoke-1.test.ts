@@ -1,5 +1,5 @@
 /**
- * Masters, agents and hosts together on virtual time with seeded faults. The masters never violate M1–M8, and after the
+ * Masters, agents and hosts together on virtual time with seeded faults. The masters never violate M1–M9, and after the
  * faults the system recovers and stays stable (V1–V7). `npm run test:long` runs four such files with different seeds.
  * For more seeds: npm run sim -- system --seeds 1000 --steps 20000.
  */
@@ -9,7 +9,7 @@ import { volume } from "../kit/volume.js";
 import { systemRun } from "./seeded-run.js";
 import { EVENTS, smoke } from "./smoke.js";
 
-test("M1–M8, V1–V7: seeds from 1 on of the whole system", async () => {
+test("M1–M9, V1–V7: seeds from 1 on of the whole system", async () => {
   await smoke(1, volume(5, 15));
 });
 

@@ -2,6 +2,6 @@
 import { test } from "node:test";
 import { smoke } from "./smoke.js";
 
-test("M1–M8, V1–V7: seeds from 26 on of the whole system", async () => {
+test("M1–M9, V1–V7: seeds from 26 on of the whole system", async () => {
   await smoke(26, 15);
 });

@@ -17,6 +17,7 @@ import { advance, backoffMs, finish, requestTo, stepRequestId } from "./host-req
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
+import { lostVoting, promotionRaisesQuorum, stepToTake } from "./replacement.js";
 
 interface Going {
   readonly ctx: PlanContext;
@@ -35,12 +36,18 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   }
   if (facts.leader === undefined) return waiting(going.doing, "no leader at the confirmed membership");
   const end = whyEnd(going);
+  const at = { lineage: m.lineage, cci: m.configChangeIndex };
+  // Shard 0 blames a failure on the replica of the current step, and that must be the new one.
+  if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
+    const step = operation.step + 1;
+    const failure = finish(ctx, { ...operation, step }, end.state, end.note);
+    return { actions: [advance(ctx, operation, { step, ...at, note: "" }), failure], doing: going.doing, waiting: "" };
+  }
   if (end !== undefined) return acting(finish(ctx, operation, end.state, end.note), going.doing);
 
   let next = operation.step;
   while (next < operation.steps.length && isDone(facts, operation.steps[next])) next += 1;
   if (next >= operation.steps.length) return acting(finish(ctx, operation, "done", "all steps observed"), going.doing);
-  const at = { lineage: m.lineage, cci: m.configChangeIndex };
   if (next > operation.step) {
     const note = `${current.kind} observed, next: ${operation.steps[next]?.kind ?? ""}`;
     return acting(advance(ctx, operation, { step: next, ...at, note }), going.doing);
@@ -50,12 +57,13 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
     const note = `membership is at ${m.configChangeIndex} now, trying again from there`;
     return acting(advance(ctx, operation, { step: next, ...at, note }), going.doing);
   }
-  return perform(going, current);
+  const step = stepToTake(ctx, facts, operation, current);
+  if ("waiting" in step) return waiting(going.doing, step.waiting);
+  return perform({ ...going, doing: describe(operation, step) }, step);
 }
 
-function describe(operation: Operation): string {
+function describe(operation: Operation, current = operation.steps[operation.step]): string {
   const { operationId, kind, step, steps, reason } = operation;
-  const current = steps[step];
   const target = current?.targets[0];
   const where = target === undefined ? "" : ` replica ${target.replicaId} on ${target.hostId}`;
   const doing = `step ${step + 1} of ${steps.length}, ${current?.kind ?? "?"}${where}`;
@@ -102,10 +110,7 @@ function whyEnd(going: Going): End | undefined {
   const victim = targetOf(operation, "remove");
   if (newcomer === undefined) return whyNotRemove(going, victim);
   const promoted = operation.kind !== "addWitness" && facts.membership.voters.has(newcomer.replicaId);
-  if (promoted) {
-    const trouble = operation.kind === "move" ? inTrouble(facts, newcomer, victim) : undefined;
-    return trouble ?? whyEndAfterPromotion(going, newcomer, victim);
-  }
+  if (promoted) return whyEndAfterPromotion(going, newcomer, victim);
   if (facts.membership.removed.has(newcomer.replicaId)) return { state: "failed", note: "the new member was removed" };
   const unfit = newcomerUnfit(going, newcomer);
   if (unfit !== undefined) return unfit;
@@ -115,7 +120,9 @@ function whyEnd(going: Going): End | undefined {
   if (operation.kind === "makeUp" && facts.voters.length >= facts.shard.spec.voters) {
     return { state: "canceled", note: "there are voters enough now" };
   }
-  if (operation.kind === "move") return whyNotMove(going, newcomer, victim);
+  const trouble = operation.kind === "addNonVoting" ? undefined : inTrouble(facts, newcomer, victim);
+  if (trouble !== undefined) return trouble;
+  if (operation.kind === "move") return whyNotMove(going, victim);
   if (operation.kind === "addWitness") return whyNotWitness(facts, newcomer, victim);
   const back = victim === undefined ? undefined : memberOf(facts, victim);
   if (operation.kind === "replace" && back === undefined && facts.voters.length >= facts.shard.spec.voters) {
@@ -129,27 +136,33 @@ function whyEnd(going: Going): End | undefined {
 }
 
 /**
- * A move is not urgent. If another voter is lost, the move is canceled, and the copied data is used for the
- * replacement.
+ * Only the replacement of a lost voter is urgent. Any other operation is canceled if a voter or witness is lost, and
+ * the copied data is used for the next one. An operation that has removed its old voter or added its witness is
+ * completed.
  */
 function inTrouble(facts: ShardFacts, newcomer: ReplicaPlace, victim: ReplicaPlace | undefined): End | undefined {
-  const other = facts.voters.find(
-    (m) => m.lost && m.replicaId !== newcomer.replicaId && m.replicaId !== victim?.replicaId,
-  );
+  if (facts.membership.witnesses.has(newcomer.replicaId)) return undefined;
+  const old = victim === undefined ? undefined : memberOf(facts, victim);
+  if (old?.role === "voter" && old.lost) return undefined;
+  if (victim !== undefined && old === undefined && !promotionRaisesQuorum(facts)) return undefined;
+  const other = lostVoting(facts).find((m) => m.replicaId !== newcomer.replicaId && m !== old);
   if (other === undefined) return undefined;
   return { state: "canceled", note: `replica ${other.replicaId} on ${other.hostId} is lost and comes first` };
 }
 
-function whyNotMove(going: Going, newcomer: ReplicaPlace, victim: ReplicaPlace | undefined): End | undefined {
+function whyNotMove(going: Going, victim: ReplicaPlace | undefined): End | undefined {
   const { facts, operation } = going;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   const isLastStep = operation.step === operation.steps.length - 1;
   // A move of a non-voting member has no promotion. If the old replica is gone at the last step, the move has succeeded
   // and must not be canceled.
   if (old === undefined && isLastStep && targetOf(operation, "promote") === undefined) return undefined;
+  const { voters } = facts.shard.spec;
+  // The old voter died and was removed first.
+  if (old === undefined && targetOf(operation, "promote") !== undefined && facts.voters.length < voters)
+    return undefined;
   if (old === undefined) return { state: "canceled", note: "the replica to move is gone" };
-  if (facts.voters.length !== facts.shard.spec.voters) return { state: "canceled", note: "another number is wanted" };
-  return inTrouble(facts, newcomer, victim);
+  return facts.voters.length === voters ? undefined : { state: "canceled", note: "the desired voter count changed" };
 }
 
 function whyNotWitness(facts: ShardFacts, newcomer: ReplicaPlace, victim: ReplicaPlace | undefined): End | undefined {
@@ -161,7 +174,8 @@ function whyNotWitness(facts: ShardFacts, newcomer: ReplicaPlace, victim: Replic
     : { state: "canceled", note: "there are witnesses enough now" };
 }
 
-function newcomerUnfit({ ctx, facts, operation }: Going, newcomer: ReplicaPlace): End | undefined {
+function newcomerUnfit(going: Going, newcomer: ReplicaPlace): End | undefined {
+  const { ctx, facts, operation } = going;
   const host = ctx.view.db.hosts.get(newcomer.hostId);
   const member = memberOf(facts, newcomer);
   const started = operation.step > operation.steps.findIndex((s) => s.kind === "join");
@@ -173,7 +187,15 @@ function newcomerUnfit({ ctx, facts, operation }: Going, newcomer: ReplicaPlace)
   if (isSilentTooLong(ctx, newcomer)) return { state: "canceled", note: "the new host is silent" };
   if (member?.condition === "faulty") return { state: "failed", note: `the new replica failed: ${member.fault}` };
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
-  return undefined;
+  return fellBehind(going, member);
+}
+
+/** A new member that had caught up may lag again or be cut off, while its host goes on reporting. */
+function fellBehind({ ctx, operation }: Going, member: MemberFacts | undefined): End | undefined {
+  const caughtUp = operation.step > operation.steps.findIndex((s) => s.kind === "catchUp");
+  if (!caughtUp || member?.live !== false) return undefined;
+  if (!ctx.held(`behind.${operation.operationId}`, ctx.view.config.catchUpStallMs)) return undefined;
+  return { state: "canceled", note: `the new replica ${member.replicaId} is down or has not caught up` };
 }
 
 function isSilentTooLong(ctx: PlanContext, newcomer: ReplicaPlace): boolean {
@@ -185,17 +207,17 @@ function isSilentTooLong(ctx: PlanContext, newcomer: ReplicaPlace): boolean {
  * After the promotion the new replica stays and the old one is removed (D13), unless the new one died and the old one
  * is live.
  */
-function whyEndAfterPromotion(
-  { facts, operation }: Going,
-  newcomer: ReplicaPlace,
-  victim: ReplicaPlace | undefined,
-): End | undefined {
+function whyEndAfterPromotion(going: Going, newcomer: ReplicaPlace, victim: ReplicaPlace | undefined): End | undefined {
+  const { facts, operation } = going;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
-  if (old === undefined || !old.live || old.leaving) return undefined;
+  if (old === undefined) return undefined;
+  const trouble = inTrouble(facts, newcomer, victim);
+  if (trouble !== undefined || !old.live) return trouble;
   const fresh = memberOf(facts, newcomer);
-  // In a move the old replica is live all the time. So a new one that is only slow for a moment is not given up.
-  if (fresh?.live === true || (operation.kind === "move" && fresh?.lost === false)) return undefined;
-  return { state: "canceled", note: `the new replica is not live and replica ${old.replicaId} is back` };
+  if (fresh === undefined || fresh.live) return undefined;
+  // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
+  if ((operation.kind === "move" || old.leaving) && !fresh.lost) return fellBehind(going, fresh);
+  return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
 }
 
 function whyNotRemove({ facts, operation }: Going, victim: ReplicaPlace | undefined): End | undefined {

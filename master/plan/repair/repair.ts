@@ -1,11 +1,11 @@
 /**
- * Decides which operation a shard needs, most urgent first: remove obstacles → add missing voters → replace lost ones →
- * replace leaving ones → remove extra ones → witnesses → non-voting members. The result is only a request: plan.ts
- * opens the operations, smallest margin first, within the limits.
+ * Decides which operation a shard needs, most urgent first: remove obstacles → replace lost voters → remove lost
+ * witnesses → add missing voters → replace leaving ones → remove extra ones → witnesses → non-voting members. The
+ * result is only a request: plan.ts opens the operations, smallest margin first, within the limits.
  *
- * A replacement never weakens the shard: add as non-voting → join → catch up → promote → remove the old one. A
- * non-voting member that a canceled operation left behind is reused, so that its data is not copied again. A lost voter
- * is replaced by another non-voting member if possible (stand-in.ts).
+ * A replacement never weakens the shard: add as non-voting → join → catch up → promote and remove the old one, in the
+ * order that replacement.ts explains. A non-voting member that a canceled operation left behind is reused, so that its
+ * data is not copied again. A lost voter is replaced by another non-voting member if possible (stand-in.ts).
  */
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
@@ -17,6 +17,7 @@ import { backoffMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
+import { lostVoting, promotionRaisesQuorum } from "./replacement.js";
 import { standIn } from "./stand-in.js";
 
 export type Decision =
@@ -32,14 +33,15 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
   const stray = nonVotings.find((m) => m.lost || m.leaving || m.replicaId === shard.failure?.replicaId);
   if (stray !== undefined) return removing(facts, stray, `non-voting member ${describe(stray)}`);
 
-  const lost = voters.filter((m) => m.lost);
-  const first = lost[0];
+  // Lost members come first: a voter that is added beside them could raise the quorum (M9).
+  const [first] = lostVoting(facts);
+  if (first?.role === "witness") return removing(facts, first, `lost witness ${describe(first)}`);
   if (first !== undefined && voters.length > spec.voters) return removing(facts, first, `lost ${describe(first)}`);
+  if (first !== undefined)
+    return adding(ctx, facts, { kind: "replace", reason: `lost ${describe(first)}`, victim: first });
   if (voters.length < spec.voters) {
     return adding(ctx, facts, { kind: "makeUp", reason: `${voters.length} of ${spec.voters} voters` });
   }
-  if (first !== undefined)
-    return adding(ctx, facts, { kind: "replace", reason: `lost ${describe(first)}`, victim: first });
   const leaving = voters.find((m) => m.leaving);
   if (leaving !== undefined && voters.length > spec.voters)
     return removing(facts, leaving, `leaving ${describe(leaving)}`);
@@ -91,8 +93,8 @@ interface WitnessNeed {
 function witnessNeed({ witnesses, shard }: ShardFacts): WitnessNeed | undefined {
   const wanted = shard.spec.witnesses;
   const ours = witnesses.filter((m) => shard.dataSets.has(m.replicaId));
-  const lost = ours.find((m) => m.lost || m.replicaId === shard.failure?.replicaId);
-  if (lost !== undefined) return { reason: `lost witness ${describe(lost)}`, remove: lost };
+  const failed = ours.find((m) => m.replicaId === shard.failure?.replicaId);
+  if (failed !== undefined) return { reason: `lost witness ${describe(failed)}`, remove: failed };
   const leaving = ours.find((m) => m.leaving);
   const extra = leaving ?? ours.at(-1);
   if (witnesses.length > wanted && extra !== undefined) {
@@ -158,12 +160,13 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
     const votes = kind !== "addNonVoting" && kind !== "addWitness";
     const adopted = votes ? (adoptable(facts) ?? (victim?.lost ? standIn(ctx, facts, victim) : undefined)) : undefined;
     const old = victim && placeOf(facts, victim);
-    if (adopted !== undefined) return { kind, steps: stepsFor(kind, placeOf(facts, adopted), old) };
+    const removesFirst = victim?.lost === true && promotionRaisesQuorum(facts);
+    if (adopted !== undefined) return { kind, steps: stepsFor(kind, placeOf(facts, adopted), old, removesFirst) };
     const stay = [...facts.voters, ...facts.witnesses].filter((m) => m !== victim && !m.lost).map((m) => m.hostId);
     const role: Role = kind === "addNonVoting" ? "nonVoting" : kind === "addWitness" ? "witness" : "voter";
     const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying: stay, limited: true };
     const placement = placeFirst(ctx, facts, { ...request, avoid: failure?.hostId ?? "" });
-    if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old) };
+    if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
     if (placement.temporary || old === undefined || !makesRoom(facts, victim)) return placement;
     return { kind: "remove", steps: [step("remove", old)] };
   };
@@ -209,11 +212,16 @@ function adoptable(facts: ShardFacts): MemberFacts | undefined {
 }
 
 /** All steps of an operation. Replica id 0 in `place` stands for a replica that is yet to be created. */
-export function stepsFor(kind: OperationKind, place: ReplicaPlace, victim?: ReplicaPlace): OperationStep[] {
+export function stepsFor(
+  kind: OperationKind,
+  place: ReplicaPlace,
+  victim?: ReplicaPlace,
+  removesFirst = false,
+): OperationStep[] {
   const kinds: StepKind[] = [kind === "addWitness" ? "addWitness" : "addNonVoting", "join", "catchUp"];
   if (kind !== "addNonVoting" && kind !== "addWitness") kinds.push("promote");
   const steps = kinds.map((k) => step(k, place));
-  if (victim !== undefined) steps.push(step("remove", victim));
+  if (victim !== undefined) steps.splice(removesFirst ? -1 : steps.length, 0, step("remove", victim));
   return steps;
 }
 

@@ -8,9 +8,10 @@ import { m5 } from "./m5.js";
 import { m6 } from "./m6.js";
 import { m7 } from "./m7.js";
 import { m8 } from "./m8.js";
+import { m9 } from "./m9.js";
 
 export type { Invariant, Sight } from "./invariant.js";
 
 export function allInvariants(sight: Sight): readonly Invariant[] {
-  return [m1, m2, m3, m4, m5, m6, m7, m8].map((make) => make(sight));
+  return [m1, m2, m3, m4, m5, m6, m7, m8, m9].map((make) => make(sight));
 }

@@ -1,10 +1,11 @@
 /**
  * M4: a new voter was a non-voting member that has caught up. A voter is removed only if the remaining voters are as
- * many as specified, or if its data is lost for good (its own host may be the only place for its replacement).
+ * many as specified, if its data is lost for good (its own host may be the only place for its replacement), or if it
+ * does not work and its successor is live and caught up (M9).
  */
-import type { Operation } from "../../../master/db/index.js";
+import { type Operation, targetOf } from "../../../master/db/index.js";
 import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
-import { membersOf } from "../../../shared/types/membership.js";
+import { membersOf, roleOf } from "../../../shared/types/membership.js";
 import { textOf } from "../ledger.js";
 import { textOfRequest } from "../tap.js";
 import { applied } from "./change.js";
@@ -21,7 +22,23 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
       system.deadSince.has(number) || system.cluster.machine(number).host?.hasNodeInfo(shardId, replicaId) === true
     );
   };
+  /** Last time at which each voter was seen dead, cut off or not running. */
+  const failedMs = new Map<ReplicaId, TimeMs>();
+  const isReplaced = (shardId: ShardId, replicaId: ReplicaId, operation: Operation | undefined): boolean => {
+    const successor = operation === undefined ? undefined : targetOf(operation, "promote");
+    const now = ledger.newest(shardId);
+    if (successor === undefined || now === undefined || roleOf(now, successor.replicaId) === undefined) return false;
+    if (system.world.nowMs - (failedMs.get(replicaId) ?? -Infinity) > blindMs) return false;
+    const alone = { ...now, voters: new Map([[successor.replicaId, successor.hostId]]), witnesses: new Map() };
+    return ledger.liveOf(shardId, alone, blindMs) === 1;
+  };
   const note = (): void => {
+    for (const shardId of ledger.shards) {
+      for (const [id, hostId] of ledger.newest(shardId)?.voters ?? []) {
+        const isAway = system.awaySince(system.numberOf(hostId)) !== undefined;
+        if (isAway || ledger.stats(hostId, shardId, id) === undefined) failedMs.set(id, system.world.nowMs);
+      }
+    }
     for (const master of system.masters.values()) {
       for (const { shardId, spec } of master.store.view().shards.values()) {
         const asked = requests.get(shardId) ?? new Map<number, number>();
@@ -56,8 +73,9 @@ export function m4({ system, ledger, blindMs, fail }: Sight): Invariant {
       if (action.kind !== "remove" || !now.voters.has(action.replicaId)) return;
       // The specification may have changed since the last sample.
       note();
-      const least = wanted(shardId, system.masters.get(master)?.store.view().operations.get(request.operationId));
-      if (next.voters.size < least) {
+      const operation = system.masters.get(master)?.store.view().operations.get(request.operationId);
+      const least = wanted(shardId, operation);
+      if (next.voters.size < least && !isReplaced(shardId, action.replicaId, operation)) {
         const number = system.numberOf(now.voters.get(action.replicaId) ?? "");
         if (hasData(shardId, action.replicaId, number)) {
           fail(`M4: ${textOfRequest(request)} leaves ${next.voters.size} voters, wanted ${least}`);

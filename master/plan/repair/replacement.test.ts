@@ -1,0 +1,204 @@
+/**
+ * Tests the order of promotion and removal in the small world, which checks M9 at every membership change: a repair
+ * never makes a shard weaker than it would be without it.
+ */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { LONG_MS, settled } from "../../../test/planner/balance-kit.js";
+import { specOf, TIMING, World } from "../../../test/planner/planner-world.js";
+import { type Operation, type OperationKind, type ShardSpec, type StepKind, targetOf } from "../../db/index.js";
+import { stepsFor } from "./repair.js";
+import { checkNotHalfReplaced } from "./replacement.js";
+
+function ready(spec: Partial<ShardSpec> = {}): World {
+  const world = World.ready(10, [spec]);
+  world.balanceUntilMs = 0;
+  settled(world);
+  world.requests.length = 0;
+  return world;
+}
+
+function shardOf(world: World) {
+  return world.shards.get(1) ?? assert.fail("no shard");
+}
+
+/** Hosts of the voters that do not lead. */
+function followers(world: World): string[] {
+  const { membership, leader } = shardOf(world);
+  return [...membership.voters].filter(([id]) => id !== leader).map(([, hostId]) => hostId);
+}
+
+function kill(world: World, hostId = ""): void {
+  world.kill(Number(hostId.slice(1)));
+}
+
+/** The promotions and removals that were requested, without repetitions. */
+function swaps(world: World): string {
+  const asked = world.requests.filter(({ action }) => action.kind === "promote" || action.kind === "remove");
+  const once = new Set(asked.map(({ action }) => `${action.kind} ${action.replicaId}`));
+  return [...once].map((text) => text.split(" ")[0]).join(" ");
+}
+
+function reach(world: World, kind: StepKind): Operation {
+  const found = () => [...world.state.operations.values()].find((o) => o.steps[o.step]?.kind === kind);
+  assert.ok(world.runUntil(() => found() !== undefined, LONG_MS));
+  return found() ?? assert.fail();
+}
+
+/** Opens an operation that promotes first, as moves do, and as every repair of versions 0.1 and 0.2 does. */
+function open(world: World, kind: OperationKind, from = ""): void {
+  const { voters, lineage, configChangeIndex: cci } = shardOf(world).membership;
+  const [replicaId = 0] = [...voters].find(([, hostId]) => hostId === from) ?? [];
+  const { hostId, dataSetId } = [...world.hosts.values()].find((h) => h.up && h.replicas.size === 0) ?? assert.fail();
+  const steps = stepsFor(kind, { replicaId: 0, hostId, dataSetId }, { replicaId, hostId: from, dataSetId: "" });
+  const at = { lineage, cci, atMs: 0 };
+  assert.equal(
+    world.commit({ kind: "openOperation", operation: kind, shardId: 1, reason: "", steps, ...at }).code,
+    "ok",
+  );
+}
+
+function drain(world: World, hostId = ""): void {
+  world.commit({ kind: "drainHosts", hostIds: [hostId], draining: true, reason: "", atMs: 1 });
+}
+
+const SHAPES: readonly (readonly [spec: Partial<ShardSpec>, lost: number, order: string])[] = [
+  [{ voters: 3 }, 1, "remove promote"],
+  [{ voters: 3, nonVotings: 1 }, 1, "remove promote"],
+  [{ voters: 2, witnesses: 1 }, 1, "remove promote"],
+  [{ voters: 5 }, 1, "remove promote"],
+  [{ voters: 5 }, 2, "remove promote remove promote"],
+  [{ voters: 4, witnesses: 1 }, 2, "remove promote remove promote"],
+  [{ voters: 3, witnesses: 2 }, 2, "remove promote remove promote"],
+  [{ voters: 4 }, 1, "promote remove"],
+  [{ voters: 3, witnesses: 1 }, 1, "promote remove"],
+];
+
+for (const [spec, lost, order] of SHAPES) {
+  test(`M9: ${JSON.stringify(spec)} loses ${lost}: ${order}; the newcomer may die as soon as it votes`, () => {
+    const [calm, struck] = [ready(spec), ready(spec)];
+    for (const world of [calm, struck]) for (const hostId of followers(world).slice(0, lost)) kill(world, hostId);
+    settled(calm);
+    assert.equal(swaps(calm), order);
+
+    const before = shardOf(struck).membership.voters;
+    const newcomer = () => [...shardOf(struck).membership.voters].find(([id]) => !before.has(id));
+    assert.ok(struck.runUntil(() => newcomer() !== undefined, LONG_MS));
+    kill(struck, newcomer()?.[1]);
+    assert.ok(!struck.runUntil(() => shardOf(struck).leader === 0, 4 * TIMING.downMs), "the quorum is lost");
+    settled(struck);
+  });
+}
+
+test("a lost voter stays while its successor is not live", () => {
+  const world = ready();
+  const [lost = ""] = followers(world);
+  kill(world, lost);
+  const { hostId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
+  world.lose = (what) => what === "request";
+  kill(world, hostId);
+  world.run(TIMING.suspectMs + 500);
+  world.lose = () => false;
+  world.run(1_000);
+  assert.ok(followers(world).includes(lost));
+  assert.match(world.lastPlan?.shards[0]?.waiting ?? "", /the new replica \d+ is down or has not caught up/);
+  settled(world);
+});
+
+test("a replacement can be canceled until the lost voter is removed", () => {
+  const world = ready();
+  kill(world, followers(world)[0]);
+  const { operationId } = reach(world, "remove");
+  checkNotHalfReplaced(world.state.view(), operationId);
+  reach(world, "promote");
+  assert.throws(() => checkNotHalfReplaced(world.state.view(), operationId), { code: "DL_ERR_REJECTED" });
+});
+
+test("a copy that may come from a diverged leader never votes, even if only the removal and promotion are left", () => {
+  const world = ready({ voters: 5 });
+  kill(world, followers(world)[0]);
+  const { replicaId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
+  const replicaIds = [shardOf(world).leader];
+  const { lineage, configChangeIndex: cci } = shardOf(world).membership;
+  const at = { index: 1, lineage, cci, reason: "", atMs: 1 };
+  assert.equal(world.commit({ kind: "quarantine", shardId: 1, replicaIds, ...at }).code, "ok");
+  assert.ok(world.runUntil(() => shardOf(world).membership.removed.has(replicaId), LONG_MS));
+});
+
+test("moves, drains and added voters promote first", () => {
+  const orders = [
+    (world: World) => open(world, "move", followers(world)[0]),
+    (world: World) => drain(world, followers(world)[0]),
+    (world: World) => world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 4 }), atMs: 0 }),
+  ].map((order) => {
+    const world = ready();
+    order(world);
+    world.step();
+    settled(world);
+    return swaps(world);
+  });
+  assert.deepEqual(orders, ["promote remove", "promote remove", "promote"]);
+});
+
+for (const kind of ["replace", "move"] as const) {
+  test(`M9: a ${kind} that was recorded with the promotion first removes a dead voter first, and is done`, () => {
+    const world = ready();
+    const [old] = followers(world);
+    kill(world, old);
+    world.run(TIMING.suspectMs + 500);
+    open(world, kind, old);
+    world.failover(1);
+    settled(world);
+    assert.equal(swaps(world), "remove promote");
+    const ended = world.state.history.slice(1).map((o) => `${o.kind} ${o.state}`);
+    assert.deepEqual(ended, [`${kind} done`]);
+  });
+}
+
+test("a draining host that returns before its voter is removed keeps it until the successor votes", () => {
+  const world = ready();
+  const [old = ""] = followers(world);
+  shardOf(world).commit += 3_000;
+  world.run(20_000);
+  kill(world, old);
+  reach(world, "catchUp");
+  drain(world, old);
+  world.start(Number(old.slice(1)));
+  settled(world);
+  assert.equal(swaps(world), "promote remove");
+});
+
+const UNHURRIED = {
+  drain: (world: World) => drain(world, followers(world)[0]),
+  enlargement: (world: World) => world.commit({ kind: "updateSpec", shardId: 1, spec: specOf({ voters: 5 }), atMs: 0 }),
+};
+
+for (const [name, order] of Object.entries(UNHURRIED)) {
+  test(`a voter that is lost during the ${name} is replaced first, by the copy that is under way`, () => {
+    const world = ready();
+    shardOf(world).commit += 4_000;
+    world.run(30_000);
+    order(world);
+    const { replicaId } = targetOf(reach(world, "catchUp"), "join") ?? assert.fail();
+    const lost = followers(world)[1] ?? "";
+    kill(world, lost);
+    assert.ok(world.runUntil(() => shardOf(world).membership.voters.has(replicaId), LONG_MS));
+    assert.ok(!followers(world).includes(lost));
+    settled(world);
+  });
+}
+
+test("a drained voter stays if its successor dies after the promotion", () => {
+  const world = ready();
+  const [old = ""] = followers(world);
+  drain(world, old);
+  const { hostId, replicaId } = targetOf(reach(world, "remove"), "join") ?? assert.fail();
+  world.lose = (what) => what === "request";
+  kill(world, hostId);
+  world.run(TIMING.suspectMs + 500);
+  world.lose = () => false;
+  assert.ok(world.runUntil(() => shardOf(world).membership.removed.size > 0, LONG_MS));
+  assert.deepEqual([...shardOf(world).membership.removed], [replicaId]);
+  assert.ok(world.runUntil(() => world.whole && !followers(world).includes(old), LONG_MS));
+  assert.deepEqual(world.violations, []);
+});

@@ -1,0 +1,80 @@
+/**
+ * Orders the last two steps of a replacement: the promotion of the new member, and the removal of the old one.
+ *
+ * Invariant (M9): while a lost voter is replaced, each step survives every set of further failures that the shard
+ * survived before it. With an odd number of voters and witnesses, a promotion raises the quorum. Three voters of which
+ * one is lost would become four with a quorum of three, and the shard would depend on the newcomer. So the lost voter
+ * is removed first, which never raises the quorum. With an even number the promotion leaves the quorum as it is, and
+ * comes first. It also comes first if the old voter runs, as the shard would be weaker without it.
+ *
+ * The order is decided again in every pass, whatever the order of the recorded steps. The old voter may die or return
+ * during the copy, and masters of versions 0.1 and 0.2 always record the promotion first.
+ */
+import { OpError } from "../../../shared/errors.js";
+import { type MasterView, type Operation, type OperationStep, type StepKind, targetOf } from "../../db/index.js";
+import type { PlanContext } from "../context.js";
+import type { MemberFacts, ShardFacts } from "../shard-status.js";
+
+/** True if one more voter raises the quorum. */
+export function promotionRaisesQuorum({ voters, witnesses }: ShardFacts): boolean {
+  return (voters.length + witnesses.length) % 2 === 1;
+}
+
+/** The step to take when `current` is the recorded one, or what the operation waits for. */
+export function stepToTake(
+  ctx: PlanContext,
+  facts: ShardFacts,
+  operation: Operation,
+  current: OperationStep,
+): OperationStep | { readonly waiting: string } {
+  if (current.kind !== "promote" && current.kind !== "remove") return current;
+  const memberOf = (kind: StepKind) => facts.members.find((m) => m.replicaId === targetOf(operation, kind)?.replicaId);
+  const stepOf = (kind: StepKind) => operation.steps.find((step) => step.kind === kind);
+  const [newcomer, old] = [memberOf("join"), memberOf("remove")];
+  if (newcomer === undefined || old === undefined) return current;
+  const promotion = newcomer.role === "nonVoting" ? stepOf("promote") : undefined;
+  // Before the promotion even a lost voter stays: it may return, and is then worth more than a failed successor.
+  if (!newcomer.live && (promotion !== undefined || old.live)) {
+    return { waiting: `the new replica ${newcomer.replicaId} is down or has not caught up` };
+  }
+  if (promotion === undefined) return current;
+  if (!promotionRaisesQuorum(facts)) return promotion;
+  const gone = isGone(ctx, facts, old);
+  if (gone === undefined) return { waiting: `checking whether replica ${old.replicaId} on ${old.hostId} still runs` };
+  return gone ? (stepOf("remove") ?? current) : promotion;
+}
+
+/**
+ * True if the old voter contributes nothing to the quorum; undefined = not known yet. A voter that has to leave anyway
+ * is not given the whole time until its host is Down. Its leader's evidence decides, once the leader has had the time
+ * to miss it and to report that.
+ */
+function isGone(ctx: PlanContext, { shard, leader }: ShardFacts, old: MemberFacts): boolean | undefined {
+  if (old.lost) return true;
+  if (old.condition === "running") return false;
+  const { memberSilentMs } = ctx.view.config;
+  if (!ctx.held(`unheard.${shard.shardId}.${old.replicaId}.${leader?.info.term}`, 2 * memberSilentMs)) return undefined;
+  const progress = leader?.info.progress.find(({ replicaId }) => replicaId === old.replicaId);
+  return progress !== undefined && progress.silentMs > memberSilentMs;
+}
+
+/** Voters, and witnesses that masters have added, that count towards the quorum but will never answer. */
+export function lostVoting({ voters, witnesses, shard }: ShardFacts): readonly MemberFacts[] {
+  return [...voters, ...witnesses.filter((m) => shard.dataSets.has(m.replicaId))].filter((m) => m.lost);
+}
+
+/**
+ * Throws DL_ERR_REJECTED if it is too late to cancel the operation: the old voter is removed, and without the promotion
+ * the shard would be one voter short.
+ */
+export function checkNotHalfReplaced(db: MasterView, operationId: number): void {
+  const operation = db.operations.get(operationId);
+  if (operation === undefined) return;
+  const [old, newcomer] = [targetOf(operation, "remove"), targetOf(operation, "promote")];
+  const shard = db.shards.get(operation.shardId);
+  if (old === undefined || newcomer === undefined || shard?.confirmed === undefined) return;
+  const { removed, nonVotings, voters } = shard.confirmed;
+  if (!removed.has(old.replicaId) || !nonVotings.has(newcomer.replicaId) || voters.size >= shard.spec.voters) return;
+  const what = `replica ${old.replicaId} is removed, only the promotion of replica ${newcomer.replicaId} is left`;
+  throw new OpError("DL_ERR_REJECTED", `operation ${operationId}: ${what}`);
+}
