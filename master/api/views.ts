@@ -142,7 +142,7 @@ function hostOf(view: PlanView, record: HostRecord, note: string) {
     note,
     diskWarning(load),
     inMaintenance ? record.maintenanceReason : "",
-    record.acknowledgedAtMs > 0 ? "an operator took it for lost" : "",
+    record.acknowledgedAtMs > 0 ? "counts as lost: a large outage does not wait for it" : "",
     record.admitted || record.removed ? "" : "not admitted",
     levelNote(view, hostId),
   ];

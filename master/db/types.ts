@@ -34,8 +34,8 @@ export interface HostRecord extends HostFacts {
   readonly drainingAtMs: number;
   readonly drainingFrom: number;
   /**
-   * Time at which an operator declared the host as lost in a large outage; 0 = not declared. Reset when the host
-   * reports again.
+   * Time at which an operator declared the host as lost in a large outage, or masters did after a long silence; 0 = not
+   * declared. Reset when the host reports again.
    */
   readonly acknowledgedAtMs: number;
   /** The host is removed forever. Its id cannot be used again. */

@@ -340,6 +340,37 @@ test("D8: observing ends when 90 % are back for a while, with fresh timers, or b
   assert.equal(d.mode, "observer", "three of the other five are still silent");
 });
 
+test("D8: an outage names the hosts that it waits for; they have members, and were not silent long before", () => {
+  const excuses: ((b: Bench) => void)[] = [
+    (b) => b.register({ empty: true }, "h3"),
+    (b) => b.run(T.disconnectedMs + T.outageWindowMs + 2 * STEP),
+  ];
+  for (const excuse of excuses) {
+    const b = new Bench(3).lead();
+    b.silent.add("h3");
+    excuse(b);
+    b.silent.add("h1").add("h2");
+    b.detector.onLink(false, b.nowMs);
+    b.detector.onLink(true, b.nowMs);
+    b.run(T.downMs);
+    assert.match(b.detector.view().reasons.join(), /^large outage.*waiting for h1, h2$/);
+    b.silent.delete("h1");
+    b.silent.delete("h2");
+    b.run(T.outageExitMs + 2 * STEP);
+    assert.equal(b.mode, "normal");
+  }
+});
+
+test("D8: an outage does not wait for a host that is put into maintenance meanwhile", () => {
+  const b = new Bench(4).lead();
+  b.silent.add("h1").add("h2");
+  b.run(T.downMs);
+  b.register({ maintenance: true }, "h1");
+  b.silent.delete("h2");
+  b.run(T.outageExitMs + 2 * STEP);
+  assert.equal(b.mode, "normal");
+});
+
 test("flapping: a returning host stays Suspect for a while, longer each time", () => {
   const b = new Bench(5).lead();
   const flap = (): number => {

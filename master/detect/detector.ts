@@ -23,6 +23,8 @@ import { ZoneGuard } from "./zones.js";
 
 const KNOWN_PART = 0.9;
 const BRAKE_FRACTION = 0.1;
+/** Maximum number of hosts that a reason names. */
+const NAMED_MAX = 8;
 
 export class FailureDetector {
   readonly #timing: DetectTiming;
@@ -40,6 +42,8 @@ export class FailureDetector {
   #warm = false;
   #coverage = { led: 0, shards: 0 };
   #outageLevel: "none" | "brake" | "observe" = "none";
+  /** The silent hosts that count in an outage. */
+  #awaited: readonly HostId[] = [];
   #downs = 0;
   /** See Contacts. Updated at each tick. */
   #unreached: Contacts["unreached"] = new Set();
@@ -220,6 +224,7 @@ export class FailureDetector {
     let counted = 0;
     let known = 0;
     const outage = new MachineTally();
+    const awaited: HostId[] = [];
     const zones = new Map<string, MachineTally>();
     for (const host of this.#hosts.values()) {
       const liveness = this.#liveness(host);
@@ -229,11 +234,15 @@ export class FailureDetector {
       const registered = host.registered;
       if (registered === undefined || registered.removed || registered.maintenance) continue;
       if (!registered.acknowledged) countZone(zones, registered, isSilent);
-      if (isSilent && this.#longSilent(host)) continue;
+      host.longSilent ||= this.#isSilentForLong(host);
+      const isExpected = !(host.longSilent || registered.acknowledged || registered.empty === true);
+      if ((isSilent || !host.heard) && !isExpected) continue;
+      if (isSilent) awaited.push(host.hostId);
       counted += 1;
       if (host.heard) known += 1;
       outage.add(registered.machine, isSilent);
     }
+    this.#awaited = awaited;
     this.#zones.update(zones, nowMs);
     this.#warm ||= this.#isWarm(known, counted);
     const level = this.#outage.update(outage, nowMs);
@@ -241,8 +250,7 @@ export class FailureDetector {
     this.#outageLevel = level === "ended" ? "none" : level;
   }
 
-  #longSilent(host: TrackedHost): boolean {
-    if (host.registered?.acknowledged === true) return true;
+  #isSilentForLong(host: TrackedHost): boolean {
     const sinceMs = host.silentSinceMs;
     return (
       !this.#outage.observing && sinceMs !== undefined && this.#clock.nowMs - sinceMs > this.#timing.outageWindowMs
@@ -367,7 +375,9 @@ export class FailureDetector {
     const fresh = this.#fresh(host);
     const reached = !this.#unreached.has(hostId);
     const evidence = { missedByPeers, reached, reason };
-    return { hostId, state, liveness, fresh, ageMs, sinceMs, incarnation, dataSetId, ...evidence };
+    // While its zone is held, the host is still expected back.
+    const longSilent = host.longSilent && !this.#zones.holds(host.registered?.zone ?? "", this.#clock.nowMs);
+    return { hostId, state, liveness, fresh, longSilent, ageMs, sinceMs, incarnation, dataSetId, ...evidence };
   }
 
   #reason(host: TrackedHost, liveness: Liveness, missed: boolean): string {
@@ -404,17 +414,19 @@ export class FailureDetector {
     if (this.#clock.nowMs < this.#quietUntilMs)
       return { mode: "observer", reasons: ["the bus link came back a moment ago"] };
     if (!this.#warm) return { mode: "warming", reasons: ["new leader, waiting for reports"] };
-    if (this.#outageLevel === "observe") {
-      return {
-        mode: "observer",
-        reasons: ["large outage: too many hosts silent at once; acknowledge or bring them back"],
-      };
-    }
+    if (this.#outageLevel === "observe") return { mode: "observer", reasons: [outageText(this.#awaited)] };
     const zones = this.#zones.reasons(this.#clock.nowMs);
     if (this.#outageLevel === "brake")
       return { mode: "braked", reasons: ["many hosts silent: repairs slowed down", ...zones] };
     return { mode: "normal", reasons: zones };
   }
+}
+
+function outageText(awaited: readonly HostId[]): string {
+  if (awaited.length === 0) return "large outage: the hosts are back, and repairs resume if they keep reporting";
+  const more = awaited.length > NAMED_MAX ? ` and ${awaited.length - NAMED_MAX} more` : "";
+  const hosts = `${awaited.slice(0, NAMED_MAX).join(", ")}${more}`;
+  return `large outage: too many hosts silent at once; acknowledge or bring them back; waiting for ${hosts}`;
 }
 
 /** Hosts without a zone are not counted. */

@@ -49,6 +49,8 @@ export class TrackedHost {
   sinceMs: number;
   /** Effective time at which it became Disconnected; undefined while it reports. */
   silentSinceMs: number | undefined;
+  /** See HostView. Only a report resets it, a restarted timeout does not. */
+  longSilent = false;
   coolUntilMs = -1;
   restartedUntilMs = -1;
   /**
@@ -152,6 +154,7 @@ export class TrackedHost {
     this.heard = true;
     this.downLatched = false;
     this.silentSinceMs = undefined;
+    this.longSilent = false;
     this.stopping = info.stopping;
     this.missing = missingOf(info, timing.peerEvidenceMs);
     this.contacts = info.contacts ?? [];

@@ -7,7 +7,10 @@ import type { DetectTiming } from "./timing.js";
 
 /** Counts machines, not hosts; see MachineTally. */
 export interface OutageCounts {
-  /** Hosts that are registered and neither removed, in maintenance, silent for long, nor acknowledged as lost. */
+  /**
+   * Registered hosts, except those that nobody waits for: removed or in maintenance, and silent ones that have no
+   * members, were silent long before, or are acknowledged as lost.
+   */
   readonly hosts: number;
   /** Those of them that are silent (Disconnected or Down). */
   readonly silent: number;
@@ -48,7 +51,8 @@ export class OutageGuard {
 
   #whileObserving(hostsBefore: number, counts: OutageCounts, nowMs: number): OutageLevel | "ended" {
     const back = counts.hosts - counts.silent;
-    if (back < hostsBefore * BACK_PART) {
+    // Hosts may cease to count during the outage, and new ones may take the place of silent ones.
+    if (back < Math.min(hostsBefore, counts.hosts) * BACK_PART) {
       this.#backSinceMs = undefined;
       return "observe";
     }

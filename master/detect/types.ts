@@ -36,6 +36,10 @@ export interface HostView {
   readonly liveness: Liveness;
   /** The last report is younger than the Suspect time, so its content is current. */
   readonly fresh: boolean;
+  /**
+   * It was silent for longer than the window of an outage, before any large outage began, and has not reported since.
+   */
+  readonly longSilent: boolean;
   readonly ageMs: number;
   /** Effective time at which `state` was entered. */
   readonly sinceMs: number;
@@ -83,8 +87,10 @@ export interface RegisteredHost {
   readonly zone: string;
   /** Value of its label `machine`; empty = none. */
   readonly machine: string;
-  /** An operator declared it as lost. */
+  /** It is recorded as lost, by an operator or after a long silence. */
   readonly acknowledged: boolean;
+  /** No shard has a member on it, or is getting one. Default: false. */
+  readonly empty?: boolean;
   readonly removed: boolean;
 }
 
@@ -105,6 +111,7 @@ export function* registeredHosts(db: MasterView, wallClockMs: number): Generator
       removed,
       maintenance,
       acknowledged,
+      empty: (db.placedCounts.get(hostId) ?? 0) === 0,
       zone,
       machine,
     };

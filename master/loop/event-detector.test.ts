@@ -1,7 +1,7 @@
 /** Tests which changes create events. While hosts cannot be heard, there are no events about shards. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { World } from "../../test/planner/planner-world.js";
+import { TIMING, World, WorldMaster } from "../../test/planner/planner-world.js";
 import type { Plan, PlanView } from "../plan/index.js";
 import { EventDetector } from "./event-detector.js";
 
@@ -39,3 +39,28 @@ test("after a broker outage no shard is reported as without quorum, except those
   run(60_000);
   assert.ok(ofShards().includes("shard.quorumLost shard:1"));
 });
+
+for (const [name, voters] of [
+  ["members", 3],
+  ["no members", 2],
+] as const) {
+  test(`after a power cut new masters do not wait for a host with ${name} that died long before`, () => {
+    const world = World.ready(3, [{ voters }]);
+    const news = new EventDetector();
+    const old = [1, 2, 3].find((i) => world.host(i).replicas.size === 0) ?? 3;
+    const others = [1, 2, 3].filter((i) => i !== old);
+    world.kill(old);
+    for (let passed = 0; passed < 2 * TIMING.outageWindowMs; passed += 250) {
+      const plan = world.step();
+      for (const command of news.of(world.view(), plan)) world.commit(command);
+    }
+    assert.equal(world.commands.filter((c) => c.kind === "acknowledgeLoss").length, voters - 2);
+    for (const i of others) world.kill(i);
+    world.masters[1] = new WorldMaster(TIMING, world.nowMs);
+    world.failover(1);
+    world.run(2 * TIMING.downMs);
+    assert.match(world.view().detector.reasons.join(), new RegExp(`waiting for h${others.join(", h")}$`));
+    for (const i of others) world.start(i);
+    assert.ok(world.runUntil(() => world.view().detector.mode === "normal", 3 * TIMING.downMs));
+  });
+}

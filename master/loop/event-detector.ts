@@ -1,6 +1,6 @@
 /**
  * Derives events from the changes between two cycles of a leader: hosts that fail or return, shards that lose their
- * quorum or cannot be repaired, and large outages.
+ * quorum or cannot be repaired, and large outages. It also records the hosts that have been silent for long.
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Command, Severity } from "../db/index.js";
@@ -23,17 +23,19 @@ const SHARDS_MAX = 32;
 export class EventDetector {
   readonly #hosts = new Map<string, HostState>();
   readonly #shards = new Map<ShardId, ShardHealth>();
+  readonly #longSilent = new Set<string>();
   #mode: Mode | undefined;
 
   /** Must be called at the end of a leadership. The next one reports only its own changes. */
   clear(): void {
     this.#hosts.clear();
     this.#shards.clear();
+    this.#longSilent.clear();
     this.#mode = undefined;
   }
 
   of(view: PlanView, plan: Plan): Command[] {
-    return [...this.#modeNews(view), ...this.#hostNews(view), ...this.#shardNews(view, plan)];
+    return [...this.#modeNews(view), ...this.#hostNews(view), ...this.#losses(view), ...this.#shardNews(view, plan)];
   }
 
   #modeNews({ detector, wallClockMs: atMs }: PlanView): Command[] {
@@ -60,6 +62,24 @@ export class EventDetector {
       news.push({ kind: "appendEvent", severity, event, subject: hostId, text, atMs });
     }
     return news;
+  }
+
+  /**
+   * Masters that restart do not know how long a host has been silent, and after a power cut they would wait for it in
+   * vain. Each silence is recorded once, so that an operator can undo it. Hosts without members never count anyway.
+   */
+  #losses({ db, detector, observeOnly, wallClockMs: atMs }: PlanView): Command[] {
+    if (!detector.mayPlan || observeOnly !== "") return [];
+    const hostIds: string[] = [];
+    for (const { hostId, longSilent } of detector.hosts.values()) {
+      if (!longSilent) this.#longSilent.delete(hostId);
+      if (!longSilent || this.#longSilent.has(hostId)) continue;
+      this.#longSilent.add(hostId);
+      const record = db.hosts.get(hostId);
+      if (record?.acknowledgedAtMs === 0 && !record.removed && db.placedCounts.get(hostId)) hostIds.push(hostId);
+    }
+    const reason = "silent for a long time, so a later outage does not wait for it";
+    return hostIds.map((hostId) => ({ kind: "acknowledgeLoss", hostIds: [hostId], acknowledged: true, reason, atMs }));
   }
 
   #shardNews({ detector, wallClockMs: atMs }: PlanView, { shards }: Plan): Command[] {

@@ -38,7 +38,7 @@ function maintenanceEnds(ctx: PlanContext): PlannedAction[] {
   return actions;
 }
 
-/** Hosts that an operator acknowledged as lost and that report again. They count in outages again. */
+/** Hosts that are acknowledged as lost and that report again. They count in outages again. */
 function returns(ctx: PlanContext): PlannedAction[] {
   const { db, wallClockMs: atMs } = ctx.view;
   const hostIds: HostId[] = [];

@@ -25,6 +25,15 @@ export function m7({ system, fail }: Sight): Invariant {
     );
   };
 
+  /** A master has no member on the host, or has recorded it as lost, so its silence is no part of an outage. */
+  const isDispensable = (number: number): boolean => {
+    const hostId = system.hostIdOf(number);
+    return [...system.masters.values()].some(({ store }) => {
+      const { placedCounts, hosts } = store.view();
+      return !placedCounts.get(hostId) || (hosts.get(hostId)?.acknowledgedAtMs ?? 0) > 0;
+    });
+  };
+
   const noteHosts = (): void => {
     const { nowMs } = system.world;
     const { disconnectedMs, reportIntervalMs, outageWindowMs } = system.timing;
@@ -33,7 +42,7 @@ export function m7({ system, fail }: Sight): Invariant {
     const isSplit = system.hostMachines.filter(({ number }) => system.isolatedSince.has(number)).length > 1;
     for (const { number } of system.hostMachines) {
       if (isSplit || system.awaySince(number) !== undefined) awayMs.set(number, nowMs);
-      if (isExcused(number)) continue;
+      if (isExcused(number) || (system.silentSince(number) !== undefined && isDispensable(number))) continue;
       silences.push(nowMs - (system.silentSince(number) ?? nowMs));
     }
     // Hosts that have been silent for very long are not part of the outage.
