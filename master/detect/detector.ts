@@ -35,6 +35,8 @@ export class FailureDetector {
   #linked = false;
   #linkLostMs: number | undefined;
   #probeMs: number;
+  /** Effective time at which the last probe returned. After it, this master may be deaf without knowing it yet. */
+  #hearingMs = 0;
   /** Effective time until which this master only observes after a reconnect. */
   #quietUntilMs = -1;
   #leading = false;
@@ -126,6 +128,7 @@ export class FailureDetector {
     this.#advance(nowMs);
     this.#probeMs = nowMs;
     this.#listen(nowMs);
+    this.#hearingMs = this.#clock.nowMs;
   }
 
   /** The event loop was blocked for `gapMs` until `nowMs`. */
@@ -213,7 +216,12 @@ export class FailureDetector {
     for (const host of this.#hosts.values()) this.#restartTtl(host);
   }
 
+  #isReporting(host: TrackedHost): boolean {
+    return host.reporting && this.#hearingMs - host.baseMs <= this.#timing.disconnectedMs;
+  }
+
   #restartTtl(host: TrackedHost): void {
+    host.reporting = this.#isReporting(host);
     host.restartTtl(this.#clock.nowMs, this.#clock.gaps);
   }
 
@@ -377,7 +385,8 @@ export class FailureDetector {
     const evidence = { missedByPeers, reached, reason };
     // While its zone is held, the host is still expected back.
     const longSilent = host.longSilent && !this.#zones.holds(host.registered?.zone ?? "", this.#clock.nowMs);
-    return { hostId, state, liveness, fresh, longSilent, ageMs, sinceMs, incarnation, dataSetId, ...evidence };
+    const unheard = !fresh && this.#isReporting(host);
+    return { hostId, state, liveness, fresh, unheard, longSilent, ageMs, sinceMs, incarnation, dataSetId, ...evidence };
   }
 
   #reason(host: TrackedHost, liveness: Liveness, missed: boolean): string {

@@ -49,6 +49,8 @@ export class TrackedHost {
   sinceMs: number;
   /** Effective time at which it became Disconnected; undefined while it reports. */
   silentSinceMs: number | undefined;
+  /** It has reported, and has not been found silent since. A restarted timeout does not change that. */
+  reporting = false;
   /** See HostView. Only a report resets it, a restarted timeout does not. */
   longSilent = false;
   coolUntilMs = -1;
@@ -155,6 +157,7 @@ export class TrackedHost {
     this.downLatched = false;
     this.silentSinceMs = undefined;
     this.longSilent = false;
+    this.reporting = true;
     this.stopping = info.stopping;
     this.missing = missingOf(info, timing.peerEvidenceMs);
     this.contacts = info.contacts ?? [];

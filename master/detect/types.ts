@@ -37,6 +37,11 @@ export interface HostView {
   /** The last report is younger than the Suspect time, so its content is current. */
   readonly fresh: boolean;
   /**
+   * Not fresh, but not known to be silent either: it was reporting, and this master has not listened in vain for the
+   * Disconnected time since then, or since its own link came back.
+   */
+  readonly unheard: boolean;
+  /**
    * It was silent for longer than the window of an outage, before any large outage began, and has not reported since.
    */
   readonly longSilent: boolean;

@@ -64,3 +64,62 @@ for (const [name, voters] of [
     assert.ok(world.runUntil(() => world.view().detector.mode === "normal", 3 * TIMING.downMs));
   });
 }
+
+/** Steps a world, and collects the events about shards and the highest number of unavailable ones. */
+function watched(world: World) {
+  const news = new EventDetector();
+  const seen = { events: [] as string[], unavailable: 0 };
+  const run = (forMs: number): void => {
+    for (let passed = 0; passed < forMs; passed += 250) {
+      const plan = world.step();
+      seen.events.push(...events(news, world.view(), plan).filter((line) => line.startsWith("shard.")));
+      seen.unavailable = Math.max(seen.unavailable, plan.unavailableShards);
+    }
+  };
+  return { seen, run };
+}
+
+test("a NATS failover makes no shard unavailable, whoever has to reconnect", () => {
+  for (const ofMasters of [true, false]) {
+    for (const hosts of [[1], [1, 2], [2, 3], [1, 2, 3]]) {
+      const world = World.ready(3, [{}, {}, {}, { voters: 1 }]);
+      const { seen, run } = watched(world);
+      for (const i of hosts) world.host(i).linked = false;
+      world.linkMasters(!ofMasters);
+      run(250);
+      world.linkMasters(true);
+      run(TIMING.disconnectedMs - 500);
+      for (const i of hosts) world.host(i).linked = true;
+      run(1_000);
+      assert.deepEqual(seen, { events: [], unavailable: 0 }, `hosts ${hosts}, masters ${ofMasters}`);
+      assert.equal(world.lastPlan?.healthyShards, 4);
+    }
+  }
+});
+
+test("a shard whose leader hears a quorum has not lost it, however long the reports of the others are missing", () => {
+  const world = World.ready(3, [{}]);
+  const { seen, run } = watched(world);
+  const leader = world.shards.get(1)?.leader ?? 0;
+  for (const host of world.hosts.values()) host.linked = host.replica(1, leader) !== undefined;
+  run(4 * TIMING.downMs);
+  assert.deepEqual(seen, { events: [], unavailable: 0 });
+});
+
+test("a real loss of the quorum is reported once, also across a NATS failover", () => {
+  for (const [dead, withinMs] of [
+    [[1, 2], TIMING.suspectMs],
+    [[1, 2, 3], TIMING.disconnectedMs],
+  ] as const) {
+    const world = World.ready(3, [{}]);
+    const { seen, run } = watched(world);
+    for (const i of dead) world.kill(i);
+    run(withinMs + 250);
+    assert.deepEqual(seen, { events: ["shard.quorumLost shard:1"], unavailable: 1 });
+    run(TIMING.downMs);
+    world.linkMasters(false);
+    world.linkMasters(true);
+    run(TIMING.downMs);
+    assert.deepEqual(seen.events, ["shard.quorumLost shard:1"]);
+  }
+});

@@ -17,8 +17,9 @@ import { decide, leftOver } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
 import { continueCreate } from "./repair/shard-creation.js";
 import { continueRecover } from "./repair/shard-recovery.js";
-import { isQuorumLost, type ShardFacts, shardFacts } from "./shard-status.js";
+import { type ShardFacts, shardFacts } from "./shard-status.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
+import { isQuorumKnownLost, unheardLeader } from "./unheard.js";
 
 export interface ShardPass {
   readonly shard: ShardRecord;
@@ -69,11 +70,11 @@ export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const rest = [restarting, clearing, handing, stopping];
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
   const waits = [step.waiting, ...rest.flatMap((r) => r.waiting), troubles(facts), unkept(ctx, facts)];
-  const health = healthOf(shard, facts, step);
+  const health = healthOf(ctx, facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
     health,
-    unavailable: isUnavailable(health, facts?.leader !== undefined),
+    unavailable: isUnavailable(health, facts !== undefined && isLed(ctx, facts)),
     margin: facts?.margin ?? 0,
     doing: doing.join("; "),
     waiting: waits.filter((t) => t !== "").join("; "),
@@ -106,11 +107,12 @@ function isUnreported({ view }: PlanContext, { confirmed }: ShardRecord): boolea
 
 /** The only action is to restart stopped replicas whose data is on their host. */
 function passUnreported(ctx: PlanContext, shard: ShardRecord, { actions, doing, waiting }: Housekeeping): ShardPass {
-  const isLed = ctx.view.image.leaderOf(shard.shardId, ctx.fresh) !== undefined;
+  const hasLeader =
+    (ctx.view.image.leaderOf(shard.shardId, ctx.fresh) ?? unheardLeader(ctx, shard.shardId)) !== undefined;
   const status: ShardStatus = {
     shardId: shard.shardId,
-    health: isLed ? "degraded" : "noLeader",
-    unavailable: !isLed,
+    health: hasLeader ? "degraded" : "noLeader",
+    unavailable: !hasLeader,
     margin: 0,
     doing: doing.join("; "),
     waiting: [...ctx.restraints, ...waiting].join("; "),
@@ -161,7 +163,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   if (facts === undefined) return { ...IDLE, waiting: "no leader has reported its membership yet" };
   if (facts.inconsistent !== "") return { ...IDLE, waiting: facts.inconsistent };
   if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };
-  if (facts.leader === undefined) return { ...IDLE, waiting: noLeaderText(facts) };
+  if (facts.leader === undefined) return { ...IDLE, waiting: noLeaderText(ctx, facts) };
   const decision = decide(ctx, facts);
   if (still !== "") {
     const clearing = leftOver(facts);
@@ -183,22 +185,30 @@ function goesOnWhileHeld({ kind, steps }: Operation, facts: ShardFacts | undefin
   return facts?.membership.voters.has(target.replicaId) === false;
 }
 
-function noLeaderText(facts: ShardFacts): string {
-  if (isQuorumLost(facts)) return "fewer live or restartable voters than a quorum; only an operator may recover it";
-  return "no leader at the confirmed membership";
+function isLed(ctx: PlanContext, { leader, shard }: ShardFacts): boolean {
+  return (leader ?? unheardLeader(ctx, shard.shardId)) !== undefined;
+}
+
+function noLeaderText(ctx: PlanContext, facts: ShardFacts): string {
+  if (isQuorumKnownLost(ctx, facts))
+    return "fewer live or restartable voters than a quorum; only an operator may recover it";
+  const hostId = unheardLeader(ctx, facts.shard.shardId);
+  return hostId === undefined
+    ? "no leader at the confirmed membership"
+    : `waiting for a report from its leader on ${hostId}`;
 }
 
 /** An inconsistent shard is available if it has a leader. */
-function isUnavailable(health: ShardHealth, isLed: boolean): boolean {
-  return health === "noLeader" || health === "quorumLost" || (health === "inconsistent" && !isLed);
+function isUnavailable(health: ShardHealth, hasLeader: boolean): boolean {
+  return health === "noLeader" || health === "quorumLost" || (health === "inconsistent" && !hasLeader);
 }
 
-function healthOf(shard: ShardRecord, facts: ShardFacts | undefined, step: Step): ShardHealth {
+function healthOf(ctx: PlanContext, facts: ShardFacts | undefined, step: Step): ShardHealth {
   if (facts === undefined) return "creating";
   if (facts.inconsistent !== "") return "inconsistent";
-  if (isQuorumLost(facts)) return "quorumLost";
-  if (facts.leader === undefined) return "noLeader";
-  const { spec } = shard;
+  if (isQuorumKnownLost(ctx, facts)) return "quorumLost";
+  if (facts.leader === undefined) return isLed(ctx, facts) ? "degraded" : "noLeader";
+  const { spec } = facts.shard;
   const witnessed = facts.witnesses.length >= spec.witnesses;
   const { wanted, missing } = facts.readers;
   const read = facts.nonVotings.length === wanted && missing.length === 0;

@@ -242,7 +242,7 @@ function isLost(ctx: PlanContext, shard: ShardRecord, member: Member, condition:
 }
 
 /** True if the member runs or can be restarted: it can vote again without an operator. */
-function mayVote(m: MemberFacts): boolean {
+export function mayVote(m: MemberFacts): boolean {
   return m.condition === "running" || m.condition === "unconfirmed" || m.condition === "stopped";
 }
 
