@@ -73,7 +73,11 @@ export function configChangeApplied(s: RaftState, index: Index, membership: Memb
 
 /** Called when the state machine has restored the snapshot `meta`. */
 export function restored(s: RaftState, meta: SnapshotMeta): void {
-  if (s.restoring !== undefined && meta.index >= s.restoring.index) s.restoring = undefined;
+  if (s.restoring !== undefined && meta.index >= s.restoring.index) {
+    s.restoring = undefined;
+    // The leader does not promote this member before it knows.
+    if (!s.isVoter && !s.config.witness) s.ackOwed = true;
+  }
   if (s.restoring === undefined && meta.index <= s.log.commit) s.log.appliedTo(meta.index);
   s.log.configsAppliedTo(meta.index);
   if (s.snapshot === undefined || s.snapshot.index < meta.index) s.snapshot = meta;

@@ -80,6 +80,8 @@ export class Progress {
   entriesSentMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** Time the peer last took to acknowledge the newest entries; at most a quarter of an election timeout. */
   answerMs: TimeMs = 0;
+  /** A non-voting member has acknowledged a snapshot that its state machine has not restored yet. */
+  restoring = false;
   /** Commit index in the last Replicate to this peer. */
   commitSent: Index = 0;
   /** Highest ReadIndex round that the peer confirmed. */

@@ -2,7 +2,15 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Message, MessageType } from "../../shared/types/message.js";
-import { HEARTBEAT, membershipOf, Net, type NetOptions, T, type TestNode } from "../../test/kit/raft/raft-net.js";
+import {
+  HEARTBEAT,
+  membershipOf,
+  Net,
+  type NetOptions,
+  SHARD,
+  T,
+  type TestNode,
+} from "../../test/kit/raft/raft-net.js";
 import type { PromotionEnd } from "./types.js";
 
 const POLICY = { maxLagEntries: 3, rounds: 3, timeoutMs: 20 * T };
@@ -32,6 +40,36 @@ test("a member that keeps up for the required rounds is promoted, and not earlie
   assert.ok(leader.membership.voters.has(4));
   assert.deepEqual(ends(), [{ replicaId: 4, reason: undefined, index: before + 1 }]);
   assert.deepEqual(leader.raft.status().promotions, []);
+});
+
+test("a member that still restores its snapshot is not promoted, also if the news of the end is lost", () => {
+  const net = new Net({ voters: [1, 2, 3], config: { cacheBytesMax: 0 } });
+  const leader = net.elect(1);
+  net.add(4, membershipOf([]));
+  net.isolate(4);
+  net.change(1, "addNonVoting", 4);
+  net.run();
+  const snapshot = net.snapshot(1);
+  const learner = net.node(4);
+  learner.disk.snapshotState = leader.disk.snapshotState;
+  learner.slowApply = true;
+  net.isolate();
+  const head = { shardId: SHARD, from: 1, to: 4, term: leader.raft.term, lineage: 0 };
+  net.deliver({ type: MessageType.InstallSnapshot, ...head, snapshot });
+  assert.equal(leader.raft.promote(4, POLICY, net.nowMs), undefined);
+  net.elapse(5 * T);
+  assert.equal(leader.raft.status().promotions[0]?.lagEntries, 0);
+  net.change(1, "addVoter", 4);
+  net.run();
+  assert.ok(leader.membership.nonVotings.has(4));
+
+  net.passes = (m: Message) => m.from !== 4;
+  learner.slowApply = false;
+  net.apply(4);
+  net.run();
+  net.passes = () => true;
+  net.elapse(6 * HEARTBEAT);
+  assert.ok(leader.membership.voters.has(4));
 });
 
 test("P21: a lagging learner is not promoted, and the promotion ends at its time limit", () => {

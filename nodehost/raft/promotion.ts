@@ -1,7 +1,7 @@
 /**
  * Automatic promotion of non-voting members that have caught up (thesis 4.2.1), on the leader. Invariant (R22): a
- * leader promotes no member that is silent or lags by more than the limit, neither by policy nor by request
- * (`isPremature`, P21). A lagging voter raises the quorum without being able to contribute to it.
+ * leader promotes no member that is silent, lags by more than the limit, or is still restoring its snapshot, neither by
+ * policy nor by request (`isPremature`, P21). Such a voter raises the quorum, but can neither lead nor serve.
  */
 
 import { defined } from "../../shared/assert.js";
@@ -73,7 +73,7 @@ export function countRound(s: RaftState, peer: Progress): void {
   if (peer.match < promotion.roundEnd) return;
   const { maxLagEntries, rounds } = promotion.policy;
   const tookMs = s.nowMs - promotion.roundSinceMs;
-  const good = tookMs <= s.config.electionTimeoutMs && s.log.last - peer.match <= maxLagEntries;
+  const good = !peer.restoring && tookMs <= s.config.electionTimeoutMs && s.log.last - peer.match <= maxLagEntries;
   promotion.goodRounds = good ? promotion.goodRounds + 1 : 0;
   promotion.roundEnd = s.log.last;
   promotion.roundSinceMs = s.nowMs;
@@ -100,10 +100,10 @@ function append(s: RaftState, replicaId: ReplicaId, promotion: Promotion): void 
   promotion.appendedAt = s.log.last;
 }
 
-/** True if `change` would promote a member that is silent or lags by more than the configured limit. */
+/** True if `change` would promote a member that is silent, restores a snapshot, or lags by more than the limit. */
 export function isPremature(s: RaftState, change: ConfigChange): boolean {
   if (change.kind !== "addVoter" || !s.membership.nonVotings.has(change.replicaId)) return false;
-  if (!isHeard(s, change.replicaId)) return true;
+  if (!isHeard(s, change.replicaId) || s.peer(change.replicaId).restoring) return true;
   return s.log.last - s.peer(change.replicaId).match > s.config.promotionLagEntriesMax;
 }
 

@@ -229,7 +229,8 @@ export function handleHeartbeatResp(s: RaftState, m: HeartbeatRespMessage): void
   peer.fetching = false;
   peer.verifyCredit = true;
   if (peer.state === "snapshot" && snapshotOverdue(s, peer)) peer.becomeProbe(peer.match + 1);
-  if (seemsLost(s, peer)) peer.emptyDue = true;
+  // Only an acknowledgement tells that a restore has ended, and it may be lost.
+  if (seemsLost(s, peer) || peer.restoring) peer.emptyDue = true;
   if (peer.emptyDue || peer.state !== "replicate") s.replicateDue = true;
   if (m.round > peer.confirmedRound && m.round <= s.reads.lastRound) {
     peer.confirmedRound = m.round;
@@ -268,11 +269,11 @@ export function handleReplicateResp(s: RaftState, m: ReplicateRespMessage): void
   heard(s, peer);
   if (m.rejected) onRejected(s, peer, m);
   else if (m.index > s.log.last) s.counters.contradictory += 1;
-  else onAccepted(s, peer, m.index);
+  else onAccepted(s, peer, m);
   countRound(s, peer);
 }
 
-function onAccepted(s: RaftState, peer: Progress, index: Index): void {
+function onAccepted(s: RaftState, peer: Progress, { index, hintIndex }: ReplicateRespMessage): void {
   if (index < peer.match) {
     // Either a late response, or the peer restarted and must verify its log before it can advance its commit index. An
     // empty Replicate allows it to do so.
@@ -283,6 +284,7 @@ function onAccepted(s: RaftState, peer: Progress, index: Index): void {
     }
     return;
   }
+  peer.restoring = hintIndex > 0;
   const news = peer.acknowledge(index);
   if (news && peer.inflight.count === 0) {
     peer.answerMs = Math.min(s.nowMs - peer.entriesSentMs, s.config.electionTimeoutMs / 4);

@@ -88,7 +88,10 @@ export interface ReplicateRespMessage extends Header<typeof MessageType.Replicat
   /** If accepted: the highest durable index verified to match the leader's log. If rejected: the rejected prevIndex. */
   readonly index: Index;
   readonly rejected: boolean;
-  /** If rejected: the highest index at which the logs might agree, and this replica's term there. */
+  /**
+   * If rejected: the highest index at which the logs might agree, and this replica's term there. If accepted: the index
+   * of the snapshot that a non-voting member is still restoring, otherwise 0. Versions before 0.3 send 0 and ignore it.
+   */
   readonly hintIndex: Index;
   readonly hintTerm: Term;
 }

@@ -1,7 +1,7 @@
 /**
  * R22: only a leader promotes, and only a non-voting member whose log lags by no more than the configured number of
  * entries. A promotion by policy also needs the configured number of answers from that member, and must happen in time;
- * a promotion on request uses the general limit.
+ * a promotion on request uses the general limit. The member is not restoring a snapshot that it has acknowledged.
  */
 import { JOINING } from "../../../nodehost/raft/promotion.js";
 import type { ReplicaId, Term } from "../../../shared/types/ids.js";
@@ -34,6 +34,13 @@ export function promotionsAreEarned(world: World): Invariant {
     const most = byPolicy ? (policy ?? JOINING).maxLagEntries : promotionLagEntriesMax;
     const what = `leader ${node.id} promotes ${id} at ${index}`;
     if (lag > most) throw new Violation("R22", `${what}, which lags ${lag} entries, at most ${most}`);
+    // The log of a member that restores begins after its snapshot.
+    const member = world.node(id);
+    const first = member?.applier.restoring === true ? member.core?.status().first : undefined;
+    const match = node.core?.status().peers.find((peer) => peer.replicaId === id)?.match ?? 0;
+    if (first !== undefined && match >= first - 1) {
+      throw new Violation("R22", `${what}, which still restores snapshot ${first - 1}`);
+    }
     const answers = answersOf(node).get(id) ?? 0;
     const least = byPolicy ? (policy ?? JOINING).rounds : 1;
     if (answers < least) throw new Violation("R22", `${what} after ${answers} answers, at least ${least}`);
