@@ -18,11 +18,22 @@ test("every value comes back as it was, from one line", () => {
     fc.uint8Array(),
     fc.constantFrom(null, undefined, true, -0, "\ud800"),
   ];
-  const property = fc.property(fc.anything({ key, values, withMap: true, withSet: true, maxKeys: 3 }), (value) => {
-    const line = valueToJson(value);
-    assert.doesNotMatch(line, /[\p{Cc}\p{Zl}]/u);
-    assert.deepEqual(valueFromJson(line, "line"), value);
-  });
+  const property = fc.property(
+    fc.anything({
+      key,
+      values,
+      withMap: true,
+      withSet: true,
+      withNullPrototype: true,
+      withSparseArray: true,
+      maxKeys: 3,
+    }),
+    (value) => {
+      const line = valueToJson(value);
+      assert.doesNotMatch(line, /[\p{Cc}\p{Zl}]/u);
+      assert.deepEqual(valueFromJson(line, "line"), value);
+    },
+  );
   fc.assert(property, SEEDED);
 });
 
@@ -49,6 +60,7 @@ test("what cannot be taken as it is written is refused with its place", () => {
     '[0,{"a":{"$bytes":"A"}}]': /\$bytes at \[1\]\["a"\] has a wrong value, expected a string in base64/,
     '{"$bytes":"AR=="}': /base64/,
     '{"$bytes":"AQ==AQ=="}': /base64/,
+    '{"$object":[[1,2]]}': /a list of \[name, value\]/,
     '{"$undefined":false}': /expected true/,
     '{"$set":[1,1.0]}': /no value occurs twice/,
     '{"$map":[["a",1],["a",2]]}': /no key occurs twice/,

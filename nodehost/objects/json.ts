@@ -2,6 +2,9 @@
  * Values of objects as JSON, for HTTP and for exports. A value that JSON lacks is an object with one property:
  * {"$bigint": "12"}, {"$bytes": base64}, {"$map": [[key, value]]}, {"$set": […]}, {"$undefined": true}. A plain object
  * that looks like one of these is written as {"$object": …}, so every value comes back as it was.
+ *
+ * An object without a prototype is {"$object": [[key, value]]}, and a hole in an array {"$undefined": "hole"}. They have
+ * no tags of their own, because a new tag would change the meaning of existing exports.
  */
 import { escapeJson, parseJson } from "../../shared/codec/json-text.js";
 import { errorText } from "../../shared/errors.js";
@@ -15,8 +18,9 @@ const TAGS: ReadonlyMap<string, string> = new Map([
   ["$map", "a list of [key, value] in which no key occurs twice"],
   ["$set", "a list in which no value occurs twice"],
   ["$undefined", "true"],
-  ["$object", "an object"],
+  ["$object", "an object, or a list of [name, value] in which no name occurs twice"],
 ]);
+const HOLE = "hole";
 /** One extra level, because a line of an export wraps the state in a record. */
 const LEVELS_MAX = DEPTH_MAX + 1;
 /** One level of a Map takes three in JSON: the tag, the list and the pair. */
@@ -34,8 +38,11 @@ function jsonOf(value: unknown): string {
   if (value instanceof Uint8Array) return `{"$bytes":"${Buffer.from(value).toString("base64")}"}`;
   if (value instanceof Map) return `{"$map":${list(value)}}`;
   if (value instanceof Set) return `{"$set":${list(value)}}`;
-  if (Array.isArray(value)) return list(value);
+  if (Array.isArray(value)) {
+    return `[${Array.from(value, (item, at) => (at in value ? jsonOf(item) : `{"$undefined":"${HOLE}"}`)).join(",")}]`;
+  }
   if (!isPlain(value)) return Object.is(value, -0) ? "-0" : JSON.stringify(value);
+  if (Object.getPrototypeOf(value) === null) return `{"$object":${list(Object.entries(value))}}`;
   const properties = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${jsonOf(item)}`);
   return tagOf(value) === undefined ? `{${properties.join(",")}}` : `{"$object":{${properties.join(",")}}}`;
 }
@@ -66,7 +73,11 @@ function revive(json: unknown, path: unknown[]): unknown {
     path.pop();
     return value;
   };
-  if (Array.isArray(json)) return json.map(inner);
+  if (Array.isArray(json)) {
+    const list = new Array<unknown>(json.length);
+    for (const [at, item] of json.entries()) if (!isHole(item)) list[at] = inner(item, at);
+    return list;
+  }
   if (!isPlain(json)) return json;
   const tag = tagOf(json);
   const content = tag === undefined ? json : json[tag];
@@ -74,20 +85,39 @@ function revive(json: unknown, path: unknown[]): unknown {
     return Object.fromEntries(Object.entries(content).map(([key, item]) => [key, inner(item, key)]));
   }
   if (tag === "$undefined" && content === true) return undefined;
-  if (tag === "$bigint" && typeof content === "string" && /^-?\d+$/.test(content)) return BigInt(content);
-  if (tag === "$bytes" && typeof content === "string" && isBase64(content)) {
-    return new Uint8Array(Buffer.from(content, "base64"));
-  }
-  if (tag === "$set" && Array.isArray(content)) {
-    const set = new Set(content.map(inner));
-    if (set.size === content.length) return set;
-  }
-  if (tag === "$map" && Array.isArray(content) && content.every((pair) => Array.isArray(pair) && pair.length === 2)) {
-    const map = new Map(content.map(([key, item], at) => [inner(key, at), inner(item, at)]));
-    if (map.size === content.length) return map;
-  }
+  const value = typeof content === "string" ? scalarOf(tag, content) : collectionOf(tag, content, inner);
+  if (value !== undefined) return value;
   const place = path.length === 0 ? "" : ` at ${path.map((key) => `[${JSON.stringify(key)}]`).join("")}`;
   throw new Error(`${tag}${place} has a wrong value, expected ${TAGS.get(tag ?? "")}`);
+}
+
+function isHole(json: unknown): boolean {
+  return isPlain(json) && json["$undefined"] === HOLE && tagOf(json) !== undefined;
+}
+
+/** Undefined if the text does not fit the tag. */
+function scalarOf(tag: string | undefined, text: string): unknown {
+  if (tag === "$bigint" && /^-?\d+$/.test(text)) return BigInt(text);
+  return tag === "$bytes" && isBase64(text) ? new Uint8Array(Buffer.from(text, "base64")) : undefined;
+}
+
+/** Undefined if the content does not fit the tag, or if one item would replace another. */
+function collectionOf(
+  tag: string | undefined,
+  content: unknown,
+  inner: (item: unknown, at: number) => unknown,
+): unknown {
+  if (!Array.isArray(content)) return undefined;
+  if (tag === "$set") {
+    const set = new Set(content.map(inner));
+    return set.size === content.length ? set : undefined;
+  }
+  if (!content.every((pair) => Array.isArray(pair) && pair.length === 2)) return undefined;
+  const map = new Map(content.map(([key, item], at) => [inner(key, at), inner(item, at)]));
+  if (map.size < content.length) return undefined;
+  if (tag === "$map") return map;
+  const isDictionary = tag === "$object" && content.every(([key]) => typeof key === "string");
+  return isDictionary ? Object.setPrototypeOf(Object.fromEntries(map), null) : undefined;
 }
 
 /** Either alphabet, with or without padding. `Buffer` drops what it cannot read, so the text must come back from it. */

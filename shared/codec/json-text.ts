@@ -1,4 +1,4 @@
-/** JSON as text: a reader that alters nothing silently, and escapes that keep written JSON harmless where it is shown. */
+/** JSON as text: a reader that alters nothing silently, and escapes that keep JSON harmless where it is shown. */
 import { MalformedError } from "./bytes.js";
 
 const NUMBER = /-?(?:0|[1-9]\d*)(?:\.\d+)?(?:[eE][+-]?\d+)?/y;
