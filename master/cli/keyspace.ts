@@ -71,6 +71,8 @@ function addObjectVerbs(program: Command, run: Run): void {
     .command("import <keyspace> <file>")
     .description("create the objects of an export; existing ones stay as they are, so it can be repeated")
     .option("--replace", "overwrite objects that exist")
+    .option("--type <names>", "only the objects of these types, separated by commas")
+    .option("--dry-run", "check every line, and write nothing")
     .action((name: string, file: string, flags: TransferFlags) =>
       run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
     );

@@ -3,6 +3,7 @@ import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
+import { gzipSync } from "node:zlib";
 import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { readObjectLines } from "./object-lines.js";
@@ -13,7 +14,7 @@ const lineOf = (key: string): string => JSON.stringify({ type: "a", key, state: 
 async function keysOf(content: string | Uint8Array, path = file): Promise<string[]> {
   writeFileSync(file, content);
   const keys: string[] = [];
-  for await (const { key } of readObjectLines(path)) keys.push(key);
+  for await (const { record } of readObjectLines(path)) keys.push(record.key);
   return keys;
 }
 
@@ -26,16 +27,25 @@ test("every encoding and line end gives the same objects", async () => {
   }
 });
 
+test("null is a missing version or alarm", async () => {
+  assert.deepEqual(await keysOf('{"type":"a","key":"b","version":null,"state":{},"wakeAt":null}'), ["b"]);
+});
+
 test("a wrong line is named", async () => {
   const second = (line: string) => keysOf(`${lineOf("a")}\r\n${line}`);
-  await assert.rejects(second("{"), /objects\.jsonl, line 2 is no valid JSON/);
+  await assert.rejects(second('{"type"'), /objects\.jsonl, line 2 is no valid JSON/);
   await assert.rejects(second("null"), /line 2 lacks a type, key or state/);
   await assert.rejects(second('{"type":"a","key":"b","state":{},"wakeat":1}'), /line 2: wakeat is unknown/);
   await assert.rejects(
     second('{"type":"a","key":"b","state":{},"wakeAt":"noon"}'),
     /line 2: wakeAt is no whole number/,
   );
-  await assert.rejects(keysOf(Buffer.from(lineOf("ü"), "latin1")), /is not UTF-8: save it as UTF-8/);
+  await assert.rejects(keysOf(Buffer.from(`${lineOf("a")}\n\n${lineOf("ü")}`, "latin1")), /line 3 is not UTF-8: save/);
+  await assert.rejects(second('  {"type":"a","key":"b","state":{"id":1234567890123456789}}'), /line 2 .* column 39, /);
+  await assert.rejects(second('{"type":"a","key":7,"state":{}}'), /line 2: key is no string/);
+  await assert.rejects(keysOf(`[${lineOf("a")}]`), /line 1 begins a list .* jq -c/);
+  await assert.rejects(keysOf(gzipSync(lineOf("a"))), /it is compressed with gzip/);
+  await assert.rejects(keysOf(Buffer.from(lineOf("a"), "utf16le")), /it is UTF-16 without a byte-order mark/);
   await assert.rejects(keysOf("", `${file}.missing`), /missing cannot be read/);
 });
 

@@ -5,7 +5,7 @@
 
 export type { AmendedCounts, TaskSelection } from "./amendments.js";
 export { type ConnectOptions, connect, type ObjectClient } from "./client/index.js";
-export type { ImportCounts } from "./client/transfer.js";
+export type { ImportCounts, ImportOptions } from "./client/transfer.js";
 export {
   type CommandContext,
   defineObject,

@@ -89,7 +89,7 @@ function toOpError(error: unknown): OpError {
 }
 
 /** Removes the standard text of the code, which the OpError on the other side adds again. */
-function detailOf(error: OpError): string {
+export function detailOf(error: OpError): string {
   const { text } = ERROR_CODES[error.code];
   return error.message.startsWith(`${text}: `) ? error.message.slice(text.length + 2) : "";
 }

@@ -20,7 +20,7 @@ import type { Message } from "../tasks.js";
 import { decodeValue } from "../value.js";
 import { CallIds } from "./call-ids.js";
 import { SlotMap } from "./slot-map.js";
-import { exportShard, type ImportCounts, importRecords, type Operate } from "./transfer.js";
+import { exportShard, type ImportCounts, type ImportOptions, importRecords, type Operate } from "./transfer.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -151,18 +151,30 @@ export class ObjectClient {
     for (const shardId of await this.#shardIds()) yield* exportShard(this.#operate, shardId, type);
   }
 
-  /** Creates objects with these states and alarms. Existing ones stay, unless `replace` is set. Needs role admin. */
+  /**
+   * Creates objects with these states and alarms. Existing ones stay, unless `replace` is set. An array is checked
+   * completely before anything is written; for other sources, call with `dryRun` first. An error names the record and
+   * the number of objects written. Needs role admin.
+   */
   import(
     objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
-    options?: { readonly replace?: boolean },
+    options?: ImportOptions,
   ): Promise<ImportCounts> {
-    this.#check.names(options, { replace: true });
+    this.#check.names(options, { replace: true, dryRun: true, placeOf: true });
     const replace = options?.replace === true;
     if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
     return importRecords(
       objects,
       (key) => this.#shardOf(key),
-      (shardId, records) => this.#operate(shardId, "import", { records, replace }),
+      async (shardId, records) => {
+        const call = operationCall(shardId, "import", { records, replace });
+        // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
+        const { value } = await this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
+          this.#shards.callObject({ ...call, id }, { timeoutMs }),
+        );
+        return Number(decodeValue(value));
+      },
+      options ?? {},
     );
   }
 

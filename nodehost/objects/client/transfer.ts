@@ -1,6 +1,9 @@
 /** Export and import of the objects of a keyspace, page by page. */
+import { isOpError, OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { checkKey, checkState } from "../define.js";
+import { detailOf, errorWithOutcome } from "../../../shared/wire/grpc-status.js";
+import { checkKey, checkState, invalid } from "../define.js";
 import { type EncodedRecord, type ObjectRecord, type Operations, PAGE } from "../shard-operations.js";
 import { decodeValue, encodeValue } from "../value.js";
 
@@ -9,6 +12,21 @@ export type Operate = <Name extends keyof Operations>(
   name: Name,
   argument: Operations[Name][0],
 ) => Promise<Operations[Name][1]>;
+
+/** Upper bound of the names and numbers of an encoded record. */
+const RECORD_BYTES = 64;
+
+type Records = AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>;
+
+/** Options of an import. */
+export interface ImportOptions {
+  /** Overwrites objects that exist. Default false. */
+  readonly replace?: boolean;
+  /** Makes all checks and writes nothing, so both counts are 0. Default false. */
+  readonly dryRun?: boolean;
+  /** Names the record that was just read, for errors. `position` counts from 1. Default: "record 7". */
+  readonly placeOf?: (position: number) => string;
+}
 
 /** The result of an import. */
 export interface ImportCounts {
@@ -33,28 +51,146 @@ export async function* exportShard(
   }
 }
 
+/** Writes a page, and resolves to the number of objects that were written. */
+type WritePage = (shardId: ShardId, page: readonly EncodedRecord[]) => Promise<number>;
+
+interface Page {
+  readonly records: EncodedRecord[];
+  /** Place of the first record. */
+  readonly place: string;
+  bytes: number;
+}
+
+/**
+ * An array is checked completely before anything is written. Other sources can be read only once, so each record is
+ * checked when it is read. An error names its record, and how many objects were written before it.
+ */
 export async function importRecords(
-  records: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
+  records: Records,
   shardOf: (key: string) => Promise<ShardId>,
-  write: (shardId: ShardId, page: readonly EncodedRecord[]) => Promise<number>,
+  write: WritePage,
+  { dryRun = false, placeOf = (position) => `record ${position}` }: ImportOptions = {},
 ): Promise<ImportCounts> {
-  const pages = new Map<ShardId, { readonly records: EncodedRecord[]; bytes: number }>();
-  let total = 0;
-  let imported = 0;
-  for await (const record of records) {
-    checkKey(record.key);
-    const what = `the state of ${record.type} ${JSON.stringify(record.key)}`;
-    const state = encodeValue(checkState(record.state, what), what);
-    const shardId = await shardOf(record.key);
-    const page = pages.get(shardId) ?? { records: [], bytes: 0 };
-    pages.set(shardId, page);
-    page.records.push({ ...record, state });
-    page.bytes += state.length + record.key.length;
-    total += 1;
-    if (page.records.length < PAGE.records && page.bytes < PAGE.bytes) continue;
-    pages.delete(shardId);
-    imported += await write(shardId, page.records);
+  const run = new Import({ shardOf, write, placeOf });
+  if (dryRun || Array.isArray(records)) await run.pass(records, false);
+  return dryRun ? { imported: 0, skipped: 0 } : await run.pass(records, true);
+}
+
+interface ImportParts {
+  readonly shardOf: (key: string) => Promise<ShardId>;
+  readonly write: WritePage;
+  readonly placeOf: (position: number) => string;
+}
+
+class Import {
+  readonly #parts: ImportParts;
+  readonly #pages = new Map<ShardId, Page>();
+  /** The kinds of records that a shard has accepted. */
+  readonly #accepted = new Set<string>();
+  #imported = 0;
+  /** Number of records in the page that is being written. */
+  #writing = 0;
+
+  constructor(parts: ImportParts) {
+    this.#parts = parts;
   }
-  for (const [shardId, page] of pages) imported += await write(shardId, page.records);
-  return { imported, skipped: total - imported };
+
+  async pass(records: Records, writes: boolean): Promise<ImportCounts> {
+    let total = 0;
+    try {
+      for await (const given of records) {
+        total += 1;
+        const place = this.#parts.placeOf(total);
+        const { shardId, record } = await this.#check(given).catch((error) => Promise.reject(reworded(error, place)));
+        if (writes) await this.#add(shardId, record, place);
+      }
+      for (const [shardId, page] of this.#pages) await this.#write(shardId, page);
+    } catch (error) {
+      throw this.#withCount(error);
+    }
+    return { imported: this.#imported, skipped: total - this.#imported };
+  }
+
+  async #check(given: ObjectRecord): Promise<{ shardId: ShardId; record: EncodedRecord }> {
+    const record = encodeRecord(given);
+    const shardId = await this.#parts.shardOf(record.key);
+    const kind = `${shardId} ${record.version} ${record.wakeAt === undefined} ${record.type}`;
+    if (!this.#accepted.has(kind)) await this.#askShard(shardId, record);
+    this.#accepted.add(kind);
+    return { shardId, record };
+  }
+
+  /**
+   * Only a host knows whether its module has the type, the version and an alarm. Hosts of all versions check the records
+   * of a page in order before they write any. So a page that ends with a wrong record checks those before it.
+   */
+  async #askShard(shardId: ShardId, record: EncodedRecord): Promise<void> {
+    const last = { type: "", key: crypto.randomUUID(), state: encodeValue({}, "state") };
+    try {
+      await this.#parts.write(shardId, [record, last]);
+    } catch (error) {
+      if (isOpError(error) && error.message.includes(last.key)) return;
+      // Whatever became of the call, it has written nothing.
+      throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
+    }
+    throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has accepted an object without a type`);
+  }
+
+  /** A page ends before it passes its size, so only a single large object exceeds it. */
+  async #add(shardId: ShardId, record: EncodedRecord, place: string): Promise<void> {
+    const bytes = record.state.length + Buffer.byteLength(record.type + record.key) + RECORD_BYTES;
+    const open = this.#pages.get(shardId);
+    if (open !== undefined && (open.records.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
+      await this.#write(shardId, open);
+    }
+    const page = this.#pages.get(shardId) ?? { records: [], place, bytes: 0 };
+    this.#pages.set(shardId, page);
+    page.records.push(record);
+    page.bytes += bytes;
+  }
+
+  async #write(shardId: ShardId, { records, place }: Page): Promise<void> {
+    this.#pages.delete(shardId);
+    this.#writing = records.length;
+    try {
+      this.#imported += await this.#parts.write(shardId, records);
+    } catch (error) {
+      throw reworded(error, `the page for shard ${shardId} that begins at ${place}`);
+    }
+    this.#writing = 0;
+  }
+
+  #withCount(error: unknown): unknown {
+    if (!isOpError(error)) return error;
+    const { code, outcome } = error;
+    const unsure = outcome === "unknown" && this.#writing > 0 ? `, and perhaps the ${this.#writing} of this page` : "";
+    const count = this.#imported === 0 && unsure === "" ? "nothing was" : `${this.#imported} objects were`;
+    return new OpError(code, `${detailOf(error)}; ${count} imported${unsure}`, { outcome, cause: error });
+  }
+}
+
+/** Makes the checks that need no definition. A null, as databases give it, means that the field is missing. */
+function encodeRecord(given: ObjectRecord): EncodedRecord {
+  const { type, key, state: value, version = null, wakeAt = null } = Object(given);
+  checkKey(key);
+  const what = `${String(type)} ${JSON.stringify(key)}`;
+  const state = encodeValue(checkState(value, `the state of ${what}`), "state");
+  if (state.length > LIMITS.objectStateBytesMax) {
+    throw new OpError(
+      "DL_ERR_PAYLOAD_TOO_BIG",
+      `${what} has ${state.length} bytes, at most ${LIMITS.objectStateBytesMax}`,
+    );
+  }
+  if (version !== null && typeof version !== "number") throw invalid(`the version of ${what} is no number`);
+  if (wakeAt !== null && (typeof wakeAt !== "number" || Number.isNaN(new Date(Math.max(0, wakeAt)).getTime()))) {
+    throw invalid(`wakeAt of ${what} is ${String(wakeAt)}, expected a number of milliseconds since 1970`);
+  }
+  return { type, key, state, ...(version !== null && { version }), ...(wakeAt !== null && { wakeAt }) };
+}
+
+/** Puts the place before the detail of an error. */
+function reworded(error: unknown, place: string): unknown {
+  if (!isOpError(error)) return error;
+  const detail = detailOf(error);
+  return new OpError(error.code, detail === "" ? place : `${place}: ${detail}`, { outcome: error.outcome });
 }
