@@ -411,7 +411,9 @@ export function storedResult(
   what: string,
   now: number,
 ): ObjectAnswer | OpError | undefined {
-  const known = answers.find(id, binding.caller);
+  const known =
+    answers.find(id, binding.caller) ??
+    (id.alias ? answers.find({ ...id, client: id.alias }, binding.caller) : undefined);
   if (known !== undefined && known !== "late") {
     const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
     return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : resultOf(answerOfCall(known), known.index);
@@ -423,8 +425,11 @@ export function storedResult(
 /** A second attempt of a call waits until the first one is applied, and gets its answer. */
 function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
   if (!("call" in next)) return false;
-  const { number, client } = next.id;
-  return calls.some(({ work }) => "call" in work && work.id.number === number && work.id.client === client);
+  const { number, client, alias } = next.id;
+  return calls.some(
+    ({ work }) =>
+      "call" in work && work.id.number === number && (work.id.client === client || work.id.client === alias),
+  );
 }
 
 export function checkId({ client, number, latestMs, confirmed }: CallId): void {

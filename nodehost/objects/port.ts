@@ -30,6 +30,8 @@ export interface CallId {
   readonly latestMs: number;
   /** The client has the answers to all of its commands up to this number, and never repeats them. 0: to none. */
   readonly confirmed: number;
+  /** Another `client` under which this command may have been sent. Its answer counts, too. @internal */
+  readonly alias?: string;
 }
 
 /** One attempt of a command or query of an object, as it reaches a host that has a replica of the object's shard. */

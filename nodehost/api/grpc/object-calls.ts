@@ -18,7 +18,7 @@ import type { RegistryFeed } from "../registry-feed.js";
 import { FORWARDED } from "./forwarder.js";
 
 type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
-type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number }>;
+type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number; alias: string }>;
 
 export type ObjectCallOnWire = Sent<{
   shardId: number;
@@ -71,6 +71,7 @@ export class ObjectService {
           number: callId.number ?? 0,
           latestMs: callId.latestMs ?? 0,
           confirmed: callId.confirmed ?? 0,
+          alias: callId.alias ?? "",
         }
       : undefined;
     if (!type) demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);

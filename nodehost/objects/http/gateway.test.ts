@@ -14,6 +14,7 @@ import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { HostClient, MasterClient } from "../../client/index.js";
 import { connect, defineObject, encodeValue, objectApp, objectCalls, Refusal, serveObjects } from "../index.js";
 import { encodeWatchQuery } from "../watch-codec.js";
+import { namesOf } from "./idempotency-key.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
 const WATCH = { headers: { accept: "text/event-stream" } };
@@ -107,6 +108,7 @@ type Opened = Awaited<ReturnType<typeof open>>;
 test("objects behind certificates and tokens", async (t) => {
   const opened = await open(t);
   await t.test("commands, queries and refusals as JSON, once for each Idempotency-Key", () => calls(opened));
+  await t.test("an Idempotency-Key is one key in both forms, and stands for one call", () => keys(opened));
   await t.test("a wrong request gets its status and a remedy", () => wrongRequests(opened));
   await t.test("headers say what a client can do next", () => headers(opened));
   await t.test("gRPC has no way around authorize", (inner) => overGrpc(inner, opened));
@@ -129,6 +131,28 @@ async function calls({ call, ca }: Opened): Promise<void> {
     ["200 2", "200 3", "200 1"],
   );
 }
+
+async function keys({ call, hosts }: Opened): Promise<void> {
+  await eventually("the shards are at level 3", () =>
+    hosts.every((host) => [1, 2].every((shardId) => Object(host.machineOf(shardId)).level !== 2)),
+  );
+  const add = (key: string | string[], body: string) =>
+    call("alice2/add", body, { headers: { "idempotency-key": key } });
+  assert.deepEqual([await add("k1", "[100]"), await add('"k1"', "[ 1e2 ]")], ["200 100", "200 100"]);
+  assert.deepEqual(await Promise.all([add('"k\\"2"', "[1]"), add('k"2', "[1]")]), ["200 101", "200 101"]);
+  for (const key of ["k1", '"k1"']) assert.match(await add(key, "[7]"), /^422 .*DL_ERR_CALL_ID_REUSED/);
+  assert.match(await add("k3", '["7"]'), /^400 /);
+  assert.equal(await add("k3", "[7]"), "200 108");
+  assert.match(await add('""', "[7]"), /^400 .*is empty/);
+  assert.match(await add(["k4", "k5"], "[7]"), /^400 .*several Idempotency-Keys/);
+}
+
+test("a key has the call id that version 0.2 gives it, so a retry during an upgrade finds its answer", () => {
+  const call = { caller: "alice", type: "account", key: "a", name: "add" };
+  const [bare, quoted] = ["DaCKlD0_TuXUI3QJwky492M56BlhBevE3Sz10W_Bjj0", "GnqgEW_15vmt9nZZas4suuEwedJ0rXuTMnEIv-Nf6IQ"];
+  assert.deepEqual(namesOf(call, ["k1"]), { client: bare, alias: quoted });
+  assert.deepEqual(namesOf(call, ['"k1"']), { client: quoted, alias: bare });
+});
 
 async function wrongRequests({ call }: Opened): Promise<void> {
   const cases: [RegExp, ...Parameters<typeof call>][] = [

@@ -5,24 +5,23 @@
  * Invariant: a caller gains no rights. The calls show this host's certificate, so each one names its caller, and none
  * is an operation on a whole shard.
  */
-import { createHash } from "node:crypto";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type Admission, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { LIMITS } from "../../../shared/limits.js";
 import type { NodeHost, ShardId } from "../../index.js";
-import { CallIds } from "../client/call-ids.js";
+import { CallIds, type SendCommand } from "../client/call-ids.js";
 import { HostPeers } from "../client/host-peers.js";
-import { invalid, isRefusal } from "../define.js";
+import { isRefusal } from "../define.js";
 import { returnedBy } from "../handle.js";
 import { envOf } from "../host.js";
 import { valueToJson } from "../json.js";
-import type { CallId, ObjectAnswer, ObjectCall } from "../port.js";
+import type { ObjectAnswer, ObjectCall } from "../port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../watch-codec.js";
 import { sendAnswer, sendFailure, sendKeepalive } from "./event-stream.js";
 import { type Failure, failureOf, HttpError } from "./failure.js";
+import { namesOf } from "./idempotency-key.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, readCall, targetOf } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
@@ -182,32 +181,15 @@ class Gateway {
   }
 
   /** A GET has no call id, so it cannot run a command. */
-  async #call(call: ObjectCall, { method, headers }: IncomingMessage): Promise<ObjectAnswer> {
-    const limit = { timeoutMs: this.#timeoutMs };
-    const key = headers["idempotency-key"];
-    if (method !== "POST") return await this.#peers.call(call, limit);
-    if (key !== undefined) return await this.#peers.call({ ...call, id: this.#idOf(call, String(key)) }, limit);
-    const id = this.#ids.begin(this.#timeoutMs);
-    try {
-      return await this.#peers.call({ ...call, id }, limit);
-    } finally {
-      this.#ids.end(id);
-    }
-  }
-
-  /**
-   * Derives the call id from an Idempotency-Key, so that every host recognizes a retry. The id includes the caller, so
-   * that no caller gets another one's answer.
-   */
-  #idOf({ caller, type, key, name }: ObjectCall, idempotencyKey: string): CallId {
-    if (idempotencyKey === "") throw invalid("Idempotency-Key is empty, expected a new UUID for each command");
-    const client = createHash("sha256")
-      .update(JSON.stringify([caller, type, key, name, idempotencyKey]))
-      .digest("base64url");
-    // Add the timeout, so that a retry that starts just before the key expires still finds the stored answer.
-    const latestMs =
-      this.#host.time() + LIMITS.objectCallLatestMs + Math.min(this.#timeoutMs, LIMITS.objectCallLatestMs / 2);
-    return { client, number: 1, latestMs, confirmed: 0 };
+  #call(call: ObjectCall, request: IncomingMessage): Promise<ObjectAnswer> {
+    if (request.method !== "POST") return this.#peers.call(call, { timeoutMs: this.#timeoutMs });
+    const attempt: SendCommand<ObjectAnswer> = (id, timeoutMs) => this.#peers.call({ ...call, id }, { timeoutMs });
+    const keys = request.headersDistinct["idempotency-key"];
+    if (keys === undefined) return this.#ids.send(call.shardId, this.#timeoutMs, attempt);
+    const { client, alias } = namesOf(call, keys);
+    return this.#ids.sendNamed(call.shardId, client, this.#timeoutMs, (id, leftMs) =>
+      attempt({ ...id, alias }, leftMs),
+    );
   }
 
   async #watch(call: ObjectCall, { request, response, watch }: Exchange & { watch: AbortController }): Promise<void> {
