@@ -10,6 +10,7 @@ import { AdminClient } from "./admin-client.js";
 import type { Action, Call, Run } from "./call.js";
 import { completionScript } from "./completion.js";
 import type { CheckDiskFlags, DataFlags, ImportFlags, ReconfigureFlags, ShrinkFlags } from "./data.js";
+import type { DevFlags } from "./dev/dev.js";
 import { type ExportFlags, exportShard } from "./export.js";
 import { askedOf, EXIT, failureReportOf } from "./failure.js";
 import type { InitFlags } from "./init.js";
@@ -146,10 +147,15 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
   program
     .command("dev <file>")
     .description("run a module of objects on this machine, and restart it when it changes")
-    .action((file: string) =>
+    .option(
+      "--objects-hosts <names>",
+      "further names under which objects are called over HTTP, such as that of a proxy",
+    )
+    .option("--objects-origins <origins>", "origins of the pages that may call objects, such as http://localhost:5173")
+    .action((file: string, flags: DevFlags) =>
       run(async ({ output }) => {
         const { runDev } = await import("./dev/dev.js");
-        return await runDev(output, file);
+        return await runDev(output, file, flags);
       })(),
     );
   program

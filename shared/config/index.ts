@@ -3,5 +3,12 @@ export { addressesOf, describeConfig, listenAddressesOf } from "./describe.js";
 export type { ConfigFile } from "./file.js";
 export { initFileText, newDeploymentId } from "./init-file.js";
 export { type LoadedConfig, loadConfig } from "./load.js";
-export { DEFAULT_APPS, type MasterConfig, type NodeHostConfig, type ProcessKind, settingsOf } from "./schema.js";
+export {
+  DEFAULT_APPS,
+  type MasterConfig,
+  type NodeHostConfig,
+  type ProcessKind,
+  SCHEMAS,
+  settingsOf,
+} from "./schema.js";
 export { DOWN_AFTER_MIN_MS, deriveControlTiming } from "./timing.js";

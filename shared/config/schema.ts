@@ -13,11 +13,13 @@ import {
   cronExpression,
   duration,
   hostName,
+  hostNameList,
   integer,
   labels,
   listOf,
   masterList,
   natsServers,
+  originList,
   secret,
   subject,
   text,
@@ -129,6 +131,12 @@ const nodehost = {
     .describe("hosts that run here, each in a process of its own; auto = one for each core, less one from three on"),
   labels: labels.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
   objectsPort: integer(0, 65_535).optional().describe("port on which objects are called over HTTP with JSON; 0 = any"),
+  objectsHosts: hostNameList
+    .optional()
+    .describe("further names under which objectsPort is called, such as that of a proxy"),
+  objectsOrigins: originList
+    .optional()
+    .describe("origins of the pages that may call objectsPort, such as https://shop.example"),
   region: text("expected a name").optional().describe("region that the host reports"),
   snapshotBandwidth: bandwidth
     .prefault("50MB")

@@ -8,6 +8,7 @@ import { BANDWIDTH_FORM, parseBandwidth } from "../codec/bandwidth.js";
 import { durationText, parseDuration } from "../codec/duration.js";
 import { parseHostPort, parseMasterList, splitList } from "../codec/host-port.js";
 import { textProblem } from "../codec/input-text.js";
+import { HOST_NAME_FORM, ORIGIN_FORM, parseHostName, parseOrigin } from "../codec/origins.js";
 
 /** Creates a schema from `read`, which returns the value, or a Refused with the expected form. */
 function form<T>(read: (value: unknown) => T | Refused) {
@@ -132,6 +133,14 @@ export function listOf(expected: string) {
     z.array(text(expected), { error: expected }),
   );
 }
+
+function listWith(parse: (item: string) => string | undefined, itemForm: string) {
+  const error = `expected ${itemForm}, or a list of them`;
+  return listOf(error).refine((items) => items.every((item) => parse(item) !== undefined), { error });
+}
+
+export const originList = listWith(parseOrigin, ORIGIN_FORM);
+export const hostNameList = listWith(parseHostName, HOST_NAME_FORM);
 
 /** Addresses of the masters as host:port. A bare port means this machine. */
 export const masterList = form((value) => {

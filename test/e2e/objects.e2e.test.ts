@@ -12,6 +12,7 @@ import { runProgram } from "../kit/child.js";
 import { HANG_MS } from "../kit/wait.js";
 import { limitOf, MAIN, ROOT, tempDir } from "./kit.js";
 
+const ORIGIN = "https://shop.example";
 const ACCOUNTS = 8;
 const START = 100;
 const KILLS = 1;
@@ -51,7 +52,7 @@ test("objects defined in an empty directory keep every amount while their hosts 
   const events: DevEvent[] = [];
   const dev = new DrumlineProcess({
     name: "dev",
-    args: [MAIN, "dev", "./account.mjs", "--json"],
+    args: [MAIN, "dev", "./account.mjs", "--json", "--objects-origins", ORIGIN],
     cwd: directory,
     logPath: join(directory, "dev.log"),
     onLine: (line) => events.push(JSON.parse(line)),
@@ -126,7 +127,7 @@ async function moveToAnotherKeyspace(ready: DevEvent | undefined, cwd: string): 
   assert.match(await run("object export main all.jsonl"), /^exported 9 objects/);
   assert.equal(statSync(join(cwd, "all.jsonl")).mode & 0o777, 0o600);
   assert.equal(await run("object import second all.jsonl"), "imported 9 objects into keyspace second");
-  const post = { method: "POST", headers: { "content-type": "application/json" }, body: "[1]" };
+  const post = { method: "POST", headers: { "content-type": "application/json", origin: ORIGIN }, body: "[1]" };
   assert.equal(await (await fetch(`${http.replace(/main$/, "second")}/account/alice/deposit`, post)).json(), 71);
   assert.match(await run("object import second all.jsonl"), /^imported 0 objects.*9 exist already/);
   assert.match(

@@ -5,7 +5,8 @@
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { MasterClient } from "../../../nodehost/client/index.js";
-import { errorText } from "../../../shared/errors.js";
+import { SCHEMAS, settingsOf } from "../../../shared/config/index.js";
+import { errorText, OpError } from "../../../shared/errors.js";
 import { exitCodeOf, withCluster } from "../demo/cluster-life.js";
 import type { DemoCluster, Member } from "../demo/demo-cluster.js";
 import { freePortTriples } from "../demo/demo-ports.js";
@@ -27,12 +28,25 @@ const AGAIN_MS = 1_000;
 const RETRY_MS = 3_000;
 const PROGRAM = fileURLToPath(new URL("./dev-program.js", import.meta.url));
 
+/** Settings that are passed on to the hosts. */
+export interface DevFlags {
+  readonly objectsHosts?: string;
+  readonly objectsOrigins?: string;
+}
+
 /** Resolves to the exit code. Rejects with DL_ERR_APP_INVALID if the module cannot be used. */
-export async function runDev(output: Output, file: string): Promise<number> {
+export async function runDev(output: Output, file: string, flags: DevFlags = {}): Promise<number> {
+  const allowed = allowedOf(flags);
   const path = resolve(file);
   const { app, files } = await checkModule(path);
   const ports = await freePortTriples(HOSTS);
-  const hostFlags = (host: number): string[] => ["--app-module", path, "--objects-port", `${ports[host - 1]}`];
+  const hostFlags = (host: number): string[] => [
+    "--app-module",
+    path,
+    "--objects-port",
+    `${ports[host - 1]}`,
+    ...allowed,
+  ];
   const options = { name: "dev", downAfterMs: DOWN_AFTER_MS, hostFlags, fixedHostPorts: true, program: PROGRAM };
   const view = { phase: (text: string) => output.note(text), note: (text: string) => output.note(text), end: () => {} };
   // Callers then also get the text of exceptions in commands.
@@ -59,6 +73,18 @@ export async function runDev(output: Output, file: string): Promise<number> {
       if (!stop.aborted) throw error;
     }
     return exitCodeOf(stop);
+  });
+}
+
+/** Checks the flags here, because a host would report a mistake only in its log. */
+function allowedOf(flags: DevFlags): string[] {
+  return settingsOf("nodehost").flatMap(({ key, flag, env }) => {
+    if (key !== "objectsHosts" && key !== "objectsOrigins") return [];
+    const value = flags[key] ?? process.env[env];
+    if (value === undefined) return [];
+    const [issue] = SCHEMAS.nodehost.shape[key].safeParse(value).error?.issues ?? [];
+    if (issue === undefined) return [`${flag}=${value}`];
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${flag} is ${JSON.stringify(value)}, ${issue.message}`);
   });
 }
 

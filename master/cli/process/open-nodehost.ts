@@ -94,9 +94,9 @@ async function startObjectsPort(
   values: NodeHostConfig,
   life: ProcessLife,
 ): Promise<Pick<ReadyHost, "objectsAddress">> {
-  const { objectsPort, listenHost = values.host } = values;
+  const { objectsPort, objectsHosts: hosts, objectsOrigins: origins, listenHost = values.host } = values;
   if (objectsPort === undefined) return {};
-  const server = await serveObjects(host, { address: hostPortText(listenHost, objectsPort) });
+  const server = await serveObjects(host, { address: hostPortText(listenHost, objectsPort), hosts, origins });
   life.defer(() => server.close());
   return { objectsAddress: withPortOf(hostPortText(values.host, objectsPort), server.address) };
 }
