@@ -195,8 +195,8 @@ export const ERROR_CODES = {
     "retry in a few seconds; drumline status shows when it is ready",
   ),
   DL_ERR_UNSAFE: rejected(
-    "shards would lose their quorum, or the change could never finish",
-    "see the shards named in the message; --force overrides",
+    "refused as unsafe",
+    "remove the cause that the message names; some commands take --force to accept the risk",
   ),
   DL_ERR_HOST_NOT_FOUND: rejected("no host of this id is registered", "see drumline host list"),
   DL_ERR_HOST_REMOVED: rejected(

@@ -48,7 +48,7 @@ test("an operator moves a replica and a leadership to a named host, and is told 
 
   const refused = await drumline(`shard move orders --from ${from} --to ${taken}`);
   assert.equal(refused.code, 1);
-  assert.match(refused.stderr, /DL_ERR_UNSAFE: .*holds a replica of the shard/);
+  assert.match(refused.stderr, /DL_ERR_UNSAFE: refused as unsafe: replica \d+ stays .*holds a replica of the shard/);
   const dry = await drumline(`shard move orders --from ${from} --to ${to} --dry-run`);
   assert.equal(dry.code, 0, dry.stderr);
   assert.match(dry.stdout, /^would: replica \d+ of shard 1 moves from .*\nwould: it leads, and hands over/);
