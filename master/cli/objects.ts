@@ -36,6 +36,11 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
       return [shard.shardId, objects, shard.alarms, shard.messages, shard.failingCount, versionsText(shard)];
     }),
   );
+  for (const { shardId, aheadMs } of shards) {
+    if (aheadMs === undefined) continue;
+    const seconds = Math.round(aheadMs / 1000);
+    output.line(`the time of shard ${shardId} is ${seconds} s ahead of the hosts, and runs slower until they catch up`);
+  }
   const delays = shards.flatMap(({ shardId, delays: all = [] }) => all.map((delay) => ({ shardId, ...delay })));
   if (delays.length > 0) {
     output.line("");

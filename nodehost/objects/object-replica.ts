@@ -19,6 +19,7 @@ import { type ReplicaPort, shardTime } from "./replica-port.js";
 import { type Application, type Method, stateOf, tooNew } from "./run.js";
 import { RunnerRole } from "./runner-role.js";
 import { Scheduler } from "./scheduler.js";
+import { ShardClock } from "./shard-clock.js";
 import { type Delay, type Operated, runOperation } from "./shard-operations.js";
 import type { TaskNote } from "./task-note.js";
 import { ALARM } from "./tasks.js";
@@ -33,6 +34,7 @@ export class ObjectReplica {
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   readonly #role: RunnerRole;
+  readonly #clock: ShardClock;
   readonly #executor: Executor;
   readonly #scheduler: Scheduler;
   readonly #courier: Courier;
@@ -46,14 +48,17 @@ export class ObjectReplica {
     this.#role = new RunnerRole(replica, () => {
       this.#scheduler.loop.wake();
       this.#courier.loop.wake();
+      this.#clock.loop.wake();
     });
     const role = this.#role;
+    this.#clock = new ShardClock(replica, role);
+    const running = { ...replica, time: () => this.#clock.now() };
     const inbox = new Inbox(replica, this.#waiting);
     const crashes = new Crashes(replica, note, () => this.#scheduler.loop.wake());
     this.#crashes = crashes;
     this.#courier = new Courier(replica, role, inbox);
-    this.#executor = new Executor(replica, { role, application, courier: this.#courier, crashes });
-    this.#scheduler = new Scheduler(replica, { role, executor: this.#executor, crashes, waiting: this.#waiting });
+    this.#executor = new Executor(running, { role, application, courier: this.#courier, crashes });
+    this.#scheduler = new Scheduler(running, { role, executor: this.#executor, crashes, waiting: this.#waiting });
     this.#operated = { replica, inbox, delays: () => this.#delays() };
     replica.machine.listener = {
       onTask: (task) => this.#scheduler.onTask(task),
@@ -109,6 +114,7 @@ export class ObjectReplica {
   /** Stops all background work, and ends open calls with this code. */
   close(code: ErrorCode): void {
     this.#role.stop();
+    this.#clock.loop.stop();
     this.#crashes.loop.stop();
     this.#scheduler.loop.stop();
     this.#courier.loop.stop();

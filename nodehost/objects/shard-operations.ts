@@ -19,6 +19,7 @@ import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js"
 import type { ObjectAnswer, ObjectCall } from "./port.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { alarmOf } from "./run.js";
+import { aheadMs, NOTABLE_AHEAD_MS } from "./shard-clock.js";
 import { isStopped, objectOf, type Task } from "./tasks.js";
 import { decodeValue, encodeValue, isPlain, type Plain } from "./value.js";
 
@@ -75,6 +76,8 @@ export interface ObjectShardStatus {
   readonly failing: readonly FailingTask[];
   /** The first 100 delays that the answering replica knows. Hosts of version 0.2 leave it out. */
   readonly delays?: readonly Delay[];
+  /** How far the shard's time is ahead of the hosts, in milliseconds. Absent unless that is more than 10 seconds. */
+  readonly aheadMs?: number;
 }
 
 /** The argument and the result of each operation. */
@@ -130,7 +133,11 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
   const fields = isPlain(argument) ? argument : {};
   const { type, records, replace } = fields;
   const after = typeof fields["after"] === "string" ? fields["after"] : undefined;
-  if (name === "status") return { ...statusOf(replica), delays: [...parts.delays()].slice(0, FAILING_MAX) };
+  if (name === "status") {
+    const ahead = aheadMs(replica);
+    const delays = [...parts.delays()].slice(0, FAILING_MAX);
+    return { ...statusOf(replica), delays, ...(ahead > NOTABLE_AHEAD_MS && { aheadMs: ahead }) };
+  }
   if (name === "export") return pageOf(machine, String(type), after);
   if (name === "keys") return machine.keys(String(type), after, LIMITS.objectListMax);
   if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
