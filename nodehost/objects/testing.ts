@@ -5,6 +5,7 @@
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { importRecords } from "./client/transfer.js";
 import type { ObjectDefinition, ObjectHandle } from "./define.js";
@@ -18,6 +19,8 @@ import { type FailingTask, type ObjectRecord, operationCall, statusOf } from "./
 
 const SHARD = 1;
 const LATEST_MS = 60_000;
+/** Alarms and messages that write this many entries without a call of the test are taken for an endless loop. */
+const ENTRIES_MAX = 100_000;
 const NO_TIMER: TimerHandle = { cancel() {} };
 
 /** Replicated objects for unit tests. A call resolves when the messages that it caused have run, too. */
@@ -25,8 +28,14 @@ export class TestObjects {
   readonly #machine: ObjectMachine;
   readonly #replica: ObjectReplica;
   readonly #changes = new EventTarget();
+  /** The replica has taken over. Before that it would take an alarm in the past for the cause of a crash, and pause. */
+  readonly #started = nextTurn();
   #nowMs: number;
   #number = 0;
+  /** Entries since the last call or step of time. */
+  #entries = 0;
+  /** Work that was stopped at `ENTRIES_MAX`. */
+  readonly #held: (() => void)[] = [];
 
   /** `nowMs` is the first time that commands see, in milliseconds since 1970. */
   constructor(definitions: readonly ObjectDefinition[], nowMs = Date.UTC(2030, 0, 1)) {
@@ -52,12 +61,17 @@ export class TestObjects {
   /** Lets time pass. Each alarm that becomes due runs at its own time. */
   async advance(ms: number): Promise<void> {
     const endMs = this.#nowMs + Math.ceil(ms);
+    this.#resume();
+    await this.#settled();
     do {
       let nextMs = endMs;
-      for (const { dueMs } of this.#machine.tasks.all.values()) nextMs = Math.min(nextMs, dueMs);
+      // A task that is still due waits for room, and must not stop the time.
+      for (const { dueMs } of this.#machine.tasks.all.values())
+        if (dueMs > this.#nowMs) nextMs = Math.min(nextMs, dueMs);
       this.#nowMs = Math.max(this.#nowMs, nextMs);
+      this.#resume();
       this.#replica.review();
-      await nextTurn();
+      await this.#settled();
     } while (this.#nowMs < endMs);
   }
 
@@ -70,10 +84,16 @@ export class TestObjects {
     caller?: string,
   ): ObjectHandle<Definition> {
     return handleOf(definition.name, key, {
-      call: (call) => {
+      call: async (call) => {
+        await this.#started;
+        this.#resume();
         this.#number += 1;
         const id = { client: "test", number: this.#number, latestMs: this.#nowMs + LATEST_MS, confirmed: 0 };
-        return this.#replica.call({ ...call, shardId: SHARD, id, caller }, {}).finally(nextTurn);
+        try {
+          return await this.#replica.call({ ...call, shardId: SHARD, id, caller }, {});
+        } finally {
+          await this.#settled();
+        }
       },
       watch: (_, query, signal) => this.#replica.watch(query, { signal, callerOf: () => caller }),
     });
@@ -86,6 +106,8 @@ export class TestObjects {
 
   /** Stores objects as they are, for example states of an older version for a test of `migrate`. */
   async import(objects: Iterable<ObjectRecord>): Promise<void> {
+    await this.#started;
+    this.#resume();
     await importRecords(
       objects,
       async () => SHARD,
@@ -97,14 +119,36 @@ export class TestObjects {
     );
   }
 
+  #resume(): void {
+    this.#entries = 0;
+    for (const call of this.#held.splice(0)) queueMicrotask(call);
+  }
+
+  /** Resolves when all work has ended. Rejects if it was stopped. */
+  async #settled(): Promise<void> {
+    await nextTurn();
+    if (this.#held.length === 0) return;
+    const task = [...this.#machine.tasks.all.values()].find(({ dueMs }) => dueMs <= this.#nowMs);
+    const next = task === undefined ? "" : `, next ${task.type}.${task.name || "alarm"} of ${JSON.stringify(task.key)}`;
+    const what = `alarms or messages have run ${ENTRIES_MAX} times while the test's time stood still${next}`;
+    const remedy = "give wakeAt a time after the context's now, which is not Date.now()";
+    throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: ${remedy}`, { outcome: "unknown" });
+  }
+
   /** All work runs in microtasks, so it has ended at the next turn of the event loop. */
   #port(): ReplicaPort {
     const soon = (call: () => void): TimerHandle => {
-      queueMicrotask(call);
+      // No timer interrupts microtasks, not even the time limit of the test runner.
+      if (this.#entries < ENTRIES_MAX) queueMicrotask(call);
+      else this.#held.push(call);
       return NO_TIMER;
     };
     return {
-      env: { now: () => 0, timers: { soon, after: () => NO_TIMER, every: () => NO_TIMER }, logger: silentLogger },
+      env: {
+        now: () => this.#nowMs,
+        timers: { soon, after: () => NO_TIMER, every: () => NO_TIMER },
+        logger: silentLogger,
+      },
       shardId: SHARD,
       machine: this.#machine,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.call(call, options) },
@@ -116,6 +160,7 @@ export class TestObjects {
       leader: () => ({ leaderId: 1, term: 1 }),
       readPoint: async () => {},
       propose: (cmd, _, settled) => {
+        this.#entries += 1;
         const index = this.#machine.index + 1;
         const [result] = this.#machine.update([{ index, cmd }]);
         if (result !== undefined) settled({ code: "completed", index, result });
