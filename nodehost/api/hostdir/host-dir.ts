@@ -4,9 +4,11 @@
  *
  * Invariant: each start increments the incarnation, and makes it durable before the host sends its first message.
  */
+
 import * as fs from "node:fs/promises";
 import * as path from "node:path";
 import { tryLock } from "fs-native-extensions";
+import { isError } from "../../../shared/codec/kinds.js";
 import type { Env } from "../../../shared/env/env.js";
 import { OpError, systemCode, typedDiskError } from "../../../shared/errors.js";
 import { type Files, readWhole } from "../../../shared/files/port.js";
@@ -86,7 +88,7 @@ async function holderOf(handle: fs.FileHandle): Promise<string> {
 /** Adds the file's owner and mode to a permission error (EACCES, EPERM). Returns other errors unchanged. */
 export async function withOwner(error: unknown): Promise<unknown> {
   const code = systemCode(error);
-  if ((code !== "EACCES" && code !== "EPERM") || !(error instanceof Error && "path" in error)) return error;
+  if ((code !== "EACCES" && code !== "EPERM") || !(isError(error) && "path" in error)) return error;
   let place = path.resolve(String(error.path));
   let found = await fs.stat(place).catch(() => undefined);
   // If the file is missing or not visible, the directory above it refused access.
