@@ -57,7 +57,7 @@ export class ObjectRun implements Subject {
 
   state(definition: ObjectDefinition): Tree {
     if (!this.#hasState) {
-      const { level }: Subject["machine"] = this.machine;
+      const { level } = this.machine;
       this.#state = stateOf(this.#effect === EffectKind.Removed ? undefined : this.stored, definition, level);
       this.#hasState = true;
       this.#version = definition.version;

@@ -46,7 +46,7 @@ export interface Invocation {
 
 /** The object on which a method runs, and its shard. */
 export interface Subject {
-  readonly machine: Pick<ObjectMachine, "definitions"> & { readonly level?: number };
+  readonly machine: Pick<ObjectMachine, "definitions" | "level">;
   readonly now: number;
   /** May throw, because `initial` and `migrate` are the application's. */
   state(definition: ObjectDefinition): Tree;
@@ -214,7 +214,7 @@ interface Running {
 }
 
 function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
-  return draft.changes(writer, `after ${method.what}, state`, isExactAt(subject.machine.level ?? 2));
+  return draft.changes(writer, `after ${method.what}, state`, isExactAt(subject.machine.level));
 }
 
 /** `state` is what the context holds at the end. Throws if the command has done something that would be lost. */

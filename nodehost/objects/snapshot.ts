@@ -140,7 +140,7 @@ function readHead(r: ValueReader): SnapshotHead {
 }
 
 export function writeObject(w: ValueWriter, { type, key, revision, version, size, state }: Stored): ValueWriter {
-  return w.text(type).text(key).varint(revision).varint(version).varint(size).value(state);
+  return w.text(type).text(key).varint(revision).varint(version).varint(size).exact(state);
 }
 
 /** `shared` returns one copy of a type's name for all its objects. */

@@ -1,0 +1,127 @@
+/**
+ * Runs one random program on a replicated object and on a plain value. After each command the two states are equal, or
+ * the command has failed, has named a place, and had a reason. Commands go through `ObjectRun`, log entries and
+ * snapshots, alone and in batches. Every fourth program runs at feature level 2.
+ */
+import assert from "node:assert/strict";
+import { type CommandContext, defineObject } from "../../nodehost/objects/define.js";
+import { LEVEL_3, levelEntry } from "../../nodehost/objects/entry.js";
+import { ObjectMachine } from "../../nodehost/objects/machine.js";
+import { ObjectRun } from "../../nodehost/objects/object-run.js";
+import { AnswerKind, encodeEntry } from "../../nodehost/objects/outcome.js";
+import { Application } from "../../nodehost/objects/run.js";
+import { readObject, writeObject } from "../../nodehost/objects/snapshot.js";
+import { encodeValue, ValueReader, ValueWriter } from "../../nodehost/objects/value.js";
+import { silentLogger } from "../../shared/env/env.js";
+import { seededRandom } from "../../shared/env/testing/seeded-random.js";
+import { describe, stored, UNSTORABLE } from "./model.js";
+import { Command } from "./program.js";
+
+const COMMANDS_MAX = 5;
+const OBJECT = { type: "t", key: "k" };
+const CALL = { key: OBJECT.key, args: encodeValue([], "arguments") };
+const PLACE = /state\b.*[.[]|state (would|is|has|refers)|context\.state|after remove\(\)/;
+
+/** What a command must do, by its run on the plain value. */
+interface Expected {
+  readonly command: Command;
+  readonly mustFail: boolean;
+  readonly mayFail: boolean;
+  /** Undefined if the object is removed. */
+  readonly state: object | undefined;
+}
+
+export class Differential {
+  /** Commands that were stored, and that failed. */
+  readonly counts = { stored: 0, failed: 0 };
+  #initial: object = {};
+  #command = new Command(0);
+  readonly #application = new Application({ random: seededRandom(0), logger: silentLogger }, { showErrors: true });
+  readonly #definition = defineObject(OBJECT.type, {
+    // One constant for all runs, which no command may change.
+    initial: () => this.#initial,
+    commands: { run: (context: CommandContext<object>) => this.#command.run(context, false) },
+    alarm() {},
+  });
+
+  /** Throws an error that names the seed. */
+  check(seed: number): void {
+    try {
+      this.#check(seed);
+    } catch (cause) {
+      throw new Error(`program ${seed}: ${String(cause)}`, { cause });
+    }
+  }
+
+  #check(seed: number): void {
+    const random = seededRandom(seed);
+    const exact = seed % 4 !== 0;
+    const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]), { giveWay: async () => {} });
+    if (exact) machine.update([{ index: 1, cmd: levelEntry(LEVEL_3) }]);
+    this.#initial = new Command(random.int(2 ** 32)).initial();
+    const first = stored(this.#initial, exact);
+    let plain = first;
+    let run = new ObjectRun(machine, OBJECT, 1);
+    for (let left = 1 + random.int(COMMANDS_MAX); left > 0; left--) {
+      const commandSeed = random.int(2 ** 32);
+      const expected = onPlain(commandSeed, stored(plain, exact) as object);
+      if (this.#onDraft(commandSeed, run, expected)) plain = stored(expected.state, exact) ?? first;
+      const text = describe(plain);
+      if (left > 1 && random.int(2) === 0) {
+        assert.equal(describe(run.state(this.#definition)), text, "the state within a batch");
+        continue;
+      }
+      assert.equal(describe(commit(machine, run) ?? first), text, "the stored state");
+      run = new ObjectRun(machine, OBJECT, 1);
+    }
+    assert.equal(describe(stored(this.#initial, exact)), describe(first), "the constant of the initial state");
+  }
+
+  /** Returns false if the command has failed. */
+  #onDraft(seed: number, run: ObjectRun, { command, mustFail, mayFail }: Expected): boolean {
+    const method = this.#application.methods(this.#definition).get("run") ?? assert.fail();
+    this.#command = new Command(seed);
+    const { kind, code } = run.keep(this.#application.run(method, CALL, run));
+    if (kind === AnswerKind.Returned) {
+      assert.ok(!mustFail, "a command was accepted although its effect cannot be stored");
+      assert.deepEqual(this.#command.seen, command.seen);
+      this.counts.stored += 1;
+      return true;
+    }
+    assert.ok(mustFail || mayFail, `a command failed without a reason: ${code}`);
+    assert.match(code, PLACE);
+    this.counts.failed += 1;
+    return false;
+  }
+}
+
+function onPlain(seed: number, state: object): Expected {
+  const command = new Command(seed);
+  let atRemoval: string | undefined;
+  let losesAlarm = false;
+  const context = {
+    state,
+    remove(): void {
+      atRemoval ??= describe(state);
+    },
+    wakeAt(): void {
+      losesAlarm ||= atRemoval !== undefined;
+    },
+  };
+  command.run(context, true);
+  const text = describe(state);
+  const isRemoved = atRemoval !== undefined;
+  const isLost = losesAlarm || context.state !== state || (isRemoved && text !== atRemoval);
+  const mustFail = isLost || command.isHuge || UNSTORABLE.test(text);
+  return { command, mustFail, mayFail: command.isDoubtful || isRemoved, state: isRemoved ? undefined : state };
+}
+
+/** Applies the outcome, and returns the state as a snapshot holds it. */
+function commit(machine: ObjectMachine, run: ObjectRun): unknown {
+  const [result] = machine.update([{ index: machine.index + 1, cmd: encodeEntry(1, [run.outcome()]) }]);
+  assert.equal(result?.value, 0, "the outcome is applied");
+  const object = machine.find(OBJECT.type, OBJECT.key);
+  if (object === undefined) return undefined;
+  assert.ok(encodeValue(object.state, "state").length <= object.size, "the size is an upper bound");
+  return readObject(new ValueReader(writeObject(new ValueWriter(), object).finish()), (type) => type).state;
+}

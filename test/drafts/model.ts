@@ -1,0 +1,66 @@
+/** What a state must be, told without the product's code: the reference of differential.ts. */
+import { types } from "node:util";
+
+export type Loose = Record<string | symbol, unknown>;
+
+const STORABLE = ["Object", "Dictionary", "Array", "Map", "Set", "Uint8Array"];
+
+/** Marks in a description what no state can hold. */
+export const UNSTORABLE = /<\w+>/;
+
+export function partsOf(value: object): unknown[] {
+  if (types.isMap(value)) return [...value].flat();
+  return types.isSet(value) ? [...value] : [];
+}
+
+function kindOf(value: object): string {
+  const prototype: object | null = Object.getPrototypeOf(value);
+  if (prototype === null) return "Dictionary";
+  const name = Object.hasOwn(prototype, "constructor") ? prototype.constructor.name : "Unknown";
+  return name === "Buffer" ? "Uint8Array" : name;
+}
+
+/** Everything that code can observe of a value, with the order of keys, apart from identity, realm and freezing. */
+export function describe(value: unknown, owners: object[] = []): string {
+  if (typeof value === "string") return JSON.stringify(value);
+  if (typeof value === "symbol" || typeof value === "function") return `<${typeof value}>`;
+  if (typeof value === "number" && !Number.isFinite(value)) return "<infinite>";
+  if (typeof value === "bigint") return `${value}n`;
+  if (typeof value !== "object" || value === null) return Object.is(value, -0) ? "-0" : String(value);
+  if (owners.includes(value)) return "<cycle>";
+  const kind = kindOf(value);
+  if (!STORABLE.includes(kind)) return `<${kind}>`;
+  owners.push(value);
+  let text = `${kind}(`;
+  for (const part of partsOf(value)) text += `${describe(part, owners)},`;
+  for (const key of Reflect.ownKeys(value)) text += `${describeProperty(value, kind, key, owners)},`;
+  owners.pop();
+  return `${text})`;
+}
+
+function describeProperty(owner: object, kind: string, key: string | symbol, owners: object[]): string {
+  const property = Object.getOwnPropertyDescriptor(owner, key) ?? {};
+  if (kind === "Array" && key === "length") return `length ${property.value}`;
+  if (typeof key === "symbol" || key === "__proto__" || !key.isWellFormed()) return "<key>";
+  if (!("value" in property) || property.enumerable !== true) return "<hidden>";
+  const isElement = /^(0|[1-9]\d*)$/.test(key) && Number(key) < 2 ** 32 - 1;
+  if (kind !== "Object" && kind !== "Dictionary" && !isElement) return "<extra>";
+  return `${key}:${describe(property.value, owners)}`;
+}
+
+/**
+ * A storable value as the next command finds it, by the manual: a part that is in it twice becomes two, and a Buffer a
+ * Uint8Array. Unless `exact` is set, a dictionary becomes an object and a hole undefined.
+ */
+export function stored(value: unknown, exact: boolean): unknown {
+  if (typeof value !== "object" || value === null) return value;
+  const inner = (part: unknown): unknown => stored(part, exact);
+  if (types.isUint8Array(value)) return Uint8Array.from(value);
+  if (types.isMap(value)) return new Map(Array.from(value, ([key, part]) => [inner(key), inner(part)]));
+  if (types.isSet(value)) return new Set(Array.from(value, inner));
+  if (Array.isArray(value) && !exact) return Array.from(value, inner);
+  const isDictionary = exact && kindOf(value) === "Dictionary";
+  const copy: Loose = Array.isArray(value) ? new Array(value.length) : isDictionary ? Object.create(null) : {};
+  for (const [key, part] of Object.entries(value)) copy[key] = inner(part);
+  return copy;
+}
