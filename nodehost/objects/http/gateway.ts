@@ -50,6 +50,8 @@ const REQUEST_MS = 60_000;
 /** Maximum number of calls in progress. Bounds the memory of their arguments. */
 const CALLS_MAX = 1_024;
 const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
+/** Answers up to this size are not counted, because the limit of connections bounds their memory. */
+const SMALL_BYTES = 4_096;
 const HEADERS = {
   "content-type": "application/json",
   "cache-control": "no-store",
@@ -131,11 +133,7 @@ class Gateway {
         if (watch !== undefined && call !== undefined) watch.abort(error);
         else socket.destroy();
       });
-      try {
-        call = await readCall(request, target, (bytes) => this.#waiting.hold(socket, bytes));
-      } finally {
-        this.#waiting.hold(socket, 0);
-      }
+      call = await readCall(request, target, (bytes) => this.#waiting.hold(socket, bytes));
       await this.#serve(call, admission?.caller.name, exchange);
     } catch (error) {
       if (socket.destroyed) return;
@@ -145,7 +143,7 @@ class Gateway {
       request.resume();
       const failure = failureOf(error, call);
       if (response.headersSent || (watch !== undefined && failure.isPassing)) sendFailure(response, failure.json);
-      else send(response, failure);
+      else this.#send(exchange, failure);
     } finally {
       admission?.end();
     }
@@ -161,7 +159,8 @@ class Gateway {
     try {
       const call = { ...message, shardId: await this.#shardOf(keyspace, message.key), caller, needsSchema: true };
       if (watch !== undefined) await this.#watch(call, { request, response, watch });
-      else send(response, { status: 200, json: valueToJson(returnedBy(await this.#call(call, request)) ?? null) });
+      else
+        this.#send(exchange, { status: 200, json: valueToJson(returnedBy(await this.#call(call, request)) ?? null) });
     } finally {
       this.#calls -= counted;
       this.#waiting.endCall(socket);
@@ -199,7 +198,7 @@ class Gateway {
     const { signal } = watch;
     const leave = (): void => watch.abort();
     // A response that waits behind another one on its connection gets no event when that closes.
-    socket.once("close", leave);
+    socket.setMaxListeners(0).once("close", leave);
     const keepalive = this.#env.timers.every(KEEPALIVE_MS, () => sendKeepalive(response));
     try {
       // The first value is a linearizable read, so a reader that connects again needs no Last-Event-ID.
@@ -207,7 +206,8 @@ class Gateway {
       for await (const { value, index } of values) {
         if (signal.aborted) break;
         const json = valueToJson(returnedBy(decodeWatchAnswer(value, index)) ?? null);
-        await sendAnswer(response, { index, json }, signal);
+        this.#waiting.hold(socket, json.length);
+        await sendAnswer(response, { index, json }, signal).finally(() => this.#waiting.hold(socket, -json.length));
         if (request.method === "HEAD") break;
       }
     } catch (error) {
@@ -219,12 +219,16 @@ class Gateway {
     signal.throwIfAborted();
     response.end();
   }
-}
 
-function send(
-  response: ServerResponse,
-  { status, headers, json }: Pick<Failure, "status" | "json"> & Partial<Failure>,
-): void {
-  const body = `${json}\n`;
-  response.writeHead(status, { ...HEADERS, ...headers, "content-length": Buffer.byteLength(body) }).end(body);
+  #send(
+    { request: { socket }, response }: Exchange,
+    { status, headers, json }: Pick<Failure, "status" | "json"> & Partial<Failure>,
+  ): void {
+    const body = `${json}\n`;
+    const bytes = Buffer.byteLength(body);
+    response.writeHead(status, { ...HEADERS, ...headers, "content-length": bytes }).end(body);
+    if (bytes <= SMALL_BYTES) return;
+    response.once("finish", () => this.#waiting.hold(socket, -bytes));
+    this.#waiting.hold(socket, bytes);
+  }
 }

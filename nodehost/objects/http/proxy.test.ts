@@ -66,6 +66,7 @@ test("objects over plain HTTP", async (t) => {
   await t.test("only listed hosts and origins are served", () => origins(opened));
   await t.test("stalled uploads keep nobody out", (inner) => stalled(inner, opened));
   await t.test("a reader that pauses skips answers, which are not kept for it", () => paused(opened));
+  await t.test("watches that nobody reads share a limit", (inner) => unread(inner, opened));
   await t.test("in an outage a watch gets 200 and a failure, so that an EventSource returns", () => outage(opened));
 });
 
@@ -119,6 +120,15 @@ async function paused({ send, call }: Opened): Promise<void> {
   assert.ok(events < EDITS / 2, `${events} events`);
 }
 
+async function unread(t: TestContext, { port, call }: Opened): Promise<void> {
+  const socket = createConnection(port, "127.0.0.1").on("error", () => {});
+  t.after(() => socket.destroy());
+  // The first watch never ends, so the events of the others cannot leave the host.
+  socket.resume().write("GET /main/page/c/large HTTP/1.1\r\nHost: a\r\nAccept: text/event-stream\r\n\r\n".repeat(200));
+  await eventually("the host closes the connection", () => socket.destroyed);
+  assert.equal(await call("c/edit", JSON_POST), "200 1");
+}
+
 async function outage({ deployment, openHost, serve }: Opened): Promise<void> {
   const failure = /^200 retry: 1000\nevent: failure\ndata: \{"error":"DL_ERR_\w+","message":.*\}$/;
   const other = await serve({ timeoutMs: 100 }, await openHost(1));
@@ -150,10 +160,10 @@ test("at a limit the connection that has waited longest is closed, and none with
   waiting.hold(first, 60);
   waiting.hold(second, 40);
   assert.deepEqual(closed, []);
-  waiting.hold(second, 41);
+  waiting.hold(second, 1);
   assert.deepEqual(closed, ["first"]);
-  waiting.hold(first, 0);
-  waiting.hold(second, 100);
+  waiting.hold(first, -60);
+  waiting.hold(second, 59);
   waiting.endCall(watch);
   for (const name of ["a", "b", "c"]) add(name);
   assert.deepEqual(closed, ["first", "idle", "second", "watch"]);

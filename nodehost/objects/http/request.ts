@@ -39,7 +39,7 @@ export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "h
   return { host, path, search };
 }
 
-/** `onBytes` learns how many bytes of the body are held so far. */
+/** `onBytes` is told the size of each part of the body that is kept, and at the end their negative sum. */
 export async function readCall(
   request: IncomingMessage,
   { path, search }: Target,
@@ -118,12 +118,16 @@ async function bodyOf(request: IncomingMessage, onBytes: (bytes: number) => void
   if (headers["content-length"] === undefined && headers["transfer-encoding"] === undefined) return "";
   const chunks: Buffer[] = [];
   let bytes = 0;
-  for await (const chunk of request.iterator({ destroyOnReturn: false })) {
-    bytes += chunk.length;
-    if (bytes > BODY_BYTES_MAX)
-      throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the body has over ${BODY_BYTES_MAX} bytes`);
-    chunks.push(chunk);
-    onBytes(bytes);
+  try {
+    for await (const chunk of request.iterator({ destroyOnReturn: false })) {
+      bytes += chunk.length;
+      onBytes(chunk.length);
+      if (bytes > BODY_BYTES_MAX)
+        throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the body has over ${BODY_BYTES_MAX} bytes`);
+      chunks.push(chunk);
+    }
+  } finally {
+    onBytes(-bytes);
   }
   return textOf(Buffer.concat(chunks), headers["content-type"] ?? "");
 }

@@ -1,15 +1,16 @@
 /**
- * Bounds the connections on which the server waits for the client: idle ones, and those with half of a request.
+ * Bounds the connections on which the server waits for the client: idle ones, those with half of a request, and those
+ * with an answer that the client does not read.
  *
  * Invariant: at a limit, the connection that has waited longest is closed, and no new one is refused. So clients that
- * stall cannot keep others out. A connection with a call or watch in progress does not count as waiting.
+ * stall cannot keep others out. A connection with a call or watch in progress is closed only for the bytes it holds.
  */
 import type { Env } from "../../../shared/env/env.js";
 import { LogRateLimit } from "../../../shared/env/log-rate-limit.js";
 
 export interface WaitingLimits {
   readonly connections: number;
-  /** Size of all incomplete bodies together. */
+  /** Size of all incomplete bodies and unread answers together. */
   readonly bytes: number;
 }
 
@@ -26,7 +27,7 @@ export class WaitingConnections {
   readonly #calls = new Map<Connection, number>();
   /** Both in the order in which they began to wait. */
   readonly #waiting = new Set<Connection>();
-  readonly #bodies = new Map<Connection, number>();
+  readonly #held = new Map<Connection, number>();
   #bytes = 0;
 
   constructor(env: Pick<Env, "now" | "logger">, limits: WaitingLimits) {
@@ -40,18 +41,19 @@ export class WaitingConnections {
     this.#wait(connection);
   }
 
-  /** Records the size of the body that is being read; 0 when it is no longer held. */
+  /** Counts bytes that wait for the client: part of a body, or an unread answer. A negative number releases them. */
   hold(connection: Connection, bytes: number): void {
     if (!this.#calls.has(connection)) return;
-    this.#bytes += bytes - (this.#bodies.get(connection) ?? 0);
-    if (bytes === 0) {
-      this.#bodies.delete(connection);
+    const before = this.#held.get(connection) ?? 0;
+    this.#bytes += bytes;
+    if (before + bytes === 0) {
+      this.#held.delete(connection);
       return;
     }
     // An upload waits since its first byte, however long the connection was idle before.
-    if (!this.#bodies.has(connection) && this.#waiting.delete(connection)) this.#waiting.add(connection);
-    this.#bodies.set(connection, bytes);
-    for (const longest of this.#bodies.keys()) {
+    if (before === 0 && this.#waiting.delete(connection)) this.#waiting.add(connection);
+    this.#held.set(connection, before + bytes);
+    for (const longest of this.#held.keys()) {
       if (this.#bytes <= this.#limits.bytes) break;
       this.#close(longest, "bytes");
     }
@@ -88,7 +90,7 @@ export class WaitingConnections {
   }
 
   #forget(connection: Connection): void {
-    this.hold(connection, 0);
+    this.hold(connection, -(this.#held.get(connection) ?? 0));
     this.#calls.delete(connection);
     this.#waiting.delete(connection);
   }
