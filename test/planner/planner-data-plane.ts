@@ -235,6 +235,7 @@ export class WorldModel {
       const used = [...everybody(m).values()].includes(action.target);
       if (used) return "DL_ERR_INVALID_TARGET";
       (action.kind === "addWitness" ? witnesses : nonVotings).set(replicaId, action.target);
+      shard.heardMs.set(replicaId, this.nowMs);
     } else if (action.kind === "promote") {
       if (!nonVotings.delete(replicaId)) return "DL_ERR_REJECTED";
       voters.set(replicaId, action.target);

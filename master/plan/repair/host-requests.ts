@@ -5,7 +5,7 @@
  */
 import type { HostAction, HostRequest } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
-import type { Command, Operation } from "../../db/index.js";
+import type { Command, Operation, ReplicaPlace } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
 
@@ -50,6 +50,17 @@ export function stepRequestId(operation: Operation, replicaId: number): string {
 export function backoffMs(ctx: PlanContext, attempt: number): number {
   const { retryMs, retryMaxMs } = ctx.view.config;
   return Math.min(retryMaxMs, retryMs * 2 ** Math.min(attempt - 1, 16));
+}
+
+/** Why the host of a new replica is given up; undefined = it works or may come back. */
+export function whyHostLost(ctx: PlanContext, { hostId, dataSetId }: ReplicaPlace): string | undefined {
+  const [record, host] = [ctx.view.db.hosts.get(hostId), ctx.host(hostId)];
+  if (record === undefined || record.removed) return "the new host is removed";
+  if (record.dataSetId !== dataSetId) return "the new host lost its data set";
+  if (host?.state === "Refused") return "the new host cannot use its directory";
+  // The host had no replica of this shard, so no leader can confirm its silence. The silence alone is enough.
+  const isSilent = host === undefined || (!host.fresh && host.ageMs > ctx.view.config.timing.downMs);
+  return isSilent ? "the new host is silent" : undefined;
 }
 
 export function commit(shardId: ShardId, command: Command, reason: string): PlannedAction {

@@ -13,7 +13,7 @@ import type { LeaderClaim } from "../../detect/index.js";
 import { handOver, hasSuccessor } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts, ShardFacts } from "../shard-status.js";
-import { advance, backoffMs, finish, requestTo, stepRequestId } from "./host-requests.js";
+import { advance, backoffMs, finish, requestTo, stepRequestId, whyHostLost } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
@@ -179,12 +179,8 @@ function newcomerUnfit(going: Going, newcomer: ReplicaPlace): End | undefined {
   const host = ctx.view.db.hosts.get(newcomer.hostId);
   const member = memberOf(facts, newcomer);
   const started = operation.step > operation.steps.findIndex((s) => s.kind === "join");
-  if (host === undefined || host.removed || host.draining)
-    return { state: "canceled", note: "the new host is to be left" };
-  if (host.dataSetId !== newcomer.dataSetId) return { state: "canceled", note: "the new host lost its data set" };
-  // The host had no replica of this shard, so no leader can confirm its silence. The silence alone is enough to choose
-  // another host.
-  if (isSilentTooLong(ctx, newcomer)) return { state: "canceled", note: "the new host is silent" };
+  const unusable = host?.draining === true ? "the new host is draining" : whyHostLost(ctx, newcomer);
+  if (unusable !== undefined) return { state: "canceled", note: unusable };
   if (member?.condition === "faulty") return { state: "failed", note: `the new replica failed: ${member.fault}` };
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
   return fellBehind(going, member);
@@ -196,11 +192,6 @@ function fellBehind({ ctx, operation }: Going, member: MemberFacts | undefined):
   if (!caughtUp || member?.live !== false) return undefined;
   if (!ctx.held(`behind.${operation.operationId}`, ctx.view.config.catchUpStallMs)) return undefined;
   return { state: "canceled", note: `the new replica ${member.replicaId} is down or has not caught up` };
-}
-
-function isSilentTooLong(ctx: PlanContext, newcomer: ReplicaPlace): boolean {
-  const host = ctx.host(newcomer.hostId);
-  return host === undefined || (!host.fresh && host.ageMs > ctx.view.config.timing.downMs);
 }
 
 /**
@@ -335,7 +326,8 @@ function catchUp(going: Going, target: ReplicaPlace): Outcome {
   const key = `catchUp.${operation.operationId}.${match}.${copiedBytes}`;
   // A restore reports no progress. If it fails, its replica reports a fault.
   if (member?.restoring === true) return waiting(doing, "the copy is being restored");
-  if (member !== undefined && ctx.fresh(member.hostId) && ctx.held(key, ctx.view.config.catchUpStallMs)) {
+  if (!ctx.fresh(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
+  if (member !== undefined && ctx.held(key, ctx.view.config.catchUpStallMs)) {
     return acting(finish(ctx, operation, "failed", `no progress beyond index ${match}`), doing);
   }
   if (copy === undefined) return waiting(doing, `the copy, ${match} of ${commit} log entries`);

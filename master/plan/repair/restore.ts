@@ -16,13 +16,15 @@ import { PlanContext } from "../context.js";
 import { placeReplica } from "../placement/placement.js";
 import { hostsHolding, type ShardFacts, shardFacts } from "../shard-status.js";
 import type { PlanView } from "../types.js";
-import { finish } from "./host-requests.js";
+import { finish, whyHostLost } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { ask } from "./operation-steps.js";
 import { lossOf } from "./survivors.js";
 
 /** Lowest `controlLevel` of a host that supports the `restore` request. */
 const LEVEL = 4;
+/** Beginning of the note of a restore whose host or replica failed. */
+const GIVEN_UP = "the copy is given up: ";
 
 /** A directory that fits into the reason of an operation: an absolute path without blanks. */
 export const SOURCE = /^\/\S{1,299}$/;
@@ -114,8 +116,11 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     return acting(finish(ctx, operation, isOurs ? "done" : "canceled", note), doing);
   }
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ctx.restraints.join("; "));
-  if (ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId) !== undefined)
-    return waiting(doing, "until it leads");
+  const info = ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId);
+  const lost = whyHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
+  if (lost !== undefined) return acting(finish(ctx, operation, "failed", `${GIVEN_UP}${lost}; restore again`), doing);
+  if (!ctx.fresh(hostId)) return waiting(doing, `host ${hostId} is silent`);
+  if (info !== undefined) return waiting(doing, "until it leads");
   const loss = lossOf(ctx, facts.shard);
   if (!("code" in loss) || (loss.over && loss.allLost === undefined)) {
     return acting(finish(ctx, operation, "canceled", "a member with data is back"), doing);
@@ -124,7 +129,10 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   if ((ctx.view.image.report(hostId)?.controlLevel ?? 0) < LEVEL) {
     return acting(finish(ctx, operation, "failed", `${hostId} runs a version that cannot restore`), doing);
   }
+  // A copy that was given up may have been made, and return. It must not have the lineage of this one.
+  const { failure } = facts.shard;
+  const skipped = failure?.reason.startsWith(GIVEN_UP) === true ? failure.count : 0;
   return ask({ ctx, facts, operation, doing }, hostId, replicaId, {
-    ...{ kind: "restore", replicaId, from, lineage: step.expectedLineage + 1 },
+    ...{ kind: "restore", replicaId, from, lineage: step.expectedLineage + 1 + skipped },
   });
 }

@@ -73,6 +73,7 @@ function readiness(
   if (record === undefined || record.removed) return { ready: "unable", why: "the host was removed" };
   if (record.dataSetId !== place.dataSetId) return { ready: "unable", why: "the host lost its data set" };
   if (host?.liveness === "down") return { ready: "unable", why: "the host is Down" };
+  if (host?.state === "Refused") return { ready: "unable", why: "the host cannot use its directory" };
   if (!ctx.fresh(place.hostId)) return { ready: "waiting", why: `the host is ${host?.state ?? "Unknown"}` };
   const info = ctx.view.image.replicaOn(place.hostId, shard.shardId, place.replicaId);
   if (info !== undefined) {

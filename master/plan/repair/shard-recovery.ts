@@ -28,7 +28,7 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
   }
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ctx.restraints.join("; "));
   const info = ctx.fresh(hostId) ? ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
-  if (info !== undefined && info.lineage > step.expectedLineage) return waiting(doing, "until it leads");
+  if (info?.fault === "" && info.lineage > step.expectedLineage) return waiting(doing, "until it leads");
   const loss = lossOf(ctx, facts.shard);
   if ("code" in loss) {
     return loss.over ? acting(finish(ctx, operation, "canceled", loss.text), doing) : waiting(doing, loss.text);
