@@ -9,6 +9,8 @@ import { createServer, type Server } from "node:net";
 import * as path from "node:path";
 import { describe, it, type TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
+import { NodeHost } from "../../nodehost/index.js";
+import { defineObject, objectApp } from "../../nodehost/objects/index.js";
 import { Access } from "../../shared/access/index.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
@@ -231,6 +233,28 @@ describe("drumline: wrong use", () => {
 });
 
 describe("drumline: a NodeHost process", () => {
+  it("is not ready without the app of a replica, and a module can name its app", async (t) => {
+    const dir = await tempDir();
+    const source = `import { defineObject } from "${new URL("../../nodehost/objects/index.js", import.meta.url)}";
+      export const Account = defineObject("account", { initial: () => ({}), commands: {}, queries: {} });`;
+    writeFileSync(path.join(dir, "index.mjs"), source);
+    writeFileSync(path.join(dir, "named.mjs"), `${source}\nexport const app = "bank";`);
+    const first = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: path.join(dir, "h"), deploymentId: 5 });
+    const Account = defineObject("account", { initial: () => ({}), commands: {}, queries: {} });
+    const config = { shardId: 7, replicaId: 1 };
+    await first.startApp(new Map([[1, first.hostId]]), false, objectApp("bank", [Account]), config);
+    await first.close();
+    const args = ["nodehost", "--data", "h", "--ports", "0", ...DEPLOYMENT, "--app-module"];
+    const without = await start(t, dir, [...args, "./index.mjs"]);
+    const answer = await fetch(`http://${without.ready["httpAddress"]}/readyz`);
+    assert.equal(answer.status, 503);
+    assert.match(await answer.text(), /^shard 7 replica 1 cannot start: .*runs bank, this host has .*index\n$/);
+    without.child.kill("SIGTERM");
+    await without.exited;
+    const { ready } = await start(t, dir, [...args, "./named.mjs"]);
+    await eventually("ready", async () => (await fetch(`http://${ready["httpAddress"]}/readyz`)).ok || undefined);
+  });
+
   it("locks its directory, and stops in order", async (t) => {
     const dir = await tempDir();
     const args = ["nodehost", "--data", "h", "--ports", "0", "--nats", NOWHERE, ...QUIET];

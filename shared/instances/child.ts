@@ -12,6 +12,8 @@ export interface ChildExit {
 export interface ChildListener {
   /** `facts` is the value that the instance passed to `sendReady`. */
   ready(facts: unknown): void;
+  /** The value that the instance passed to `sendBehind`. */
+  behind(isBehind: boolean): void;
   /** The instance did not start. Its exit follows. */
   failed(error: Error): void;
   exited(exit: ChildExit): void;
@@ -40,6 +42,7 @@ export function startChild(program: URL, instance: number, listener: ChildListen
     const event = parseFromInstance(message);
     if (event === undefined) return;
     if ("facts" in event) listener.ready(event.facts);
+    else if ("isBehind" in event) listener.behind(event.isBehind);
     else listener.failed(event.error);
   });
   let hasExited = false;

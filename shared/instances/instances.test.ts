@@ -189,3 +189,13 @@ test("fewer instances than hosts with data are refused, with the host to drain",
     return true;
   });
 });
+
+test("an instance that is behind has started, but the others are told that it is not ready", async () => {
+  const world = new World(2);
+  world.running.get(2)?.behind(true);
+  for (const instance of [1, 2]) world.running.get(instance)?.ready(undefined);
+  await world.supervisor.ready;
+  assert.equal(world.news().at(-2), "1 waits for 2");
+  world.running.get(2)?.behind(false);
+  assert.deepEqual(world.news(), ["1 waits for none", "2 waits for none"]);
+});

@@ -13,7 +13,10 @@ export interface StartMessage {
 export type ToInstance = { readonly start: StartMessage } | { readonly notReady: readonly number[] };
 export type FromInstance =
   /** `facts` is the value that the instance passed to `sendReady`. */
-  { readonly event: "ready"; readonly facts: unknown } | { readonly event: "failed"; readonly failure: Failure };
+  | { readonly event: "ready"; readonly facts: unknown }
+  /** While `isBehind`, the instance runs, but the others are told that it is not ready. */
+  | { readonly event: "behind"; readonly isBehind: boolean }
+  | { readonly event: "failed"; readonly failure: Failure };
 
 /** Why an instance did not start. `code` is empty for errors that are not an OpError. */
 interface Failure {
@@ -35,9 +38,10 @@ function unpackFailure(code: string, message: string): Error {
 /** Undefined for messages of the program itself. */
 export function parseFromInstance(
   message: unknown,
-): { readonly facts: unknown } | { readonly error: Error } | undefined {
+): { readonly facts: unknown } | { readonly isBehind: boolean } | { readonly error: Error } | undefined {
   const fields = fieldsOf(message);
   if (fields.get("event") === "ready") return { facts: fields.get("facts") };
+  if (fields.get("event") === "behind") return { isBehind: fields.get("isBehind") === true };
   if (fields.get("event") !== "failed") return undefined;
   const failure = fieldsOf(fields.get("failure"));
   return { error: unpackFailure(String(failure.get("code")), String(failure.get("message"))) };

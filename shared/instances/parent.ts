@@ -7,6 +7,8 @@ export interface Parent extends StartMessage {
   readonly notReady: readonly number[];
   /** `facts` go to `onReady` of the supervisor. */
   sendReady(facts?: unknown): void;
+  /** While an instance is behind, it is among `notReady` also after `sendReady`. */
+  sendBehind(isBehind: boolean): void;
   /** Tells the parent why this instance did not start. Resolves when the process may end. */
   sendFailure(error: unknown): Promise<void>;
 }
@@ -32,6 +34,7 @@ export async function awaitParent(): Promise<Parent> {
       return notReady;
     },
     sendReady: (facts) => void send({ event: "ready", facts }),
+    sendBehind: (isBehind) => void send({ event: "behind", isBehind }),
     sendFailure: (error) => send({ event: "failed", failure: packFailure(error) }),
   };
 }

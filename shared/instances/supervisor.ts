@@ -28,6 +28,8 @@ interface Instance {
   child: Child | undefined;
   /** Undefined while it is not ready. */
   readySinceMs: number | undefined;
+  /** It runs, but its replicas have not caught up. */
+  isBehind: boolean;
   /** Why the last start failed, if the process said so. */
   failure: Error | undefined;
   /** Exponent of the restart backoff: exits since the instance last stayed ready for `STEADY_MS`. */
@@ -62,6 +64,7 @@ export class Supervisor {
       number: at + 1,
       child: undefined,
       readySinceMs: undefined,
+      isBehind: false,
       failure: undefined,
       failures: 0,
       restart: undefined,
@@ -95,10 +98,15 @@ export class Supervisor {
     const { count, data, startChild } = this.#options;
     instance.failure = undefined;
     instance.restart = undefined;
+    instance.isBehind = false;
     const child = startChild(instance.number, {
       ready: (facts) => {
         this.#onReady(instance);
         this.#options.onReady?.(facts);
+      },
+      behind: (isBehind) => {
+        instance.isBehind = isBehind;
+        this.#announce();
       },
       failed: (error) => {
         instance.failure = error;
@@ -114,7 +122,7 @@ export class Supervisor {
     instance.readySinceMs = this.#options.env.now();
     this.#wasReady = true;
     this.#announce();
-    if (this.#notReady().length === 0) this.#settle?.resolve();
+    if (this.#instances.every(({ readySinceMs }) => readySinceMs !== undefined)) this.#settle?.resolve();
   }
 
   #onExit(instance: Instance, exit: ChildExit): void {
@@ -154,12 +162,10 @@ export class Supervisor {
     this.#settle?.reject(failure ?? new Error("no instance has started: see what they wrote"));
   }
 
-  #notReady(): number[] {
-    return this.#instances.filter(({ readySinceMs }) => readySinceMs === undefined).map(({ number }) => number);
-  }
-
   #announce(): void {
-    const notReady = this.#notReady();
+    const notReady = this.#instances
+      .filter(({ readySinceMs, isBehind }) => readySinceMs === undefined || isBehind)
+      .map(({ number }) => number);
     for (const { child } of this.#instances) child?.send({ notReady });
   }
 }

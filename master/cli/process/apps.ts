@@ -39,7 +39,10 @@ async function appOfFile(word: string, builtin: readonly string[]): Promise<App>
     throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${whyNotLoaded(error)}`, { cause: error });
   }
   const exported = exportsOf(namespace);
-  const objects = "app" in namespace ? undefined : objectAppOf(exported, path);
+  // A module with objects among its named exports may use the member `app` of its default export for something else.
+  const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
+  const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
+  const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, named);
   return objects ?? appFromModule(exported, word);
 }
 

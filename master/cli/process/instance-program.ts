@@ -24,6 +24,7 @@ function notReady(): string {
 
 async function open(): Promise<void> {
   try {
+    parent.sendBehind(true);
     const host = await openNodeHost({
       output: new Output(json),
       values: settings,
@@ -31,6 +32,7 @@ async function open(): Promise<void> {
       life,
       logFields: fields,
       notReady,
+      onCaughtUp: () => parent.sendBehind(false),
     });
     parent.sendReady(readyLine(json, host, fields));
   } catch (error) {

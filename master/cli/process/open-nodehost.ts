@@ -48,6 +48,8 @@ export interface HostProcess {
   readonly logFields?: object;
   /** Why the process is not ready although its host is; empty = it is ready. */
   readonly notReady?: () => string;
+  /** Called once, when all replicas of the host have started and caught up. */
+  readonly onCaughtUp?: () => void;
 }
 
 export async function openNodeHost({
@@ -57,11 +59,12 @@ export async function openNodeHost({
   life,
   logFields = {},
   notReady,
+  onCaughtUp,
 }: HostProcess): Promise<ReadyHost> {
   const { env, registry } = processEnv(output, values, logFields);
   const apps = await loadApps(values.apps);
   const addresses = addressesOf(values);
-  const late: { host: NodeHost | undefined } = { host: undefined };
+  const late: { host?: NodeHost; readiness?: { readonly why: string } } = {};
   // Started first and closed last, so that the process reports "alive" while it recovers and "not ready" while it
   // stops.
   const http = await startHttp(life, {
@@ -69,13 +72,18 @@ export async function openNodeHost({
     registry,
     onScrape: () => late.host?.writeHealthMetrics(),
     notReady: () =>
-      late.host?.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault || (notReady?.() ?? ""),
+      late.host?.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault ||
+      late.readiness?.why ||
+      (notReady?.() ?? ""),
   });
   const note = (text: string): void => output.note(text);
   const { bus, deploymentId, onOpen } = await joinMasters({ values, hasNats, env, note, signal: life.signal });
   life.defer(() => bus.close());
   const host = await NodeHost.open(hostOptions(values, { apps, bus, env, deploymentId, onFatal: life.fatal }));
   late.host = host;
+  const readiness = host.watchReadiness();
+  late.readiness = readiness;
+  void readiness.whenReady.then(onCaughtUp);
   if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env));
   objectCalls(host, { showErrors: process.env["NODE_ENV"] === "development" });
   const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
