@@ -110,6 +110,9 @@ export const LIMITS = {
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */
   objectCallsMax: 16_384,
+  /** Longest time for which a backup holds back the messages of a keyspace, and what each shard adds to it. */
+  backupHoldMs: 30_000,
+  backupHoldMsPerShard: 50,
   /** Size of the answers that a shard keeps for repeated calls. Above it, the largest users are refused. */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */

@@ -203,8 +203,8 @@ function orders(
     changeMasters: forwarder.atLeader(MASTER_SERVICE.changeMasters, leading, (r, own) => changeMasters(at(own), r)),
     runBackup: forwarder.atLeader(MASTER_SERVICE.runBackup, leading, async ({ directory, keep, mastersOnly }) => {
       const backupOptions = { directory, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly };
-      const { entries, pruned, ...result } = await master.backup(backupOptions);
-      return { ...result, entries: [...entries], pruned: [...pruned] };
+      const { entries, pruned, warnings, ...result } = await master.backup(backupOptions);
+      return { ...result, entries: [...entries], pruned: [...pruned], warnings: [...warnings] };
     }),
     scrub: forwarder.atLeader(MASTER_SERVICE.scrub, leading, (r, own) => scrub(at(own), r)),
     releaseQuarantine: forwarder.atLeader(MASTER_SERVICE.releaseQuarantine, leading, (r, own) =>

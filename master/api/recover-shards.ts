@@ -10,6 +10,7 @@ import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { holdsMore, type NoLoss, type Plan, type PlanView, type Survivor, shardLoss } from "../plan/index.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
+import { messageLines } from "./message-lines.js";
 import { type Recovery, recoveryText } from "./recovery-text.js";
 import { ROLES } from "./shard-views.js";
 
@@ -44,7 +45,9 @@ export async function recoverShards(context: OrderContext, plan: Plan, request: 
   const recoveries = request.shards.length > 0 ? chosen(view, request.shards) : allLost(view, plan, notNow);
   const planHash = hashOf(view, recoveries);
   const hosts = silentHosts(view, recoveries);
-  const summary = { planHash, notNow, lostHosts: hosts, plan: recoveryText(recoveries, hosts) };
+  const losing = recoveries.filter(({ loss }) => loss.mayLose || loss.knownLost > 0).map(({ loss }) => loss.shardId);
+  const lines = [...recoveryText(recoveries, hosts), ...messageLines(view.db, losing)];
+  const summary = { planHash, notNow, lostHosts: hosts, plan: lines };
   if (request.dryRun || recoveries.length === 0) {
     return { ...summary, shards: recoveries.map((r) => toWire(r, 0)), begun: false };
   }

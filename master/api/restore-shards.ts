@@ -5,10 +5,13 @@
 import * as path from "node:path";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { readManifest } from "../loop/index.js";
 import { orderRestore, type Plan, type RestoreOrder, SOURCE } from "../plan/index.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
+import { messageLines } from "./message-lines.js";
 
 interface RestoreRequest extends Audit {
   readonly directory: string;
@@ -53,7 +56,13 @@ export async function restoreShards({ env, master, view }: OrderContext, plan: P
     }
   }
   const lostHosts = [...new Set(restored.flatMap(({ order }) => order.silentHosts))].sort();
-  const summary = { notNow, lostHosts, plan: linesOf(restored, lostHosts) };
+  const { consistent = [] } = (await readManifest(createRealFiles(), directory)) ?? {};
+  const messages = messageLines(
+    view.db,
+    restored.map(({ shardId }) => shardId),
+    consistent,
+  );
+  const summary = { notNow, lostHosts, plan: [...linesOf(restored, lostHosts), ...messages] };
   if (dryRun || restored.length === 0) return { ...summary, shards: restored.map((one) => toWire(one, 0)) };
   const { store } = master;
   const highest = Math.max(...restored.map(({ exported }) => exported.highest));

@@ -102,11 +102,12 @@ export interface BackupFlags {
 export async function backupNow({ output, admin }: Call, flags: BackupFlags): Promise<number> {
   const keep = count("keep", flags.keep ?? "0");
   const request = { directory: flags.to, keep, mastersOnly: flags.mastersOnly === true };
-  const { directory, entries, failed, pruned } = await admin.call(MASTER_SERVICE.runBackup, request);
-  if (output.json) output.object({ directory, entries, failed, pruned });
+  const { directory, entries, failed, pruned, warnings } = await admin.call(MASTER_SERVICE.runBackup, request);
+  if (output.json) output.object({ directory, entries, failed, pruned, warnings });
   else {
     output.line(`${entries.length - failed} of ${entries.length} shards are in ${directory}, and can be restored`);
     for (const e of entries) if (e.error) output.line(output.paint("red", `shard ${e.shardId}: ${e.error}`));
+    for (const warning of warnings) output.line(output.paint("yellow", `warning: ${warning}`));
     for (const run of pruned) output.line(`removed ${run}`);
   }
   return failed === 0 ? EXIT.ok : EXIT.failed;

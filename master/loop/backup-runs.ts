@@ -24,6 +24,9 @@ export interface Manifest {
   readonly mastersOnly: boolean;
   readonly failed: number;
   readonly entries: readonly BackupEntry[];
+  /** Keyspaces whose exports fit together: each message between their objects is in them once. */
+  readonly consistent: readonly string[];
+  readonly warnings: readonly string[];
 }
 
 /** What a manifest of any version says about its run. */
@@ -31,6 +34,7 @@ export interface RunSummary {
   readonly mastersOnly: boolean;
   readonly failed: boolean;
   readonly shardIds: readonly ShardId[];
+  readonly consistent: readonly string[];
 }
 
 const MANIFEST = "backup.json";
@@ -67,12 +71,17 @@ export async function readManifest(files: Files, directory: string): Promise<Run
   } catch {
     return undefined;
   }
-  const { entries, failed, mastersOnly }: Record<string, unknown> = Object(parsed);
+  const { entries, failed, mastersOnly, consistent }: Record<string, unknown> = Object(parsed);
   if (!Array.isArray(entries)) return undefined;
   const shardIds = entries.map((entry): unknown => Object(entry).shardId).filter(isSafeUint);
   // Versions 0.1 and 0.2 do not record the option.
   const onlyShard0 = shardIds.every((shardId) => shardId === MASTER_SHARD);
-  return { mastersOnly: onlyShard0 && mastersOnly !== false, failed: failed !== 0, shardIds };
+  return {
+    mastersOnly: onlyShard0 && mastersOnly !== false,
+    failed: failed !== 0,
+    shardIds,
+    consistent: Array.isArray(consistent) ? consistent.map(String) : [],
+  };
 }
 
 /** The complete run that has just been made. */

@@ -1,8 +1,9 @@
 /** Public interface of master/loop: a running master and its operations. */
 export type { BackupOptions, BackupResult } from "./backup.js";
-export type { BackupEntry } from "./backup-runs.js";
+export { type BackupEntry, readManifest } from "./backup-runs.js";
 export { identify, type KnownMasters, type MasterMember } from "./identify.js";
 export { LOOP_STEPS, type LoopStep } from "./leader-loop.js";
+export { linkedKeyspaces } from "./linked-keyspaces.js";
 export { Master, type MasterOptions } from "./master.js";
 export {
   addMaster,

@@ -30,7 +30,7 @@ test("a backup that was due while the event loop was busy is made afterwards", a
   await new Promise<void>((resolve) => {
     const backup = async (): Promise<object> => {
       resolve();
-      return { failed: 0, directory: "" };
+      return { failed: 0, directory: "", warnings: [] };
     };
     const master = { loop: { fence: 1 }, backup } as unknown as Master;
     const backupOptions = { expression: "0 3 * * *", directory: "/backups", keep: 1, mastersOnly: false };

@@ -103,9 +103,10 @@ export class Schedules {
   async #backup(env: Env, master: Master, backupOptions: BackupOptions): Promise<void> {
     if (master.loop.fence === undefined) return;
     try {
-      const { failed, directory } = await master.backup(backupOptions);
+      const { failed, directory, warnings } = await master.backup(backupOptions);
       const level = failed === 0 ? "info" : "error";
       env.logger[level]({ directory, failed }, failed === 0 ? "backup made" : "backup has gaps: see its backup.json");
+      for (const warning of warnings) env.logger.warn({ directory, warning }, "a backup may not be consistent");
     } catch (error) {
       env.logger.error({ error: errorText(error) }, "no backup was made");
     }

@@ -38,7 +38,7 @@ import type { Parts } from "./compose.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
 import { Health } from "./health.js";
 import { HostClock } from "./host-clock.js";
-import { exporterOf } from "./hostdir/exporter.js";
+import { exporterOf, type PinnedState, pinState } from "./hostdir/exporter.js";
 import type { HostIdentity } from "./hostdir/host-dir.js";
 import { type ImportedReplica, type ImportReport, importInto, planImport } from "./hostdir/import-replica.js";
 import {
@@ -563,6 +563,12 @@ export abstract class HostCalls {
    */
   async syncRequestSnapshot(shardId: ShardId, snapshot?: SnapshotOptions, options?: CallOptions): Promise<number> {
     return (await completed(this.requestSnapshot(shardId, snapshot, options))).index;
+  }
+
+  /** Keeps a state that has everything acknowledged before the call, for a later export. @internal */
+  async pinState(shardId: ShardId, options?: CallOptions): Promise<PinnedState> {
+    await completed(this.readIndex(shardId, options));
+    return await pinState(this.parts, this.calls.running(shardId));
   }
 
   // Information.

@@ -5,6 +5,7 @@
 import { Access, type ClientAccess } from "../../shared/access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../shared/access/option-check.js";
 import { type BytesInput, inputBytes, inputList } from "../../shared/codec/input-bytes.js";
+import { OpError } from "../../shared/errors.js";
 import type { NodeHostInfo, RegistryChange } from "../../shared/types/control.js";
 import {
   type Index,
@@ -421,6 +422,29 @@ export class HostClient {
         seriesId: entry.seriesId ?? 0,
       })),
     };
+  }
+
+  /** Makes the host keep the present state of an object shard until `close` is called. @internal */
+  async pinState(
+    shardId: ShardId,
+    { timeoutMs }: { readonly timeoutMs: number },
+  ): Promise<{ readonly index: Index; readonly close: () => void }> {
+    const replies = this.#link.newest(
+      NODE_HOST_SERVICE.pinState,
+      { shardId, timeoutMs },
+      limitOf(timeoutMs, undefined),
+    );
+    const { done, value } = await replies.next();
+    if (done === true) throw new OpError("DL_ERR_UNREACHABLE", `${this.address} has ended the call`);
+    return { index: value.index, close: () => void replies.return(undefined) };
+  }
+
+  /** Exports the state that `pinState` keeps. @internal */
+  async exportPinned(
+    request: { readonly shardId: ShardId; readonly index: Index; readonly exportPath: string },
+    { timeoutMs }: { readonly timeoutMs: number },
+  ): Promise<void> {
+    await this.#link.call(NODE_HOST_SERVICE.exportPinned, request, limitOf(timeoutMs, undefined));
   }
 
   /** Lets every replica hash its state at a new log entry; see NodeHost.markState. */

@@ -24,4 +24,6 @@ export type { CallId, ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, Obje
 export type { ObjectPeers } from "./replica-port.js";
 export type { ArgumentSchema } from "./schemas.js";
 export type { Delay, FailingTask, ObjectRecord, ObjectShardStatus } from "./shard-operations.js";
+/** @internal */
+export { operationCall } from "./shard-operations.js";
 export { copyValue, decodeValue, encodeValue } from "./value.js";

@@ -23,9 +23,8 @@ import { type Job, Jobs } from "./jobs.js";
 import { saysNoRoom } from "./no-room.js";
 import type { SessionAges } from "./sessions.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
-import { MachineStream } from "./snapshot-stream.js";
+import { MachineStream, type Streamed, streamedOf } from "./snapshot-stream.js";
 import type { StateAt } from "./state-checks.js";
-import type { OnDiskStateMachine } from "./state-machine.js";
 import {
   type FoundState,
   type MachineFailure,
@@ -156,13 +155,12 @@ export class Rsm implements ReplicaStateMachine {
 
   async streamSnapshot(signal: AbortSignal): Promise<SnapshotStream> {
     this.#refuseIfDown();
-    const { machine: owned } = this.#options;
-    if (owned.kind !== "onDisk") throw new OpError("DL_ERR_INVALID_OPERATION", "only on-disk machines are streamed");
+    const machine = streamedOf(this.#options.machine);
     if (this.#streaming !== undefined || this.#restoring) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", "a snapshot of this replica is already being sent or restored");
     }
     return new Promise((resolve, reject) => {
-      this.#jobs.run(signal, (job) => this.#stream(owned.machine, job, resolve)).catch(reject);
+      this.#jobs.run(signal, (job) => this.#stream(machine, job, resolve)).catch(reject);
     });
   }
 
@@ -318,7 +316,7 @@ export class Rsm implements ReplicaStateMachine {
   }
 
   /** Ends when the stream is closed, so that `close` and `restore` wait for it. */
-  async #stream(machine: OnDiskStateMachine, job: Job, opened: (stream: SnapshotStream) => void): Promise<void> {
+  async #stream(machine: Streamed, job: Job, opened: (stream: SnapshotStream) => void): Promise<void> {
     this.#streaming = job;
     try {
       const stream = await this.#openStream(machine, job.signal);
@@ -330,7 +328,7 @@ export class Rsm implements ReplicaStateMachine {
     }
   }
 
-  async #openStream(machine: OnDiskStateMachine, signal: AbortSignal): Promise<MachineStream> {
+  async #openStream(machine: Streamed, signal: AbortSignal): Promise<MachineStream> {
     const release = this.#jobs.hold();
     try {
       await this.#settled();

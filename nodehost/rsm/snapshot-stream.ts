@@ -12,13 +12,26 @@ import type { SnapshotMeta } from "../../shared/types/message.js";
 import type { SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
 import type { OnDiskStateMachine } from "./state-machine.js";
-import type { SnapshotStream } from "./types.js";
+import type { Machine, SnapshotStream } from "./types.js";
+
+export type Streamed = Pick<OnDiskStateMachine, "prepareSnapshot" | "saveSnapshot">;
+
+/** Throws DL_ERR_INVALID_OPERATION for a machine that cannot keep an old state while it is updated. */
+export function streamedOf({ kind, machine }: Machine): Streamed {
+  if (kind === "onDisk") return machine;
+  if (kind === "memory") throw new OpError("DL_ERR_INVALID_OPERATION", "machines of kind memory are not streamed");
+  const addFile = () => Promise.reject(new OpError("DL_ERR_INVALID_OPERATION", "a streamed snapshot has no files"));
+  return {
+    prepareSnapshot: () => machine.prepareSnapshot(),
+    saveSnapshot: (prepared, sink, signal) => machine.saveSnapshot(prepared, sink, signal, { addFile }),
+  };
+}
 
 export interface StreamSource {
   readonly crc32: Crc32;
   readonly header: SnapshotHeader;
   readonly sessions: Uint8Array;
-  readonly machine: OnDiskStateMachine;
+  readonly machine: Streamed;
   readonly prepared: unknown;
 }
 

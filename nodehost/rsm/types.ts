@@ -156,7 +156,10 @@ export interface ReplicaStateMachine {
   saveSnapshot(signal: AbortSignal, again?: boolean): Promise<SnapshotMeta>;
   /** On-disk machines: makes everything applied before the call durable in the machine. Others: does nothing. */
   sync(): Promise<void>;
-  /** On-disk machines: streams the state at `applied`. DL_ERR_SYSTEM_BUSY while another stream is open. */
+  /**
+   * On-disk machines, and concurrent ones that add no files: streams the state at `applied`, while updates go on.
+   * DL_ERR_SYSTEM_BUSY while another stream is open.
+   */
   streamSnapshot(signal: AbortSignal): Promise<SnapshotStream>;
   /**
    * Replaces the whole state by a stored snapshot; `applied` is then `meta.index`. Drops enqueued entries up to that

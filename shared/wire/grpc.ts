@@ -87,6 +87,8 @@ export const NODE_HOST_SERVICE = {
     reply: v1.LeaderTransferReply,
   }),
   requestSnapshot: unary("NodeHost/RequestSnapshot", { request: v1.SnapshotRequest, reply: v1.SnapshotReply }),
+  pinState: streaming("NodeHost/PinState", { request: v1.PinStateRequest, reply: v1.PinStateReply }),
+  exportPinned: unary("NodeHost/ExportPinned", { request: v1.ExportPinnedRequest, reply: v1.ExportPinnedReply }),
   queryRaftLog: unary("NodeHost/QueryRaftLog", {
     request: v1.QueryRaftLogRequest,
     reply: v1.QueryRaftLogReply,

@@ -27,6 +27,7 @@ import { callOptions, completedOf, DataCalls } from "./data-calls.js";
 import { Forwarder } from "./forwarder.js";
 import { holdsObjects, ObjectService } from "./object-calls.js";
 import { NODE_HOST_ROLES } from "./permissions.js";
+import { pinHandlers } from "./pin-calls.js";
 import { RoutedCalls } from "./routed-calls.js";
 
 export interface GrpcServiceOptions {
@@ -118,6 +119,7 @@ function handlers(options: GrpcServiceOptions & { readonly calls: RoutedCalls })
   return {
     ...dataHandlers(host, options.calls),
     ...membershipHandlers(host),
+    ...pinHandlers(host),
     async getNodeHostInfo(request) {
       const report = await info();
       return nodeHostInfoToWire(request.skipLogInfo ? { ...report, logInfoIncluded: false, logInfo: [] } : report);

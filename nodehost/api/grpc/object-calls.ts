@@ -47,7 +47,7 @@ interface ObjectLimit {
 const NOTHING = new Uint8Array(0);
 
 export interface ObjectServiceOptions {
-  readonly host: Pick<HostCalls, "objects">;
+  readonly host: Pick<HostCalls, "objects" | "machineOf">;
   readonly registry: Pick<RegistryFeed, "leaderOf">;
   /** Callers are authenticated. Otherwise the name in the metadata could be anyone's. */
   readonly isGuarded: boolean;
@@ -75,6 +75,8 @@ export class ObjectService {
         }
       : undefined;
     if (!type) demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);
+    // A backup must tell a shard of another app from one that is not ready, also on a host without objects.
+    if (!type && name === "hold") demandObjects(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
     const needsSchema = request.needsSchema === true;
     const call = {
@@ -133,6 +135,12 @@ export class ObjectService {
 export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {
   const machine = host.machineOf(shardId);
   return machine !== undefined && HOLDS_OBJECTS in machine;
+}
+
+/** Throws DL_ERR_INVALID_OPERATION if the shard runs here with another kind of state machine. */
+export function demandObjects(host: Pick<HostCalls, "machineOf">, shardId: number): void {
+  if (host.machineOf(shardId) === undefined || holdsObjects(host, shardId)) return;
+  throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds no objects`);
 }
 
 /** Throws DL_ERR_INVALID_OPERATION if the shard holds objects, because a raw proposal could set any state. */

@@ -24,6 +24,9 @@ export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: type
   requestLeaderTransfer: "operate",
   // Writes to any path on the host's machine that the caller chooses.
   requestSnapshot: "admin",
+  exportPinned: "admin",
+  // Ends the pin of a backup that is in progress.
+  pinState: "admin",
   // These calls bypass the masters, and a wrong one can cost a shard its quorum.
   requestAddReplica: "admin",
   requestAddNonVoting: "admin",

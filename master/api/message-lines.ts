@@ -1,0 +1,27 @@
+/** Tells an operator what happens to the messages between objects when shards return to an earlier state. */
+import type { ShardId } from "../../shared/types/ids.js";
+import type { MasterView } from "../db/index.js";
+import { linkedKeyspaces } from "../loop/index.js";
+
+const EFFECTS = "may be lost, may arrive twice, or may have arrived although the command that sent them is undone";
+
+/** One line for each keyspace of these shards. `consistent` names the keyspaces that a backup saved at one moment. */
+export function messageLines(
+  db: Pick<MasterView, "keyspaces" | "shards">,
+  shardIds: readonly ShardId[],
+  consistent: readonly string[] = [],
+): string[] {
+  const returning = new Set(shardIds);
+  return linkedKeyspaces(db).flatMap(({ name, shardIds: all }) => {
+    const count = all.filter((shardId) => returning.has(shardId)).length;
+    if (count === 0) return [];
+    if (count === all.length && consistent.includes(name)) {
+      return [`keyspace ${name}: all shards return to the same moment, so no message is lost or arrives twice`];
+    }
+    const why =
+      count === all.length
+        ? "its shards do not return to the same moment"
+        : `only ${count} of its ${all.length} shards ${count === 1 ? "returns" : "return"} to an earlier state`;
+    return [`keyspace ${name}: ${why}. If it holds objects, messages between its shards ${EFFECTS}`];
+  });
+}

@@ -1,0 +1,84 @@
+/** The calls of one backup to the hosts: chooses a replica for each, and keeps one connection to each host. */
+import { type ClientAccess, HostClient } from "../../nodehost/client/index.js";
+import { decodeValue, type ObjectCall, operationCall } from "../../nodehost/objects/index.js";
+import { OpError } from "../../shared/errors.js";
+import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
+import type { PlanView } from "../plan/index.js";
+import type { CutPort, Pin } from "./keyspace-cut.js";
+
+export const EXPORT_MS = 600_000;
+/** The share of a hold that one call may take. A step has a third, so it can try three replicas. */
+const ATTEMPT_SHARE = 1 / 10;
+
+/** A state of a shard on one host. */
+export interface Source {
+  readonly hostId: HostId;
+  exportTo(exportPath: string): Promise<Index>;
+}
+
+export type PinnedSource = Source & Pin;
+
+export class BackupHosts {
+  readonly #view: () => PlanView;
+  readonly #access: ClientAccess;
+  readonly #clients = new Map<string, HostClient>();
+
+  constructor(view: () => PlanView, access: ClientAccess) {
+    this.#view = view;
+    this.#access = access;
+  }
+
+  /** The state that the shard has at the time of the export. Throws if no replica runs. */
+  present(shardId: ShardId): Source {
+    const { hostId, client } = this.#choose(shardId, 0);
+    return {
+      hostId,
+      exportTo: (exportPath) => client.requestSnapshot(shardId, { exportPath }, { timeoutMs: EXPORT_MS }),
+    };
+  }
+
+  cutPort(holdMs: number): CutPort<PinnedSource> {
+    const limit = { timeoutMs: Math.ceil(holdMs * ATTEMPT_SHARE) };
+    const operate = async (call: ObjectCall, attempt: number): Promise<unknown> =>
+      decodeValue((await this.#choose(call.shardId, attempt).client.callObject(call, limit)).value);
+    return {
+      hold: (shardId, hold, attempt) => operate(operationCall(shardId, "hold", hold), attempt),
+      release: async (shardId, id, attempt) =>
+        (await operate(operationCall(shardId, "release", { id }), attempt)) === true,
+      pin: async (shardId, attempt) => {
+        const { hostId, client } = this.#choose(shardId, attempt);
+        const { index, close } = await client.pinState(shardId, limit);
+        const exportTo = async (exportPath: string): Promise<Index> => {
+          await client.exportPinned({ shardId, index, exportPath }, { timeoutMs: EXPORT_MS }).finally(close);
+          return index;
+        };
+        return { hostId, exportTo, close };
+      },
+    };
+  }
+
+  close(): void {
+    for (const client of this.#clients.values()) client.close();
+  }
+
+  /**
+   * The first attempt goes to the member with the highest applied index, among equals a follower. Later ones take the
+   * members in turn, in an order that does not change with each report.
+   */
+  #choose(shardId: ShardId, attempt: number): { readonly hostId: HostId; readonly client: HostClient } {
+    const { db, image, detector } = this.#view();
+    const running = image.replicasOf(shardId).flatMap(({ hostId, info }) => {
+      const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
+      const fresh = detector.hosts.get(hostId)?.fresh === true;
+      if (info === undefined || info.fault !== "" || info.role === "witness" || !fresh || apiAddress === "") return [];
+      return [{ hostId, apiAddress, replicaId: info.replicaId, applied: info.applied, leads: info.isLeader }];
+    });
+    if (attempt === 0) running.sort((a, b) => b.applied - a.applied || Number(a.leads) - Number(b.leads));
+    else running.sort((a, b) => a.replicaId - b.replicaId);
+    const chosen = running[attempt % running.length];
+    if (chosen === undefined) throw new OpError("DL_ERR_UNREACHABLE", "no host that is heard runs a replica with data");
+    const client = this.#clients.get(chosen.apiAddress) ?? new HostClient(chosen.apiAddress, this.#access);
+    this.#clients.set(chosen.apiAddress, client);
+    return { hostId: chosen.hostId, client };
+  }
+}
