@@ -5,10 +5,16 @@
  * refused, so no attempt, however late, runs a command a second time. An answer that is bound to a caller is found only
  * by that caller. Answers of feature level 2 are unbound, and every caller finds them until they expire.
  */
+
 import { crc32 } from "node:zlib";
+import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { isSafeUint } from "../../shared/types/ids.js";
+import { tooLate } from "./deadline.js";
+import { invalid } from "./define.js";
 import type { AnsweredCall } from "./outcome.js";
-import type { CallId, ObjectCall } from "./port.js";
+import { answerOfCall, type Binding, resultOf } from "./outcome.js";
+import type { CallId, ObjectAnswer, ObjectCall } from "./port.js";
 import type { ValueReader, ValueWriter } from "./value.js";
 
 /** Answers whose time has passed are removed at these intervals of the shard's time. */
@@ -22,15 +28,6 @@ const FINGERPRINT_MASK = 2 ** 30 - 1;
 /** Once the budget is used up, a client, an object or a caller with more than this is refused. */
 const SHARE_BYTES = 1024 * 1024;
 const CALLER_BYTES = 8 * 1024 * 1024;
-
-/** Ties an answer to its caller and its call. */
-export interface Binding {
-  /** "" for callers without a name. */
-  readonly caller: string;
-  readonly fingerprint: number;
-  /** The answer is never confirmed and stays for minutes, as for an Idempotency-Key. */
-  readonly isKeyed: boolean;
-}
 
 interface Client {
   confirmed: number;
@@ -254,4 +251,30 @@ export function writeClient(w: ValueWriter, client: ClientView, version: number)
     if (caller !== undefined) w.varint(fingerprint);
     w.varint(index).u8(kind).text(code).blob(Buffer.from(value, "latin1"));
   }
+}
+
+const CLIENT_CHARS_MAX = 64;
+
+/** The stored answer of a call, or the reason why it must not run. Undefined if it has not run and still may. */
+export function storedResult(
+  answers: Pick<Answers, "find">,
+  { id, binding }: { readonly id: CallId; readonly binding: Binding },
+  what: string,
+  now: number,
+): ObjectAnswer | OpError | undefined {
+  const known =
+    answers.find(id, binding.caller) ??
+    (id.alias ? answers.find({ ...id, client: id.alias }, binding.caller) : undefined);
+  if (known !== undefined && known !== "late") {
+    const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
+    return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : resultOf(answerOfCall(known), known.index);
+  }
+  if (id.latestMs < now) return tooLate(what, id, now);
+  return known && new OpError("DL_ERR_CALL_EXPIRED", `${what}, call ${id.number}: its answer was confirmed`);
+}
+
+export function checkId({ client, number, latestMs, confirmed }: CallId): void {
+  const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
+  if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;
+  throw invalid(`call id ${JSON.stringify({ client, number, latestMs, confirmed })}`);
 }

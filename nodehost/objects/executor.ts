@@ -6,20 +6,20 @@
  * wait. So no answer leaves before everything it rests on is committed: answers, refusals and failures alike are part
  * of the entry. If an outcome does not fit any more, because another leader was faster, its commands run again.
  */
+
 import { type ErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { isSafeUint } from "../../shared/types/ids.js";
 import type { CallOptions, RequestResult } from "../index.js";
-import { SWEEP_MS as ANSWERS_SWEEP_MS, type Binding, bindingOf } from "./answers.js";
+import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "./answers.js";
 import { type Obstacle, Sender, senderOf } from "./backlog.js";
 import type { Courier } from "./courier.js";
 import type { Crashes } from "./crashes.js";
-import { checkNotTooFar, tooLate } from "./deadline.js";
+import { checkNotTooFar } from "./deadline.js";
 import { invalid } from "./define.js";
 import { LEVEL_3 } from "./entry.js";
-import { type ObjectMachine, OUTCOMES_MAX } from "./machine.js";
+import { OUTCOMES_MAX } from "./machine.js";
 import { ObjectRun } from "./object-run.js";
-import { type Answer, AnswerKind, answerOfCall, encodeEntry, type Outcome, resultOf } from "./outcome.js";
+import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "./outcome.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "./port.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import { type Application, failure, type Method, tooNew } from "./run.js";
@@ -37,7 +37,6 @@ const CALLS_MAX = 512;
  * reaching this limit points to a bug.
  */
 const RUNS_MAX = 20;
-const CLIENT_CHARS_MAX = 64;
 const SWEEP_MS = 100;
 const TIMEOUT_MS = 10_000;
 const IDLE_QUEUES = 1024;
@@ -261,7 +260,7 @@ export class Executor {
 
   /** The result of a call that has run already, or must not run. */
   #knownResult(command: Command, { machine, now, stored }: ObjectRun): ObjectAnswer | OpError | undefined {
-    const known = storedResult(machine, command, command.method.what, now);
+    const known = storedResult(machine.answers, command, command.method.what, now);
     if (known !== undefined) return known;
     const refusal = tooNew(stored, command.method.definition);
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
@@ -404,24 +403,6 @@ export class Executor {
   }
 }
 
-/** The stored answer of a call, or the reason why it must not run. Undefined if it has not run and still may. */
-export function storedResult(
-  { answers }: ObjectMachine,
-  { id, binding }: Pick<Command, "id" | "binding">,
-  what: string,
-  now: number,
-): ObjectAnswer | OpError | undefined {
-  const known =
-    answers.find(id, binding.caller) ??
-    (id.alias ? answers.find({ ...id, client: id.alias }, binding.caller) : undefined);
-  if (known !== undefined && known !== "late") {
-    const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
-    return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : resultOf(answerOfCall(known), known.index);
-  }
-  if (id.latestMs < now) return tooLate(what, id, now);
-  return known && new OpError("DL_ERR_CALL_EXPIRED", `${what}, call ${id.number}: its answer was confirmed`);
-}
-
 /** A second attempt of a call waits until the first one is applied, and gets its answer. */
 function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
   if (!("call" in next)) return false;
@@ -430,10 +411,4 @@ function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
     ({ work }) =>
       "call" in work && work.id.number === number && (work.id.client === client || work.id.client === alias),
   );
-}
-
-export function checkId({ client, number, latestMs, confirmed }: CallId): void {
-  const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
-  if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;
-  throw invalid(`call id ${JSON.stringify({ client, number, latestMs, confirmed })}`);
 }

@@ -12,7 +12,7 @@
  *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
  */
 import { OpError } from "../../shared/errors.js";
-import type { Binding } from "./answers.js";
+
 import { beginEntry, EntryKind } from "./entry.js";
 import type { CallId, ObjectAnswer } from "./port.js";
 import { type Message, readMessage, readTaskResult, type TaskResult, writeMessage } from "./tasks.js";
@@ -171,4 +171,13 @@ export function resultOf({ kind, code, value }: Answer, index: number): ObjectAn
   if (kind === AnswerKind.Returned) return { value, index };
   if (kind === AnswerKind.Refused) return { value, refusal: code, index };
   return new OpError(kind === AnswerKind.Failed ? "DL_ERR_COMMAND_FAILED" : "DL_ERR_INVALID_ARGUMENT", code);
+}
+
+/** Ties an answer to its caller and its call. */
+export interface Binding {
+  /** "" for callers without a name. */
+  readonly caller: string;
+  readonly fingerprint: number;
+  /** The answer is never confirmed and stays for minutes, as for an Idempotency-Key. */
+  readonly isKeyed: boolean;
 }

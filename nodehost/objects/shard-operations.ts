@@ -7,11 +7,10 @@ import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { CallOptions, ShardId } from "../index.js";
 import { type AmendedPage, type Amendment, amend } from "./amendments.js";
-import { bindingOf } from "./answers.js";
+import { bindingOf, checkId, storedResult } from "./answers.js";
 import { checkNotTooFar } from "./deadline.js";
 import { checkKey, checkState, invalid } from "./define.js";
 import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
-import { checkId, storedResult } from "./executor.js";
 import { HoldState } from "./holds.js";
 import type { Inbox, Receipt } from "./inbox.js";
 import { type ObjectMachine, OUTCOMES_MAX } from "./machine.js";
@@ -204,7 +203,7 @@ async function importPage(
   checkNotTooFar(id, now);
   const binding = bindingOf(call, id, now);
   const stored = (): ObjectAnswer | undefined => {
-    const result = storedResult(machine, { id, binding }, "import", now);
+    const result = storedResult(machine.answers, { id, binding }, "import", now);
     if (result instanceof OpError) throw result;
     return result;
   };

@@ -180,7 +180,7 @@ export class ObjectClient {
 
   /** Runs failing alarms and messages again now, and resolves to their number. Needs role admin. */
   async retry(selection: TaskSelection = {}, options?: { readonly dryRun?: boolean }): Promise<number> {
-    return (await this.#amend(selection, "retry", options?.dryRun)).tasks;
+    return (await this.#amend(selection, "retry", options)).tasks;
   }
 
   /**
@@ -191,7 +191,7 @@ export class ObjectClient {
     selection: TaskSelection & { readonly type: string },
     options?: { readonly waiting?: boolean; readonly dryRun?: boolean },
   ): Promise<number> {
-    return (await this.#amend(selection, options?.waiting === true ? "dropAll" : "drop", options?.dryRun)).tasks;
+    return (await this.#amend(selection, options?.waiting === true ? "dropAll" : "drop", options)).tasks;
   }
 
   /**
@@ -206,7 +206,7 @@ export class ObjectClient {
     if ((key === undefined) !== ("all" in target && target.all === true)) {
       throw new OpError("DL_ERR_INVALID_ARGUMENT", "remove needs either a key, or all: true");
     }
-    return await this.#amend({ type: target.type, key }, "remove", options?.dryRun);
+    return await this.#amend({ type: target.type, key }, "remove", options);
   }
 
   /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
@@ -221,11 +221,16 @@ export class ObjectClient {
     }
   }
 
-  async #amend(selection: TaskSelection, action: Amendment["action"], dryRun = false): Promise<AmendedCounts> {
-    const { type, key, name, ...unknown } = selection;
-    // A misspelt field would select more than was meant.
-    const [field] = Object.keys(unknown);
-    if (field !== undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `"${field}", expected type, key or name`);
+  async #amend(
+    selection: TaskSelection,
+    action: Amendment["action"],
+    options: { readonly dryRun?: boolean; readonly waiting?: boolean } = {},
+  ): Promise<AmendedCounts> {
+    const { type, key, name, ...otherFields } = selection;
+    const { dryRun = false, waiting: _, ...otherOptions } = options;
+    // With a misspelt field the order would discard more than was meant.
+    const [field] = Object.keys({ ...otherFields, ...otherOptions });
+    if (field !== undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `"${field}" is no option of ${action}`);
     const counts = { tasks: 0, objects: 0 };
     for (const shardId of key === undefined ? await this.#shardIds() : [await this.#shardOf(key)]) {
       let from: Amendment["from"];
