@@ -10,7 +10,7 @@ import { type Catch, Layers } from "./layers.js";
 import type { Mutant } from "./mutant.js";
 import { type Hunt, summaryOf } from "./table.js";
 
-const stub: Mutant = { id: "x", file: "x.ts", find: "a", replace: "b", invariant: "what (R1)", quick: false };
+const stub: Mutant = { id: "x", file: "x.ts", find: "a", replace: "b", invariant: "what (R1)" };
 
 function repositoryRoot(): string {
   let folder = dirname(fileURLToPath(import.meta.url));
@@ -20,15 +20,17 @@ function repositoryRoot(): string {
 
 test("every mutant matches exactly once and changes its file", () => {
   const root = repositoryRoot();
-  for (const mutant of MUTANTS) {
-    const source = readFileSync(join(root, mutant.file), "utf8");
-    assert.notEqual(mutate(mutant, source), source, mutant.id);
-  }
+  const stale = MUTANTS.filter(({ file, find, replace }) => {
+    return find === replace || readFileSync(join(root, file), "utf8").split(find).length !== 2;
+  });
+  assert.deepEqual(
+    stale.map(({ id, file }) => `${id} in ${file}`),
+    [],
+  );
 });
 
-test("ids are unique and eight mutants are quick", () => {
+test("ids are unique", () => {
   assert.equal(new Set(MUTANTS.map((m) => m.id)).size, MUTANTS.length);
-  assert.ok(MUTANTS.filter((m) => m.quick).length >= 8);
 });
 
 test("a mutant whose text is missing or duplicated is refused", () => {

@@ -8,8 +8,8 @@ export interface Mutant {
   readonly replace: string;
   /** The rule that the bug breaks, with the invariants or pitfalls that should reveal it in parentheses. */
   readonly invariant: string;
-  /** Every `npm test` must catch this bug. */
-  readonly quick: boolean;
+  /** The bug is caught within seconds. CI and the soak hunt these. */
+  readonly quick?: boolean;
   /**
    * Test files (source paths from the root) that must fail if no simulation catches the bug. Needed for bugs that no
    * simulation can detect, such as a missing system call or an answer that nothing waits for.

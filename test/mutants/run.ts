@@ -51,7 +51,7 @@ async function main(): Promise<number> {
 
 function choose({ quick, only, from }: Flags): readonly Mutant[] {
   const ids = only?.split(",");
-  const chosen = MUTANTS.filter((m) => (ids === undefined ? !quick || m.quick : ids.includes(m.id)));
+  const chosen = MUTANTS.filter((m) => (ids === undefined ? !quick || m.quick === true : ids.includes(m.id)));
   const unknown = ids?.filter((id) => !chosen.some((m) => m.id === id)) ?? [];
   if (unknown.length > 0) throw new Error(`no mutant ${unknown.join(", ")}`);
   if (from > chosen.length) throw new Error(`--from is ${from}, there are ${chosen.length} mutants`);

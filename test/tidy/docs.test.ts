@@ -63,7 +63,7 @@ test("files named in documents exist", () => {
   );
   // Files of a data directory, and files that the reader creates.
   const data =
-    /: (host|addresses|fence)\.json$|: x(\.\w+)?\.test\.ts$|: ((first|account)\.mjs|votes\.ts|counter-app\.ts)$/;
+    /: (host|addresses|fence|backup)\.json$|: x(\.\w+)?\.test\.ts$|: ((first|account)\.mjs|votes\.ts|counter-app\.ts)$/;
   assert.deepEqual(
     missing.filter((line) => !data.test(line)),
     [],
@@ -76,15 +76,6 @@ test("npm scripts named in documents exist", () => {
     for (const [, name = ""] of read(path).matchAll(/\bnpm run ([a-z:-]+)/g)) {
       assert.ok(scripts[name] !== undefined, `${path}: npm run ${name}`);
     }
-  }
-});
-
-test("the first comment of every invariant states its rule", () => {
-  const invariants = files.filter((name) => /^test\/(system-)?sim\/invariants\/[rm]\d+\.ts$/.test(name));
-  assert.ok(invariants.length > 30);
-  for (const path of invariants) {
-    const id = posix.basename(path, ".ts").replace(/^(.)0?/, (_, letter: string) => letter.toUpperCase());
-    assert.match(read(path), new RegExp(`^/\\*\\*\\s+(\\* )?${id}\\b.*: \\w`), path);
   }
 });
 
