@@ -7,9 +7,11 @@
  * no tags of their own, because a new tag would change the meaning of existing exports.
  */
 import { escapeJson, parseJson } from "../../shared/codec/json-text.js";
+import { isBytes } from "../../shared/codec/kinds.js";
 import { errorText } from "../../shared/errors.js";
 import { invalid } from "./define.js";
 import { DEPTH_MAX, isPlain, type Plain } from "./value.js";
+import { isDictionary, isMap, isSet } from "./value-kinds.js";
 
 /** The tags, and what each one holds. */
 const TAGS: ReadonlyMap<string, string> = new Map([
@@ -35,14 +37,14 @@ function jsonOf(value: unknown): string {
   const list = (items: Iterable<unknown>): string => `[${Array.from(items, jsonOf).join(",")}]`;
   if (value === undefined) return '{"$undefined":true}';
   if (typeof value === "bigint") return `{"$bigint":"${value}"}`;
-  if (value instanceof Uint8Array) return `{"$bytes":"${Buffer.from(value).toString("base64")}"}`;
-  if (value instanceof Map) return `{"$map":${list(value)}}`;
-  if (value instanceof Set) return `{"$set":${list(value)}}`;
+  if (isBytes(value)) return `{"$bytes":"${Buffer.from(value).toString("base64")}"}`;
+  if (isMap(value)) return `{"$map":${list(value)}}`;
+  if (isSet(value)) return `{"$set":${list(value)}}`;
   if (Array.isArray(value)) {
     return `[${Array.from(value, (item, at) => (at in value ? jsonOf(item) : `{"$undefined":"${HOLE}"}`)).join(",")}]`;
   }
   if (!isPlain(value)) return Object.is(value, -0) ? "-0" : JSON.stringify(value);
-  if (Object.getPrototypeOf(value) === null) return `{"$object":${list(Object.entries(value))}}`;
+  if (isDictionary(value)) return `{"$object":${list(Object.entries(value))}}`;
   const properties = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${jsonOf(item)}`);
   return tagOf(value) === undefined ? `{${properties.join(",")}}` : `{"$object":{${properties.join(",")}}}`;
 }

@@ -168,7 +168,8 @@ export class ObjectReplica {
 
   #query(machine: ObjectMachine, call: Call, method: Method): ObjectAnswer {
     const stored = machine.find(call.type, call.key);
-    const subject = { machine, now: shardTime(this.#replica), state: () => stateOf(stored, method.definition) };
+    const state = () => stateOf(stored, method.definition, machine.level);
+    const subject = { machine, now: shardTime(this.#replica), state };
     const refusal = tooNew(stored, method.definition);
     // DL_ERR_VERSION makes the client try the other replicas.
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);

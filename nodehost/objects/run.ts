@@ -343,7 +343,7 @@ export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefi
 }
 
 /** The state of an object in the form of the definition's version. For `Subject.state`. */
-export function stateOf(stored: Stored | undefined, definition: ObjectDefinition, level = 2): Tree {
+export function stateOf(stored: Stored | undefined, definition: ObjectDefinition, level: number): Tree {
   const { name, version, initial, migrate } = definition;
   const exact = isExactAt(level);
   // `defineObject` has warned if the initial state would fail the strict check.

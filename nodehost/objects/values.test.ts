@@ -7,7 +7,9 @@ import { z } from "zod";
 import { silentLogger } from "../../shared/env/env.js";
 import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import { ObjectShards } from "../../test/kit/object-shards.js";
 import { type CommandContext, defineObject, isRefusal, Refusal } from "./define.js";
+import { valueToJson } from "./json.js";
 import { ObjectMachine } from "./machine.js";
 import { ObjectRun } from "./object-run.js";
 import { Application } from "./run.js";
@@ -171,6 +173,7 @@ test("a definition of another realm works", async () => {
   const object = new TestObjects([T]).object(T, "k");
   assert.deepEqual(await object.c(1), { n: 1, map: new Map([[1, new Set([new Uint8Array(1)])]]) });
   await assert.rejects(object.c("1"), /expected number/);
+  assert.equal(valueToJson(T.initial()), '{"map":{"$map":[[1,{"$set":[{"$bytes":"AA=="}]}]]}}');
 });
 
 test("refusals and errors of another copy of the package count, and errors that resemble them do not", async () => {
@@ -196,4 +199,27 @@ test("refusals and errors of another copy of the package count, and errors that 
   );
   assert.ok(errors.OpError !== OpError && isOpError(new errors.OpError("DL_ERR_TIMEOUT")));
   assert.equal(isOpError(Object.assign(new Error("x"), { code: "DL_ERR_TIMEOUT" })), false);
+});
+
+const Words = defineObject("words", {
+  initial: (): { counts: Record<string, number>; sparse: number[] } => ({ counts: Object.create(null), sparse: [] }),
+  commands: {
+    put({ state }, at: number) {
+      state.sparse[at] = 1;
+      return state;
+    },
+  },
+  queries: { kinds: ({ state }) => ["constructor" in state.counts, 0 in state.sparse] },
+});
+const PORTABLE = { counts: {}, sparse: [undefined, 1] };
+
+test("dictionaries and holes stay from feature level 3 on, and answers hold neither", async () => {
+  for (const level of [2, 3]) {
+    const shards = new ObjectShards([Words]);
+    shards.level = level;
+    assert.deepEqual(await shards.call("a", "put", [1]), PORTABLE);
+    await shards.restart();
+    assert.deepEqual(await shards.call("a", "kinds"), [level === 2, level === 2]);
+    assert.deepEqual(await shards.call("new", "kinds"), [level === 2, false]);
+  }
 });

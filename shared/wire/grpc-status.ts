@@ -6,7 +6,7 @@
 import { Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
-import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, OpError, type Outcome } from "../errors.js";
+import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, isOpError, OpError, type Outcome } from "../errors.js";
 import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -83,7 +83,7 @@ function cutBytes(text: string, bytesMax: number): string {
 
 /** The message of an unexpected error stays in this process, because it may contain anything. */
 function toOpError(error: unknown): OpError {
-  if (error instanceof OpError) return error;
+  if (isOpError(error)) return error;
   if (error instanceof MalformedError) return new OpError("DL_ERR_MALFORMED", error.message);
   return new OpError("DL_ERR_INTERNAL");
 }
