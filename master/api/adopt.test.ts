@@ -27,10 +27,11 @@ test("adopts a shard with its members, refuses outdated changes, and moves it of
   await d.put(SHARD, "key", "value");
 
   const { revision } = await d.call(MASTER_SERVICE.getShard, { shardId: SHARD });
-  const rename = (name: string) =>
-    d.call(MASTER_SERVICE.updateShard, { shardId: SHARD, fields: ["name"], name, revision, ...WHO });
+  const rename = (name: string, dryRun = false) =>
+    d.call(MASTER_SERVICE.updateShard, { shardId: SHARD, fields: ["name"], name, revision, dryRun, ...WHO });
   await rename("first");
-  await assert.rejects(rename("second"), codeIs("DL_ERR_CHANGED_MEANWHILE"));
+  for (const dryRun of [true, false])
+    await assert.rejects(rename("second", dryRun), codeIs("DL_ERR_CHANGED_MEANWHILE"));
 
   const hostIds = [hosts[0]?.hostId ?? ""];
   await d.call(MASTER_SERVICE.setHostState, { hostIds, wanted: "draining", force: true, ...WHO });

@@ -120,6 +120,10 @@ export async function updateShard(context: OrderContext, { plan }: Leading, requ
   if (shard === undefined || shard.tombstone) {
     throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} is not known to the masters, or deleted`);
   }
+  if (request.dryRun && request.revision !== 0 && request.revision !== shard.specRevision) {
+    const what = `shard ${shardId} is at revision ${shard.specRevision}, expected ${request.revision}`;
+    throw new OpError("DL_ERR_CHANGED_MEANWHILE", what);
+  }
   const spec = changedSpec(shard, request);
   checkSpec(spec);
   if (spec.name !== shard.spec.name) checkNewName(spec.name);
