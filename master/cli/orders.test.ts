@@ -48,7 +48,10 @@ test("an operator moves a replica and a leadership to a named host, and is told 
 
   const refused = await drumline(`shard move orders --from ${from} --to ${taken}`);
   assert.equal(refused.code, 1);
-  assert.match(refused.stderr, /DL_ERR_UNSAFE: refused as unsafe: replica \d+ stays .*holds a replica of the shard/);
+  assert.match(
+    refused.stderr,
+    /DL_ERR_UNSAFE: refused as unsafe: replica \d+ stays on host-\d: .*holds a replica of the shard/,
+  );
   const dry = await drumline(`shard move orders --from ${from} --to ${to} --dry-run`);
   assert.equal(dry.code, 0, dry.stderr);
   assert.match(dry.stdout, /^would: replica \d+ of shard 1 moves from .*\nwould: it leads, and hands over/);
@@ -56,6 +59,11 @@ test("an operator moves a replica and a leadership to a named host, and is told 
   assert.equal(moved.code, 0, moved.stderr);
   assert.match(moved.stdout, /operation \d+: done/);
   await d.allHealthy();
+
+  const shown = (await drumline("events")).stdout;
+  assert.match(shown, /host-\d/);
+  assert.ok(!shown.includes(from), "text has the names of hosts");
+  assert.ok((await drumline("events --json")).stdout.includes(from), "JSON has their ids");
 
   const led = await drumline(`--json shard lead orders --on ${to}`);
   assert.equal(led.code, 0, led.stderr);

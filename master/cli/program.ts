@@ -120,7 +120,9 @@ async function perform(program: Command, action: Action): Promise<number | undef
       made.admin ??= new AdminClient({
         addresses: masterAddresses(flags.master, configPath, (text) => call.output.note(text)),
         timeoutMs,
-        access: accessOf(configPath),
+        access: accessOf(configPath, (text) => call.output.note(`warning: ${text}`)),
+        // Programs read JSON, and need the ids.
+        onNames: flags.json === true ? undefined : (named) => Object.assign(call.output, { named }),
       });
       return made.admin;
     },

@@ -142,7 +142,7 @@ export class Deployment {
       dataDir: path.join(this.#dir, `h${i}`),
       deploymentId: DEPLOYMENT,
       rttMs: RTT_MS,
-      labels: { machine: `m${i}` },
+      labels: { machine: `m${i}`, name: `host-${i}` },
       apps: [app],
       master: { nats: bus, reportIntervalMs: TIMING.reportIntervalMs, peerSilenceMs: TIMING.peerEvidenceMs },
       env: this.#env,
