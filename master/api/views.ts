@@ -109,7 +109,7 @@ export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
   const slow = explainSlowHosts(view);
   return hosts.map((host) => {
     const why = slow.get(host.hostId);
-    const note = why === undefined ? "" : `slow, is to lead nothing: ${why}`;
+    const note = why === undefined ? "" : `slow, so its leaders are moved away: ${why}`;
     return hostOf(view, view.db.hosts.get(host.hostId) ?? host, note);
   });
 }
@@ -199,7 +199,7 @@ function operationOf(view: PlanView, plan: Plan, operation: Operation) {
 export function detailOf(plan: Plan, operation: Operation): string {
   if (operation.state !== "open") return operation.note;
   const status = plan.shards.find((s) => s.shardId === operation.shardId);
-  return [status?.waiting ?? "", operation.note].filter((t) => t !== "").join("; ");
+  return status?.waiting || operation.note;
 }
 
 export function eventList(view: PlanView, request: { readonly after: number; readonly limit: number }) {

@@ -43,7 +43,10 @@ test("a shard that cannot start, or lacks a member, because of such hosts says s
   isolate(world, Number(first.slice(1)));
   world.run(2 * TIMING.disconnectedMs);
   const status = world.lastPlan?.shards.find((s) => s.shardId === 1);
-  assert.match(status?.waiting ?? "", new RegExp(`on ${first}: unconfirmed \\(its peers do not reach it`));
+  assert.match(
+    status?.waiting ?? "",
+    new RegExp(`on ${first}: runs, but no leader hears it \\(its peers do not reach it`),
+  );
 
   const late = World.ready(3);
   late.createShard();

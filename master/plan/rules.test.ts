@@ -75,9 +75,15 @@ test("M1, D11: the guard allows a step exactly if live voters are a quorum befor
 });
 
 test("M4: the guard never promotes a member that is not live and caught up, nor a voter", () => {
-  assert.match(guardStep(guardFacts(3, 3, false), { kind: "promote", replicaId: 100 }) ?? "", /M4/);
+  assert.match(
+    guardStep(guardFacts(3, 3, false), { kind: "promote", replicaId: 100 }) ?? "",
+    /is down or has not caught up/,
+  );
   assert.match(guardStep(guardFacts(3, 3, true), { kind: "promote", replicaId: 1 }) ?? "", /already votes/);
-  assert.match(guardStep(guardFacts(3, 3, true), { kind: "promote", replicaId: 55 }) ?? "", /M4/);
+  assert.match(
+    guardStep(guardFacts(3, 3, true), { kind: "promote", replicaId: 55 }) ?? "",
+    /is down or has not caught up/,
+  );
   assert.match(
     guardStep({ ...guardFacts(3, 3, true), leader: undefined }, { kind: "addNonVoting" }) ?? "",
     /no leader/,
@@ -313,7 +319,7 @@ test("explain: for a shard without a quorum, shows what its last replica waits f
   replica.waiting = "waits for votes of replica 2";
   for (const i of [2, 3]) world.kill(i);
   world.run(20_000);
-  const why = /on h1: unconfirmed \(waits for votes of replica 2\)/;
+  const why = /on h1: runs, but no leader hears it \(waits for votes of replica 2\)/;
   assert.match(explainShard(world.view(), world.view().detector.effectiveMs, 1).join("\n"), why);
   assert.match(world.lastPlan?.shards[0]?.waiting ?? "", why);
 });

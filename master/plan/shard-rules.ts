@@ -42,7 +42,7 @@ interface Step extends Outcome {
 }
 
 const IDLE: Step = { ...nothing, wantedOperation: undefined };
-const CONFIRM_FIRST: Step = { ...IDLE, waiting: "a newer membership is confirmed first" };
+const CONFIRM_FIRST: Step = { ...IDLE, waiting: "the masters are recording a change of the members" };
 
 const NOTHING: Omit<ShardPass, "shard" | "status"> = {
   facts: undefined,
@@ -248,12 +248,17 @@ function unkept(ctx: PlanContext, facts: ShardFacts | undefined): string {
   return texts.map((text) => `rule not kept: ${text}`).join("; ");
 }
 
+const UNHEARD = "runs, but no leader hears it";
+
 /** Members that have a problem and are not being replaced. Only the status shows them. */
 function troubles(facts: ShardFacts | undefined): string {
   const texts: string[] = [];
   for (const m of facts?.members ?? []) {
     if (m.live || (m.lost && m.role !== "witness")) continue;
-    const text = m.condition === "running" ? `lags at index ${m.match}` : m.condition;
+    // Until a change of the members is recorded, no leader confirms any of them.
+    if (m.condition === "unconfirmed" && facts?.toConfirm !== undefined) continue;
+    const text =
+      m.condition === "running" ? `lags at index ${m.match}` : m.condition === "unconfirmed" ? UNHEARD : m.condition;
     const why = m.waiting === "" ? "" : ` (${m.waiting})`;
     texts.push(`replica ${m.replicaId} on ${m.hostId}: ${m.role === "witness" ? "witness " : ""}${text}${why}`);
   }

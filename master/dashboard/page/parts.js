@@ -135,7 +135,7 @@ const STEPS = {
   addNonVoting: "add without a vote",
   join: "start it",
   catchUp: "copy the data",
-  promote: "give it a vote",
+  promote: "give the new one a vote",
   remove: "remove the old one",
   addWitness: "add a witness",
 };

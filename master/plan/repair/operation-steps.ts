@@ -19,6 +19,18 @@ import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
 import { lostVoting, promotionRaisesQuorum, stepToTake } from "./replacement.js";
 
+/** The note with which a step begins. */
+const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
+  create: "creating the replicas",
+  addNonVoting: "adding the new member without a vote",
+  addWitness: "adding the witness",
+  join: "starting the new replica",
+  catchUp: "the new replica is catching up",
+  promote: "giving the new replica its vote",
+  remove: "removing the old member",
+  goOnAlone: "the survivor continues alone",
+};
+
 interface Going {
   readonly ctx: PlanContext;
   readonly facts: ShardFacts;
@@ -34,7 +46,7 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (current.expectedLineage !== m.lineage) {
     return acting(finish(ctx, operation, "canceled", "the membership was forced meanwhile"), going.doing);
   }
-  if (facts.leader === undefined) return waiting(going.doing, "no leader at the confirmed membership");
+  if (facts.leader === undefined) return waiting(going.doing, "no leader has reported the present members");
   const end = whyEnd(going);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
   // Shard 0 blames a failure on the replica of the current step, and that must be the new one.
@@ -47,14 +59,15 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
 
   let next = operation.step;
   while (next < operation.steps.length && isDone(facts, operation.steps[next])) next += 1;
-  if (next >= operation.steps.length) return acting(finish(ctx, operation, "done", "all steps observed"), going.doing);
+  if (next >= operation.steps.length)
+    return acting(finish(ctx, operation, "done", "all steps are complete"), going.doing);
   if (next > operation.step) {
-    const note = `${current.kind} observed, next: ${operation.steps[next]?.kind ?? ""}`;
+    const note = STEP_TEXTS[(operation.steps[next] ?? current).kind];
     return acting(advance(ctx, operation, { step: next, ...at, note }), going.doing);
   }
   const changes = current.kind !== "join" && current.kind !== "catchUp" && current.kind !== "create";
   if (changes && current.expectedCci !== m.configChangeIndex) {
-    const note = `membership is at ${m.configChangeIndex} now, trying again from there`;
+    const note = "the members have changed meanwhile, so the step is tried again";
     return acting(advance(ctx, operation, { step: next, ...at, note }), going.doing);
   }
   const step = stepToTake(ctx, facts, operation, current);

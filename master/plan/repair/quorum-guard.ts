@@ -22,7 +22,7 @@ export function guardStep(facts: ShardFacts, step: MembershipStep): string | und
   let live = facts.margin + facts.quorum;
   if (step.kind === "promote") {
     const member = facts.members.find((m) => m.replicaId === step.replicaId);
-    if (member === undefined || !member.live) return `replica ${step.replicaId} is not live and caught up (M4)`;
+    if (member === undefined || !member.live) return `replica ${step.replicaId} is down or has not caught up`;
     if (member.role !== "nonVoting") return `replica ${step.replicaId} already votes`;
     voters += 1;
     live += 1;

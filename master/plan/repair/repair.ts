@@ -106,7 +106,7 @@ function witnessNeed({ witnesses, shard }: ShardFacts): WitnessNeed | undefined 
 }
 
 function describe(m: MemberFacts): string {
-  const why = m.leaving && !m.lost ? "the host is to be left" : m.condition + (m.fault === "" ? "" : `: ${m.fault}`);
+  const why = m.leaving && !m.lost ? "its host is draining" : m.condition + (m.fault === "" ? "" : `: ${m.fault}`);
   return `replica ${m.replicaId} on ${m.hostId} (${why})`;
 }
 
