@@ -4,7 +4,18 @@ import { test } from "node:test";
 import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { checkStateMachine } from "../testing.js";
 import { Draft } from "./draft.js";
-import { deliveredEntry, messagesEntry, versionsEntry } from "./entry.js";
+import {
+  amendEntry,
+  deliveredEntry,
+  EntryKind,
+  holdEntry,
+  levelEntry,
+  messagesEntry,
+  rewindEntry,
+  suspectEntry,
+  versionsEntry,
+} from "./entry.js";
+import { HoldState } from "./holds.js";
 import { objectApp } from "./host.js";
 import { ObjectMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
@@ -26,6 +37,20 @@ const GOLDEN = [
     "00e03f01730702c3bc016c0c050103020005ac0201620901ff01690b02313021000000016301904e0302904e02000002050264904e03" +
     "000002056465904e0700000205650f000000017401620163040c010501020200000b000000017401610000033c0101650d000000d10f" +
     "017401620163040c010501",
+];
+
+const GOLDEN_3 = [
+  "010403",
+  "01050101017401610101010163017500ac02c801904e00000000000000000a00",
+  "0105010101740161010101016b017501ac0201904e00000000000000000a00",
+  "010707e80704",
+  "010601684600",
+  "01080209",
+  "010901035001660101740162",
+  "21000000020d0104e9070107040101740101020501017403030101684600010209010302010d0000000174016101010a0d01016e05" +
+    "012200000001630000904e0301904e01000002050164904e02000002056465904e0600000205651400000001630101750000904e01" +
+    "c801904eac020800000016000000016b0101750374206100904e0101904eac02090000000f000000017401620163040c0105010201" +
+    "00000b00000001740161000004500201660d000000e907017401620163040c010501",
 ];
 
 const PLAIN = { effect: EffectKind.None, version: 1, tasks: [], sent: [], alarmMs: undefined };
@@ -126,10 +151,14 @@ test("damaged entries never stop a replica, and leave a state that snapshots hol
   good.apply(id(1), whole({ n: 1 }));
   good.apply(id(2), setting({ n: 1 }, 2));
   addTasks(good);
+  addLevel3(good);
   const random = seededRandom(1);
   for (let round = 0; round < 100; round++) {
+    // A level that is too high stops a replica on purpose.
     const damaged = good.commands.map((cmd) =>
-      Uint8Array.from(cmd, (byte) => (random.int(40) === 0 ? random.int(256) : byte)),
+      cmd[1] === EntryKind.Level
+        ? cmd
+        : Uint8Array.from(cmd, (byte) => (random.int(40) === 0 ? random.int(256) : byte)),
     );
     assert.deepEqual(await checkStateMachine(objectApp("t", []), damaged), [], `round ${round}`);
   }
@@ -164,10 +193,65 @@ test("entries and snapshots of version 1 have these bytes", async () => {
   replica.apply(id(1), whole(state));
   replica.apply(id(2, 1), setting(state, 7), 2);
   addTasks(replica);
-  const { machine, commands } = replica;
+  assert.deepEqual(await hexOf(replica), GOLDEN);
+});
+
+test("the entries of feature level 3 and snapshots of version 2 have these bytes, and replicas agree on them", async () => {
+  const replica = new Replica();
+  replica.apply(id(1), whole({ n: 1 }));
+  addTasks(replica);
+  const before = replica.commands.length;
+  addLevel3(replica);
+  assert.deepEqual((await hexOf(replica)).slice(before), GOLDEN_3);
+  assert.deepEqual(await checkStateMachine(objectApp("t", []), replica.commands), []);
+});
+
+test("a call that is proposed both bound and unbound while the level rises counts once, in either order", () => {
+  const replica = new Replica();
+  assert.ok(replica.apply(id(1), { sent: [MESSAGE] }));
+  assert.equal(replica.apply(id(2), bound(id(2))), false, "version 0.2 skips a bound outcome, so all replicas must");
+  replica.entry(levelEntry(3));
+  assert.equal(replica.apply(id(1), { sent: [MESSAGE], ...bound(id(1)) }), false);
+  assert.ok(replica.apply(id(2), { sent: [MESSAGE], ...bound(id(2)) }));
+  assert.equal(replica.apply(id(2), { sent: [MESSAGE] }), false);
+  assert.equal(replica.machine.outbox.all.size, 2);
+});
+
+test("a delivery that was proposed before a hold is refused when it is applied after it", () => {
+  const replica = new Replica();
+  replica.entry(levelEntry(3));
+  replica.entry(holdEntry({ id: "h", untilMs: 5, state: HoldState.Active }));
+  assert.equal(replica.entry(messagesEntry(7, [{ number: 1, ...MESSAGE }])), false);
+  assert.deepEqual([replica.machine.tasks.all.size, replica.machine.received.size], [0, 0]);
+});
+
+test("a replica stops at a feature level that it does not know", () => {
+  assert.throws(() => new Replica().entry(levelEntry(1002)), {
+    code: "DL_ERR_VERSION",
+    message: /install version 1\.2/,
+  });
+});
+
+function bound(call: CallId, isKeyed = false): Partial<Outcome> {
+  const answer = { kind: AnswerKind.Returned, code: "", value: new Uint8Array(0) };
+  return { calls: [{ id: call, answer, binding: { caller: "u", fingerprint: 300, isKeyed } }] };
+}
+
+/** Adds the entries of feature level 3 to those of `addTasks`. */
+function addLevel3(replica: Replica): void {
+  assert.ok(replica.entry(levelEntry(3)));
+  assert.ok(replica.apply(id(200), bound(id(200))));
+  assert.ok(replica.apply(id(1), bound({ ...id(1), client: "k" }, true)));
+  assert.ok(replica.entry(rewindEntry(7, replica.machine.received.get(7) ?? 0, 4)));
+  assert.ok(replica.entry(holdEntry({ id: "h", untilMs: 70, state: HoldState.Active })));
+  assert.ok(replica.entry(suspectEntry(2, 9)));
+  assert.ok(replica.entry(amendEntry([{ id: 3, retryMs: 80, error: "f" }], [{ type: "t", key: "b" }])));
+}
+
+/** The entries of a replica, then its snapshot. */
+async function hexOf({ machine, commands }: Replica): Promise<string[]> {
   const chunks: Uint8Array[] = [];
   const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes.slice()) };
   await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);
-  const hex = [...commands, Buffer.concat(chunks)].map((bytes) => Buffer.from(bytes).toString("hex"));
-  assert.deepEqual(hex, GOLDEN);
-});
+  return [...commands, Buffer.concat(chunks)].map((bytes) => Buffer.from(bytes).toString("hex"));
+}

@@ -29,9 +29,9 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "removed-before-promoted",
     file: "master/plan/repair/repair.ts",
-    find: 'if (victim !== undefined) steps.push(step("remove", victim));',
+    find: 'if (victim !== undefined) steps.splice(removesFirst ? -1 : steps.length, 0, step("remove", victim));',
     replace: 'if (victim !== undefined) steps.unshift(step("remove", victim));',
-    invariant: "the old member is removed before the new one votes (M4, P60)",
+    invariant: "the old member is removed before the new one has caught up (M4, P60)",
     system: true,
   },
   {

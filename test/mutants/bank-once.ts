@@ -257,4 +257,22 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     invariant: "a new leader does not deliver the messages of the old one",
     tests: ["nodehost/objects/transfers.test.ts"],
   },
+  {
+    id: "object-unbound-call-after-level",
+    file: "nodehost/objects/machine.ts",
+    find: "if (call.caller === undefined && this.#level >= LEVEL_3) return false;",
+    replace: "",
+    invariant: "a call that is proposed while the feature level rises counts twice",
+    quick: true,
+    tests: ["nodehost/objects/machine.test.ts"],
+  },
+  {
+    id: "object-delivery-during-hold",
+    file: "nodehost/objects/machine.ts",
+    find: "if (activeHold(this.#holds) !== undefined) return HELD;",
+    replace: "",
+    invariant: "a message crosses the cut of a backup",
+    quick: true,
+    tests: ["nodehost/objects/machine.test.ts"],
+  },
 ];
