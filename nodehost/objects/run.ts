@@ -23,7 +23,7 @@ const NOTHING = new Uint8Array(0);
 /** Length of the text of a failure. */
 const ERROR_CHARS_MAX = 1000;
 /** The last time that a Date can hold. */
-const TIME_MAX_MS = 8.64e15;
+export const TIME_MAX_MS = 8.64e15;
 /** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
 const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 /** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */

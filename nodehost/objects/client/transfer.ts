@@ -4,6 +4,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { detailOf, errorWithOutcome } from "../../../shared/wire/grpc-status.js";
 import { checkKey, checkState, invalid } from "../define.js";
+import { TIME_MAX_MS } from "../run.js";
 import { type EncodedRecord, type ObjectRecord, type Operations, PAGE } from "../shard-operations.js";
 import { decodeValue, encodeValue } from "../value.js";
 
@@ -121,15 +122,15 @@ class Import {
   }
 
   /**
-   * Only a host knows whether its module has the type, the version and an alarm. Hosts of all versions check the records
-   * of a page in order before they write any. So a page that ends with a wrong record checks those before it.
+   * Only a host knows whether its module has the type, the version and an alarm. Hosts of all versions check the
+   * records of a page in order before they write any. So a page that ends with a wrong record checks those before it.
    */
   async #askShard(shardId: ShardId, record: EncodedRecord): Promise<void> {
-    const last = { type: "", key: crypto.randomUUID(), state: encodeValue({}, "state") };
+    const last = { type: "", key: record.key === "" ? "last" : "", state: encodeValue({}, "state") };
     try {
       await this.#parts.write(shardId, [record, last]);
     } catch (error) {
-      if (isOpError(error) && error.message.includes(last.key)) return;
+      if (isOpError(error) && detailOf(error).startsWith(` "${last.key}": expected type`)) return;
       // Whatever became of the call, it has written nothing.
       throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
     }
@@ -182,7 +183,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
     );
   }
   if (version !== null && typeof version !== "number") throw invalid(`the version of ${what} is no number`);
-  if (wakeAt !== null && (typeof wakeAt !== "number" || Number.isNaN(new Date(Math.max(0, wakeAt)).getTime()))) {
+  if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
     throw invalid(`wakeAt of ${what} is ${String(wakeAt)}, expected a number of milliseconds since 1970`);
   }
   return { type, key, state, ...(version !== null && { version }), ...(wakeAt !== null && { wakeAt }) };
