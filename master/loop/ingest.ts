@@ -14,6 +14,7 @@ import {
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
+import { FEATURE_LEVEL, HOSTS_LEVEL_MIN } from "../../shared/types/features.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import {
   decodeDiscoverRequest,
@@ -78,6 +79,8 @@ export class Ingest {
   readonly #lane: Lane;
   /** True if the last report was dropped because too many are waiting. */
   #isBehind = false;
+  /** Time of the last delta that a host of an older version sent before its first full report. */
+  #olderStrangerMs = Number.NEGATIVE_INFINITY;
 
   constructor(options: IngestOptions) {
     this.#options = options;
@@ -87,6 +90,14 @@ export class Ingest {
   /** Number of invalid messages. */
   get malformed(): number {
     return this.#malformed;
+  }
+
+  /**
+   * The highest feature level that hosts allow of which the image has no report yet, because they have sent only deltas
+   * in the last `withinMs`.
+   */
+  levelOfStrangers(withinMs: number): number {
+    return this.#options.env.now() - this.#olderStrangerMs < withinMs ? HOSTS_LEVEL_MIN - 1 : FEATURE_LEVEL;
   }
 
   start(): void {
@@ -175,6 +186,7 @@ export class Ingest {
     this.#pulls.delete(info.hostId);
     if (!image.takesDelta(info)) {
       image.onStranger(info);
+      if (info.featureLevel < FEATURE_LEVEL) this.#olderStrangerMs = env.now();
       this.#incomplete.add(info.hostId);
       this.#answer(message, info.hostId, { verdict: undefined, pull: { all: true, buckets: [] } });
       return;

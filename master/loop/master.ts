@@ -167,8 +167,7 @@ export class Master {
         await promoteMasters(store);
         await replaceDeadMasters(spareOptions);
       },
-      raiseFeatureLevel: (hostsLevel: number) =>
-        raiseFeatureLevel(store, this.members(), hostsLevel, env.wallClockMs()),
+      raiseFeatureLevel: (hostsLevel: number) => this.#raiseFeatureLevel(hostsLevel),
     };
     const onStep = options.onStep ?? (() => {});
     this.loop = new LeaderLoop({ ...parts, ...ofMasters, config, deploymentId, cycleMs, onCycle, onStep });
@@ -280,6 +279,12 @@ export class Master {
     this.#faultTimer?.cancel();
     this.options.env.logger.error({ error: fault.message }, "this master cannot take part");
     this.options.onFatal?.(fault);
+  }
+
+  #raiseFeatureLevel(hostsLevel: number): Promise<void> {
+    const { env, timing } = this.options;
+    const level = Math.min(hostsLevel, this.#ingest.levelOfStrangers(timing.suspectMs));
+    return raiseFeatureLevel(this.store, this.members(), level, env.wallClockMs());
   }
 
   #afterCycle(): void {
