@@ -3,6 +3,7 @@
  * package.
  */
 import { execFile } from "node:child_process";
+import { readFileSync } from "node:fs";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -13,6 +14,16 @@ import type { RecordedAnswers } from "./recording.js";
 /** Uses the types of the present source, because the exports of a release must remain. */
 export type Library = typeof import("../../nodehost/index.js");
 export type Client = typeof import("../../nodehost/client/index.js");
+
+/** URL of an export of the package in `home`, such as `drumline/client`. Throws if it has no such export. */
+export function exportUrl(home: string, name: string): string {
+  return pathToFileURL(createRequire(join(home, "package.json")).resolve(name)).href;
+}
+
+/** False for releases before 0.2. */
+export function hasObjects(home: string): boolean {
+  return "./objects" in JSON.parse(readFileSync(join(home, "package.json"), "utf8")).exports;
+}
 
 export class Build {
   readonly library: Library;
@@ -31,8 +42,7 @@ export class Build {
 
   /** `home`: a built checkout, or the unpacked package with its dependencies. */
   static async open(home: string, cwd: string): Promise<Build> {
-    const { resolve } = createRequire(join(home, "package.json"));
-    const load = (name: string) => import(pathToFileURL(resolve(name)).href);
+    const load = (name: string) => import(exportUrl(home, name));
     const exports = { library: await load("drumline"), client: await load("drumline/client") };
     return new Build(exports, join(home, "deploy", "drumline.cjs"), cwd);
   }
@@ -64,9 +74,12 @@ export class Build {
     return { hosts, shards, operations, events };
   }
 
-  /** Stops the processes, the newest first. Throws if one does not end in an orderly way. */
-  async stopAll(): Promise<void> {
-    for (const child of this.#running.splice(0).reverse()) {
+  /**
+   * Stops the processes whose names begin with `kind`, the newest first. Throws if one does not end in an orderly way.
+   */
+  async stopAll(kind = ""): Promise<void> {
+    for (const child of this.#running.filter(({ name }) => name.startsWith(kind)).reverse()) {
+      this.#running.splice(this.#running.indexOf(child), 1);
       if (!(await child.stop(60_000))) throw new Error(`${child.name} did not stop in order, see ${child.logPath}`);
     }
   }

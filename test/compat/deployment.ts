@@ -6,12 +6,15 @@ import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
+import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { MasterControl } from "../../master/cli/demo/demo-masters.js";
 import { freePortTriples } from "../../master/cli/demo/demo-ports.js";
 import { childEnvironment, DrumlineProcess } from "../../master/cli/demo/demo-process.js";
 import type { Limit } from "../../master/cli/demo/demo-wait.js";
+import { HostClient } from "../../nodehost/client/index.js";
 import { tempDir } from "../kit/temp.js";
+import { writeBankModule } from "./bank-app.js";
 
 /** With this value hosts report twice a second, and a new leading master begins to plan after 3 seconds. */
 const DOWN_AFTER = "5s";
@@ -35,6 +38,7 @@ export class MixedDeployment {
   readonly #limit: Limit;
   readonly #running = new Map<Name | "broker", DrumlineProcess>();
   #starts = 0;
+  #withBank = false;
 
   private constructor(dir: string, ports: ReadonlyMap<Name, number>, limit: Limit) {
     this.#dir = dir;
@@ -43,8 +47,13 @@ export class MixedDeployment {
     this.control = new MasterControl(MASTERS.map((name) => this.apiAddress(name)));
   }
 
-  /** `program`: the `main` of the build with which all processes start. */
-  static async start(t: TestContext, program: string, limit: Limit): Promise<MixedDeployment> {
+  /** `program`: the `main` of the build with which all processes start. `withBank`: hosts offer bank-app.ts. */
+  static async start(
+    t: TestContext,
+    program: string,
+    limit: Limit,
+    { withBank = false } = {},
+  ): Promise<MixedDeployment> {
     const names = [...MASTERS, ...HOSTS];
     const bases = await freePortTriples(names.length);
     const ports = new Map(names.map((name, i) => [name, bases[i] ?? 0]));
@@ -53,6 +62,7 @@ export class MixedDeployment {
     t.after(() => started.deployment?.close());
     const deployment = new MixedDeployment(await tempDir(), ports, limit);
     started.deployment = deployment;
+    deployment.#withBank = withBank;
     const broker = deployment.#spawn("broker", [program, "broker", "--port", "0", "--json"]);
     const masters = MASTERS.map((name) => ports.get(name)).join(",");
     const { url } = await broker.ready();
@@ -60,6 +70,27 @@ export class MixedDeployment {
     await Promise.all(names.map((name) => deployment.#startProcess(name, program).ready()));
     await deployment.awaitHealthy();
     return deployment;
+  }
+
+  raftAddress(name: Name): string {
+    return `127.0.0.1:${this.#ports.get(name)}`;
+  }
+
+  /** The feature level in the directory of a host; undefined while releases can open it. */
+  storedLevel(name: Name): number | undefined {
+    return JSON.parse(readFileSync(join(this.#dir, name, "host.json"), "utf8")).featureLevel;
+  }
+
+  /** Saves a snapshot of every replica of a host. */
+  async snapshot(name: Name): Promise<void> {
+    const client = new HostClient(this.apiAddress(name));
+    try {
+      for (const { shardId } of (await client.info()).clusterInfo) {
+        await this.#limit.until("a snapshot", () => client.requestSnapshot(shardId, { compactionOverhead: 1 }));
+      }
+    } finally {
+      client.close();
+    }
   }
 
   apiAddress(name: Name): string {
@@ -133,7 +164,12 @@ export class MixedDeployment {
   #startProcess(name: Name, program: string): DrumlineProcess {
     const verb = isHost(name) ? "nodehost" : "master";
     const ports = String(this.#ports.get(name));
-    return this.#spawn(name, [program, verb, "--data", name, "--ports", ports, "--json"]);
+    const args = [program, verb, "--data", name, "--ports", ports, "--json"];
+    if (this.#withBank && isHost(name)) {
+      const objectsUrl = new URL("../../nodehost/objects/index.js", pathToFileURL(program)).href;
+      args.push("--app-module", writeBankModule(join(this.#dir, `${name}-app`), objectsUrl));
+    }
+    return this.#spawn(name, args);
   }
 
   #spawn(name: Name | "broker", args: readonly string[]): DrumlineProcess {

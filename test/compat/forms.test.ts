@@ -8,71 +8,81 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../kit/temp.js";
 import { formsBelow } from "./forms.js";
-import { unpack } from "./pack.js";
-import { releases } from "./reopened.js";
+import { readRecording, releases, unpack } from "./pack.js";
+
+const OF_01 = {
+  backup: [
+    "backup.json 1",
+    "export.json 1",
+    "snapshot file 1",
+    "snapshot file 2",
+    "snapshot file 3",
+    "snapshot file 4",
+    "snapshot file 4, compressed",
+    "snapshot file 4, external files",
+    "snapshot of shard 0 2",
+  ],
+  exports: ["export.json 1", "snapshot file 2"],
+  host: [
+    "addresses.json",
+    "block 1",
+    "block 1 of metadata",
+    "block 2",
+    "fence.json",
+    "frame 1",
+    "host.json 1",
+    "log 2",
+    "peers",
+    "row !sum",
+    "row of kv-disk 2",
+    "snapshot file 1",
+    "snapshot file 2",
+    "snapshot file 3",
+    "snapshot file 3, shrunk",
+    "snapshot file 4",
+    "snapshot file 4, compressed",
+    "snapshot file 4, external files",
+  ],
+  master: [
+    "addresses.json",
+    "block 1",
+    "command of shard 0 1",
+    "command of shard 0 2, changeSpec",
+    "command of shard 0 2, createShard",
+    "frame 1",
+    "host.json 1",
+    "log 2",
+    "peers",
+    "row !sum",
+    "snapshot file 1",
+    "snapshot of shard 0 2",
+  ],
+  restored: [
+    "addresses.json",
+    "block 1",
+    "command of shard 0 1",
+    "command of shard 0 2, changeSpec",
+    "frame 1",
+    "host.json 1",
+    "log 2",
+    "peers",
+    "row !sum",
+    "snapshot file 1",
+    "snapshot of shard 0 2",
+  ],
+};
+
+/** Entries with versions are only in snapshots here; upgrade-objects.long.test.ts has them in logs. */
+const OBJECT_ENTRIES = ["delivered", "messages", "outcomes"].map((kind) => `entry of objects 1, ${kind}`);
 
 /** Expected forms by release and kind of directory, with their names in docs/internals/formats.md. */
 const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
-  "7bd38e7": {
-    backup: [
-      "backup.json 1",
-      "export.json 1",
-      "snapshot file 1",
-      "snapshot file 2",
-      "snapshot file 3",
-      "snapshot file 4",
-      "snapshot file 4, compressed",
-      "snapshot file 4, external files",
-      "snapshot of shard 0 2",
-    ],
-    exports: ["export.json 1", "snapshot file 2"],
-    host: [
-      "addresses.json",
-      "block 1",
-      "block 1 of metadata",
-      "block 2",
-      "fence.json",
-      "frame 1",
-      "host.json 1",
-      "log 2",
-      "peers",
-      "row !sum",
-      "row of kv-disk 2",
-      "snapshot file 1",
-      "snapshot file 2",
-      "snapshot file 3",
-      "snapshot file 3, shrunk",
-      "snapshot file 4",
-      "snapshot file 4, compressed",
-      "snapshot file 4, external files",
-    ],
-    master: [
-      "addresses.json",
-      "block 1",
-      "command of shard 0 1",
-      "command of shard 0 2, changeSpec",
-      "command of shard 0 2, createShard",
-      "frame 1",
-      "host.json 1",
-      "log 2",
-      "peers",
-      "row !sum",
-      "snapshot file 1",
-      "snapshot of shard 0 2",
-    ],
-    restored: [
-      "addresses.json",
-      "block 1",
-      "command of shard 0 1",
-      "command of shard 0 2, changeSpec",
-      "frame 1",
-      "host.json 1",
-      "log 2",
-      "peers",
-      "row !sum",
-      "snapshot file 1",
-      "snapshot of shard 0 2",
-    ],
+  "7bd38e7": OF_01,
+  d0943532: {
+    ...OF_01,
+    host: [...OF_01.host, ...OBJECT_ENTRIES].sort(),
+    objects: ["export of objects"],
+    restored: OF_01.restored.filter((form) => !form.endsWith("changeSpec")),
   },
 };
 
@@ -83,7 +93,8 @@ for (const release of releases()) {
     const found: Record<string, string[]> = {};
     for (const name of readdirSync(top)) {
       const kind = name.replace(/-\d+$/, "");
-      found[kind] = [...new Set([...(found[kind] ?? []), ...(await formsBelow(join(top, name)))])].sort();
+      const forms = await formsBelow(join(top, name), readRecording(release).objects?.shardIds);
+      found[kind] = [...new Set([...(found[kind] ?? []), ...forms])].sort();
     }
     assert.deepEqual(found, FORMS[release]);
   });

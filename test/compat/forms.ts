@@ -15,9 +15,11 @@ import { lmdbOptions } from "../../shared/lmdb/index.js";
 
 const env = createRealEnv();
 const files = createRealFiles();
+const OBJECT_ENTRIES = ["outcomes", "messages", "delivered", "versions"];
 const SNAPSHOT_FLAGS = ["shrunk", "on disk", "compressed", "external files"];
 
-export async function formsBelow(top: string): Promise<string[]> {
+/** `objectShards`: ids of the shards whose entries are those of objects. */
+export async function formsBelow(top: string, objectShards: readonly number[] = []): Promise<string[]> {
   const forms = new Set<string>();
   const names = readdirSync(top, { recursive: true, encoding: "utf8" }).sort();
   for (const name of names) {
@@ -25,12 +27,13 @@ export async function formsBelow(top: string): Promise<string[]> {
     const json = /(?:^|\/)((?:host|export|backup)\.json)$/.exec(name)?.[1];
     if (json !== undefined) forms.add(`${json} ${JSON.parse(readFileSync(path, "utf8")).version}`);
     if (/^(peers|addresses\.json|fence\.json)$/.test(name)) forms.add(basename(name));
+    if (name.endsWith(".jsonl")) forms.add("export of objects");
     if (name.endsWith("/snapshot.dls")) for (const form of snapshotForms(readFileSync(path))) forms.add(form);
     if (name.endsWith(".seg")) for (const form of frameForms(readFileSync(path))) forms.add(form);
     if (/^machines\/[^/]+\/data\.mdb$/.test(name)) forms.add(`row of kv-disk ${await diskRowVersion(dirname(path))}`);
   }
   for (const name of names.filter((one) => one.endsWith("host.json"))) {
-    for await (const form of logForms(join(top, dirname(name)))) forms.add(form);
+    for await (const form of logForms(join(top, dirname(name)), objectShards)) forms.add(form);
   }
   return [...forms].sort();
 }
@@ -60,7 +63,7 @@ async function diskRowVersion(directory: string): Promise<number> {
   }
 }
 
-async function* logForms(dataDir: string): AsyncGenerator<string> {
+async function* logForms(dataDir: string, objectShards: readonly number[]): AsyncGenerator<string> {
   const directory = join(dataDir, "logdb", "checkpoint");
   if (readFileSync(join(directory, "data.mdb")).includes("!sum")) yield "row !sum";
   const store = await lmdbCheckpointFactory(env.crc32, { readOnly: true, walk: false })(directory);
@@ -70,6 +73,7 @@ async function* logForms(dataDir: string): AsyncGenerator<string> {
   for await (const { shardId, block } of blocksOf(dataDir)) {
     yield* blockForms(block.bytes);
     if (shardId === 0) yield* commandForms(block);
+    if (objectShards.includes(shardId)) yield* objectForms(block);
   }
 }
 
@@ -105,6 +109,12 @@ function* blockForms(bytes: Uint8Array): Generator<string> {
   const version = `block ${bytes[VERSION_OFFSET]}`;
   yield version;
   if (((bytes[FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0) yield `${version} of metadata`;
+}
+
+function* objectForms(block: EntryBlock): Generator<string> {
+  for (const { type, cmd } of entriesOf(block)) {
+    if (type === EntryType.Application) yield `entry of objects ${cmd[0]}, ${OBJECT_ENTRIES[cmd[1] ?? 0] ?? cmd[1]}`;
+  }
 }
 
 /** Version 2 is written only for commands that version 1 cannot express. */

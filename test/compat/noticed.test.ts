@@ -17,8 +17,7 @@ import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { errorText } from "../../shared/errors.js";
 import { tempDir } from "../kit/temp.js";
 import { filesBelow, flip, liveRecords } from "../storage/flips.js";
-import { checkDigests, readRecording, unpack } from "./pack.js";
-import { releases } from "./reopened.js";
+import { checkDigests, readRecording, releases, unpack } from "./pack.js";
 
 const SEED = 20_261_222;
 const OF_EACH_KIND = 6;

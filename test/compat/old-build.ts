@@ -1,5 +1,5 @@
 /**
- * The released build 7bd38e7, for tests that run it together with the present build. `test/compat/7bd38e7/package.tgz`
+ * Released builds, for tests that run them together with the present build. `test/compat/<release>/package.tgz`
  * is the output of `npm pack` at that commit, without source maps and type declarations. It is unpacked once below
  * .build/, where Node finds the installed packages of the checkout.
  */
@@ -12,9 +12,10 @@ import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 
 const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/package.json"));
-const TARBALL = join(ROOT, "test", "compat", "7bd38e7", "package.tgz");
 
 export interface OldBuild {
+  /** The folder of its package. */
+  readonly home: string;
   /** The `drumline` command as users run it. */
   readonly drumline: string;
   /** The same program without the wrapper script, for `DrumlineProcess` and `DemoCluster`. */
@@ -22,34 +23,40 @@ export interface OldBuild {
   /** The exports of its package, with the types of the present source. */
   library(): Promise<typeof import("../../nodehost/index.js")>;
   client(): Promise<typeof import("../../nodehost/client/index.js")>;
+  /** From 0.2 on. */
+  objects(): Promise<typeof import("../../nodehost/objects/index.js")>;
   /** Its masters and their gRPC API. */
   masters(): Promise<typeof import("../../master/loop/index.js")>;
   admin(): Promise<typeof import("../../master/api/index.js")>;
 }
 
-export async function oldBuild(): Promise<OldBuild> {
-  const folder = await unpacked();
+/** Default: the oldest release. */
+export async function oldBuild(release = "7bd38e7"): Promise<OldBuild> {
+  const folder = await unpacked(release);
   const dist = join(folder, "dist");
   return {
+    home: folder,
     drumline: join(folder, "deploy", "drumline.cjs"),
     main: join(dist, "master", "cli", "main.js"),
     library: () => import(pathToFileURL(join(dist, "nodehost", "index.js")).href),
     client: () => import(pathToFileURL(join(dist, "nodehost", "client", "index.js")).href),
+    objects: () => import(pathToFileURL(join(dist, "nodehost", "objects", "index.js")).href),
     masters: () => import(pathToFileURL(join(dist, "master", "loop", "index.js")).href),
     admin: () => import(pathToFileURL(join(dist, "master", "api", "index.js")).href),
   };
 }
 
 /** Test files run in parallel, so the folder must appear complete, by a single rename. */
-async function unpacked(): Promise<string> {
-  const hash = createHash("sha256").update(readFileSync(TARBALL)).digest("hex").slice(0, 12);
+async function unpacked(release: string): Promise<string> {
+  const tarball = join(ROOT, "test", "compat", release, "package.tgz");
+  const hash = createHash("sha256").update(readFileSync(tarball)).digest("hex").slice(0, 12);
   const parent = join(ROOT, ".build", "compat");
-  const folder = join(parent, `7bd38e7-${hash}`);
+  const folder = join(parent, `${release}-${hash}`);
   if (existsSync(folder)) return folder;
   mkdirSync(parent, { recursive: true });
   const fresh = mkdtempSync(join(parent, "unpacking-"));
   try {
-    await promisify(execFile)("tar", ["-xzf", TARBALL, "-C", fresh, "--strip-components=1"]);
+    await promisify(execFile)("tar", ["-xzf", tarball, "-C", fresh, "--strip-components=1"]);
     renameSync(fresh, folder);
   } catch (error) {
     rmSync(fresh, { recursive: true, force: true });

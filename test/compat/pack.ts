@@ -1,7 +1,7 @@
 /** Reads and writes the archives of a recording: one `<directory>.tar.gz` per directory, in test/compat/<release>. */
 import { execFileSync } from "node:child_process";
 import { createHash } from "node:crypto";
-import { readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { gunzipSync, gzipSync } from "node:zlib";
 import { ROOT } from "../tidy/scan.js";
@@ -13,6 +13,12 @@ const ENDING = ".tar.gz";
 /** The folder in the source tree, not in dist. */
 export function recordingFolder(release: string): string {
   return join(ROOT, "test", "compat", release);
+}
+
+/** Names of all recorded releases. */
+export function releases(): string[] {
+  const folder = join(ROOT, "test", "compat");
+  return readdirSync(folder).filter((name) => existsSync(join(folder, name, "recording.json.gz")));
 }
 
 export function packDirectory(top: string, { name, folder }: { readonly name: string; readonly folder: string }): void {

@@ -16,6 +16,8 @@ export const RESTORED = at(4);
 
 export const raftOf = (machine: string): string => `${machine}:${PORT}`;
 export const apiOf = (machine: string): string => `${machine}:${PORT + 1}`;
+export const OBJECTS_PORT = PORT + 3;
+export const objectsOf = (machine: string): string => `${machine}:${OBJECTS_PORT}`;
 
 /** Options of tests that use these addresses. */
 export const NEEDS_PLACES: { readonly skip: string | false } = {

@@ -17,10 +17,12 @@ import type { HostClient } from "../../nodehost/client/index.js";
 import type { Membership, NodeHostInfo } from "../../nodehost/index.js";
 import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { eventually } from "../kit/wait.js";
-import { Build } from "./build.js";
+import { type Objects, writeBankModule } from "./bank-app.js";
+import { Build, exportUrl, hasObjects } from "./build.js";
 import { app as notesApp } from "./notes-app.js";
 import { digestsOf, packDirectory, recordingFolder, writeRecording } from "./pack.js";
-import { apiOf, HOSTS, MASTERS, NATS, PORT, RESTORED, raftOf, takePlaces } from "./places.js";
+import { apiOf, HOSTS, MASTERS, NATS, OBJECTS_PORT, PORT, RESTORED, raftOf, takePlaces } from "./places.js";
+import { ObjectsRecorder } from "./record-objects.js";
 import type {
   Pair,
   RecordedAnswers,
@@ -54,17 +56,24 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
     await startMasters(build);
     const deploymentId = (await build.order<{ deploymentId: number }>("status")).deploymentId;
     await startByHand(build, { top, deploymentId });
-    await startHosts(build);
+    const objectsUrl = hasObjects(home) ? exportUrl(home, "drumline/objects") : undefined;
+    const objects: Objects | undefined = objectsUrl === undefined ? undefined : await import(objectsUrl);
+    await startHosts(build, objectsUrl === undefined ? undefined : writeBankModule(top, objectsUrl));
     const clients = HOSTS.map((machine) => new build.client.HostClient(apiOf(machine)));
     const made = { build, top, clients };
     const shards = await createShards(build);
     const { written, proposals } = await write(clients, shards);
+    const recorder = objects && (await ObjectsRecorder.create({ ...made, objects }));
     await changeMembers(build);
     await giveOrders(build);
     await build.order("scheduler", "pause", "--reason", "recorded");
+    // Late, because the answers that it leaves expire after five minutes.
+    await recorder?.write();
     const exports = await exportAll(made, deploymentId);
     const hosts = await lookAtHosts(made, written);
     const masters = await build.answers();
+    await build.stopAll("master");
+    const recordedObjects = await recorder?.finish();
     for (const client of clients) client.close();
     await build.stopAll();
     const restored = await restoreMaster(made, exports[0]?.directory ?? "");
@@ -78,6 +87,7 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
       masters,
       restored,
       exports,
+      objects: recordedObjects,
       files,
     };
     save(top, recording);
@@ -149,14 +159,15 @@ function notes(round: number): Pair[] {
   return Array.from({ length: 12 }, (_, i) => [`note-${round}-${i}`, `${round}.${i} of the same text. `.repeat(30)]);
 }
 
-async function startHosts(build: Build): Promise<void> {
+async function startHosts(build: Build, bankModule: string | undefined): Promise<void> {
   say("hosts");
   const flags = (i: number): string[] => ["--label", `zone=${"abc"[i]}`, "--label", `machine=m${i + 1}`];
+  const forObjects = bankModule === undefined ? [] : ["--app-module", bankModule, "--objects-port", `${OBJECTS_PORT}`];
   await Promise.all(
     HOSTS.map((machine, i) => {
       const name = `host-${i + 1}`;
       const place = placeFlags(name, machine);
-      return build.start(name, "nodehost", ...place, ...TICKS, ...flags(i), "--app-module", NOTES);
+      return build.start(name, "nodehost", ...place, ...TICKS, ...flags(i), "--app-module", NOTES, ...forObjects);
     }),
   );
   await eventually(
@@ -196,7 +207,11 @@ async function allHealthy(build: Build): Promise<void> {
     "all shards are healthy",
     async () => {
       const { shards } = await build.order<{ shards: { state: string; operationId: number }[] }>("shard", "list");
-      return shards.every(({ state, operationId }) => state === "healthy" && operationId === 0);
+      const others = shards.filter(
+        ({ state, operationId }) => !/^(healthy|tombstoned)$/.test(state) || operationId !== 0,
+      );
+      if (others.length > 0) throw new Error(JSON.stringify(others));
+      return true;
     },
     PATIENCE_MS,
   );
@@ -404,9 +419,9 @@ async function restoreMaster({ build, top }: Made, from: string): Promise<Record
   await build.order("master", "recover", "--from", join(top, from), ...place, "--yes");
   await startMaster(build, { name: "restored", machine: RESTORED });
   const here = ["--master", apiOf(RESTORED)];
-  const change = (...words: readonly string[]) => build.order("shard", "change", ...words, "--force", ...here);
-  await eventually("it leads", () => change("pair", "--place", "vary=machine"));
-  await change("accounts", "--name", "renamed", "--no-place");
+  // Until hosts report, a restored master refuses orders about shards.
+  await eventually("it leads", () => build.order("scheduler", "resume", ...here));
+  await build.order("scheduler", "pause", "--reason", "restored", ...here);
   const answers = await build.answers(...here);
   await build.stopAll();
   return answers;

@@ -5,11 +5,11 @@
 import assert from "node:assert/strict";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
-import { type TestContext, test } from "node:test";
+import { test } from "node:test";
 import { applyBytes, encodeSnapshot, MasterState, type MasterView, SnapshotDecoder } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
 import { decodeKvAnswer, decodeKvNumber, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
-import { exportedIds, importSnapshot, type NodeHost, type SessionState } from "../../nodehost/index.js";
+import type { NodeHost, SessionState } from "../../nodehost/index.js";
 import { SnapshotParser } from "../../nodehost/rsm/snapshot-parser.js";
 import { EntryType, entriesOf } from "../../shared/codec/block.js";
 import { crc32 } from "../../shared/codec/crc32.js";
@@ -17,29 +17,13 @@ import { portAbove } from "../../shared/codec/host-port.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, insist } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
+import { BANK } from "./bank-app.js";
 import { Build } from "./build.js";
 import { blocksOf } from "./forms.js";
-import { readRecording, unpack } from "./pack.js";
-import { HOSTS, MASTERS, NEEDS_PLACES, RESTORED, raftOf, takePlaces } from "./places.js";
+import { readRecording, releases, unpack } from "./pack.js";
+import { HOSTS, MASTERS, NEEDS_PLACES, RESTORED } from "./places.js";
 import type { RecordedAnswers, RecordedHost, RecordedShard, Recording } from "./recording.js";
-import { Reopened, releases } from "./reopened.js";
-
-interface Opened {
-  readonly recording: Recording;
-  readonly top: string;
-  readonly reopened: Reopened;
-}
-
-async function open(t: TestContext, release: string, only: readonly string[]): Promise<Opened> {
-  const recording = readRecording(release);
-  const reopened = new Reopened(recording.deploymentId);
-  // Hooks run in order: everything is closed, then the directories are removed, then the addresses are released.
-  t.after(() => reopened.close());
-  const top = await tempDir();
-  t.after(await takePlaces());
-  unpack(release, top, only);
-  return { recording, top, reopened };
-}
+import { importAll, open } from "./reopened.js";
 
 /** Checks that the shard has all recorded pairs and no others. */
 async function checkPairs(host: NodeHost, { name, shardId, app, pairs }: RecordedShard): Promise<void> {
@@ -72,15 +56,19 @@ function hashOf(stateHash: string): string {
   return stateHash.replace(/^\d+:/, "");
 }
 
-async function checkHost(host: NodeHost, recorded: RecordedHost, { shards, deploymentId }: Recording): Promise<void> {
+async function checkHost(host: NodeHost, recorded: RecordedHost, recording: Recording): Promise<void> {
+  const { shards, deploymentId, masters } = recording;
   const { hostId, dataSetId, incarnation, replicas } = recorded;
   const { identity } = host;
   assert.deepEqual(
     { ...identity, incarnation: identity.incarnation.counter },
     { hostId, deploymentId, dataSetId, incarnation: incarnation + 1 },
   );
-  const { clusterInfo } = host.getNodeHostInfo();
-  assert.deepEqual(clusterInfo.map(({ shardId }) => shardId).sort(), replicas.map(({ shardId }) => shardId).sort());
+  // A replica of a deleted shard runs again if the masters had stopped it and not yet removed its data.
+  const deleted = masters.shards.filter(({ state }) => state === "tombstoned").map(({ shardId }) => shardId);
+  const idsOf = (all: readonly { readonly shardId: number }[]): number[] =>
+    all.map(({ shardId }) => shardId).filter((shardId) => !deleted.includes(shardId));
+  assert.deepEqual(idsOf(host.getNodeHostInfo().clusterInfo).sort(), idsOf(replicas).sort());
   for (const { shardId, replicaId, app, role, applied, stateHash, members } of replicas) {
     const what = `${recorded.directory}, shard ${shardId}`;
     const info = await eventually(`${what} has applied ${applied}`, () => {
@@ -88,7 +76,8 @@ async function checkHost(host: NodeHost, recorded: RecordedHost, { shards, deplo
       return asked.applied >= applied ? asked : undefined;
     });
     assert.deepEqual([info.replicaId, info.app, info.role, info.fault], [replicaId, app, role, ""], what);
-    assert.equal(hashOf(info.stateHash), hashOf(stateHash), what);
+    // Object shards go on by themselves; recorded-objects.test.ts checks them.
+    if (app !== BANK) assert.equal(hashOf(info.stateHash), hashOf(stateHash), what);
     const { membership } = info;
     assert.ok(membership !== undefined, what);
     const { configChangeIndex, lineage, voters, nonVotings, witnesses, removed } = membership;
@@ -178,16 +167,6 @@ function backedUp(top: string, { exports }: Recording): { readonly index: number
 
 function stateBytes(view: MasterView): Uint8Array {
   return Buffer.concat([...encodeSnapshot(view)]);
-}
-
-/** Imports each export into one directory, with a replica id that its shard never used. */
-async function importAll(top: string, exports: Recording["exports"], to: { directory: string; machine: string }) {
-  for (const { directory } of exports) {
-    const from = join(top, directory);
-    const replicaId = Math.max(...(await exportedIds(from))) + 1;
-    const members = new Map([[replicaId, raftOf(to.machine)]]);
-    await importSnapshot({ from, dataDir: join(top, to.directory), replicaId, members });
-  }
 }
 
 for (const release of releases()) {

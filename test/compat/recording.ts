@@ -3,6 +3,7 @@
  * build. Tests compare the present build with it.
  */
 import type { SessionState } from "../../nodehost/index.js";
+import type { ObjectCall } from "../../nodehost/objects/index.js";
 
 /** Texts are encoded as latin1, so that they can contain any byte. */
 export type Pair = readonly [key: string, value: string];
@@ -54,6 +55,48 @@ export interface RecordedHost {
   readonly replicas: readonly RecordedReplica[];
 }
 
+/** A call of an object whose answer the shard still stores. Bytes are in Base64. */
+export interface RecordedCall extends Omit<ObjectCall, "args"> {
+  readonly args: string;
+  readonly value: string;
+  /** Empty if the command returned. */
+  readonly refusal: string;
+}
+
+/** An HTTP request with an `Idempotency-Key` whose answer the shard still stores. */
+export interface RecordedRequest {
+  readonly path: string;
+  readonly headers: Readonly<Record<string, string>>;
+  readonly body: string;
+  readonly answer: string;
+}
+
+export interface RecordedPayment {
+  readonly till: string;
+  readonly amount: number;
+}
+
+/** A keyspace of bank-app.ts. Its alarms are due an hour after `atMs`. */
+export interface RecordedObjects {
+  readonly keyspace: string;
+  /** In the order of their slots. */
+  readonly shardIds: readonly number[];
+  /** Wall clock at the end of the recording. The stored answers expire a few minutes later. */
+  readonly atMs: number;
+  /** The file that `drumline object export` wrote. */
+  readonly exported: string;
+  /** The objects as they are in that file and in the backup: a list of ObjectRecord as one value, in Base64. */
+  readonly records: string;
+  /** Key of the wallet that made all payments. */
+  readonly payer: string;
+  /** Payments after the backup, whose messages are still in the outbox. */
+  readonly waiting: readonly RecordedPayment[];
+  /** Payments whose messages have arrived at a closed till. */
+  readonly failing: readonly RecordedPayment[];
+  readonly calls: readonly RecordedCall[];
+  readonly requests: readonly RecordedRequest[];
+}
+
 type Rows = readonly Readonly<Record<string, unknown>>[];
 
 /** Answers of `drumline … --json`. */
@@ -76,6 +119,8 @@ export interface Recording {
   readonly restored: RecordedAnswers;
   /** Directory of each export, with its shard. */
   readonly exports: readonly { readonly directory: string; readonly shardId: number }[];
+  /** Absent before 0.2. */
+  readonly objects?: RecordedObjects | undefined;
   /** SHA-256 of every file. */
   readonly files: Readonly<Record<string, string>>;
 }

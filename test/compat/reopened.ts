@@ -1,42 +1,67 @@
 /** Opens recorded directories with the present build, at the addresses where they were written. */
-import { existsSync, readdirSync } from "node:fs";
+
 import { join } from "node:path";
+import type { TestContext } from "node:test";
 import { type AdminService, startAdminService } from "../../master/api/index.js";
 import { deriveTiming } from "../../master/detect/index.js";
 import { Master, type MasterMember } from "../../master/loop/index.js";
 import { builtinApps } from "../../nodehost/apps/index.js";
 import { HostClient } from "../../nodehost/client/index.js";
-import { NodeHost } from "../../nodehost/index.js";
-import { SimBroker } from "../../shared/bus/index.js";
-import { createSteadyEnv } from "../kit/steady.js";
-import { ROOT } from "../tidy/scan.js";
+import { type App, exportedIds, importSnapshot, NodeHost } from "../../nodehost/index.js";
+import * as objects from "../../nodehost/objects/index.js";
+import { type Bus, SimBroker } from "../../shared/bus/index.js";
+import type { Env } from "../../shared/env/env.js";
+import { createSteadyEnv, steadyNow } from "../kit/steady.js";
+import { tempDir } from "../kit/temp.js";
+import { BANK, defineBank } from "./bank-app.js";
 import { app as notesApp } from "./notes-app.js";
-import { apiOf, HOSTS, MASTERS, raftOf } from "./places.js";
+import { readRecording, unpack } from "./pack.js";
+import { apiOf, HOSTS, MASTERS, raftOf, takePlaces } from "./places.js";
+import type { Recording } from "./recording.js";
 
 const RTT_MS = 20;
 const TIMING = deriveTiming(10_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10_000, compactionOverhead: 1_000 };
-const APPS = [...builtinApps(), notesApp];
-
-/** Names of all recorded releases. */
-export function releases(): string[] {
-  const folder = join(ROOT, "test", "compat");
-  return readdirSync(folder).filter((name) => existsSync(join(folder, name, "recording.json.gz")));
-}
 
 /** Hosts and masters on a simulated bus, which needs no NATS server. */
 export class Reopened {
   readonly #deploymentId: number;
-  readonly #env = createSteadyEnv();
+  readonly #env: Env;
+  readonly #apps: App[] = [...builtinApps(), notesApp];
   readonly #broker = new SimBroker({ env: createSteadyEnv() });
   readonly #close: (() => Promise<unknown>)[] = [];
+  #clockOffsetMs = 0;
+  #buses = 0;
 
-  constructor(deploymentId: number) {
+  /** With objects the wall clock continues at the end of the recording, because their answers and alarms have times. */
+  constructor({ deploymentId, objects: recorded }: Recording) {
     this.#deploymentId = deploymentId;
+    this.#env = createSteadyEnv();
+    if (recorded === undefined) return;
+    this.#clockOffsetMs = recorded.atMs - steadyNow();
+    this.#env = { ...this.#env, wallClockMs: () => Math.floor(steadyNow() + this.#clockOffsetMs) };
+    this.#apps.push(objects.objectApp(BANK, Object.values(defineBank(objects))));
+  }
+
+  /** Sets the wall clock forward, in a recording with objects. */
+  skip(ms: number): void {
+    this.#clockOffsetMs += ms;
+  }
+
+  /** Closes the client together with the hosts. */
+  async keep(connecting: Promise<objects.ObjectClient>): Promise<objects.ObjectClient> {
+    const client = await connecting;
+    this.#close.push(async () => client.close());
+    return client;
+  }
+
+  #bus(): Bus {
+    this.#buses += 1;
+    return this.#broker.createBus(`process-${this.#buses}`);
   }
 
   async host(dataDir: string, machine: string): Promise<NodeHost> {
-    const nats = this.#broker.createBus(dataDir);
+    const nats = this.#bus();
     const host = await NodeHost.open({
       env: this.#env,
       raftAddress: raftOf(machine),
@@ -44,10 +69,12 @@ export class Reopened {
       dataDir,
       deploymentId: this.#deploymentId,
       rttMs: RTT_MS,
-      apps: APPS,
+      apps: this.#apps,
       labels: { machine: `m${HOSTS.indexOf(machine) + 1}`, zone: "abc"[HOSTS.indexOf(machine)] ?? "" },
       master: { nats, reportIntervalMs: 200, peerSilenceMs: TIMING.peerEvidenceMs },
     });
+    // A busy machine must not end the process of the test.
+    if (this.#apps.some(({ name }) => name === BANK)) objects.objectCalls(host, { commandLimitMs: 0 });
     this.#close.push(async () => {
       await host.close();
       await nats.close();
@@ -56,7 +83,7 @@ export class Reopened {
   }
 
   async master(dataDir: string, machine: string): Promise<Master> {
-    const bus = this.#broker.createBus(dataDir);
+    const bus = this.#bus();
     const env = this.#env;
     const master = await Master.open({
       env,
@@ -92,3 +119,35 @@ export class Reopened {
 const FIRST_MASTERS: readonly MasterMember[] = MASTERS.map((machine, i) => {
   return { replicaId: i + 1, raftAddress: raftOf(machine), apiAddress: apiOf(machine) };
 });
+
+interface Opened {
+  readonly recording: Recording;
+  readonly top: string;
+  readonly reopened: Reopened;
+}
+
+/** Unpacks these directories of a recording for one test. */
+export async function open(t: TestContext, release: string, only: readonly string[]): Promise<Opened> {
+  const recording = readRecording(release);
+  const reopened = new Reopened(recording);
+  // Hooks run in order: everything is closed, then the directories are removed, then the addresses are released.
+  t.after(() => reopened.close());
+  const top = await tempDir();
+  t.after(await takePlaces());
+  unpack(release, top, only);
+  return { recording, top, reopened };
+}
+
+/** Imports each export into one directory, with a replica id that its shard never used. */
+export async function importAll(
+  top: string,
+  exports: Recording["exports"],
+  to: { directory: string; machine: string },
+) {
+  for (const { directory } of exports) {
+    const from = join(top, directory);
+    const replicaId = Math.max(...(await exportedIds(from))) + 1;
+    const members = new Map([[replicaId, raftOf(to.machine)]]);
+    await importSnapshot({ from, dataDir: join(top, to.directory), replicaId, members });
+  }
+}

@@ -4,17 +4,16 @@
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { readdirSync, readFileSync } from "node:fs";
+import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { ROOT } from "../tidy/scan.js";
 import { compareSurfaces, type Surface } from "./compare.js";
+import { releases } from "./pack.js";
 
 const FOLDER = join(ROOT, "test/compat");
-const RELEASES = readdirSync(FOLDER, { withFileTypes: true }).flatMap((item) =>
-  item.isDirectory() ? [item.name] : [],
-);
+const RELEASES = releases();
 
 const LOCAL_HELLO =
   'LocalHello: is Omit<HelloWithBuild, "raftAddress" | "wireVersionMin" | "wireVersionMax"> & Partial<Pick<Hello, ' +
