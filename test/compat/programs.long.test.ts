@@ -1,0 +1,4 @@
+/** Like programs.test.ts, for the programs that start processes or wait. */
+import { testPrograms } from "./run-program.js";
+
+testPrograms("long");
