@@ -20,7 +20,7 @@ import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { alarmOf } from "./run.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "./shard-clock.js";
 import { isStopped, objectOf, type Task } from "./tasks.js";
-import { decodeValue, encodeValue, isPlain, type Plain } from "./value.js";
+import { decodeValue, EXACT, encodeValue, encodeWith, isExactAt, isPlain, type Plain } from "./value.js";
 
 /** One object, as it is exported and imported. */
 export interface ObjectRecord {
@@ -34,7 +34,18 @@ export interface ObjectRecord {
 }
 
 /** A record on its way to or from a shard. */
-export type EncodedRecord = ObjectRecord & { readonly state: Uint8Array };
+export type EncodedRecord = ObjectRecord & {
+  readonly state: Uint8Array;
+  /** In an import: the state with its dictionaries and holes, if it has any. Hosts of version 0.2 ignore it. */
+  readonly exact?: Uint8Array;
+};
+
+interface ExportPage {
+  readonly type: string;
+  readonly after: string | undefined;
+  /** The client can read dictionaries and holes. Clients of version 0.2 cannot. */
+  readonly exact?: boolean;
+}
 
 /** An alarm or message whose command has thrown, and runs again. */
 export interface FailingTask {
@@ -84,7 +95,7 @@ export interface Operations {
   readonly deliver: readonly [Uint8Array, Receipt | undefined];
   readonly status: readonly [undefined, ObjectShardStatus];
   /** An empty page is the last. */
-  readonly export: readonly [{ readonly type: string; readonly after: string | undefined }, readonly EncodedRecord[]];
+  readonly export: readonly [ExportPage, readonly EncodedRecord[]];
   /** Resolves to the number of objects that were written. */
   readonly import: readonly [{ readonly records: readonly EncodedRecord[]; readonly replace: boolean }, number];
   /** Lists keys also if the module lacks the type. An empty page is the last. */
@@ -137,9 +148,13 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
     const delays = [...parts.delays()].slice(0, FAILING_MAX);
     return { ...statusOf(replica), delays, ...(ahead > NOTABLE_AHEAD_MS && { aheadMs: ahead }) };
   }
-  if (name === "export") return pageOf(machine, String(type), after);
+  if (name === "export") return pageOf(machine, { type: String(type), after, exact: fields["exact"] === true });
   if (name === "keys") return machine.keys(String(type), after, LIMITS.objectListMax);
   if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
+    // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
+    if (replica.level() >= LEVEL_3 && records.some((record) => isPlain(record) && "exact" in record)) {
+      await demandLevel(replica, options);
+    }
     const outcomes = records.map((record) => outcomeOf(machine, record, replace === true));
     return await importPage(replica, outcomes, call, options);
   }
@@ -245,14 +260,14 @@ function failingOf(task: Task): FailingTask {
   return { type, key, name: name || "alarm", failures, error, dueMs, ...(isStopped(task) && { isStopped: true }) };
 }
 
-function pageOf(machine: ObjectMachine, type: string, after: string | undefined): EncodedRecord[] {
+function pageOf(machine: ObjectMachine, { type, after, exact }: ExportPage): EncodedRecord[] {
   const records: EncodedRecord[] = [];
   let bytes = 0;
   for (const key of machine.keys(type, after, PAGE.records)) {
     const stored = machine.find(type, key);
     if (stored === undefined || bytes >= PAGE.bytes) break;
     const alarm = machine.tasks.alarmOf(type, key);
-    const state = encodeValue(stored.state, "state");
+    const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
     records.push({ type, key, version: stored.version, state, ...(alarm && { wakeAt: alarm.dueMs }) });
     bytes += state.length + key.length;
   }
@@ -270,10 +285,9 @@ function outcomeOf(machine: ObjectMachine, record: unknown, replace: boolean): O
   if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
     throw invalid(`${what} has version ${String(version)}, expected 1 to ${definition.version}, which the hosts have`);
   }
-  const bytes = encodeValue(
-    checkState(state instanceof Uint8Array && decodeValue(state), `the state of ${what}`),
-    "state",
-  );
+  const given = rest["exact"] ?? state;
+  const value = checkState(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
+  const bytes = isExactAt(machine.level) ? encodeWith(value, "state", EXACT) : encodeValue(value, "state");
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",

@@ -8,6 +8,7 @@ import { silentLogger } from "../../shared/env/env.js";
 import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
+import { exportShard, importRecords, type Operate } from "./client/transfer.js";
 import { type CommandContext, defineObject, isRefusal, Refusal } from "./define.js";
 import { valueToJson } from "./json.js";
 import { ObjectMachine } from "./machine.js";
@@ -221,5 +222,24 @@ test("dictionaries and holes stay from feature level 3 on, and answers hold neit
     await shards.restart();
     assert.deepEqual(await shards.call("a", "kinds"), [level === 2, level === 2]);
     assert.deepEqual(await shards.call("new", "kinds"), [level === 2, false]);
+  }
+});
+
+test("export and import keep dictionaries and holes, and version 0.2 gets neither", async () => {
+  const state = Words.initial();
+  state.sparse[1] = 1;
+  for (const level of [2, 3]) {
+    const shards = new ObjectShards([Words]);
+    shards.level = level;
+    const operate: Operate = (shardId, name, argument) => shards.operate(shardId, name, argument);
+    const write: Parameters<typeof importRecords>[2] = (shardId, records) => {
+      assert.deepEqual(decodeValue(records[0]?.state ?? assert.fail()), PORTABLE, "what an old host reads");
+      return operate(shardId, "import", { records, replace: true });
+    };
+    await importRecords([{ type: "words", key: "a", state }], async () => 1, write);
+    const { value } = await exportShard(operate, 1, "words").next();
+    assert.deepEqual(value, { type: "words", key: "a", version: 1, state: level === 3 ? state : PORTABLE });
+    const [old] = await operate(1, "export", { type: "words", after: undefined });
+    assert.deepEqual(decodeValue(old?.state ?? assert.fail()), PORTABLE, "what an old client reads");
   }
 });

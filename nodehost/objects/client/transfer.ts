@@ -6,7 +6,7 @@ import { detailOf, errorWithOutcome } from "../../../shared/wire/grpc-status.js"
 import { checkKey, checkState, invalid } from "../define.js";
 import { TIME_MAX_MS } from "../run.js";
 import { type EncodedRecord, type ObjectRecord, type Operations, PAGE } from "../shard-operations.js";
-import { decodeValue, encodeValue } from "../value.js";
+import { decodeValue, EXACT, encodeValue, encodeWith } from "../value.js";
 
 export type Operate = <Name extends keyof Operations>(
   shardId: ShardId,
@@ -45,7 +45,7 @@ export async function* exportShard(
   for (const type of types.sort()) {
     let after: string | undefined;
     do {
-      const page: readonly EncodedRecord[] = await operate(shardId, "export", { type, after });
+      const page: readonly EncodedRecord[] = await operate(shardId, "export", { type, after, exact: true });
       for (const record of page) yield { ...record, state: decodeValue(record.state) };
       after = page.at(-1)?.key;
     } while (after !== undefined);
@@ -139,7 +139,8 @@ class Import {
 
   /** A page ends before it passes its size, so only a single large object exceeds it. */
   async #add(shardId: ShardId, record: EncodedRecord, place: string): Promise<void> {
-    const bytes = record.state.length + Buffer.byteLength(record.type + record.key) + RECORD_BYTES;
+    const stateBytes = record.state.length + (record.exact?.length ?? 0);
+    const bytes = stateBytes + Buffer.byteLength(record.type + record.key) + RECORD_BYTES;
     const open = this.#pages.get(shardId);
     if (open !== undefined && (open.records.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
       await this.#write(shardId, open);
@@ -186,7 +187,9 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
     throw invalid(`wakeAt of ${what} is ${String(wakeAt)}, expected a number of milliseconds since 1970`);
   }
-  return { type, key, state, ...(version !== null && { version }), ...(wakeAt !== null && { wakeAt }) };
+  const exact = encodeWith(value, "state", EXACT);
+  const states = Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
+  return { type, key, ...states, ...(version !== null && { version }), ...(wakeAt !== null && { wakeAt }) };
 }
 
 /** Puts the place before the detail of an error. */
