@@ -6,7 +6,7 @@ import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
 import type { App } from "../../../nodehost/index.js";
 import { isObjectDefinition } from "../../../nodehost/objects/index.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { objectAppOf } from "./object-module.js";
+import { objectAppOf, withOwnObjects } from "./object-module.js";
 
 /** Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
 export async function loadApps(wanted: readonly string[]): Promise<App[]> {
@@ -43,7 +43,7 @@ async function appOfFile(word: string, builtin: readonly string[]): Promise<App>
   const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
   const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
   const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, named);
-  return objects ?? appFromModule(exported, word);
+  return objects ?? withOwnObjects(appFromModule(exported, word), Reflect.get(exported, "app"));
 }
 
 /**

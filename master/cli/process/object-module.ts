@@ -5,6 +5,7 @@
 import { parse } from "node:path";
 import { type App, OpError } from "../../../nodehost/index.js";
 import { isObjectDefinition, objectApp } from "../../../nodehost/objects/index.js";
+import { HOLDS_OBJECTS } from "../../../nodehost/objects/port.js";
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
@@ -20,4 +21,19 @@ export function objectAppOf(namespace: object, path: string, named?: string): Ap
     throw new OpError("DL_ERR_APP_INVALID", what);
   }
   return objectApp(name, [...new Set(definitions)]);
+}
+
+/**
+ * A module may export an app that `objectApp` of another copy of the package has made. The host can run only its own
+ * state machine of objects, so it makes one with the same definitions. `exported` is the app as the module has it.
+ */
+export function withOwnObjects(app: App, exported: unknown): App {
+  if (app.kind !== "concurrent") return app;
+  const create: typeof app.create = async (shardId, replicaId) => {
+    const machine = await app.create(shardId, replicaId);
+    if (!(HOLDS_OBJECTS in machine && "definitions" in machine)) return machine;
+    const own = objectApp(app.name, [...Object(machine.definitions).values()]);
+    return own.kind === "concurrent" ? await own.create(shardId, replicaId) : machine;
+  };
+  return { ...app, create, ...(HOLDS_OBJECTS in Object(exported) && { [HOLDS_OBJECTS]: true }) };
 }
