@@ -14,7 +14,7 @@ import { readObject, writeObject } from "../../nodehost/objects/snapshot.js";
 import { encodeValue, ValueReader, ValueWriter } from "../../nodehost/objects/value.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { seededRandom } from "../../shared/env/testing/seeded-random.js";
-import { describe, stored, UNSTORABLE } from "./model.js";
+import { describe, isSame, stored, UNSTORABLE } from "./model.js";
 import { Command } from "./program.js";
 
 const COMMANDS_MAX = 5;
@@ -66,15 +66,14 @@ export class Differential {
       const commandSeed = random.int(2 ** 32);
       const expected = onPlain(commandSeed, stored(plain, exact) as object);
       if (this.#onDraft(commandSeed, run, expected)) plain = stored(expected.state, exact) ?? first;
-      const text = describe(plain);
       if (left > 1 && random.int(2) === 0) {
-        assert.equal(describe(run.state(this.#definition)), text, "the state within a batch");
+        checkSame(run.state(this.#definition), plain, "the state within a batch");
         continue;
       }
-      assert.equal(describe(commit(machine, run) ?? first), text, "the stored state");
+      checkSame(commit(machine, run) ?? first, plain, "the stored state");
       run = new ObjectRun(machine, OBJECT, 1);
     }
-    assert.equal(describe(stored(this.#initial, exact)), describe(first), "the constant of the initial state");
+    checkSame(stored(this.#initial, exact), first, "the constant of the initial state");
   }
 
   /** Returns false if the command has failed. */
@@ -93,6 +92,10 @@ export class Differential {
     this.counts.failed += 1;
     return false;
   }
+}
+
+function checkSame(found: unknown, expected: unknown, what: string): void {
+  if (!isSame(found, expected)) assert.fail(`${what} is ${describe(found)}, expected ${describe(expected)}`);
 }
 
 function onPlain(seed: number, state: object): Expected {

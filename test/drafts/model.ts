@@ -1,5 +1,4 @@
 /** What a state must be, told without the product's code: the reference of differential.ts. */
-import { types } from "node:util";
 
 export type Loose = Record<string | symbol, unknown>;
 
@@ -8,9 +7,17 @@ const STORABLE = ["Object", "Dictionary", "Array", "Map", "Set", "Uint8Array"];
 /** Marks in a description what no state can hold. */
 export const UNSTORABLE = /<\w+>/;
 
+export function isMap(value: object): value is Map<unknown, unknown> {
+  return (value as Loose)[Symbol.toStringTag] === "Map";
+}
+
+export function isSet(value: object): value is Set<unknown> {
+  return (value as Loose)[Symbol.toStringTag] === "Set";
+}
+
 export function partsOf(value: object): unknown[] {
-  if (types.isMap(value)) return [...value].flat();
-  return types.isSet(value) ? [...value] : [];
+  if (isMap(value)) return [...value.keys(), ...value.values()];
+  return isSet(value) ? [...value] : [];
 }
 
 function kindOf(value: object): string {
@@ -43,8 +50,9 @@ function describeProperty(owner: object, kind: string, key: string | symbol, own
   if (kind === "Array" && key === "length") return `length ${property.value}`;
   if (typeof key === "symbol" || key === "__proto__" || !key.isWellFormed()) return "<key>";
   if (!("value" in property) || property.enumerable !== true) return "<hidden>";
-  const isElement = /^(0|[1-9]\d*)$/.test(key) && Number(key) < 2 ** 32 - 1;
-  if (kind !== "Object" && kind !== "Dictionary" && !isElement) return "<extra>";
+  const isAllowed =
+    kind === "Object" || kind === "Dictionary" || (/^(0|[1-9]\d*)$/.test(key) && Number(key) < 2 ** 32 - 1);
+  if (!isAllowed) return "<extra>";
   return `${key}:${describe(property.value, owners)}`;
 }
 
@@ -55,12 +63,25 @@ function describeProperty(owner: object, kind: string, key: string | symbol, own
 export function stored(value: unknown, exact: boolean): unknown {
   if (typeof value !== "object" || value === null) return value;
   const inner = (part: unknown): unknown => stored(part, exact);
-  if (types.isUint8Array(value)) return Uint8Array.from(value);
-  if (types.isMap(value)) return new Map(Array.from(value, ([key, part]) => [inner(key), inner(part)]));
-  if (types.isSet(value)) return new Set(Array.from(value, inner));
+  if (ArrayBuffer.isView(value)) return new Uint8Array(value as Uint8Array);
+  if (isMap(value)) return new Map([...value].map(([key, part]) => [inner(key), inner(part)]));
+  if (isSet(value)) return new Set([...value].map(inner));
   if (Array.isArray(value) && !exact) return Array.from(value, inner);
   const isDictionary = exact && kindOf(value) === "Dictionary";
   const copy: Loose = Array.isArray(value) ? new Array(value.length) : isDictionary ? Object.create(null) : {};
-  for (const [key, part] of Object.entries(value)) copy[key] = inner(part);
+  for (const key of Object.keys(value)) copy[key] = inner((value as Loose)[key]);
   return copy;
+}
+
+/** Compares two results of `stored` or of decoding, with the order of keys. Much faster than describing both. */
+export function isSame(a: unknown, b: unknown): boolean {
+  if (typeof a !== "object" || a === null || typeof b !== "object" || b === null) return Object.is(a, b);
+  if (Object.getPrototypeOf(a) !== Object.getPrototypeOf(b)) return false;
+  if (Array.isArray(a) && Array.isArray(b)) {
+    for (let i = 0; i < a.length; i++) if (i in a !== i in b || !isSame(a[i], b[i])) return false;
+    return a.length === b.length;
+  }
+  if (Symbol.iterator in a) return isSame([...(a as Iterable<unknown>)], [...(b as Iterable<unknown>)]);
+  const keys = Object.keys(a);
+  return isSame(keys, Object.keys(b)) && keys.every((key) => isSame((a as Loose)[key], (b as Loose)[key]));
 }

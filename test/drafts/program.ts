@@ -2,11 +2,11 @@
  * Random commands of replicated objects. A command takes its decisions from a seed and from what it sees, so it does
  * the same on a draft and on a plain value as long as the two behave alike. Nothing here uses the product.
  */
-import { inspect, types } from "node:util";
+import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import type { Random } from "../../shared/env/env.js";
 import { seededRandom } from "../../shared/env/testing/seeded-random.js";
-import { describe, type Loose, partsOf } from "./model.js";
+import { describe, isMap, isSet, type Loose, partsOf } from "./model.js";
 
 export interface Context {
   state: object;
@@ -47,7 +47,7 @@ const UNSTORABLE: readonly (() => unknown)[] = [
   () => SYMBOL,
   () => Math.abs,
   () => new Date(0),
-  () => new Uint16Array(1),
+  () => new DataView(new ArrayBuffer(1)),
   () => new (class Point {})(),
   () => new (class List extends Array {})(),
   () => new (class Index extends Map {})(),
@@ -94,9 +94,9 @@ export class Command {
       if (this.#one(10)) this.#observe(part);
       else if (this.#one(40)) this.#misuse(part);
       else if (Array.isArray(part)) this.#changeArray(part);
-      else if (types.isMap(part)) this.#changeMap(part);
-      else if (types.isSet(part)) this.#changeSet(part);
-      else if (types.isUint8Array(part)) part[this.#random.int(4)] = this.#random.int(3);
+      else if (isMap(part)) this.#changeMap(part);
+      else if (isSet(part)) this.#changeSet(part);
+      else if (ArrayBuffer.isView(part)) Reflect.set(part, this.#random.int(4), this.#random.int(3));
       else this.#changeObject(part as Loose);
     }
   }
@@ -117,7 +117,7 @@ export class Command {
   #part(): object {
     let part = this.#held.length > 0 && this.#one(3) ? this.#pick(this.#held) : this.#root;
     for (let left = this.#random.int(4); left > 0 && !ArrayBuffer.isView(part); left--) {
-      const isCollection = types.isMap(part) || types.isSet(part);
+      const isCollection = isMap(part) || isSet(part);
       const next = isCollection ? this.#pick(partsOf(part)) : (part as Loose)[this.#pick(Object.keys(part))];
       if (typeof next === "object" && next !== null) part = next;
     }
