@@ -101,6 +101,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
   return {
     // The only call that must succeed without a leader, in order to report that there is none.
     async status(request, context) {
+      master.spares.onAsked(request.spareAddress);
       const own = leading();
       if (own === undefined && !forwarder.isForwarded(context)) {
         try {
@@ -113,7 +114,8 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
         }
       }
       const counts = own === undefined ? undefined : await inSlices(env.timers, shardCounts(own.view, own.plan));
-      return { ...statusOf(master, version, { leading: own, counts, why: "" }), natsServers };
+      const spares = { spares: master.spares.list(), replacement: master.spares.waiting() };
+      return { ...statusOf(master, version, { leading: own, counts, why: "" }), natsServers, ...spares };
     },
     listHosts: forwarder.atLeader(MASTER_SERVICE.listHosts, leading, (_request, { view }) => hostList(view)),
     listShards: forwarder.atLeader(MASTER_SERVICE.listShards, leading, (request, own) => shardList(own, request)),

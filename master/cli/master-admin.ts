@@ -31,8 +31,9 @@ export async function removeMaster(call: Call, word: string, flags: MasterOrderF
 }
 
 /**
- * With another address the new master joins and becomes a voter before the old one is removed. With the same address,
- * after the loss of a disk, the old one is removed first, because an address can belong to only one member.
+ * With another address the new master joins and becomes a voter before the old one is removed, unless the old one is
+ * dead and that vote would raise the quorum. With the same address, after the loss of a disk, the old one is removed
+ * first, because an address can belong to only one member.
  */
 export async function replaceMaster(
   call: Call,
@@ -52,15 +53,34 @@ export async function replaceMaster(
     call.output.note(`then start it: drumline master --raft-address ${next} --data <an empty directory>`);
     if (!dry && flags.wait === true) await untilVoter(call, next);
   } else {
+    const removesFirst = await isRemovedFirst(call, old);
+    // The leader promotes by itself, so the removal cannot wait until the new master has caught up.
     await change(call, add);
-    if (dry) tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is taken out for ever`] });
+    if (removesFirst) await change(call, remove);
+    if (dry && !removesFirst) {
+      tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is taken out for ever`] });
+    }
     call.output.note(`start the new one: drumline master --raft-address ${next} --data <an empty directory>`);
     if (!dry) {
       await untilVoter(call, next);
-      await change(call, remove);
+      if (!removesFirst) await change(call, remove);
     }
   }
   return confirmedCode(call.output, flags);
+}
+
+/**
+ * True if the master is a silent one of an odd number of voters. It asks twice, because a leader that has just been
+ * elected has not heard the others yet.
+ */
+async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boolean> {
+  const isSilent = async (): Promise<boolean> => {
+    const voters = (await admin.call(MASTER_SERVICE.status, {})).masters.filter((m) => m.role === "voter");
+    return voters.length % 2 === 1 && voters.some((m) => m.raftAddress === raftAddress && m.reachable !== true);
+  };
+  if (!(await isSilent())) return false;
+  await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  return await isSilent();
 }
 
 export async function showMasters({ output, admin }: Call): Promise<void> {
@@ -76,8 +96,11 @@ export async function showMasters({ output, admin }: Call): Promise<void> {
     version: m.version ?? "",
     featureLevel: m.featureLevel ?? 0,
   }));
+  const { replacement } = status;
+  const spares = status.spares.map((spare) => ({ raftAddress: spare.raftAddress ?? "", state: spare.state ?? "" }));
   if (output.json) {
-    output.object({ deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel, masters });
+    const shardZero = { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel };
+    output.object({ ...shardZero, masters, spares, replacement });
     return;
   }
   const leads = leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`;
@@ -90,6 +113,8 @@ export async function showMasters({ output, admin }: Call): Promise<void> {
       return [m.replicaId, m.raftAddress, m.apiAddress, m.role, reachable, m.lagEntries, buildText(m)];
     }),
   );
+  for (const { raftAddress, state } of spares) output.line(`spare ${raftAddress}: ${state}`);
+  if (replacement !== "") output.line(`replacement: ${replacement}`);
 }
 
 export interface BackupFlags {

@@ -17,4 +17,5 @@ export {
 export { checkExport } from "./restore-test.js";
 export { checkSchedules, type ScheduleOptions, Schedules } from "./schedules.js";
 export type { ScrubProgress } from "./scrub.js";
+export { SPARE_POLL_MS } from "./spare-masters.js";
 export { Store } from "./store.js";

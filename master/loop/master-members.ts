@@ -1,7 +1,7 @@
 /**
- * Membership of the masters, i.e. of shard 0. Only operators change it, one member at a time. A new master starts as a
- * non-voting member, and the leader promotes it when it has caught up. A removal is refused if the remaining voters
- * would not have a live quorum.
+ * Membership of the masters, i.e. of shard 0. Operators and spare-masters.ts change it, one member at a time. A new
+ * master starts as a non-voting member, and the leader promotes it when it has caught up. A removal is refused if the
+ * remaining voters would not have a live quorum.
  */
 import { portAbove } from "../../shared/codec/host-port.js";
 import { OpError } from "../../shared/errors.js";
@@ -64,14 +64,28 @@ function isHeard(progress: MemberProgress | undefined): boolean {
   return progress !== undefined && progress.match > 0 && progress.silentMs < SILENT_MS;
 }
 
+/** On the leader: true if it hears this master, which has nearly all entries. */
+export function isCaughtUp(info: ClusterInfo, replicaId: ReplicaId): boolean {
+  const progress = info.progress.find((p) => p.replicaId === replicaId);
+  return isHeard(progress) && info.commit - (progress?.match ?? 0) <= LAG_MAX;
+}
+
+/** On the leader: the voters that it does not hear. */
+export function silentVoters({ membership, progress, replicaId }: ClusterInfo): ReplicaId[] {
+  const others = [...(membership?.voters.keys() ?? [])].filter((id) => id !== replicaId);
+  return others.filter((id) => !isHeard(progress.find((p) => p.replicaId === id)));
+}
+
 /** On the leader: promotes a new master that has caught up. A failure is retried in the next cycle. */
-export async function promoteMasters(store: Store): Promise<void> {
+export async function promoteMasters(
+  store: Store,
+  mayVote: (info: ClusterInfo, raftAddress: string) => boolean,
+): Promise<void> {
   const info = store.info();
   const { membership } = info;
   if (!info.isLeader || membership === undefined || membership.nonVotings.size === 0) return;
   for (const [replicaId, target] of membership.nonVotings) {
-    const progress = info.progress.find((p) => p.replicaId === replicaId);
-    if (!isHeard(progress) || info.commit - (progress?.match ?? 0) > LAG_MAX) continue;
+    if (!isCaughtUp(info, replicaId) || !mayVote(info, target)) continue;
     await store.host.syncRequestAddReplica(MASTER_SHARD, replicaId, target, membership.configChangeIndex, STEP);
     return;
   }
@@ -86,7 +100,8 @@ export interface MasterChange {
 
 /** Describes what adding a master at this address would do. Throws DL_ERR_NOT_LEADER if this master does not lead. */
 export function planAdd(store: Store, raftAddress: string): MasterChange {
-  const membership = leadersMembership(store.info());
+  const info = store.info();
+  const membership = leadersMembership(info);
   for (const [replicaId, target] of membersOf(membership)) {
     if (target !== raftAddress) continue;
     const role = roleOf(membership, replicaId);
@@ -95,7 +110,13 @@ export function planAdd(store: Store, raftAddress: string): MasterChange {
   }
   const replicaId = highestId(membership) + 1;
   const start = `start it on an empty directory; when it keeps up it gets its vote`;
-  return { replicaId, needed: true, plan: [`${raftAddress} is added as master ${replicaId}, without a vote`, start] };
+  const plan = [`${raftAddress} is added as master ${replicaId}, without a vote`, start];
+  for (const silent of membership.voters.size % 2 === 1 ? silentVoters(info) : []) {
+    plan.push(
+      `master ${silent} is silent: if it is lost, remove it before you start the new one, whose vote raises the quorum`,
+    );
+  }
+  return { replicaId, needed: true, plan };
 }
 
 export async function addMaster(store: Store, raftAddress: string): Promise<MasterChange> {

@@ -29,12 +29,12 @@ import { SelfWatch } from "./hearing-watch.js";
 import type { KnownMasters, MasterMember } from "./identify.js";
 import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
-import { type MasterState, mastersOf, promoteMasters } from "./master-members.js";
+import { type MasterState, mastersOf } from "./master-members.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 import { Dispatcher } from "./request-dispatch.js";
 import { Scrubber, type StateSource } from "./scrub.js";
 import { hostStates } from "./scrub-source.js";
-import { replaceDeadMasters } from "./spare-masters.js";
+import { SpareMasters } from "./spare-masters.js";
 import { Store } from "./store.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
 
@@ -93,6 +93,7 @@ export class Master {
   readonly image: ObservationImage;
   readonly loop: LeaderLoop;
   readonly scrubber: Scrubber;
+  readonly spares: SpareMasters;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
   /** Credentials for calls to hosts. */
@@ -155,18 +156,15 @@ export class Master {
     const listenMs = LISTEN_INTERVALS * timing.reportIntervalMs;
     const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId, listenMs });
     const parts = { env, store, detector, image, dispatcher, bootstrapGuard };
-    const spareOptions = {
+    this.spares = new SpareMasters({
       env,
       store,
       spares: options.spares ?? [],
       wanted: options.members.length,
       deadMs: timing.downMs,
-    };
+    });
     const ofMasters = {
-      promoteMasters: async () => {
-        await promoteMasters(store);
-        await replaceDeadMasters(spareOptions);
-      },
+      promoteMasters: () => this.spares.advance(),
       raiseFeatureLevel: (hostsLevel: number) => this.#raiseFeatureLevel(hostsLevel),
     };
     const onStep = options.onStep ?? (() => {});

@@ -244,7 +244,7 @@ test("a shard whose disks are all lost is restored with every write of its backu
   await run.calm();
 });
 
-test("a spare replaces a dead master during a repair, and the masters then survive another loss", async () => {
+test("the second spare replaces a dead master during a repair, and the masters then survive another loss", async () => {
   const run = await Scenario.begun({ spareMaster: true });
   const { system } = run;
   const { spare } = system.cluster;
@@ -256,7 +256,8 @@ test("a spare replaces a dead master during a repair, and the masters then survi
   await run.until("the spare is added", () => roleOf(spare.address) === "nonVoting");
   assert.equal(roleOf(dead.address), "voter");
   system.start(spare.number);
-  await run.until("it has the place", () => roleOf(spare.address) === "voter" && roleOf(dead.address) === undefined);
+  await run.until("it has the place", () => roleOf(spare.address) === "voter");
+  assert.deepEqual([roleOf(dead.address), run.master.members().length], [undefined, 3]);
   await run.failOver();
   await run.whole();
   await run.calm();

@@ -63,7 +63,7 @@ export interface SystemOptions {
   readonly balance: boolean;
   /** One host dies for good, in runs where another host can take its replicas. */
   readonly goneForever: boolean;
-  /** The masters know the spare machine as a spare master. A scenario starts it. */
+  /** The masters know two spare masters: one that does not exist, and the spare machine, which a scenario starts. */
   readonly spareMaster?: boolean;
 }
 

@@ -225,7 +225,7 @@ export class SimSystem {
       deploymentId: DEPLOYMENT,
       raftAddress: machine.address,
       members,
-      spares: this.options.spareMaster ? [this.cluster.spare.address] : [],
+      spares: this.options.spareMaster ? ["switched-off:7400", this.cluster.spare.address] : [],
       known: async () => (machine === this.cluster.spare ? this.#knownMasters() : undefined),
       dataDir,
       timing: this.timing,

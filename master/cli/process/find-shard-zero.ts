@@ -12,14 +12,15 @@ const ASK_MS = 2_000;
 
 /**
  * The newest answer; undefined if no master answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if one belongs to another
- * deployment.
+ * deployment. A waiting spare gives its Raft address as `spareAddress`, so that the masters know that it runs.
  */
 export async function askMasters(
   apiAddresses: readonly string[],
   deploymentId: number,
   access = new Access({}),
+  spareAddress = "",
 ): Promise<KnownMasters | undefined> {
-  const answers = await Promise.all(apiAddresses.map((address) => ask(address, deploymentId, access)));
+  const answers = await Promise.all(apiAddresses.map((address) => ask(address, deploymentId, access, spareAddress)));
   return answers.reduce((best, answer) => (isBetter(answer, best) ? answer : best), undefined);
 }
 
@@ -29,8 +30,13 @@ function isBetter(a: KnownMasters | undefined, b: KnownMasters | undefined): boo
   return a.lineage - b.lineage > 0 || (a.lineage === b.lineage && a.configChangeIndex > b.configChangeIndex);
 }
 
-async function ask(address: string, deploymentId: number, access: Access): Promise<KnownMasters | undefined> {
-  const status = await askStatus(address, access);
+async function ask(
+  address: string,
+  deploymentId: number,
+  access: Access,
+  spareAddress: string,
+): Promise<KnownMasters | undefined> {
+  const status = await askStatus(address, access, spareAddress);
   if (status === undefined) return undefined;
   if (status.deploymentId !== deploymentId) {
     const what = `the master at ${address} is of deployment ${status.deploymentId}, this is ${deploymentId}`;
@@ -45,11 +51,15 @@ async function ask(address: string, deploymentId: number, access: Access): Promi
 }
 
 /** The status of the master with this API address; undefined if it does not answer. */
-export async function askStatus(address: string, access: Access): Promise<drumline.v1.StatusReply | undefined> {
+export async function askStatus(
+  address: string,
+  access: Access,
+  spareAddress = "",
+): Promise<drumline.v1.StatusReply | undefined> {
   const { credentials, options } = access.channel(address);
   const client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
   try {
-    return await callUnary(client, MASTER_SERVICE.status, {}, { timeoutMs: ASK_MS });
+    return await callUnary(client, MASTER_SERVICE.status, { spareAddress }, { timeoutMs: ASK_MS });
   } catch (error) {
     if (isOpError(error)) return undefined;
     throw error;

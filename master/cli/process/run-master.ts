@@ -22,6 +22,7 @@ import {
   type MasterMember,
   type ScheduleOptions,
   Schedules,
+  SPARE_POLL_MS,
 } from "../../loop/index.js";
 import { securityOf } from "../access.js";
 import type { Output } from "../output.js";
@@ -45,23 +46,22 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
   const spares = values.spareMasters ?? [];
   const all = [...members.map((m) => m.raftAddress), ...spares].filter((address) => address !== raftAddress);
   const { mutualTls } = securityOf(values);
-  const ask = () =>
+  const ask = (spareAddress = "") =>
     askMasters(
       all.map((address) => portAbove(address, 1)),
       values.deploymentId,
       new Access({ tls: mutualTls }),
+      spareAddress,
     );
   // Checked before anything is created, so that an empty directory that must not become a master stays empty.
   const identity = await readIdentity(createRealFiles(), values.data);
   const isSpare = identity === undefined && spares.includes(raftAddress);
-  const known = isSpare ? await untilNeeded(output, raftAddress, ask) : await ask();
+  const known = isSpare ? await untilNeeded(output, raftAddress, () => ask(raftAddress)) : await ask();
   if (identity === undefined) identify({ raftAddress, dataDir: values.data, initial: members }, [], known);
   const life = new ProcessLife(output.json);
   const context = { output, values, life, members, raftAddress, known, assumeNew: assumeNew === true };
   return await life.run(values.shutdownTimeout, () => openMaster(context));
 }
-
-const SPARE_POLL_MS = 5_000;
 
 /** A spare master waits until the leading one has added it in the place of a lost one. */
 async function untilNeeded(
