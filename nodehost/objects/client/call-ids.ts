@@ -52,14 +52,14 @@ export class CallIds {
   async send<T>(shardId: ShardId, timeoutMs: number, send: SendCommand<T>): Promise<T> {
     const endMs = this.#now() + timeoutMs;
     for (let ids = 1, leftMs = timeoutMs; ; ids++) {
-      const id = this.begin(leftMs, shardId);
+      const id = this.#begin(shardId, leftMs);
       try {
         return await send(id, leftMs);
       } catch (error) {
         leftMs = Math.floor(endMs - this.#now());
         if (!this.#learn(shardId, id, error) || ids === IDS_MAX || leftMs <= 0) throw error;
       } finally {
-        this.end(id);
+        this.#open.delete(id.number);
       }
     }
   }
@@ -87,16 +87,12 @@ export class CallIds {
     }
   }
 
-  begin(timeoutMs: number, shardId = 0): CallId {
+  #begin(shardId: ShardId, timeoutMs: number): CallId {
     this.#last += 1;
     this.#open.add(this.#last);
     const latestMs = this.#timeOf(shardId) + Math.min(timeoutMs + MARGIN_MS, LATEST_MAX_MS);
     const [first = this.#last] = this.#open;
     return { client: this.#client, number: this.#last, latestMs: Math.round(latestMs), confirmed: first - 1 };
-  }
-
-  end({ number }: CallId): void {
-    this.#open.delete(number);
   }
 
   #timeOf(shardId: ShardId): number {
