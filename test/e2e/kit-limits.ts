@@ -1,0 +1,191 @@
+/** A deployment of real processes with the objects of kit-limits-app.ts, and every route by which a call reaches them. */
+import assert from "node:assert/strict";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { DemoCluster, type Member } from "../../master/cli/demo/demo-cluster.js";
+import { freePortTriples } from "../../master/cli/demo/demo-ports.js";
+import { MasterClient, ShardRegistry } from "../../nodehost/client/index.js";
+import { connect, isRefusal, type ObjectClient, valueFromJson, valueToJson } from "../../nodehost/objects/index.js";
+import { slotOf } from "../../shared/codec/slots.js";
+import { isOpError } from "../../shared/errors.js";
+import { eventually, HANG_MS } from "../kit/wait.js";
+import { MAIN, tempDir } from "./kit.js";
+
+const APP = "kit-limits-app";
+const HOSTS = 3;
+const PATIENT = { timeoutMs: HANG_MS };
+/** Each shard of `main` is on all hosts. Each shard of `single` is on one host, so that it can be taken away. */
+const VOTERS = { main: 3, single: 1 } as const;
+export type Keyspace = keyof typeof VOTERS;
+
+/** What a caller gets, in the same form on all routes. */
+export interface Result {
+  readonly value?: unknown;
+  readonly refusal?: string;
+  readonly data?: unknown;
+  readonly error?: string;
+  readonly message?: string;
+}
+
+export interface Route {
+  readonly name: string;
+  call(key: string, method: string, ...args: unknown[]): Promise<Result>;
+}
+
+/** A handle whose names and arguments the compiler does not check. */
+type Untyped = Record<string, (...args: unknown[]) => Promise<unknown> & AsyncIterable<unknown>>;
+
+export class LimitsDeployment {
+  readonly cluster: DemoCluster;
+  readonly directory: string;
+  readonly #ports: readonly number[];
+  readonly #clients = new Map<Keyspace, ObjectClient>();
+  #registry: ShardRegistry | undefined;
+
+  private constructor(directory: string, ports: readonly number[]) {
+    const module = fileURLToPath(new URL(`./${APP}.js`, import.meta.url));
+    const hostFlags = (host: number) => ["--app-module", module, "--objects-port", String(ports[host - 1])];
+    this.cluster = new DemoCluster({ directory, downAfterMs: HANG_MS, program: MAIN, hostFlags, fixedHostPorts: true });
+    this.directory = directory;
+    this.#ports = ports;
+  }
+
+  static async create(): Promise<LimitsDeployment> {
+    const directory = join(await tempDir(), "deployment");
+    mkdirSync(directory);
+    return new LimitsDeployment(directory, await freePortTriples(HOSTS));
+  }
+
+  async start(): Promise<void> {
+    const { cluster } = this;
+    await cluster.startBroker();
+    await cluster.startMasters(1);
+    await cluster.startHosts(HOSTS);
+    const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
+    const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
+    try {
+      await eventually("all hosts are known", async () => (await masters.hosts()).length === HOSTS, HANG_MS);
+      for (const keyspace of ["main", "single"] as const) {
+        const wanted = { app: APP, shards: HOSTS, voters: VOTERS[keyspace], ...PATIENT };
+        await eventually("the keyspace is accepted", () => masters.createKeyspace(keyspace, wanted), HANG_MS);
+        await masters.waitForKeyspace(keyspace, PATIENT);
+        this.#clients.set(keyspace, await connect(addresses, { keyspace, ...PATIENT }));
+      }
+    } finally {
+      masters.close();
+    }
+    this.#registry = await ShardRegistry.open(addresses, {}, PATIENT);
+  }
+
+  async stop(): Promise<void> {
+    for (const client of this.#clients.values()) client.close();
+    this.#registry?.close();
+    for (const { process } of this.cluster.hosts) process.signal("SIGCONT");
+    await this.cluster.stop();
+  }
+
+  client(keyspace: Keyspace = "main"): ObjectClient {
+    return this.#clients.get(keyspace) ?? assert.fail("not started");
+  }
+
+  /** The first host with the shard of this key. */
+  hostOf(keyspace: Keyspace, key: string): Member {
+    return this.cluster.host(this.#shardOf(keyspace, key).replicas[0]?.hostId ?? "") ?? assert.fail("no host");
+  }
+
+  /** A key that begins with `prefix`, in another shard than `key`, and in `single` also on another host. */
+  keyAwayFrom(key: string, prefix: string): string {
+    for (let i = 0; i < 1_000; i++) {
+      const other = `${prefix} ${i}`;
+      if (this.hostOf("single", other) !== this.hostOf("single", key)) return other;
+    }
+    return assert.fail("all shards are on one host");
+  }
+
+  node(keyspace: Keyspace = "main"): Route {
+    const call: Route["call"] = (key, method, ...args) =>
+      resultOf(async () => await this.#handle(keyspace, key)[method]?.(...args));
+    return { name: "Node", call };
+  }
+
+  /** The first answer of a watch. */
+  watch(): Route {
+    const first = async (key: string, args: unknown[]): Promise<unknown> => {
+      for await (const value of this.#handle("main", key)["watch"]?.(...args) ?? []) return value;
+      return assert.fail("the watch ended");
+    };
+    return { name: "a watch", call: (key, ...args) => resultOf(() => first(key, args)) };
+  }
+
+  /** A POST to one host. It passes the call on unless it leads the shard. */
+  http(host: Member, keyspace: Keyspace = "main", idempotencyKey?: string): Route {
+    const headers = {
+      "content-type": "application/json",
+      ...(idempotencyKey && { "idempotency-key": idempotencyKey }),
+    };
+    const call: Route["call"] = async (key, method, ...args) => {
+      const body = JSON.stringify(args);
+      return await resultOfHttp(await fetch(this.url(host, keyspace, key, method), { method: "POST", headers, body }));
+    };
+    return { name: `HTTP to ${host.name}`, call };
+  }
+
+  /** The first event of a watch over HTTP. */
+  events(host: Member): Route {
+    const call: Route["call"] = async (key, method, ...args) => {
+      const url = `${this.url(host, "main", key, method)}?args=${encodeURIComponent(valueToJson(args))}`;
+      const response = await fetch(url, { headers: { accept: "text/event-stream" } });
+      if (response.status !== 200) return await resultOfHttp(response);
+      let text = "";
+      for await (const chunk of response.body?.pipeThrough(new TextDecoderStream()) ?? []) {
+        text += chunk;
+        const [, json] = /^data: (.*)\n\n/m.exec(text) ?? [];
+        if (json !== undefined)
+          return text.includes("event: failure") ? JSON.parse(json) : { value: valueFromJson(json, "data") };
+      }
+      return assert.fail("the watch ended");
+    };
+    return { name: `events of ${host.name}`, call };
+  }
+
+  url(host: Member, keyspace: Keyspace, key: string, method: string): string {
+    const port = this.#ports[this.cluster.hosts.indexOf(host)];
+    return `http://127.0.0.1:${port}/${keyspace}/box/${encodeURIComponent(key)}/${method}`;
+  }
+
+  /** Runs `drumline object …`. */
+  async command(...words: string[]): Promise<string> {
+    const master = this.cluster.masters[0]?.apiAddress ?? "";
+    return await this.cluster.run(["object", ...words, "--master", master, "--timeout", "5m"]);
+  }
+
+  #handle(keyspace: Keyspace, key: string): Untyped {
+    return this.client(keyspace).object("box", key) as unknown as Untyped;
+  }
+
+  #shardOf(keyspace: Keyspace, key: string) {
+    const slot = slotOf(key);
+    const found = [...(this.#registry?.shards.values() ?? [])].find(
+      ({ slots }) => slots?.keyspace === keyspace && slots.firstSlot <= slot && slot <= slots.lastSlot,
+    );
+    return found ?? assert.fail(`no shard has ${key}`);
+  }
+}
+
+async function resultOf(call: () => Promise<unknown>): Promise<Result> {
+  try {
+    return { value: (await call()) ?? null };
+  } catch (error) {
+    if (isRefusal(error)) return { refusal: error.code, data: error.data };
+    if (!isOpError(error)) throw error;
+    assert.equal(error.outcome, "rejected", error.message);
+    return { error: error.code, message: error.message };
+  }
+}
+
+export async function resultOfHttp(response: Response): Promise<Result> {
+  const text = await response.text();
+  assert.notEqual(text, "", `status ${response.status} has no body`);
+  return response.status === 200 ? { value: JSON.parse(text) } : JSON.parse(text);
+}
