@@ -154,7 +154,7 @@ test("a key has the call id that version 0.2 gives it, so a retry during an upgr
   assert.deepEqual(namesOf(call, ['"k1"']), { client: quoted, alias: bare });
 });
 
-async function wrongRequests({ call }: Opened): Promise<void> {
+async function wrongRequests({ call, send }: Opened): Promise<void> {
   const cases: [RegExp, ...Parameters<typeof call>][] = [
     [/^400 .*argument 1: expected number, received string/, "alice/add", '["5"]'],
     [/^400 .*expected the arguments in brackets/, "alice/add", "5"],
@@ -164,7 +164,8 @@ async function wrongRequests({ call }: Opened): Promise<void> {
     [/^405 .*expected a query to watch/, "alice/add", undefined, WATCH],
     [/^400 .*column 2, the number 1234567890123456789 would become/, "alice/add", "[1234567890123456789]"],
     [/^400 .*expected the arguments in the body/, "alice/add?args=[50]", "[1]"],
-    [/^400 .*parameter ."amount." of the URL is unknown/, "alice/add?amount=50", "[1]"],
+    [/^400 .*parameter ."amount." of the URL is unknown/, "alice/add?amount=50", "[]"],
+    [/^400 .*parameter ."arg." of the URL is unknown/, "alice/times?arg=[2]"],
     [/^400 .*args more than once/, "alice/times?args=[1]&args=[2]"],
     [/^400 .*args in the URL is not percent-encoded UTF-8/, "alice/times?args=[%22%FC%22]"],
     [/^400 .*a GET has a body/, "alice/balance", "[2]", { method: "GET", headers: { "content-length": 3 } }],
@@ -193,6 +194,11 @@ async function wrongRequests({ call }: Opened): Promise<void> {
   ];
   for (const [expected, ...args] of cases) assert.match(await call(...args), expected);
   assert.equal(await call("alice/balance"), "200 5");
+  const busted = (await send("alice/balance?t=123&_=1")).resume();
+  assert.deepEqual(
+    [busted.statusCode, busted.headers["drumline-warning"]],
+    [200, "parameters of the URL without effect: t"],
+  );
 }
 
 async function headers({ send }: Opened): Promise<void> {

@@ -49,6 +49,7 @@ const IDLE_MS = 620_000;
 const REQUEST_MS = 60_000;
 /** Maximum number of calls in progress. Bounds the memory of their arguments. */
 const CALLS_MAX = 1_024;
+const WARNING_CHARS_MAX = 200;
 const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
 /** Answers up to this size are not counted, because the limit of connections bounds their memory. */
 const SMALL_BYTES = 4_096;
@@ -149,9 +150,14 @@ class Gateway {
     }
   }
 
-  async #serve({ keyspace, ...message }: HttpCall, caller: string | undefined, exchange: Exchange): Promise<void> {
+  async #serve(read: HttpCall, caller: string | undefined, exchange: Exchange): Promise<void> {
+    const { keyspace, ignored, ...message } = read;
     const { request, response, watch } = exchange;
     const { socket } = request;
+    if (ignored.length > 0) {
+      const names = ignored.map(encodeURIComponent).join(", ").slice(0, WARNING_CHARS_MAX);
+      response.setHeader("drumline-warning", `parameters of the URL without effect: ${names}`);
+    }
     const counted = watch === undefined ? 1 : 0;
     if (this.#calls + counted > CALLS_MAX) throw new OpError("DL_ERR_SYSTEM_BUSY", `${CALLS_MAX} requests are open`);
     this.#calls += counted;

@@ -20,6 +20,8 @@ export const METHODS = "GET, HEAD, POST";
 
 export interface HttpCall extends Message {
   readonly keyspace: string;
+  /** Parameters of the URL that have no effect, such as cache busters. The caller is warned of them. */
+  readonly ignored: readonly string[];
 }
 
 export interface Target {
@@ -54,18 +56,24 @@ export async function readCall(
     throw new HttpError(404, `path is ${path}, expected /KEYSPACE/TYPE/KEY/METHOD, with %2F for a / in the key`);
   }
   checkKey(key);
-  const inUrl = argsOf(search);
+  const { inUrl, ignored } = parametersOf(search);
   if (method === "POST") {
     checkType(request);
     if (!isNothing(inUrl)) throw invalid("a POST has ?args in its URL, expected the arguments in the body");
   }
   const body = await bodyOf(request, onBytes);
   if (method !== "POST" && !isNothing(body)) throw invalid(`a ${method} has a body, expected the arguments in ?args=`);
+  const isBare = method === "POST" && isNothing(body);
+  const meant = ignored.find((other) => isBare || /^arg/i.test(other));
+  if (meant !== undefined) {
+    const expected = method === "POST" ? "the arguments in the body" : "args=[…]";
+    throw invalid(`the parameter ${JSON.stringify(meant)} of the URL is unknown, expected ${expected}`);
+  }
   const [what, text] = method === "POST" ? ["the body", body] : ["args", inUrl];
   const list = text.trim() === "" ? [] : valueFromJson(text, what);
   if (!Array.isArray(list)) throw invalid(`${what} is no list, expected the arguments in brackets: [100]`);
   const args = encodeValue(list, `the arguments of ${type}.${name}`);
-  if (args.length <= LIMITS.objectCallBytesMax) return { keyspace, type, key, name, args };
+  if (args.length <= LIMITS.objectCallBytesMax) return { keyspace, type, key, name, args, ignored };
   const size = `${args.length} bytes of arguments of ${type}.${name}, at most ${LIMITS.objectCallBytesMax}`;
   throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", size);
 }
@@ -83,22 +91,18 @@ function unescaped(segment: string): string {
   }
 }
 
-/** The text of the parameter `args`. Names that begin with _ are free for cache busters and proxies. */
-function argsOf(search: string): string {
-  if (search === "") return "";
+/** The text of the parameter `args`, and the names of the others. Those that begin with _ need no warning. */
+function parametersOf(search: string): { readonly inUrl: string; readonly ignored: readonly string[] } {
+  if (search === "") return { inUrl: "", ignored: [] };
   const parameters = new URLSearchParams(search);
-  const unknown = [...parameters.keys()].find((name) => name !== "args" && !name.startsWith("_"));
-  if (unknown !== undefined) {
-    const expected = "expected args=[…], with %26 for a & in it; only names that begin with _ are ignored";
-    throw invalid(`the parameter ${JSON.stringify(unknown)} of the URL is unknown, ${expected}`);
-  }
+  const ignored = [...parameters.keys()].filter((name) => name !== "args" && !name.startsWith("_"));
   const [args = "", ...more] = parameters.getAll("args");
   if (more.length > 0) throw invalid("the URL has args more than once, expected one list: args=[1,2]");
   // URLSearchParams puts U+FFFD in the place of bytes that are not UTF-8.
   if (args.split("\ufffd").length > search.split(/%ef%bf%bd/i).length) {
     throw invalid("args in the URL is not percent-encoded UTF-8; write a % as %25");
   }
-  return args;
+  return { inUrl: args, ignored };
 }
 
 /** Accepts only JSON, against CSRF: browsers post forms and plain text cross-origin without a CORS preflight. */
