@@ -26,7 +26,6 @@ export function kvDiskApp(options: KvOptions = {}): App {
   return { name: "kv-disk", kind: "onDisk", create: (_shard, _replica, place) => new KvDisk(place.dataDir, options) };
 }
 
-/** Not in the published declarations, which would otherwise reach those of lmdb. @internal */
 export class KvDisk implements OnDiskStateMachine {
   readonly #directory: string;
   readonly #options: KvOptions;
@@ -58,7 +57,8 @@ export class KvDisk implements OnDiskStateMachine {
     return this.#opened.flush();
   }
 
-  prepareSnapshot(): TableView {
+  /** Not typed as TableView: the published declarations would then reach those of lmdb, which do not compile. */
+  prepareSnapshot(): { close(): void } {
     return this.#opened.view();
   }
 
