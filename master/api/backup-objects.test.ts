@@ -52,7 +52,7 @@ test("objects are saved at one moment; a broken hold fails the backup, which rem
     assert.match(error ?? "", /not at one moment .* shard 2 took messages too early/);
   }
   const { events } = await d.call(MASTER_SERVICE.listEvents, {});
-  assert.match(events.find(({ kind }) => kind === "backup.failed")?.text ?? "", /1 of 3 shards/);
+  assert.match(events.find(({ kind }) => kind === "backup.failed")?.text ?? "", /not at one moment/);
 });
 
 test("below feature level 3 a backup succeeds, and warns of the messages", async (t) => {

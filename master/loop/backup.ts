@@ -47,7 +47,8 @@ export interface BackupResult {
 export interface BackupContext {
   readonly env: Env;
   readonly store: Store;
-  readonly view: PlanView;
+  /** The newest view, because hosts come and go during a backup. */
+  readonly view: () => PlanView;
   /** Credentials for calls to hosts. */
   readonly access: ClientAccess;
 }
@@ -70,12 +71,12 @@ export async function runBackup(context: BackupContext, options: BackupOptions):
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${options.directory}, expected an absolute path`);
   }
   const files = createRealFiles();
-  const { deploymentId } = context.view.db;
+  const { deploymentId } = context.view().db;
   const base = path.join(options.directory, String(deploymentId));
   const name = runName(Math.floor(context.env.wallClockMs()));
   const directory = path.join(base, name);
   await files.makeDirectory(directory);
-  const hosts = new BackupHosts(() => context.view, context.access);
+  const hosts = new BackupHosts(context.view, context.access);
   const run: Run = { ...context, directory, hosts, consistent: [], warnings: [] };
   const entries = [await exportMasters(run)];
   try {
@@ -91,7 +92,7 @@ export async function runBackup(context: BackupContext, options: BackupOptions):
 }
 
 async function exportAll(run: Run): Promise<BackupEntry[]> {
-  const { db } = run.view;
+  const { db } = run.view();
   const single = new Set([...db.shards.values()].filter((shard) => !shard.tombstone).map(({ shardId }) => shardId));
   const entries: BackupEntry[] = [];
   for (const keyspace of linkedKeyspaces(db)) {
@@ -141,7 +142,7 @@ async function exportShard({ env, directory }: Run, shardId: ShardId, choose: ()
 async function exportKeyspace(run: Run, { name, shardIds }: Linked): Promise<BackupEntry[]> {
   const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
   const cut: Cut<PinnedSource> =
-    run.view.db.featureLevel < FEATURES.objectsOf03
+    run.view().db.featureLevel < FEATURES.objectsOf03
       ? { kind: "unsupported" }
       : await cutKeyspace(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs);
   if (cut.kind === "pinned") {

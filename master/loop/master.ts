@@ -219,10 +219,15 @@ export class Master {
     this.#backingUp = true;
     try {
       const { env } = this.options;
-      const result = await runBackup({ env, store: this.store, view, access: this.#access }, backupOptions);
-      const { failed, directory, entries } = result;
-      const text = `${directory}: ${entries.length - failed} of ${entries.length} shards`;
-      const event = failed === 0 ? ({ severity: "info", event: "backup.made" } as const) : BACKUP_FAILED;
+      const context = { env, store: this.store, view: () => this.loop.view() ?? view, access: this.#access };
+      const result = await runBackup(context, backupOptions);
+      const { failed, directory, entries, warnings } = result;
+      const bad = entries.find(({ error }) => error !== "");
+      const note = bad === undefined ? warnings[0] : `shard ${bad.shardId}: ${bad.error}`;
+      const counts = `${directory}: ${entries.length - failed} of ${entries.length} shards`;
+      const text = note === undefined ? counts : `${counts}; ${note}`;
+      const made = { severity: note === undefined ? "info" : "warning", event: "backup.made" } as const;
+      const event = failed === 0 ? made : BACKUP_FAILED;
       await this.store.commit({ kind: "appendEvent", ...event, subject: "", text, atMs: env.wallClockMs() });
       return result;
     } finally {
