@@ -9,8 +9,8 @@ interface ScrubRequest extends Audit {
   readonly progressOnly: boolean;
 }
 
-export function scrub({ master }: OrderContext, { shardIds, progressOnly, ...audit }: ScrubRequest) {
-  if (!progressOnly) master.scrubber.begin(shardIds, auditText(audit));
+export function scrub({ master }: OrderContext, request: ScrubRequest) {
+  if (!request.progressOnly) master.scrubber.begin(request.shardIds, auditText(request));
   return progressOf(master);
 }
 
