@@ -155,13 +155,14 @@ class Comparison {
   }
 
   /**
-   * The corresponding part of the other union: the one with the same name, the same distinguishing member, or a wider
-   * one that accepts it.
+   * The corresponding part of the other union: the one with the same text or name, the same distinguishing member, or
+   * a wider one that accepts it.
    */
   #partner(part: ts.TypeNode, others: readonly ts.TypeNode[], way: Way): ts.TypeNode | undefined {
     const name = nameOf(part);
     const mark = this.#markOf(this.#old, part);
     return (
+      others.find((other) => other.getText() === part.getText()) ??
       others.find((other) => name !== undefined && nameOf(other) === name) ??
       others.find((other) => this.#markOf(this.#now, other) === mark) ??
       others.find((other) => way === "given" && accepts(other, part))

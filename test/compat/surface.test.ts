@@ -22,6 +22,7 @@ const LOCAL_HELLO =
 
 const SNAPSHOT_NEEDS = "sendSnapshot(header): is SnapshotHeader, was SnapshotHeader & SnapshotNeeds";
 const ANY_PEER_READS = "the type had one more optional property, which hosts alone set: every peer reads all snapshots";
+const OWN_LINK = "only if the program itself left it out, which no release allowed";
 
 /**
  * Accepted differences with their reason: they correct a wrong result or close a security hole, and break no program.
@@ -33,6 +34,8 @@ const ACCEPTED: Readonly<Record<string, string>> = {
   [LOCAL_HELLO]: "one more property, which may be left out",
   "HostClient.read(options): ClientCallOptions & { readonly stale?: boolean | undefined; } is removed":
     "one more property, which may be left out",
+  "MasterLink.nats may be absent": OWN_LINK,
+  "MasterLink.nats: may also be undefined": OWN_LINK,
   [`Transport.${SNAPSHOT_NEEDS}`]: ANY_PEER_READS,
   [`SimTransport.${SNAPSHOT_NEEDS}`]: ANY_PEER_READS,
   [`TestedTransport.${SNAPSHOT_NEEDS}`]: ANY_PEER_READS,
@@ -107,6 +110,10 @@ test("narrowed and changed types are reported", () => {
   assert.deepEqual(changed("api", /(syncRead\(shardId: .*undefined)\)/, "$1, level: string)"), [
     "NodeHost.syncRead(level) is required",
   ]);
+});
+
+test("a record does not differ from itself", () => {
+  for (const release of RELEASES) assert.deepEqual(compareSurfaces(recorded(release), recorded(release)), [], release);
 });
 
 test("additions and wider types are accepted", () => {
