@@ -93,7 +93,7 @@ test("a spare that runs is preferred, and one that does not answer is given up f
   assert.equal(stepWith({ tried: ["s1", "s2"], running: ["s1"] })(abc, ["s2"], [3, 4]), "add s1");
 });
 
-test("a dead master is replaced without an operator, by the spare that runs, which votes only after the removal", async (t) => {
+test("the spare that runs replaces a dead master, and votes only after the removal", async (t) => {
   const d = await Deployment.make(t);
   const [off = "", spare = ""] = (await freePortTriples(2)).map((port) => `127.0.0.1:${port}`);
   d.spares = [off, spare];
