@@ -22,8 +22,7 @@ const KEYSPACE = "bank";
 export const SHARDS = 6;
 const HOSTS = 3;
 /** Only ends a run that is broken. */
-const PATIENCE_MS = 120_000;
-const CALL_MS = 30_000;
+export const PATIENCE_MS = 120_000;
 
 export interface Member {
   readonly name: string;
@@ -85,8 +84,9 @@ export class ChaosDeployment {
     return await patiently("the restore begins", () => admin.restoreShards({ from: backup, shards }));
   }
 
-  async connect(): Promise<ObjectClient> {
-    const client = await patiently("a connection", () => connect(this.#apiAddresses(), { timeoutMs: CALL_MS }));
+  /** Without `timeoutMs` the client has the default time limit. */
+  async connect(options: { readonly timeoutMs?: number } = {}): Promise<ObjectClient> {
+    const client = await patiently("a connection", () => connect(this.#apiAddresses(), options));
     this.#clients.push(client);
     return client;
   }

@@ -14,7 +14,7 @@ import { errorText } from "../../../shared/errors.js";
 import { generator } from "../../linear/generate.js";
 import type { Account, Bug } from "./accounts.js";
 import { audit, Bank, type Bounds, KEYS, keyIn } from "./bank.js";
-import { ChaosDeployment, type Member, patiently, SHARDS } from "./deployment.js";
+import { ChaosDeployment, type Member, PATIENCE_MS, patiently, SHARDS } from "./deployment.js";
 
 export interface ObjectsOptions {
   readonly minutes: number;
@@ -51,7 +51,12 @@ export async function runObjects(options: ObjectsOptions): Promise<ObjectsReport
   const deployment = new ChaosDeployment(join(options.dir, "first"));
   options.after(() => deployment.close());
   await deployment.create();
-  const run = new Run(options, deployment, await deployment.connect());
+  const run = new Run(
+    options,
+    deployment,
+    await deployment.connect(),
+    await deployment.connect({ timeoutMs: PATIENCE_MS }),
+  );
   try {
     return await run.run();
   } catch (error) {
@@ -66,6 +71,8 @@ class Run {
   readonly #options: ObjectsOptions;
   readonly #deployment: ChaosDeployment;
   readonly #client: ObjectClient;
+  /** For the calls that plant a task, which must neither fail nor be made twice. */
+  readonly #patient: ObjectClient;
   readonly #bank: Bank;
   readonly #random: () => number;
   readonly #counts = new Map<string, number>();
@@ -76,7 +83,8 @@ class Run {
   /** Number of ended processes that a fault explains. */
   #explained = 0;
 
-  constructor(options: ObjectsOptions, deployment: ChaosDeployment, client: ObjectClient) {
+  constructor(options: ObjectsOptions, deployment: ChaosDeployment, client: ObjectClient, patient: ObjectClient) {
+    this.#patient = patient;
     this.#options = options;
     this.#deployment = deployment;
     this.#client = client;
@@ -149,14 +157,14 @@ class Run {
   async #plant(bug: Bug, place: Place, count: number): Promise<void> {
     const shard = this.#int(SHARDS);
     const key = keyIn(shard, `${bug}-${place}-${count}`);
-    const account = (name: string) => this.#client.object<typeof Account>("account", name);
+    const account = (name: string, client = this.#patient) => client.object<typeof Account>("account", name);
     const before = this.#planted.get(`${bug} in ${place}`);
     if (before !== undefined)
       await patiently(`${before} is removed`, () => this.#client.remove({ type: "account", key: before }));
     this.#planted.set(`${bug} in ${place}`, key);
     this.#say(`${bug} in ${place} of ${key}`);
     if (place === "command") {
-      const failed = await account(key)
+      const failed = await account(key, this.#client)
         .fail(bug)
         .then(
           () => false,
