@@ -64,7 +64,7 @@ export class Differential {
     let run = new ObjectRun(machine, OBJECT, 1);
     for (let left = 1 + random.int(COMMANDS_MAX); left > 0; left--) {
       const commandSeed = random.int(2 ** 32);
-      const expected = onPlain(commandSeed, stored(plain, exact) as object);
+      const expected = onPlain(commandSeed, stored(plain, exact) as object, exact);
       if (this.#onDraft(commandSeed, run, expected)) plain = stored(expected.state, exact) ?? first;
       if (left > 1 && random.int(2) === 0) {
         checkSame(run.state(this.#definition), plain, "the state within a batch");
@@ -98,14 +98,16 @@ function checkSame(found: unknown, expected: unknown, what: string): void {
   if (!isSame(found, expected)) assert.fail(`${what} is ${describe(found)}, expected ${describe(expected)}`);
 }
 
-function onPlain(seed: number, state: object): Expected {
+function onPlain(seed: number, state: object, exact: boolean): Expected {
+  // Below level 3 a hole that is filled with undefined is no change.
+  const asStored = (text: string): string => (exact || UNSTORABLE.test(text) ? text : describe(stored(state, false)));
   const command = new Command(seed);
   let atRemoval: string | undefined;
   let losesAlarm = false;
   const context = {
     state,
     remove(): void {
-      atRemoval ??= describe(state);
+      atRemoval ??= asStored(describe(state));
     },
     wakeAt(): void {
       losesAlarm ||= atRemoval !== undefined;
@@ -114,7 +116,7 @@ function onPlain(seed: number, state: object): Expected {
   command.run(context, true);
   const text = describe(state);
   const isRemoved = atRemoval !== undefined;
-  const isLost = losesAlarm || context.state !== state || (isRemoved && text !== atRemoval);
+  const isLost = losesAlarm || context.state !== state || (isRemoved && asStored(text) !== atRemoval);
   const mustFail = isLost || command.isHuge || UNSTORABLE.test(text);
   return { command, mustFail, mayFail: command.isDoubtful || isRemoved, state: isRemoved ? undefined : state };
 }
