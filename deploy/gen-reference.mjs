@@ -130,7 +130,7 @@ ${optionsOf(program).join("\n")}
 | 70 | a process ended because its disk failed, or its directory cannot be used any more |
 
 Orders that cannot be taken back need \`--yes\`. Without it they say what would happen, change nothing, and exit 1. With
-\`--dry-run\` they do the same and exit 0, as every order does.
+\`--dry-run\` they do the same and exit 0. Other orders have \`--dry-run\` where it is listed.
 
 ${parts.join("\n\n")}
 `;

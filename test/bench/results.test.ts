@@ -32,7 +32,7 @@ test("a later run replaces only its own rows, and the page names the best setup 
     GOAL_ROWS.map((id) => (id === "promise" ? "b" : "a")),
   );
   const page = path.join(folder, "page.md");
-  await copyFile(path.join(ROOT, "docs", "performance.md"), page);
+  await copyFile(path.join(ROOT, "test", "bench", "README.md"), page);
   await updatePage(page, rows);
   const text = await readFile(page, "utf8");
   assert.ok(text.includes("| 4,000/s | dragonboat-tan-2: 2,000 | **2 [≥ 2.5]** |"), text);

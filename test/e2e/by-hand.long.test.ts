@@ -1,8 +1,9 @@
 /**
- * Runs the walk-through "By hand" of docs/guide/getting-started.md command by command, with other ports and a shorter
- * down-after; once with `drumline broker` and once with nats-server.
+ * Runs the commands of "Masters, hosts and a repair" in README.md one by one, on free ports; once with `drumline broker`
+ * and once with nats-server.
  */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
@@ -47,14 +48,14 @@ test("manual steps with nats-server", { skip: skipWithoutNatsServer() }, async (
   await walkThrough(t, { brokerPort: undefined, nats: `nats://127.0.0.1:${server.port}` });
 });
 
-/** The `drumline` commands in the code blocks of "By hand", without comments: those before and those after the kill. */
-function pageCommands(): { readonly before: string[]; readonly after: string[] } {
-  const text = readFileSync(join(ROOT, "docs/guide/getting-started.md"), "utf8");
-  const section = text.split("\n## By hand\n")[1]?.split("\n## ")[0] ?? "";
-  const [before = "", after = ""] = section.split("`kill -9 ");
+/** The lines of the section's code blocks, without comments: the kill, and the `drumline` commands around it. */
+function pageCommands(): { readonly before: string[]; readonly kill: string; readonly after: string[] } {
+  const text = readFileSync(join(ROOT, "README.md"), "utf8");
+  const section = text.split("\n## Masters, hosts and a repair\n")[1]?.split("\n## ")[0] ?? "";
+  const [before = "", kill = "", after = ""] = section.split(/^(kill .*)$/m);
   const commandsIn = (part: string): string[] =>
-    [...part.matchAll(/^npx drumline ([^#\n]+)/gm)].map((match) => (match[1] ?? "").trim().replaceAll(/ +/g, " "));
-  return { before: commandsIn(before), after: commandsIn(after) };
+    [...part.matchAll(/^npx drumline ([^#&\n]+)/gm)].map((match) => (match[1] ?? "").trim());
+  return { before: commandsIn(before), kill, after: commandsIn(after) };
 }
 
 async function placesOf(words: readonly string[], rest: Omit<Places, "ports">): Promise<Places> {
@@ -65,15 +66,16 @@ async function placesOf(words: readonly string[], rest: Omit<Places, "ports">): 
 
 function adapted(words: string, { brokerPort, nats, ports }: Places): string {
   const moved = words.replaceAll(/\b7\d\d0\b/g, (port) => String(ports.get(port) ?? port));
-  if (words.startsWith("init ")) return `${moved.replace(/--down-after \w+/, "--down-after 5s")} --nats ${nats}`;
+  if (words.startsWith("init ")) return `${moved} --nats ${nats}`;
   return words === "broker" ? `broker --port ${brokerPort}` : moved;
 }
 
 async function walkThrough(t: TestContext, rest: Omit<Places, "ports">): Promise<void> {
   const limit = limitOf(t);
-  const terminals = new Terminals(await tempDir());
+  const cwd = await tempDir();
+  const terminals = new Terminals(cwd);
   t.after(() => terminals.close());
-  const { before, after } = pageCommands();
+  const { before, kill, after } = pageCommands();
   const places = await placesOf(before, rest);
   const open = new Map<string, OpenCommand>();
   for (const words of before) {
@@ -90,7 +92,13 @@ async function walkThrough(t: TestContext, rest: Omit<Places, "ports">): Promise
   assert.deepEqual([isOpen("master"), isOpen("nodehost")], [3, 4]);
   await refusesSecondInit(terminals, before, places);
 
-  const dead = await killHostOfShard1(terminals, { limit, open, places });
+  await limit.until("all shards healthy", () => isHealthy(terminals), TYPED);
+  const { hosts } = await asked<Hosts>(terminals, "host list");
+  const dead = hosts.find(({ raftAddress }) => raftAddress.endsWith(`:${places.ports.get("7500")}`))?.hostId ?? "";
+  const placed = (await asked<Shards>(terminals, "shard list")).shards;
+  const lost = placed.filter(({ replicas }) => replicas.some(({ hostId }) => hostId === dead));
+  assert.ok(lost.length > 0, "the host has replicas");
+  execFileSync("sh", ["-c", kill], { cwd });
   assert.equal(await typeIn(terminals, "kv get 1 greeting"), "hello\n");
   await typeIn(terminals, "kv put 1 later world");
   await limit.until("status shows the host down", async () => /1 down/.test(await typeIn(terminals, "status")), TYPED);
@@ -101,7 +109,9 @@ async function walkThrough(t: TestContext, rest: Omit<Places, "ports">): Promise
   assert.match(answers.get("host list") ?? "", new RegExp(`${dead.slice(0, 8)} +down`));
   assert.match(answers.get("op list --all") ?? "", /replace +done/);
   const { operations } = await asked<Operations>(terminals, "op list --all");
-  assert.ok(operations.some((operation) => operation.kind === "replace" && operation.shardId === 1));
+  for (const { shardId } of lost) {
+    assert.ok(operations.some((operation) => operation.kind === "replace" && operation.shardId === shardId));
+  }
   const { shards } = await asked<Shards>(terminals, "shard list");
   for (const shard of shards) {
     assert.equal(shard.replicas.length, 3);
@@ -151,27 +161,4 @@ async function isHealthy(terminals: Terminals): Promise<boolean> {
   const bad = shards.filter((shard) => shard.state !== "healthy" || shard.replicas.some((replica) => !replica.running));
   if (bad.length > 0) throw new Error(bad.map((s) => `${s.shardId} ${s.state}: ${s.reason}`).join("; "));
   return true;
-}
-
-interface KillContext {
-  readonly limit: Limit;
-  readonly open: ReadonlyMap<string, OpenCommand>;
-  readonly places: Places;
-}
-
-/** Kills a host with a replica of shard 1 (kill -9) once all shards are healthy; resolves to its host id. */
-async function killHostOfShard1(terminals: Terminals, { limit, open, places }: KillContext): Promise<string> {
-  await limit.until("all shards healthy", () => isHealthy(terminals), TYPED);
-  const { shards } = await asked<Shards>(terminals, "shard list");
-  const { hosts } = await asked<Hosts>(terminals, "host list");
-  const dead = shards.find((shard) => shard.shardId === 1)?.replicas[0]?.hostId ?? "";
-  const address = hosts.find((host) => host.hostId === dead)?.raftAddress ?? "";
-  const victim = [...open].find(([words]) => {
-    const port = /^nodehost .*--ports (\d+)/.exec(words)?.[1] ?? "";
-    return `127.0.0.1:${places.ports.get(port)}` === address;
-  })?.[1];
-  assert.ok(victim !== undefined, `nobody was started at ${address}`);
-  victim.signal("SIGKILL");
-  await victim.exited;
-  return dead;
 }

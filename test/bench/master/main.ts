@@ -1,6 +1,6 @@
 /**
  * `npm run bench:master`: measures the cost and speed of a master with 1,000 hosts of 1,000 replicas each, or another
- * size. Prints a table with the goals for that size; see docs/performance.md.
+ * size. Prints a table with the goals for that size; see test/bench/README.md.
  */
 import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";

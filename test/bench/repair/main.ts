@@ -1,6 +1,6 @@
 /**
  * `npm run bench:repair`: measures how long a deployment of real processes needs after `kill -9` of a host until every
- * shard has all its replicas and their data again, and how clients are affected. See docs/performance.md.
+ * shard has all its replicas and their data again, and how clients are affected. See test/bench/README.md.
  */
 import { tmpdir } from "node:os";
 import { command, positive, read } from "../../command.js";

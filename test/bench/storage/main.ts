@@ -1,7 +1,7 @@
 /**
  * `npm run bench:storage`: measures the log, restarts and snapshot streams, each compared with a bare loop or a fixed
  * limit in the same run. Prints a table, which also shows goals that are not met; the exit code is 0 in either case.
- * See docs/performance.md.
+ * See test/bench/README.md.
  */
 import { mkdir, mkdtemp, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
