@@ -67,11 +67,11 @@ export const MASTERS: readonly Mutant[] = [
     tests: ["master/plan/named.test.ts"],
   },
   {
-    id: "dead-master-removed-first",
+    id: "spare-votes-beside-dead-master",
     file: "master/loop/spare-masters.ts",
-    find: "if (membership.voters.size > wanted)",
-    replace: "if (membership.voters.size >= wanted)",
-    invariant: "a dead master is removed before a spare votes: the next loss ends the masters",
+    find: "voters.size % 2 === 1 && joining",
+    replace: "voters.size % 2 === 0 && joining",
+    invariant: "a spare gets its vote before the dead master is removed: its failure ends the masters",
     tests: ["master/loop/spare-masters.test.ts"],
   },
   {
@@ -193,5 +193,21 @@ export const MASTERS: readonly Mutant[] = [
     replace: "if (fence.incarnation > identity.incarnation.counter) refuse(",
     invariant: "a host executes a request for an earlier start (M5)",
     system: true,
+  },
+  {
+    id: "promoted-beside-lost-voter",
+    file: "master/plan/repair/replacement.ts",
+    find: "if (old.lost) return true;",
+    replace: "if (old.lost) return false;",
+    invariant: "the promotion raises the quorum while a voter is lost (M9)",
+    system: true,
+  },
+  {
+    id: "level-rises-past-silent-host",
+    file: "master/plan/host-levels.ts",
+    find: "if (hasMembers) return ANY_HOST;",
+    replace: "",
+    invariant: "a silent host may return with a version that skips entries",
+    tests: ["test/system-sim/versions.test.ts"],
   },
 ];

@@ -275,4 +275,21 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     quick: true,
     tests: ["nodehost/objects/machine.test.ts"],
   },
+  {
+    id: "object-write-over-undefined-dropped",
+    file: "nodehost/objects/draft.ts",
+    find: "part !== undefined && part.original === original",
+    replace: 'typeof value === "object" && part?.original === original',
+    invariant: "an object that takes the place of undefined is acknowledged and not stored",
+    quick: true,
+    tests: ["test/drafts/drafts.test.ts"],
+  },
+  {
+    id: "backup-ignores-broken-hold",
+    file: "master/loop/keyspace-cut.ts",
+    find: "([, lasted]) => !lasted",
+    replace: "([, lasted]) => lasted === undefined",
+    invariant: "a backup succeeds although a shard took messages before all were pinned",
+    tests: ["master/loop/keyspace-cut.test.ts"],
+  },
 ];

@@ -173,7 +173,8 @@ test("a change of many shards changes none if one of them has no room for it", a
 });
 
 test("the snapshot bandwidth of running hosts follows the masters' limit, and returns after a reset", async () => {
-  const run = await Scenario.begun({}, { voters: 1 });
+  // Hosts do not report a lag of a few entries at once. With the simulator's small limit the masters would wait for that.
+  const run = await Scenario.begun({ catchUpEntries: 1_000 }, { voters: 1 });
   const { world } = run.system;
   for (let i = 0; i < 60; i++) await world.until(run.put(1, `k${i}`, i < 16 ? 500_000 : 1) ?? assert.fail());
   const copyMs = async (order: object, voters: number): Promise<number> => {
