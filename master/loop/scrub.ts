@@ -7,7 +7,7 @@
  * The load is limited: two shards at a time, and after each check a pause of the same length. A run ends with the
  * leadership in which it started.
  */
-import type { Env } from "../../shared/env/env.js";
+import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Command, MasterView, ShardRecord } from "../db/index.js";
@@ -244,9 +244,7 @@ export class Scrubber {
   }
 
   #wait(forMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#options.env.timers.after(this.#stopped ? 0 : forMs, resolve);
-    });
+    return pause(this.#options.env.timers, this.#stopped ? 0 : forMs);
   }
 }
 

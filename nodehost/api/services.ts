@@ -33,7 +33,7 @@ import type { MasterLink } from "./options.js";
 import type { PeerContacts } from "./peers/peer-contacts.js";
 import { REFUSED_TODO } from "./peers/peer-gate.js";
 import { RegistryFeed } from "./registry-feed.js";
-import { pause } from "./waiting.js";
+import { pauseOrCancel } from "./waiting.js";
 import { warn } from "./warn.js";
 
 export interface ServicesContext {
@@ -171,7 +171,7 @@ async function runAgent(context: ServicesContext, start: () => Promise<RunningAg
   let moving: Promise<void> | undefined;
   const follow = async (): Promise<void> => {
     const ask = async (options: CallOptions): Promise<number> => (await agent?.askDeployment(options)) ?? 0;
-    for (let isDone = false; !isDone; await pause(env, MOVE_RETRY_MS, closing.signal)) {
+    for (let isDone = false; !isDone; await pauseOrCancel(env, MOVE_RETRY_MS, closing.signal)) {
       const deploymentId = await awaitDeployment(ask, env, closing.signal);
       closing.signal.throwIfAborted();
       moving = move(deploymentId).then(

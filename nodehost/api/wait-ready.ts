@@ -6,7 +6,7 @@ import { errorOf, type Replica } from "../engine/index.js";
 import type { CallOptions } from "./call-options.js";
 import type { Calls } from "./calls.js";
 import { DEFAULT_RTT_MS, timeoutOf } from "./options.js";
-import { pause } from "./waiting.js";
+import { pauseOrCancel } from "./waiting.js";
 
 export interface ReadyContext {
   readonly calls: Calls;
@@ -31,7 +31,7 @@ export async function waitReady(
     if (replica?.config.isWitness === true) {
       if (replica.serving && replica.raft.leaderId !== 0) return;
     } else if (await serves(calls, shardId, { ...options, timeoutMs: leftMs })) return;
-    await pause(env, Math.min(rttMs, leftMs), options?.signal);
+    await pauseOrCancel(env, Math.min(rttMs, leftMs), options?.signal);
   }
 }
 

@@ -1,5 +1,5 @@
 /** Time limits and cancellation for calls that are not requests to a shard. */
-import type { Env, TimerHandle } from "../../shared/env/env.js";
+import { type Env, pause, type TimerHandle } from "../../shared/env/env.js";
 import { OpError, type Outcome, typedDiskError } from "../../shared/errors.js";
 import { MachineFailure } from "../rsm/index.js";
 import type { CallOptions } from "./call-options.js";
@@ -94,19 +94,8 @@ export function typedError(error: unknown, what: string, outcome: Outcome): unkn
 }
 
 /** Resolves after `forMs`. Rejects with DL_ERR_CANCELED (outcome `rejected`) when the signal aborts. */
-export function pause(env: Env, forMs: number, signal: AbortSignal | undefined): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const timer = env.timers.after(forMs, () => {
-      signal?.removeEventListener("abort", abort);
-      resolve();
-    });
-    const abort = (): void => {
-      timer.cancel();
-      reject(new OpError("DL_ERR_CANCELED", undefined, { outcome: "rejected" }));
-    };
-    if (signal?.aborted === true) abort();
-    else signal?.addEventListener("abort", abort, { once: true });
-  });
+export function pauseOrCancel(env: Env, forMs: number, signal: AbortSignal | undefined): Promise<void> {
+  return pause(env.timers, forMs, signal, () => new OpError("DL_ERR_CANCELED", undefined, { outcome: "rejected" }));
 }
 
 /**

@@ -1,15 +1,12 @@
-/** A pause that an AbortSignal can end early. */
+/** The pause of clients. Unlike the timers of an Env, it keeps the process alive, because a call is waiting. */
+import { pause as pauseOn, type TimerHandle } from "../../shared/env/env.js";
+
+function after(ms: number, call: () => void): TimerHandle {
+  const timer = setTimeout(call, ms);
+  return { cancel: () => clearTimeout(timer) };
+}
 
 /** Resolves after `ms` milliseconds, or when aborted. */
 export function pause(ms: number, signal?: AbortSignal): Promise<void> {
-  return new Promise((resolve) => {
-    const end = (): void => {
-      clearTimeout(timer);
-      signal?.removeEventListener("abort", end);
-      resolve();
-    };
-    const timer = setTimeout(end, ms);
-    if (signal?.aborted === true) end();
-    signal?.addEventListener("abort", end, { once: true });
-  });
+  return pauseOn({ after }, ms, signal);
 }

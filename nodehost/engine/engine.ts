@@ -3,7 +3,7 @@
  * transport and the snapshot store. The engine knows these only by their ports, and time only by its Env.
  */
 import { BlockBuilder } from "../../shared/codec/block.js";
-import type { TimerHandle } from "../../shared/env/env.js";
+import { pause, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
@@ -437,9 +437,7 @@ export class Engine {
 
   /** Resolves after `delayMs` on the host's clock. */
   pause(delayMs: number): Promise<void> {
-    return new Promise((resolve) => {
-      this.#options.env.timers.after(delayMs, resolve);
-    });
+    return pause(this.#options.env.timers, delayMs);
   }
 
   #shutDown(error: OpError): void {

@@ -11,7 +11,7 @@
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
-import type { Env, TimerHandle } from "../env/env.js";
+import { type Env, pause, type TimerHandle } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { BusCore, type BusLink } from "./bus-core.js";
@@ -82,7 +82,6 @@ class Connector {
   #warned = false;
   #current: NatsConnection | undefined;
   #running: Promise<void> = Promise.resolve();
-  #endPause: (() => void) | undefined;
 
   constructor(options: NatsBusOptions, servers: readonly ServerAddress[]) {
     this.#options = options;
@@ -205,12 +204,7 @@ class Connector {
     const maxMs = Math.max(minMs, this.#options.reconnectMaxMs ?? 2000);
     const ceilingMs = Math.min(maxMs, minMs * 2 ** (1 + Math.min(this.#failures, 16)));
     const delayMs = minMs + this.#env.random.next() * (ceilingMs - minMs);
-    let timer: TimerHandle | undefined;
-    await new Promise<void>((resolve) => {
-      timer = this.#env.timers.after(delayMs, resolve);
-      this.#endPause = resolve;
-    });
-    timer?.cancel();
+    await pause(this.#env.timers, delayMs, this.#abort.signal);
   }
 
   /**
@@ -218,7 +212,6 @@ class Connector {
    */
   async #stop(): Promise<void> {
     this.#abort.abort();
-    this.#endPause?.();
     const connection = this.#current;
     if (connection !== undefined) {
       await this.#flush(connection);

@@ -38,6 +38,28 @@ export interface Timers {
   soon(call: () => void): TimerHandle;
 }
 
+/** Resolves after `forMs`. If the signal aborts first, it resolves at once, or rejects with `abortError()` if given. */
+export function pause(
+  timers: Pick<Timers, "after">,
+  forMs: number,
+  signal?: AbortSignal,
+  abortError?: () => Error,
+): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const timer = timers.after(forMs, () => {
+      signal?.removeEventListener("abort", abort);
+      resolve();
+    });
+    const abort = (): void => {
+      timer.cancel();
+      if (abortError === undefined) resolve();
+      else reject(abortError());
+    };
+    if (signal?.aborted === true) abort();
+    else signal?.addEventListener("abort", abort, { once: true });
+  });
+}
+
 /** The only source of randomness. Seeded in tests. */
 export interface Random {
   /** Uniform in [0, 1). */

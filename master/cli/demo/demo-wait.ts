@@ -1,5 +1,8 @@
 /** Waits with a timeout. All waits of the demo share one total limit, and end at once when the user stops it. */
+import { setTimeout as pause } from "node:timers/promises";
 import { errorText } from "../../../shared/errors.js";
+
+export { pause };
 
 /** Something did not happen. The message is shown to the user. */
 export class DemoFailure extends Error {
@@ -56,8 +59,4 @@ export class Limit {
       await pause(options.everyMs ?? 50);
     }
   }
-}
-
-export function pause(ms: number): Promise<void> {
-  return new Promise((resolve) => setTimeout(resolve, ms));
 }

@@ -4,11 +4,11 @@
  *
  * Invariant: the id of a directory that has had a replica never changes.
  */
-import type { Env } from "../../../shared/env/env.js";
+import { type Env, pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { type HostId, isSafeUint } from "../../../shared/types/ids.js";
 import type { MasterLink } from "../options.js";
-import { pause } from "../waiting.js";
+import { pauseOrCancel } from "../waiting.js";
 import { warn } from "../warn.js";
 import type { MasterClientHost } from "./imaster-client.js";
 import { connectMasters, type MasterBusOptions } from "./master-bus.js";
@@ -42,7 +42,7 @@ export async function findDeployment(
           return undefined;
         }
       }
-      await new Promise<void>((resolve) => env.timers.after(PAUSE_MS, resolve));
+      await pause(env.timers, PAUSE_MS);
     }
   } finally {
     await client.stop().catch(() => {});
@@ -63,7 +63,7 @@ export async function awaitDeployment(
     } catch (error) {
       env.logger.debug({ error: errorText(error) }, "no master names the deployment");
     }
-    await pause(env, LATE_PAUSE_MS, signal);
+    await pauseOrCancel(env, LATE_PAUSE_MS, signal);
   }
 }
 

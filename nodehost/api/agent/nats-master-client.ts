@@ -14,7 +14,7 @@ import {
   reportSubject,
   resultSubject,
 } from "../../../shared/bus/subjects.js";
-import type { Env } from "../../../shared/env/env.js";
+import { type Env, pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type {
   ClusterInfo,
@@ -238,7 +238,7 @@ export async function discoverDeployment(bus: Bus, env: Env, options?: CallOptio
   try {
     await bus.ready({ timeoutMs: timeoutOf(options) });
     bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo, true));
-    await new Promise<void>((resolve) => env.timers.after(DISCOVER_WAIT_MS, resolve));
+    await pause(env.timers, DISCOVER_WAIT_MS);
   } finally {
     subscription.close();
   }

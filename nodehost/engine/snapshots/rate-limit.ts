@@ -3,7 +3,7 @@
  * network and processor time from the shards that serve requests. Invariant: over any period that begins idle, the
  * bytes that pass exceed the rate by at most one chunk.
  */
-import type { Env } from "../../../shared/env/env.js";
+import { type Env, pause } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ClientDelay } from "./client-delay.js";
 
@@ -45,9 +45,7 @@ export class RateLimit {
     const startMs = Math.max(nowMs, this.#freeAtMs);
     this.#freeAtMs = startMs + (this.#bytesPerSecond === 0 ? 0 : (bytes * 1000) / this.#bytesPerSecond);
     if (startMs <= nowMs) return undefined;
-    return new Promise((resolve) => {
-      this.#env.timers.after(startMs - nowMs, resolve);
-    });
+    return pause(this.#env.timers, startMs - nowMs);
   }
 
   /** Yields the same chunks, as fast as the limit allows. */
