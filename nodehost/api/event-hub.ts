@@ -9,6 +9,7 @@ import type { Logger, TimerHandle, Timers } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { isSafeUint, type ShardId } from "../../shared/types/ids.js";
+import { WaitingIterator } from "../../shared/waiting-iterator.js";
 import type {
   ConnectionEvent,
   DirectoryRefusedEvent,
@@ -135,15 +136,14 @@ class BoundedQueue {
 /** Events for one reader: `for await (const event of host.observe(…))`. End it with `break` or `close`. */
 export class EventObserver implements AsyncIterableIterator<HostEvent> {
   readonly #queue: BoundedQueue;
-  readonly #leave: (self: EventObserver) => void;
-  #waiting: (() => void)[] = [];
+  readonly #reader: WaitingIterator<HostEvent>;
   #observed = 0;
-  #ended = false;
 
   /** @internal Use `observe`. */
   constructor(capacity: number, leave: (self: EventObserver) => void) {
     this.#queue = new BoundedQueue(capacity);
-    this.#leave = leave;
+    const take = (): HostEvent | undefined => this.#queue.shift();
+    this.#reader = new WaitingIterator(take, () => leave(this));
   }
 
   /** Number of events that matched the filters. */
@@ -160,44 +160,32 @@ export class EventObserver implements AsyncIterableIterator<HostEvent> {
   push(event: HostEvent): void {
     this.#observed += 1;
     this.#queue.push(event);
-    this.#wake();
+    this.#reader.wake();
   }
 
   /** @internal Ends the observer. Waiting events can still be read. */
   end(): void {
-    this.#ended = true;
-    this.#wake();
+    this.#reader.end();
   }
 
   /** Waits for the next event. `done` is true when the observer or the host is closed and no events are waiting. */
-  async next(): Promise<IteratorResult<HostEvent>> {
-    for (;;) {
-      const value = this.#queue.shift();
-      if (value !== undefined) return { done: false, value };
-      if (this.#ended) return { done: true, value: undefined };
-      await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    }
+  next(): Promise<IteratorResult<HostEvent>> {
+    return this.#reader.next();
   }
 
   /** Closes the observer. Waiting events can still be read. Idempotent. */
   close(): void {
-    this.#leave(this);
-    this.end();
+    void this.#reader.return();
   }
 
   /** Called by `break` in a `for await` loop. Closes the observer. */
   return(): Promise<IteratorResult<HostEvent>> {
-    this.close();
-    return Promise.resolve({ done: true, value: undefined });
+    return this.#reader.return();
   }
 
   /** Returns the observer itself, so that all loops share the same events. */
   [Symbol.asyncIterator](): this {
     return this;
-  }
-
-  #wake(): void {
-    for (const resolve of this.#waiting.splice(0)) resolve();
   }
 }
 

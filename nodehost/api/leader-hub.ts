@@ -3,54 +3,19 @@
  * latest update waits.
  */
 import type { ShardId } from "../../shared/types/ids.js";
+import { WaitingIterator } from "../../shared/waiting-iterator.js";
 import type { LeaderUpdate } from "../engine/index.js";
 
-class Subscriber implements AsyncIterator<LeaderUpdate> {
-  readonly #shardId: ShardId | undefined;
-  readonly #leave: (self: Subscriber) => void;
-  readonly #latest = new Map<ShardId, LeaderUpdate>();
-  /** One callback per waiting call of `next`. */
-  #waiting: (() => void)[] = [];
-  #done = false;
+interface Subscriber {
+  readonly shardId: ShardId | undefined;
+  readonly unread: Map<ShardId, LeaderUpdate>;
+  readonly reader: WaitingIterator<LeaderUpdate>;
+}
 
-  constructor(shardId: ShardId | undefined, current: Iterable<LeaderUpdate>, leave: (self: Subscriber) => void) {
-    this.#shardId = shardId;
-    this.#leave = leave;
-    for (const update of current) this.push(update);
-  }
-
-  push(update: LeaderUpdate): void {
-    if (this.#shardId !== undefined && update.shardId !== this.#shardId) return;
-    this.#latest.set(update.shardId, update);
-    this.#wake();
-  }
-
-  end(): void {
-    this.#done = true;
-    this.#wake();
-  }
-
-  #wake(): void {
-    for (const resolve of this.#waiting.splice(0)) resolve();
-  }
-
-  async next(): Promise<IteratorResult<LeaderUpdate>> {
-    for (;;) {
-      for (const [shardId, update] of this.#latest) {
-        this.#latest.delete(shardId);
-        return { done: false, value: update };
-      }
-      if (this.#done) return { done: true, value: undefined };
-      await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    }
-  }
-
-  return(): Promise<IteratorResult<LeaderUpdate>> {
-    this.#leave(this);
-    this.#latest.clear();
-    this.end();
-    return Promise.resolve({ done: true, value: undefined });
-  }
+function push({ shardId, unread, reader }: Subscriber, update: LeaderUpdate): void {
+  if (shardId !== undefined && update.shardId !== shardId) return;
+  unread.set(update.shardId, update);
+  reader.wake();
 }
 
 export class LeaderHub {
@@ -60,7 +25,7 @@ export class LeaderHub {
 
   publish(update: LeaderUpdate): void {
     this.#current.set(update.shardId, update);
-    for (const subscriber of this.#subscribers) subscriber.push(update);
+    for (const subscriber of this.#subscribers) push(subscriber, update);
   }
 
   forget(shardId: ShardId): void {
@@ -71,17 +36,28 @@ export class LeaderHub {
   subscribe(shardId: ShardId | undefined): AsyncIterable<LeaderUpdate> {
     return {
       [Symbol.asyncIterator]: () => {
-        const subscriber = new Subscriber(shardId, this.#current.values(), (self) => this.#subscribers.delete(self));
-        if (this.#closed) subscriber.end();
+        const unread = new Map<ShardId, LeaderUpdate>();
+        const take = (): LeaderUpdate | undefined => {
+          const [first] = unread.values();
+          if (first !== undefined) unread.delete(first.shardId);
+          return first;
+        };
+        const reader = new WaitingIterator(take, () => {
+          this.#subscribers.delete(subscriber);
+          unread.clear();
+        });
+        const subscriber: Subscriber = { shardId, unread, reader };
+        for (const update of this.#current.values()) push(subscriber, update);
+        if (this.#closed) reader.end();
         else this.#subscribers.add(subscriber);
-        return subscriber;
+        return reader;
       },
     };
   }
 
   close(): void {
     this.#closed = true;
-    for (const subscriber of this.#subscribers) subscriber.end();
+    for (const { reader } of this.#subscribers) reader.end();
     this.#subscribers.clear();
   }
 }

@@ -5,6 +5,7 @@
  */
 import type { RegistryChange, RegistryHost, RegistryShard } from "../types/control.js";
 import type { HostId, ShardId } from "../types/ids.js";
+import { WaitingIterator } from "../waiting-iterator.js";
 
 /** Maximum number of hosts, and of shards, in one change. */
 const ROWS_MAX = 1_000;
@@ -22,21 +23,17 @@ interface Registry {
   readonly shards: ReadonlyMap<ShardId, RegistryShard>;
 }
 
-export class RegistryWatch implements AsyncIterator<WatchedChange> {
+export class RegistryWatch extends WaitingIterator<WatchedChange> {
   readonly #registry: Registry;
-  readonly #leave: () => void;
   readonly #hostIds: Set<HostId>;
   readonly #shardIds: Set<ShardId>;
   #skipped = 0;
   /** Initially true, so that the first change arrives even if the registry is empty. */
   #hasNews = true;
-  #isDone = false;
-  /** One callback for each `next` that waits. */
-  #waiting: (() => void)[] = [];
 
   constructor(registry: Registry, leave: () => void) {
+    super((isEnded) => (this.#hasNews && !isEnded ? this.#take() : undefined), leave);
     this.#registry = registry;
-    this.#leave = leave;
     this.#hostIds = new Set(registry.hosts.keys());
     this.#shardIds = new Set(registry.shards.keys());
   }
@@ -49,28 +46,9 @@ export class RegistryWatch implements AsyncIterator<WatchedChange> {
     this.#note(this.#shardIds, shardId);
   }
 
-  wake(): void {
+  override wake(): void {
     this.#hasNews = true;
-    for (const resolve of this.#waiting.splice(0)) resolve();
-  }
-
-  end(): void {
-    this.#isDone = true;
-    this.wake();
-  }
-
-  async next(): Promise<IteratorResult<WatchedChange>> {
-    while (!this.#isDone) {
-      if (this.#hasNews) return { done: false, value: this.#take() };
-      await new Promise<void>((resolve) => this.#waiting.push(resolve));
-    }
-    return { done: true, value: undefined };
-  }
-
-  return(): Promise<IteratorResult<WatchedChange>> {
-    this.#leave();
-    this.end();
-    return Promise.resolve({ done: true, value: undefined });
+    super.wake();
   }
 
   #note<Id>(ids: Set<Id>, id: Id): void {

@@ -79,7 +79,7 @@ export const LAYERS: readonly Layer[] = [
     may: [...PURE, "shared/access/", "shared/wire/", "shared/masters/"],
     packages: ["node:os", ...GRPC, ...PROTOBUF],
   },
-  { folder: "shared/registry/", may: [...PURE, "shared/registry/"], packages: [] },
+  { folder: "shared/registry/", may: [...PURE, "shared/waiting-iterator.ts", "shared/registry/"], packages: [] },
   { folder: "shared/wire/", may: [...PURE, "shared/wire/"], packages: [...PROTOBUF, ...GRPC] },
   { folder: "shared/lmdb/", may: [...PURE, "shared/lmdb/"], packages: [...NODE, "lmdb"] },
   { folder: "shared/instances/", may: [...PURE, ...PORTS, "shared/instances/"], packages: NODE },
