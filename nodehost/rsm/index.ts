@@ -7,10 +7,8 @@ export { EntryFailure, FirstResults, failureText, resultsProblem } from "./resul
 export { Rsm } from "./rsm.js";
 export { type Compression, compress, isCompression, plainEntriesOf, uncompress } from "./snappy.js";
 export { readChunks } from "./snapshot-file.js";
-export { readSnapshotHeader } from "./snapshot-header.js";
 export { createSnapshotStore, replicaDirectoryName } from "./snapshot-store.js";
 export { STATE_MARK, type StateAt } from "./state-checks.js";
-
 export type {
   App,
   ConcurrentStateMachine,
@@ -27,6 +25,7 @@ export type {
   StateMachine,
   StateMachineFactory,
 } from "./state-machine.js";
+export { readSnapshotHeader } from "./stored-snapshot.js";
 export {
   type Machine,
   MachineFailure,
