@@ -13,7 +13,7 @@ groups:
         for: 2m
         labels: { severity: page }
         annotations:
-          summary: "No master leads: shards serve, and are not repaired"
+          summary: "The masters have no leader: shards keep serving, but are not repaired"
           runbook: "RUNBOOK.md#no-master-leads"
       - alert: DrumlineMasterDown
         expr: up{job="drumline-master"} == 0
@@ -34,14 +34,14 @@ groups:
         for: 30m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} shards are below strength for half an hour"
+          summary: "{{ $value }} shards have been below strength for half an hour"
           runbook: "RUNBOOK.md#shards-stay-below-strength"
       - alert: DrumlineHostAway
         expr: sum(drumline_master_hosts_away) > 0
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} hosts are gone, not reached by the others, or their disk is not what it was"
+          summary: "{{ $value }} hosts are down, unreachable for their peers, or on a wrong data directory"
           runbook: "RUNBOOK.md#a-host-is-down"
       - alert: DrumlineMasterWithoutNats
         expr: drumline_master_bus_connected == 0
@@ -61,7 +61,7 @@ groups:
         for: 10m
         labels: { severity: ticket }
         annotations:
-          summary: "{{ $value }} replicas on {{ $labels.instance }} no longer work"
+          summary: "{{ $value }} replicas on {{ $labels.instance }} have failed"
           runbook: "RUNBOOK.md#a-replica-is-faulty"
       - alert: DrumlineDirectoryRefused
         expr: drumline_directory_refused > 0

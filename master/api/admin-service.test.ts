@@ -44,7 +44,7 @@ describe("admin service", () => {
     await eventually("the host is Down", async () => {
       const { hosts } = await d.call(MASTER_SERVICE.listHosts, {});
       const host = hosts.find((h) => h.hostId === lostId);
-      return host?.state === "down" && host.reason?.includes("leaders miss it");
+      return host?.state === "down" && host.reason?.includes("leaders cannot reach it");
     });
     await eventually("every shard is at strength on the other hosts", async () => {
       const all = (await d.call(MASTER_SERVICE.listShards, {})).shards;

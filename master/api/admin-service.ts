@@ -75,7 +75,10 @@ export async function startAdminService(options: AdminServiceOptions): Promise<A
   const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions(guarded) });
   const forwarder = new Forwarder(master, new Access({ tls: security?.mutualTls }));
   const onBug = (method: string, error: unknown): void =>
-    env.logger.error({ method, error: errorText(error) }, "a call failed for a reason that is a bug of ours");
+    env.logger.error(
+      { method, error: errorText(error) },
+      "a call failed with an internal error; please report this bug",
+    );
   server.addService(MASTER_SERVICE, serve(MASTER_SERVICE, handlers(options, forwarder), onBug, limits));
   const address = await bindServer(server, options.address, guard);
   limits.limitIdle(server);

@@ -30,14 +30,14 @@ export async function adoptShard(context: OrderContext, settings: ReplicaSetting
   if (shardId < 1) invalid(`shard_id is ${shardId}, expected at least 1`);
   const known = view.db.shards.get(shardId);
   if (known !== undefined && name !== "" && name !== known.spec.name) {
-    const what = `shard ${shardId} is known already, and not as ${JSON.stringify(name.slice(0, 128))}`;
+    const what = `shard ${shardId} already exists, and is not named ${JSON.stringify(name.slice(0, 128))}`;
     throw new OpError("DL_ERR_SHARD_EXISTS", `${what}: rename it with shard change`);
   }
-  if (known !== undefined) return { adopted: false, plan: [`shard ${shardId} is known already`] };
+  if (known !== undefined) return { adopted: false, plan: [`shard ${shardId} already exists`] };
   const found = adoptionOf(view, shardId, settings);
   if (found === undefined) {
     const runs = view.image.replicasOf(shardId).length > 0;
-    if (!runs) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no host that is heard runs shard ${shardId}`);
+    if (!runs) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no reachable host runs shard ${shardId}`);
     const what = `shard ${shardId} runs without an app, and masters could not start it elsewhere`;
     throw new OpError("DL_ERR_REJECTED", what);
   }
@@ -63,11 +63,11 @@ function checkMembers(view: PlanView, { shardId, membership }: AdoptEntry): void
   for (const [replicaId, target] of membersOf(membership)) {
     if (view.db.hosts.get(target)?.removed === false) continue;
     const what = `replica ${replicaId} of shard ${shardId} is at ${target}, expected the id of a host`;
-    throw new OpError("DL_ERR_REJECTED", `${what}: replace it by a member that is named so`);
+    throw new OpError("DL_ERR_REJECTED", `${what}: replace it with a member that is addressed by host id`);
   }
   const fresh = (hostId: string): boolean => view.detector.hosts.get(hostId)?.fresh === true;
   if (view.image.leaderOf(shardId, fresh) !== undefined) return;
-  throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} has no leader that is heard`);
+  throw new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} has no reachable leader`);
 }
 
 export function membersText(m: Membership): string {

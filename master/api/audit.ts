@@ -30,8 +30,11 @@ export function invalid(what: string): never {
 }
 
 /** For example "3 members (shard 1: reason; shard 2: reason; …)". Lists at most five reasons. */
-export function listed(reasons: readonly { readonly shardId: number; readonly text: string }[]): string {
+export function listed(
+  reasons: readonly { readonly shardId: number; readonly text: string }[],
+  noun: "member" | "shard",
+): string {
   const texts = reasons.slice(0, 5).map(({ shardId, text }) => `shard ${shardId}: ${text}`);
   const rest = reasons.length > texts.length ? `; and ${reasons.length - texts.length} more` : "";
-  return `${reasons.length} ${reasons.length === 1 ? "member" : "members"} (${texts.join("; ")}${rest})`;
+  return `${reasons.length} ${noun}${reasons.length === 1 ? "" : "s"} (${texts.join("; ")}${rest})`;
 }

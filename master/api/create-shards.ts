@@ -126,7 +126,7 @@ export function replaced(base: ShardDefaults, fields: readonly string[], from: S
 function viewOf(master: Master): PlanView {
   const view = master.loop.view();
   if (view === undefined)
-    throw new OpError("DL_ERR_NOT_LEADER", "this master lost its leadership; the same key goes on");
+    throw new OpError("DL_ERR_NOT_LEADER", "this master lost its leadership; retry with the same key to continue");
   return view;
 }
 

@@ -50,7 +50,8 @@ export async function setHostState(context: OrderContext, request: HostStateRequ
   const { commands, plan, against } = await inSlices(context.env.timers, orderOf(context, request, hosts));
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   if (!request.dryRun) await give(context, commands);
-  const lines = against === "" ? [...plan] : [...plan, `${request.force ? "forced although" : "refused"}: ${against}`];
+  const lines =
+    against === "" ? [...plan] : [...plan, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];
   const view = context.master.loop.view() ?? context.view;
   const shown = hostsShown(view, hosts);
   return { host: shown[0] ?? {}, hosts: shown, plan: lines };
@@ -99,7 +100,7 @@ function backInUse({ env }: OrderContext, request: HostStateRequest, hosts: Chos
   });
   if (drained.length > 0) commands.push({ kind: "drainHosts", hostIds: drained, draining: false, reason, atMs });
   const plan = [
-    ...drained.map((hostId) => `${hostId} is not drained any more; what has left stays where it is`),
+    ...drained.map((hostId) => `${hostId} is no longer draining; moved replicas do not return`),
     ...kept.map(({ hostId }) => `maintenance of ${hostId} ends`),
   ];
   return { commands, plan, against: "" };
@@ -119,8 +120,8 @@ function* maintenance({ env, view }: OrderContext, request: HostStateRequest, ho
   const commands = hosts.map(({ hostId }): Command => {
     return { kind: "setMaintenance", hostId, untilMs, reason, atMs };
   });
-  const plan = hosts.map(({ hostId }) => `${hostId}: leaders leave; nothing is repaired because of it for ${time}`);
-  const against = lost.length === 0 ? "" : `without these hosts ${listed(lost)} of no quorum`;
+  const plan = hosts.map(({ hostId }) => `${hostId}: leaders move away; its replicas are not replaced for ${time}`);
+  const against = lost.length === 0 ? "" : `without these hosts ${listed(lost, "shard")} would have no quorum`;
   return { commands, plan, against };
 }
 
@@ -159,7 +160,7 @@ function short(ids: readonly number[]): string {
 
 function againstDrain({ blocked, short: full }: DrainForecast): string {
   const texts: string[] = [];
-  if (blocked.length > 0) texts.push(`${listed(blocked)} could not leave`);
+  if (blocked.length > 0) texts.push(`${listed(blocked, "member")} could not leave`);
   if (full.length > 0) texts.push(`the disk of ${full.join(", ")} would not suffice`);
   return texts.join("; ");
 }
@@ -173,16 +174,16 @@ function* removal({ env, view }: OrderContext, request: HostStateRequest, hosts:
   for (const { hostId } of hosts) {
     const members = view.db.placedCounts.get(hostId) ?? 0;
     const heard = view.detector.hosts.get(hostId)?.fresh === true;
-    plan.push(`${hostId} is removed for ever${members === 0 ? "" : `; ${members} members on it count as lost`}`);
+    plan.push(`${hostId} is removed permanently${members === 0 ? "" : `; ${members} members on it count as lost`}`);
     if (members === 0) continue;
-    against.push(`${members} members are on ${hostId}${heard ? ", which runs: drain it first" : ""}`);
+    against.push(`${members} members are on ${hostId}${heard ? ", which is running: drain it first" : ""}`);
   }
   const lost = yield* forecastAbsence(
     view,
     view.detector.effectiveMs,
     hosts.map((h) => h.hostId),
   );
-  if (lost.length > 0) against.push(`${listed(lost)} would have no quorum`);
+  if (lost.length > 0) against.push(`${listed(lost, "shard")} would have no quorum`);
   return { commands, plan, against: against.join("; ") };
 }
 
@@ -201,7 +202,10 @@ export async function acknowledgeLoss(context: OrderContext, request: LossReques
   for (const { hostId } of request.undo ? [] : hosts) {
     const host = view.detector.hosts.get(hostId);
     if (host?.liveness === "disconnected" || host?.liveness === "down") continue;
-    throw new OpError("DL_ERR_REJECTED", `${hostId} is ${host?.state ?? "Unknown"}, expected a host silent for long`);
+    throw new OpError(
+      "DL_ERR_REJECTED",
+      `${hostId} is ${host?.state ?? "Unknown"}, expected a host that has been silent for a long time`,
+    );
   }
   const hostIds = hosts.map((h) => h.hostId);
   const [reason, atMs] = [auditText(request), env.wallClockMs()];

@@ -19,7 +19,8 @@ export async function moveReplica({ master, view }: OrderContext, request: MoveR
   const ordered = orderMove(view, { shardId, from, to, why: auditText(request) });
   const { replicaId, command, lines, against } = ordered;
   if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);
-  const plan = against === "" ? [...lines] : [...lines, `${force ? "forced although" : "refused"}: ${against}`];
+  const plan =
+    against === "" ? [...lines] : [...lines, `${force ? "forced despite this risk" : "refused"}: ${against}`];
   if (dryRun || command === undefined) return { operationId: ordered.operationId, replicaId, plan };
   const operationId = await master.store.commit(command);
   master.loop.poke();
@@ -40,7 +41,7 @@ export async function moveLeader({ env, master, view }: OrderContext, request: L
   const why = auditText(request);
   const { replicaId, leads, lines } = orderLeader(view, shardId, hostId);
   if (!leads && !dryRun) {
-    const text = `replica ${replicaId} on ${hostId} is to lead: ${why}`;
+    const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
     const event = { kind: "appendEvent", severity: "info", event: "shard.leader" } as const;
     await master.store.commit({ ...event, subject: `shard:${shardId}`, text, atMs: env.wallClockMs() });
     master.loop.orderLeader(shardId, replicaId);

@@ -86,7 +86,7 @@ function survivorOf({ loss, survivor: best }: Recovery, replicaId: ReplicaId): S
   const survivor = loss.survivors.find((s) => s.replicaId === replicaId);
   if (survivor === undefined) {
     const ids = loss.survivors.map((s) => s.replicaId).join(", ");
-    return invalid(`replica ${replicaId} of shard ${loss.shardId} is no survivor with data, expected one of ${ids}`);
+    return invalid(`replica ${replicaId} of shard ${loss.shardId} is not a survivor with data, expected one of ${ids}`);
   }
   if (!holdsMore(best, survivor)) return survivor;
   const [mine, more] = [survivor, best].map((s) => `index ${s.logEnd.index}, term ${s.logEnd.term}`);
@@ -109,7 +109,7 @@ function allLost(view: PlanView, plan: Plan, notNow: NotNow[]): Recovery[] {
 function recoveryOf(view: PlanView, shardId: ShardId): Recovery | NoLoss {
   const open = view.db.operations.get(view.db.shards.get(shardId)?.operationId ?? 0);
   if (open?.kind === "recover") {
-    const text = `operation ${open.operationId} recovers shard ${shardId} already`;
+    const text = `operation ${open.operationId} is already recovering shard ${shardId}`;
     return { code: "DL_ERR_OPERATION_OPEN", text, over: false };
   }
   const loss = shardLoss(view, shardId);

@@ -51,7 +51,7 @@ describe("recovery of lost quorums", () => {
     assert.ok(plan.plan.some((line) => line.includes("Make sure that they are off")));
     await assert.rejects(order({ planHash: "0123456789abcdef" }), codeIs("DL_ERR_CHANGED_MEANWHILE"));
     const other = [{ shardId: 1, replicaId: 77 }];
-    await assert.rejects(order({ shards: other }), codeIs("DL_ERR_INVALID_ARGUMENT", /no survivor with data/));
+    await assert.rejects(order({ shards: other }), codeIs("DL_ERR_INVALID_ARGUMENT", /not a survivor with data/));
 
     const file = d.pathOf("plan.json");
     const command = (...args: string[]) =>

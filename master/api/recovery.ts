@@ -33,7 +33,7 @@ interface ConfirmRequest extends Audit {
 export function checkConfirmed({ masterLineage, db }: PlanView): void {
   if (masterLineage <= db.confirmedLineage) return;
   const what = `masters only watch, as shard 0 was rebuilt (lineage ${masterLineage}) and may know old shards only`;
-  throw new OpError("DL_ERR_REJECTED", `${what}: look at drumline master recover --confirm, then order it again`);
+  throw new OpError("DL_ERR_REJECTED", `${what}: run drumline master recover --confirm, then try again`);
 }
 
 /**
@@ -59,7 +59,7 @@ export async function confirmRecovery(context: OrderContext, settings: ReplicaSe
     );
   }
   if (!view.detector.mayPlan) {
-    throw new OpError("DL_ERR_REJECTED", `not all was heard yet: ${view.detector.reasons.join("; ")}`);
+    throw new OpError("DL_ERR_REJECTED", `still waiting for reports: ${view.detector.reasons.join("; ")}`);
   }
   const reason = auditText(request);
   const atMs = env.wallClockMs();
@@ -84,9 +84,9 @@ function linesOf(view: PlanView, adopted: readonly AdoptEntry[]): string[] {
   const lines = [
     `shard 0 knows ${known.length} shards, and ${[...db.hosts.values()].length} hosts: ${silent.length} are silent`,
     ...silent.map(
-      (h) => `host ${h.hostId} at ${h.raftAddress} is not heard: its replicas will be replaced when it is down`,
+      (h) => `host ${h.hostId} at ${h.raftAddress} is silent: its replicas will be replaced when it is down`,
     ),
-    ...nowhere.map((s) => `shard ${s.shardId} is on no host that is heard: deleted after the backup, or lost`),
+    ...nowhere.map((s) => `shard ${s.shardId} is on no reachable host: deleted after the backup, or lost`),
     ...adopted.map(
       (a) => `shard ${a.shardId} (${a.spec.app}) is not known: taken over with ${membersText(a.membership)}`,
     ),

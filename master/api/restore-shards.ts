@@ -99,7 +99,7 @@ async function readExported(shardId: ShardId, from: string): Promise<Exported> {
 function linesOf(restored: readonly Restored[], lostHosts: readonly HostId[]): string[] {
   const lines = restored.map(({ shardId, order, exported }) => {
     const at = `${new Date(exported.exportedAtMs).toISOString()}, index ${exported.index}`;
-    return `shard ${shardId} begins again on ${order.hostId} with the state of ${at}; later writes are lost`;
+    return `shard ${shardId} restarts on ${order.hostId} with the state of ${at}; later writes are lost`;
   });
   if (lines.length === 0) return ["no shard has lost all its data"];
   if (lostHosts.length === 0) return lines;

@@ -34,7 +34,7 @@ describe("commands for shards and hosts", () => {
     assert.ok(begun.hosts.every((h) => h.wanted === "draining" && (h.drainedFrom ?? 0) > 0));
     await assert.rejects(
       () => d.call(MASTER_SERVICE.setHostState, { hostIds: leaving, wanted: "removed", ...WHO }),
-      codeIs("DL_ERR_UNSAFE", /which runs: drain it first/),
+      codeIs("DL_ERR_UNSAFE", /which is running: drain it first/),
     );
     await eventually("both hosts are empty", async () => (await d.membersOn(leaving)) === 0);
     await d.allHealthy();
@@ -81,7 +81,7 @@ describe("commands for shards and hosts", () => {
     assert.equal(ended.hosts[0]?.wanted, "none");
     await assert.rejects(
       () => d.call(MASTER_SERVICE.acknowledgeLoss, { hostIds: ids.slice(0, 1), ...WHO }),
-      codeIs("DL_ERR_REJECTED", /expected a host silent for long/),
+      codeIs("DL_ERR_REJECTED", /expected a host that has been silent for a long time/),
     );
   });
 
@@ -100,7 +100,7 @@ describe("commands for shards and hosts", () => {
       d.call(MASTER_SERVICE.updateShard, { shardId: 1, fields, ...values, ...WHO });
     await assert.rejects(() => change([], {}), codeIs("DL_ERR_INVALID_ARGUMENT", /no fields/));
     await assert.rejects(() => change(["colour"], {}), codeIs("DL_ERR_INVALID_ARGUMENT", /"colour"/));
-    await assert.rejects(() => change(["voters"], { voters: 5 }), codeIs("DL_ERR_UNSAFE", /have no place/));
+    await assert.rejects(() => change(["voters"], { voters: 5 }), codeIs("DL_ERR_UNSAFE", /cannot be placed/));
     const forecast = await change(["voters", "witnesses"], { voters: 3, witnesses: 0, dryRun: true });
     assert.equal(forecast.plan.length, 2);
     assert.equal(forecast.shard?.voters, 2);
@@ -140,7 +140,7 @@ describe("commands for shards and hosts", () => {
       codeIs("DL_ERR_OPERATION_NOT_FOUND"),
     );
     const ended = await d.call(MASTER_SERVICE.cancelOperation, { operationId: 1, ...WHO });
-    assert.deepEqual([ended.canceled, ended.reason.startsWith("it ended before: done")], [false, true]);
+    assert.deepEqual([ended.canceled, ended.reason.startsWith("it has already ended: done")], [false, true]);
 
     assert.equal((await d.call(MASTER_SERVICE.deleteShard, { shardId: 1, dryRun: true, ...WHO })).deleted, false);
     assert.equal((await d.call(MASTER_SERVICE.deleteShard, { shardId: 1, ...WHO })).deleted, true);

@@ -27,7 +27,7 @@ interface CancelRequest extends Audit {
 export async function cancelOperation({ env, master, view }: OrderContext, request: CancelRequest) {
   const { operationId, holdMs } = request;
   const ended = view.db.history.find((o) => o.operationId === operationId);
-  if (ended !== undefined) return { canceled: false, reason: `it ended before: ${ended.state}: ${ended.note}` };
+  if (ended !== undefined) return { canceled: false, reason: `it has already ended: ${ended.state}: ${ended.note}` };
   checkHold("hold_ms", holdMs);
   checkNotHalfReplaced(view.db, operationId);
   const atMs = env.wallClockMs();
@@ -132,7 +132,7 @@ export async function updateShard(context: OrderContext, { plan }: Leading, requ
   const advice = isResized ? quorumAdvice(spec) : [];
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   const explanation =
-    against === "" ? lines : [...lines, `${request.force ? "forced although" : "refused"}: ${against}`];
+    against === "" ? lines : [...lines, `${request.force ? "forced despite this risk" : "refused"}: ${against}`];
   if (!request.dryRun) {
     const atMs = env.wallClockMs();
     const reason = `${lines.join("; ")}: ${auditText(request)}`;

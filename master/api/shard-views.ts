@@ -203,7 +203,7 @@ export function loadOf(view: PlanView, shardId: ShardId): ShardLoad | undefined 
 
 function faultOf(view: PlanView, hostId: HostId, fault: string | undefined): string {
   const host = view.detector.hosts.get(hostId);
-  if (host === undefined) return "its host was never heard";
+  if (host === undefined) return "its host has never reported";
   if (!host.fresh) return `its host is ${host.state}${host.reason === "" ? "" : `: ${host.reason}`}`;
   return fault === undefined ? "its host does not run it" : fault;
 }

@@ -71,7 +71,7 @@ function waitingText({ store }: Master): string {
 function scrubText({ startedAtMs, endedAtMs, running, total, checked, equal, findings }: ScrubProgress): string {
   if (startedAtMs === 0) return "";
   const differ = findings.filter((f) => f.verdict !== "unchecked").length;
-  const when = running ? "going on" : `ended ${new Date(endedAtMs).toISOString()}`;
+  const when = running ? "in progress" : `ended ${new Date(endedAtMs).toISOString()}`;
   return `${checked} of ${total} shards compared, ${equal} equal, ${differ} not; ${when}`;
 }
 
@@ -138,7 +138,7 @@ function hostOf(view: PlanView, record: HostRecord, note: string) {
   const load = reported === undefined || seen?.fresh === true ? reported : silentLoad(reported, members);
   const inMaintenance = record.maintenanceUntilMs > view.wallClockMs;
   const reasons = [
-    seen?.reason ?? "not heard since this master listens",
+    seen?.reason ?? "no report since this master began listening",
     note,
     diskWarning(load),
     inMaintenance ? record.maintenanceReason : "",

@@ -202,7 +202,11 @@ describe("drumline: wrong use", () => {
     assert.deepEqual(of("ports"), { key: "ports", value: "", origin: "missing" });
     assert.equal(of("electionTicks")?.origin, "default");
 
-    assertFails(await drumline(dir, ["master", "--data", "m", "--ports", "7430"]), 2, /none of the configured masters/);
+    assertFails(
+      await drumline(dir, ["master", "--data", "m", "--ports", "7430"]),
+      2,
+      /not one of the configured masters/,
+    );
   });
 
   it("a port in use is named in the error", async (t) => {
@@ -342,9 +346,9 @@ describe("drumline: a deployment of processes", () => {
     const [{ hostId, raftAddress }] = all;
     const kept = await say("host", "maintenance", hostId.slice(0, 8), "--for", "1h", "--dry-run");
     assert.deepEqual([kept.hostIds, kept.dryRun], [[hostId], true]);
-    assert.match(kept.plan[0], /leaders leave; nothing is repaired because of it for 3600 s/);
+    assert.match(kept.plan[0], /leaders move away; its replicas are not replaced for 3600 s/);
     assertFails(await command(["host", "drain", raftAddress]), 1, /_UNSAFE.*could not leave/);
-    assertFails(await command(["host", "drain", "nobody"]), 1, /_HOST_NOT_FOUND: .*no host is "nobody"/);
+    assertFails(await command(["host", "drain", "nobody"]), 1, /_HOST_NOT_FOUND: .*host "nobody" not found/);
     const unsure = await command(["shard", "delete", "pair-1"]);
     assert.match(`${unsure.stdout}${unsure.stderr}`, /would: replica \d+ on .* stops.*nothing was changed/s);
     assert.equal(unsure.code, 1, "a script must not take it for deleted");
@@ -373,7 +377,10 @@ describe("drumline: a deployment of processes", () => {
     const { events } = await say("events");
     assert.ok(events.some((e: { kind: string; text: string }) => e.kind === "scheduler" && /resumed: by/.test(e.text)));
     const late = await command(["op", "cancel", "1"]);
-    assert.deepEqual([late.code, late.stdout], [1, "operation 1: it ended before: done: all initial members run\n"]);
+    assert.deepEqual(
+      [late.code, late.stdout],
+      [1, "operation 1: it has already ended: done: all initial members run\n"],
+    );
 
     await say("kv", "put", "pair-2", "colour", "blue");
     assert.equal((await say("kv", "get", "2", "colour")).value, "blue");

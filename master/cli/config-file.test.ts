@@ -114,5 +114,5 @@ test("--label and --app-module extend the lists of the file; --labels and --apps
   assert.deepEqual(replaced.values.labels, { zone: "b", disk: "ssd" });
   assert.deepEqual(replaced.values.apps, ["kv", "votes.js"]);
   assert.equal(replaced.origins["labels"], "--labels");
-  assert.throws(() => of({ label: ["disk=ssd", "disk=hdd"] }), { message: /disk is there twice/ });
+  assert.throws(() => of({ label: ["disk=ssd", "disk=hdd"] }), { message: /disk occurs twice/ });
 });

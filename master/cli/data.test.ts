@@ -87,7 +87,7 @@ describe("drumline data", () => {
     const written = await drumline("shard", "export", String(SHARD), "--to", to, "--api", api);
     assert.match(written.stdout, /shard 1 up to index \d+ is in /, written.stderr);
     const twice = await drumline("shard", "export", String(SHARD), "--to", to, "--api", api);
-    assert.match(twice.stderr, /DL_ERR_INVALID_ARGUMENT.*exists already/);
+    assert.match(twice.stderr, /DL_ERR_INVALID_ARGUMENT.*already exists/);
     await cluster.close();
     const other = await cluster.openHost(1);
     await other.close();

@@ -24,46 +24,48 @@ interface DeleteFlags extends OrderFlags {
 }
 
 export function addKeyspaceVerbs(program: Command, run: Run): void {
-  const keyspace = program.command("keyspace").description("keyspaces, which spread objects over shards");
+  const keyspace = program
+    .command("keyspace")
+    .description("create, show and delete keyspaces, which spread objects over shards");
   withMemberFlags(keyspace.command("create <name>"))
     .description("create a keyspace with its shards; the masters choose the hosts")
-    .requiredOption("--app <name>", "app of the objects")
+    .requiredOption("--app <name>", "app that defines the objects")
     .option("--shards <number>", "number of shards, which can never be changed (default: 16)")
     .option("--existing <shard...>", "existing shards that already have the objects, in the order of their slots")
     .option("--dry-run", "only show the effect")
     .action((name: string, flags: CreateFlags) => run((call) => createKeyspace(call, name, flags))());
   keyspace
     .command("list")
-    .description("all keyspaces, and the state of their shards")
+    .description("list all keyspaces and the state of their shards")
     .action(run(({ output, admin }) => listKeyspaces(output, admin)));
   keyspace
     .command("show <name>")
-    .description("one keyspace: its shards with their slots, their state and why")
+    .description("show the shards of a keyspace with their slots, states and problems")
     .action((name: string) => run(({ output, admin }) => showKeyspace(output, admin, name))());
   keyspace
     .command("delete <name>")
     .description("delete a keyspace; without --shards, its shards and their objects stay")
     .option("--shards", "also delete its shards with all objects, permanently")
     .option("--reason <text>", "reason, which is recorded and shown to other operators")
-    .option("--dry-run", "only show the effect (also without --yes)")
-    .option("--yes", "execute it")
+    .option("--dry-run", "only show the effect (the default without --yes)")
+    .option("--yes", "confirm the change")
     .action((name: string, flags: DeleteFlags) => run((call) => deleteKeyspace(call, name, flags))());
   addObjectVerbs(program, run);
 }
 
 function addObjectVerbs(program: Command, run: Run): void {
-  const object = program.command("object").description("the objects of a keyspace");
+  const object = program.command("object").description("inspect, export, import and repair the objects of a keyspace");
   const load = (): Promise<typeof import("./objects.js")> => import("./objects.js");
   const loadTransfer = (): Promise<typeof import("./object-transfer.js")> => import("./object-transfer.js");
   object
     .command("status <keyspace>")
-    .description("objects, alarms, messages and versions of each shard, and the alarms and messages that fail")
+    .description("show each shard's objects, alarms, messages and versions, and what is failing")
     .action((name: string) => run(async (call) => (await load()).showObjects(call, name))());
   object
     .command("export <keyspace> [file]")
     .description("write all objects with their alarms as lines of JSON, to a new file or to stdout")
     .option("--type <name>", "only the objects of this type")
-    .option("--force", "also while messages between objects wait, which are not exported")
+    .option("--force", "export even if messages between objects are pending; they are left out")
     .action((name: string, file: string | undefined, flags: TransferFlags) =>
       run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
     );
@@ -84,11 +86,11 @@ function addRepairVerbs(object: Command, run: Run): void {
   const command = ["--command <name>", 'only messages for this command, or "alarm"'] as const;
   object
     .command("list <keyspace> <type>")
-    .description("list the keys of a type, also if the module no longer has it")
+    .description("list the keys of a type, even if the module no longer defines it")
     .action((name: string, type: string) => run(async (call) => (await load()).listObjects(call, name, type))());
   object
     .command("retry <keyspace> [type] [key]")
-    .description("run failing alarms and messages again now, also those that were stopped for ending a host")
+    .description("retry failing alarms and messages now, including those stopped for crashing a host")
     .option(...command)
     .option("--dry-run", "only count them")
     .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RepairFlags) =>
@@ -99,17 +101,17 @@ function addRepairVerbs(object: Command, run: Run): void {
     .description("discard failing alarms and messages permanently")
     .option(...command)
     .option("--waiting", "also discard messages that have arrived and not run yet")
-    .option("--dry-run", "only count them (also without --yes)")
-    .option("--yes", "execute it")
+    .option("--dry-run", "only count them (the default without --yes)")
+    .option("--yes", "confirm the change")
     .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
       run(async (call) => (await load()).dropTasks(call, { keyspace, type, key }, flags))(),
     );
   object
     .command("remove <keyspace> <type> [key]")
     .description("remove objects with their alarms and messages permanently, without running their code")
-    .option("--all", "all objects of the type, in the place of a key")
-    .option("--dry-run", "only count them (also without --yes)")
-    .option("--yes", "execute it")
+    .option("--all", "all objects of the type, instead of one key")
+    .option("--dry-run", "only count them (the default without --yes)")
+    .option("--yes", "confirm the change")
     .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
       run(async (call) => (await load()).removeObjects(call, { keyspace, type, key }, flags))(),
     );

@@ -54,7 +54,10 @@ test("an operator moves a replica and a leadership to a named host, and is told 
   );
   const dry = await drumline(`shard move orders --from ${from} --to ${to} --dry-run`);
   assert.equal(dry.code, 0, dry.stderr);
-  assert.match(dry.stdout, /^would: replica \d+ of shard 1 moves from .*\nwould: it leads, and hands over/);
+  assert.match(
+    dry.stdout,
+    /^would: replica \d+ of shard 1 moves from .*\nwould: it is the leader, and transfers leadership/,
+  );
   const moved = await drumline(`shard move orders --from ${from} --to ${to} --reason disk --wait`);
   assert.equal(moved.code, 0, moved.stderr);
   assert.match(moved.stdout, /operation \d+: done/);
@@ -73,7 +76,7 @@ test("an operator moves a replica and a leadership to a named host, and is told 
   assert.equal(JSON.parse(led.stdout).leads, true);
   assert.equal(await d.get(1, "key"), "value");
   const { events } = await d.call(MASTER_SERVICE.listEvents, {});
-  assert.ok(events.some((e) => e.kind === "operation.opened" && /ordered to .*: disk \(by /.test(e.text ?? "")));
+  assert.ok(events.some((e) => e.kind === "operation.opened" && /move to .* requested: disk \(by /.test(e.text ?? "")));
   assert.ok(events.some((e) => e.kind === "shard.leader"));
 });
 

@@ -15,18 +15,18 @@ import type { Flags } from "./settings.js";
 
 export function addMasterVerbs(master: Command, run: Run): void {
   ordered(master.command("add <address>"))
-    .description("add a master at this host:port (or port) of its Raft port; then start it there")
-    .option("--wait", "wait until the new master votes")
+    .description("add a master by its Raft address (host:port or port); start it afterwards")
+    .option("--wait", "wait until the new master is a voter")
     .option("--yes", "accepted for symmetry with remove and replace; not needed")
     .action((address: string, flags: MasterOrderFlags) => run((call) => addMaster(call, address, flags))());
   ordered(master.command("remove <address>"))
-    .description("take a master out for ever (without --yes only says what would happen, and fails)")
-    .option("--yes", "execute it")
+    .description("remove a master permanently (without --yes: only show the effect, and fail)")
+    .option("--yes", "confirm the change")
     .action((address: string, flags: MasterOrderFlags) => run((call) => removeMaster(call, address, flags))());
   ordered(master.command("replace <old> [new]"))
     .description("replace a master, at another address, or at the same one after its disk was lost")
-    .option("--wait", "wait until the new master votes")
-    .option("--yes", "execute it")
+    .option("--wait", "wait until the new master is a voter")
+    .option("--yes", "confirm the change")
     .action((old: string, next: string | undefined, flags: MasterOrderFlags) =>
       run((call) => replaceMaster(call, { old, next }, flags))(),
     );
@@ -42,13 +42,13 @@ export function addMasterVerbs(master: Command, run: Run): void {
     .option("--masters-only", "back up only shard 0")
     .action((flags: BackupFlags) => run((call) => backupNow(call, flags))());
   ordered(master.command("recover"))
-    .description("recover after a permanent loss of most masters; give --data and --ports of the master that continues")
+    .description("recover after a permanent loss of most masters; give --data and --ports of the surviving master")
     .option("--from <dir>", "restore this backup of shard 0 into an empty --data")
     .option("--survivor", "make the stopped master with this --data the only one")
     .option("--lineage <number>", "minimum lineage, if masters were recovered before")
-    .option("--confirm", "confirm the state of the running master, so that it starts to plan")
+    .option("--confirm", "confirm the state of the running master, so that it resumes scheduling")
     .option("--deployment <id>", "with --confirm: the id of the deployment, instead of the prompt")
-    .option("--yes", "with --from or --survivor: execute it")
+    .option("--yes", "with --from or --survivor: confirm the change")
     .action((flags: RecoverFlags, command: Command) =>
       run(async (call) => {
         const { recoverMasters } = await import("./master-recover.js");

@@ -51,10 +51,10 @@ export function addOperateVerbs(program: Command, run: Run): void {
     .option("--dry-run", "calculate a new plan, as if the scheduler were not paused")
     .option("--shard <shard>", "show only one shard")
     .action((flags: PlanFlags) => run(({ output, admin }) => showPlan(output, admin, flags))());
-  addHostVerbs(program.command("host").description("hosts"), run);
-  const op = program.command("op").description("operations of the masters");
+  addHostVerbs(program.command("host").description("list, drain and remove hosts"), run);
+  const op = program.command("op").description("list, follow and cancel operations, such as repairs and moves");
   op.command("list")
-    .description("open operations")
+    .description("list operations in progress")
     .option("--all", "include finished ones")
     .option("--shard <shard>", "show only those of one shard")
     .action((flags: OperationFlags) => run(({ output, admin }) => showOperations(output, admin, flags))());
@@ -66,23 +66,29 @@ export function addOperateVerbs(program: Command, run: Run): void {
     .action((id: string) => run(({ output, admin }) => waitForOperation(output, admin, id))());
   explained(op.command("cancel <operation>"))
     .description("cancel an operation, and remove what it has created")
-    .option("--hold <duration>", "time for which the shard is not changed", "10m")
+    .option("--hold <duration>", "how long to leave the shard unchanged afterwards", "10m")
     .action((id: string, flags: HoldFlags) => run(({ output, admin }) => cancelOperation(output, admin, id, flags))());
   const scheduler = program.command("scheduler").description("pause and resume all changes by the masters");
   explained(scheduler.command("pause"))
-    .description("start and continue no operations; replicas are still restarted in place")
+    .description("suspend all operations; replicas are still restarted in place")
     .action((flags: OrderFlags) => run(({ output, admin }) => setScheduler(output, admin, true, flags))());
   explained(scheduler.command("resume"))
     .description("resume operations")
     .action((flags: OrderFlags) => run(({ output, admin }) => setScheduler(output, admin, false, flags))());
   planned(scheduler.command("limits"))
-    .description("show or change how much the masters do at a time; applies at once, and to all masters")
-    .option("--copies <number>", "copies of replicas, for repairs and for balance")
-    .option("--copies-per-host <number>", "copies to one host; a quarter of them may be repairs of 4 MiB or more")
-    .option("--restarts-per-host <number>", "restarts of replicas on one host")
-    .option("--requests-per-host <number>", "requests to one host")
-    .option("--snapshot-bandwidth <size>", "snapshot bytes per second of each host, such as 20MB; replaces its setting")
-    .option("--reset", "set the defaults of all limits that are not given")
+    .description("show or change the limits on concurrent work; a change applies immediately to all masters")
+    .option("--copies <number>", "concurrent copies of replicas, for repairs and for balancing")
+    .option(
+      "--copies-per-host <number>",
+      "concurrent copies to one host; a quarter of them may be repairs of 4 MiB or more",
+    )
+    .option("--restarts-per-host <number>", "concurrent restarts of replicas on one host")
+    .option("--requests-per-host <number>", "concurrent requests to one host")
+    .option(
+      "--snapshot-bandwidth <size>",
+      "snapshot bytes per second of each host, such as 20MB; overrides the host's setting",
+    )
+    .option("--reset", "reset all limits that are not given to their defaults")
     .action((flags: LimitFlags) => run((call) => changeLimits(call, flags))());
   program
     .command("events")
@@ -102,7 +108,7 @@ function addRecoverVerb(program: Command, run: Run): void {
     .option("--dry-run", "show the survivors and the losses, and do nothing")
     .option("--out <file>", "write the plan to a file, and do nothing else")
     .option("--plan <file>", "execute the plan of this file")
-    .option("--yes <hash>", "confirms the plan with this hash without asking")
+    .option("--yes <hash>", "confirm the plan with this hash without asking")
     .option("--wait", "wait until the shards have all their voters again")
     .action((words: string[], flags: RecoverShardFlags) =>
       run(async (call) => {
@@ -114,10 +120,10 @@ function addRecoverVerb(program: Command, run: Run): void {
 
 function addRestoreVerb(program: Command, run: Run): void {
   planned(program.command("restore [shard...]"))
-    .description("bring back shards whose data is lost everywhere, all of them if none is named; needs --yes")
+    .description("restore shards that lost all their data from a backup (default: all such shards); needs --yes")
     .requiredOption("--from <dir>", "one backup, as masters and hosts see it: <backupDir>/<deployment>/<time>")
-    .option("--yes", "do it")
-    .option("--wait", "until the shards have all their replicas again")
+    .option("--yes", "confirm the change")
+    .option("--wait", "wait until the shards have all their replicas again")
     .action((words: string[], flags: RestoreFlags) =>
       run(async (call) => {
         const { restoreShards } = await import("./restore.js");
@@ -148,26 +154,24 @@ function addHostVerbs(host: Command, run: Run): void {
   const act = (action: (call: Parameters<Parameters<Run>[0]>[0]) => unknown) => run(action)();
   planned(onHosts(host, "drain"))
     .description("move all replicas off these hosts, leaders first")
-    .option("--force", "even if some replicas cannot leave")
+    .option("--force", "even if some replicas cannot be moved")
     .option("--wait", "wait until they are empty, and show the progress")
     .action((ids: string[], flags: HostFlags) => act((call) => drainHosts(call, ids, flags)));
   explained(onHosts(host, "undrain"))
     .description("end a drain or maintenance; moved replicas do not return")
     .action((ids: string[], flags: HostFlags) => act((call) => undrainHosts(call, ids, flags)));
   planned(onHosts(host, "maintenance"))
-    .description("move leaders off these hosts, and postpone repairs because of them")
+    .description("move leaders off these hosts, and postpone the replacement of their replicas")
     .option("--for <duration>", "time after which it ends automatically", "30m")
     .option("--force", "even if shards would lose their quorum without these hosts")
     .action((ids: string[], flags: MaintenanceFlags) => act((call) => maintainHosts(call, ids, flags)));
   planned(onHosts(host, "remove"))
-    .description(
-      "for ever: the id of a removed host never comes back (without --yes only says what would happen, and fails)",
-    )
-    .option("--force", "even with members on the host, which then count as lost")
-    .option("--yes", "execute it")
+    .description("remove hosts permanently; their ids cannot be reused (without --yes: only show the effect, and fail)")
+    .option("--force", "even if the host still has replicas, which then count as lost")
+    .option("--yes", "confirm the change")
     .action((ids: string[], flags: HostFlags) => act((call) => removeHosts(call, ids, flags)));
   explained(onHosts(host, "acknowledge"))
-    .description("declare silent hosts as lost in a large outage, so that their shards are repaired")
+    .description("declare silent hosts lost in a large outage, so that their shards are repaired")
     .option("--undo", "withdraw the declaration")
     .action((ids: string[], flags: HostFlags & { undo?: boolean }) => act((call) => acknowledge(call, ids, flags)));
 }
@@ -175,44 +179,46 @@ function addHostVerbs(host: Command, run: Run): void {
 /** Commands that change shards. */
 export function addShardOrderVerbs(shard: Command, run: Run): void {
   planned(shard.command("change [shard]"))
-    .description("change the specification of a shard, or of all that match; the masters establish it step by step")
-    .option("--all-named <pattern>", "change all shards with such a name, where * stands for any text")
+    .description("change the specification of a shard, or of all that match; the masters apply it step by step")
+    .option("--all-named <pattern>", "change all shards whose name matches; * matches any text")
     .option("--all-of-app <name>", "change all shards of this app")
     .option("--all-placed <rule>", "change all shards that have this placement rule")
     .option("--name <name>", "new name")
     .option("--voters <number>", "number of voters")
     .option("--non-voters <number>", "number of non-voting replicas")
-    .option("--witnesses <number>", "number of members that vote and hold no data")
+    .option("--witnesses <number>", "number of witnesses, which vote but hold no data")
     .option("--place <rule...>", "new placement rules, which replace the existing ones")
     .option("--no-place", "remove the placement rules")
     .option("--force", "even if there are not enough hosts")
     .option("--revision <number>", "fail if the specification has another revision; see shard show")
     .action((id: string | undefined, flags: ChangeFlags) => run((call) => changeShard(call, id, flags))());
   planned(withMemberFlags(shard.command("defaults")))
-    .description("show or change the members and rules that new shards get unless their creator gives others")
-    .option("--reset", "three voters, no other members and no rules, for all that is not given")
+    .description("show or change the default members and placement rules of new shards")
+    .option("--reset", "reset whatever is not given: three voters, no other members, no rules")
     .action((flags: DefaultsFlags) => run((call) => changeDefaults(call, flags))());
   planned(shard.command("move <shard>"))
-    .description("move one replica to a host of your choice; balancing does not bring it back")
+    .description("move one replica to a host of your choice; balancing does not move it back")
     .requiredOption("--from <host>", "the host of the replica")
     .requiredOption("--to <host>", "its new host")
-    .option("--force", "although it shares a zone, machine or label with more members there")
-    .option("--wait", "until it has moved; code 1 if it could not")
+    .option("--force", "even if it shares a zone, machine or label with more members there")
+    .option("--wait", "wait until it has moved; exit with 1 if the move fails")
     .action((id: string, flags: MoveFlags) => run((call) => moveReplica(call, id, flags))());
   planned(shard.command("lead <shard>"))
-    .description("let the voter on a host of your choice lead; balancing leaves it there for some minutes")
+    .description(
+      "transfer leadership to the voter on a host of your choice; balancing leaves it there for some minutes",
+    )
     .requiredOption("--on <host>", "the host of the voter")
     .action((id: string, flags: LeadFlags) => run((call) => moveLeader(call, id, flags))());
   planned(shard.command("adopt <id>"))
-    .description("manage a shard that was started manually, with its present members")
+    .description("manage a shard that was started manually, with its current members")
     .option("--name <name>", "name of the shard")
     .action((id: string, flags: AdoptFlags) => run((call) => adoptShard(call, id, flags))());
   planned(shard.command("delete <shard>"))
     .description("delete a shard permanently, with its data (without --yes: only show the effect, and fail)")
-    .option("--yes", "execute it")
+    .option("--yes", "confirm the change")
     .action((id: string, flags: OrderFlags) => run((call) => deleteShard(call, id, flags))());
   explained(shard.command("hold <shard>"))
-    .description("start and continue no operations of a shard for a while")
+    .description("suspend the operations of a shard for a while")
     .requiredOption("--for <duration>", "time after which it ends automatically")
     .action((id: string, flags: HoldFlags) => run((call) => holdShard(call, id, flags))());
   explained(shard.command("scrub [shard...]"))

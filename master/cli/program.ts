@@ -74,12 +74,12 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
     .version(programVersion(), "--version", "print the version")
     .option("--json", "print results as JSON lines on stdout, and a failure as one on stderr")
     .addOption(
-      new Option("--config <file>", "configuration file (default: drumline.yaml, if it is there)").env(
-        "DRUMLINE_CONFIG",
-      ),
+      new Option("--config <file>", "configuration file (default: drumline.yaml, if it exists)").env("DRUMLINE_CONFIG"),
     )
-    .addOption(new Option("--master <host:port>", "API of a master; several with commas").env("DRUMLINE_MASTER"))
-    .addOption(new Option("--timeout <duration>", "how long a call may take").default("10s"))
+    .addOption(
+      new Option("--master <host:port>", "API addresses of the masters, separated by commas").env("DRUMLINE_MASTER"),
+    )
+    .addOption(new Option("--timeout <duration>", "timeout of each call").default("10s"))
     .showSuggestionAfterError(true)
     .configureHelp({ showGlobalOptions: true })
     .exitOverride()
@@ -95,7 +95,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
   addDataVerbs(program, run);
   program
     .command("completion")
-    .description("print a script that completes commands and options in bash: source <(drumline completion)")
+    .description("print a bash completion script: source <(drumline completion)")
     .action(() => run(({ output }) => output.line(completionScript(program)))());
   checkOptionsOf(program, (text) => new Output(false).note(text));
   return program;
@@ -142,17 +142,14 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
     .option("--hosts <number>", "NodeHosts", "5")
     .option("--shards <number>", "shards", "16")
     .option("--voters <number>", "voters per shard", "3")
-    .option("--once", "end after the check instead of continuing")
-    .option("--down-after <duration>", "time of silence after which a host is replaced", "5s")
+    .option("--once", "exit after the check instead of continuing")
+    .option("--down-after <duration>", "how long a host may be silent before it is replaced", "5s")
     .option("--keep <dir>", "keep data and logs in this directory")
     .action((flags: DemoFlags) => run(({ output }) => demo(output, flags))());
   program
     .command("dev <file>")
     .description("run a module of objects on this machine, and restart it when it changes")
-    .option(
-      "--objects-hosts <names>",
-      "further names under which objects are called over HTTP, such as that of a proxy",
-    )
+    .option("--objects-hosts <names>", "additional host names to accept in HTTP calls, such as a proxy's")
     .option("--objects-origins <origins>", "origins of the pages that may call objects, such as http://localhost:5173")
     .action((file: string, flags: DevFlags) =>
       run(async ({ output }) => {
@@ -162,7 +159,7 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
     );
   program
     .command("broker")
-    .description("embedded message broker, for development only")
+    .description("run an embedded message broker, for development only")
     .option("--host <host>", "address to bind", "127.0.0.1")
     .option("--port <port>", "port; 0 = any", "4222")
     .action((flags: BrokerFlags) =>
@@ -174,17 +171,17 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
   program
     .command("init")
     .description("create a deployment: write its id and its masters to drumline.yaml")
-    .requiredOption("--masters <list>", "Raft port or host:port of each master, with commas")
-    .option("--nats <list>", "NATS servers, with commas", "nats://127.0.0.1:4222")
-    .option("--down-after <duration>", "time of silence after which the replicas of a host are replaced")
+    .requiredOption("--masters <list>", "Raft port or host:port of each master, separated by commas")
+    .option("--nats <list>", "NATS servers, separated by commas", "nats://127.0.0.1:4222")
+    .option("--down-after <duration>", "how long a host may be silent before its replicas are replaced")
     .action((flags: InitFlags) =>
       run(async ({ output, configPath }) => {
         const { runInit } = await import("./init.js");
         runInit(output, flags, configPath);
       })(),
     );
-  const master = program.command("master").description("run a master; with a verb: manage the masters");
-  master.option("--assume-new", "first start without all masters: those that do not answer have never run");
+  const master = program.command("master").description("run a master, or manage the masters with a subcommand");
+  master.option("--assume-new", "at the first start, assume that masters that do not answer have never run");
   addSettings(master, "master").action((flags: Flags) =>
     run(async ({ output, configPath }) => {
       const { runMaster } = await import("./process/run-master.js");
@@ -203,9 +200,9 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
 function addConfigVerbs(program: Command, run: Run, addSettings: AddSettings): void {
   const print = program
     .command("config")
-    .description("configuration")
+    .description("show the configuration")
     .command("print [kind]")
-    .description("settings of a nodehost (default) or master, with their origin");
+    .description("print the settings of a nodehost (default) or master, and where each comes from");
   addSettings(print, "nodehost").action((kind: string | undefined, flags: Flags) =>
     run(async ({ output, configPath }) => {
       const { runConfigPrint } = await import("./config-print.js");
@@ -248,7 +245,7 @@ function numberFlag(name: string, text: string, max: number): number {
 }
 
 function addShardVerbs(program: Command, run: Run): void {
-  const shard = program.command("shard").description("shards");
+  const shard = program.command("shard").description("create, inspect, change and delete shards");
   withMemberFlags(shard.command("create"))
     .description("create shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that the shards run, such as kv")
@@ -280,7 +277,7 @@ function addShardVerbs(program: Command, run: Run): void {
 }
 
 function addDataVerbs(program: Command, run: Run): void {
-  const data = program.command("data").description("data directories of stopped hosts");
+  const data = program.command("data").description("inspect and repair the data directories of stopped hosts");
   const place = (command: Command): Command =>
     command
       .requiredOption("--data <dir>", "data directory of the host")
@@ -298,8 +295,8 @@ function addDataVerbs(program: Command, run: Run): void {
     .requiredOption("--shard <id>", "the shard")
     .option("--replica <id>", "replica, if this host has several of the shard")
     .option("--target <host>", "new address of the replica")
-    .option("--dry-run", "only show the effect (also without --yes)")
-    .option("--yes", "execute it")
+    .option("--dry-run", "only show the effect (the default without --yes)")
+    .option("--yes", "confirm the change")
     .action((flags: ShrinkFlags) =>
       run(async ({ output }) => {
         const { runShrink } = await import("./data.js");
@@ -310,10 +307,10 @@ function addDataVerbs(program: Command, run: Run): void {
     .description("give a shard without masters new members and addresses; run it on each surviving host")
     .requiredOption("--shard <id>", "the shard")
     .option("--survivors <list>", "the tokens of all survivors; without this and --members, prints this host's token")
-    .option("--members <list>", "all voters from now on: 1=host:port,2=host:port; the same on each host")
-    .option("--force", "continue although the survivors are no quorum")
-    .option("--dry-run", "only show the effect (also without --yes)")
-    .option("--yes", "execute it")
+    .option("--members <list>", "the new voters: 1=host:port,2=host:port; the same on each host")
+    .option("--force", "continue even if the survivors are not a quorum")
+    .option("--dry-run", "only show the effect (the default without --yes)")
+    .option("--yes", "confirm the change")
     .action((flags: ReconfigureFlags) =>
       run(async ({ output }) => {
         const { runReconfigure } = await import("./data.js");
@@ -323,12 +320,12 @@ function addDataVerbs(program: Command, run: Run): void {
   place(data.command("import"))
     .description("create a replica from an exported snapshot, as one of a new set of members")
     .requiredOption("--from <dir>", "directory of the export")
-    .requiredOption("--replica <id>", "the replica that this host is to run: an id that was never used")
-    .requiredOption("--members <list>", "all voters from now on: 11=host:port,12=host:port; the same on each host")
+    .requiredOption("--replica <id>", "id of the new replica on this host; it must never have been used")
+    .requiredOption("--members <list>", "the new voters: 11=host:port,12=host:port; the same on each host")
     .option("--lineage <number>", "minimum lineage, if the membership was forced after the export")
     .option("--replace", "remove this host's data of the shard first")
-    .option("--dry-run", "only show the effect (also without --yes)")
-    .option("--yes", "execute it")
+    .option("--dry-run", "only show the effect (the default without --yes)")
+    .option("--yes", "confirm the change")
     .action((flags: ImportFlags) =>
       run(async ({ output }) => {
         const { runImport } = await import("./data.js");
@@ -337,7 +334,7 @@ function addDataVerbs(program: Command, run: Run): void {
     );
   data
     .command("checkdisk <dir>")
-    .description("measure the latency and the reliability of syncs of a disk")
+    .description("measure the latency and reliability of a disk's syncs")
     .option("--for <duration>", "duration of the measurement", "4s")
     .action((dir: string, flags: CheckDiskFlags) =>
       run(async ({ output }) => {
@@ -348,7 +345,7 @@ function addDataVerbs(program: Command, run: Run): void {
 }
 
 function addKvVerbs(program: Command, run: Run): void {
-  const kv = program.command("kv").description("keys of a shard of the app kv");
+  const kv = program.command("kv").description("read and write keys in a shard that runs the kv app");
   const act = (verb: KvCall["verb"], words: Words, flags: KvFlags) =>
     run(async ({ output, admin, timeoutMs }) => {
       // Loaded here because only this command needs the apps and their database.
@@ -356,12 +353,12 @@ function addKvVerbs(program: Command, run: Run): void {
       return await runKv(output, admin, { verb, ...words, flags, timeoutMs });
     })();
   const api = ["--api <host:port>", "address of the host to ask, instead of the masters"] as const;
-  const file = ["--file <path>", "the value is what this file holds; - is standard input"] as const;
+  const file = ["--file <path>", "read the value from this file; - is standard input"] as const;
   kv.command("get <shard> <key>")
     .description("read a key (linearizable)")
     .option(...api)
-    .option("--stale", "read from one replica without a quorum, possibly old data")
-    .option("--raw", "print only the bytes, without a line end")
+    .option("--stale", "read from one replica without a quorum; the data may be stale")
+    .option("--raw", "print only the bytes, without a newline")
     .action((shard: string, key: string, flags: KvFlags) => act("get", { shard, key, value: "" }, flags));
   kv.command("list <shard> [prefix]")
     .description("list keys and values in order, one per line")

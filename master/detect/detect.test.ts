@@ -103,7 +103,7 @@ test("D2: Up → Suspect → Disconnected by age; Down only with a second witnes
   assert.equal(b.state("h1"), "Disconnected");
   b.run(10 * T.downMs);
   assert.equal(b.state("h1"), "Disconnected", "nobody misses it");
-  assert.match(b.detector.view().hosts.get("h1")?.reason ?? "", /no leader misses it/);
+  assert.match(b.detector.view().hosts.get("h1")?.reason ?? "", /no leader reports it unreachable/);
   b.misses.set("h2", "h1");
   b.run(STEP);
   assert.equal(b.state("h1"), "Down");
@@ -443,7 +443,7 @@ test("a host that returns with an older copy of its directory is Refused at once
     assert.equal(refusal?.code, "DL_ERR_DATA_STALE");
     assert.match(
       b.detector.view().hosts.get("h1")?.reason ?? "",
-      /old copy: it (counts start 0|recovered its log up to (499|0),)/,
+      /old copy: (its start counter is 0|it recovered its log up to (499|0),)/,
     );
     assert.equal(refused, "stale");
   }

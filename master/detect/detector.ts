@@ -105,7 +105,7 @@ export class FailureDetector {
   refusalOf(hostId: HostId, verdict: ReportVerdict): { readonly code: ErrorCode; readonly detail: string } | undefined {
     if (verdict !== "stale" && verdict !== "cloned") return undefined;
     const code = verdict === "stale" ? "DL_ERR_DATA_STALE" : "DL_ERR_HOST_CLONED";
-    return { code, detail: `the masters do not believe this directory: ${this.#hosts.get(hostId)?.stranger ?? ""}` };
+    return { code, detail: `the masters do not trust this directory: ${this.#hosts.get(hostId)?.stranger ?? ""}` };
   }
 
   /** True if the registry says that the host was removed. */
@@ -394,34 +394,35 @@ export class FailureDetector {
     const silent = `silent for ${seconds(ageMs)}`;
     switch (host.state) {
       case "Unknown":
-        return "not heard since this master listens";
+        return "no report since this master began listening";
       case "Suspect":
         return liveness === "up" ? "returned a moment ago" : silent;
       case "Failing":
         return host.failureText(this.#clock.nowMs);
       case "Disconnected":
-        return ageMs > this.#timing.downMs && !missed ? `${silent}, but no leader misses it` : silent;
+        return ageMs > this.#timing.downMs && !missed ? `${silent}, but no leader reports it unreachable` : silent;
       case "Down":
-        return `${silent}, and leaders miss it`;
+        return `${silent}, and leaders cannot reach it`;
       case "Refused":
         return host.directoryFault === "" ? `its directory is an old copy: ${host.stranger}` : host.directoryFault;
       case "Cloned":
         return `a second process reports with this host's identity and is refused: ${host.stranger}`;
       case "Isolated":
-        return `its peers do not reach it: ${host.isolation}`;
+        return `its peers cannot reach it: ${host.isolation}`;
       case "Wiped":
-        return "reports another data set than the registered one";
+        return "reports a data set other than the registered one";
       default:
         return "";
     }
   }
 
   #mode(): { readonly mode: Mode; readonly reasons: readonly string[] } {
-    if (!this.#leading) return { mode: "standby", reasons: ["this master does not lead"] };
-    if (!this.#linked) return { mode: "observer", reasons: ["the link to the bus is cut"] };
-    if (!this.#clock.running) return { mode: "observer", reasons: ["messages to ourselves do not return"] };
+    if (!this.#leading) return { mode: "standby", reasons: ["this master is not the leader"] };
+    if (!this.#linked) return { mode: "observer", reasons: ["disconnected from the message bus"] };
+    if (!this.#clock.running)
+      return { mode: "observer", reasons: ["this master's test messages do not return over the bus"] };
     if (this.#clock.nowMs < this.#quietUntilMs)
-      return { mode: "observer", reasons: ["the bus link came back a moment ago"] };
+      return { mode: "observer", reasons: ["just reconnected to the message bus"] };
     if (!this.#warm) return { mode: "warming", reasons: ["new leader, waiting for reports"] };
     if (this.#outageLevel === "observe") return { mode: "observer", reasons: [outageText(this.#awaited)] };
     const zones = this.#zones.reasons(this.#clock.nowMs);

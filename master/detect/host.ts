@@ -119,10 +119,10 @@ export class TrackedHost {
     if (now.counter < known.counter) {
       const both = `starts ${now.counter} and ${known.counter} both report`;
       if (now.nonce === this.#earlierNonce) return { verdict: "cloned", why: both };
-      return stale(`it counts start ${now.counter}, its start ${known.counter} was heard`);
+      return stale(`its start counter is ${now.counter}, but ${known.counter} was already reported`);
     }
     if (now.counter > known.counter || now.nonce === known.nonce) return ACCEPTED;
-    return { verdict: "cloned", why: `two processes count start ${now.counter}` };
+    return { verdict: "cloned", why: `two processes report start counter ${now.counter}` };
   }
 
   #judgeNewStart(info: NodeHostInfo, fresh: boolean): Judgement {

@@ -144,7 +144,7 @@ test("a host that masters hear and its peers do not reach is Isolated, with its 
   assert.equal(b.detector.view().hosts.get("h2")?.reached, false, "it is the last choice already");
   b.run(2 * STEP_MS);
   assert.equal(b.states(), "Up Isolated Up Up");
-  assert.match(b.detector.view().hosts.get("h2")?.reason ?? "", /peers do not reach it: .*bad certificate/);
+  assert.match(b.detector.view().hosts.get("h2")?.reason ?? "", /peers cannot reach it: .*bad certificate/);
   b.brokenMs.clear();
   b.run(STEP_MS);
   assert.equal(b.states(), "Up Up Up Up");

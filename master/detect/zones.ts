@@ -44,7 +44,7 @@ export class ZoneGuard {
     const held = [...this.#outSinceMs].filter(([zone]) => this.holds(zone, nowMs));
     return held.map(([zone, sinceMs]) => {
       const leftMs = this.#holdMs - (nowMs - sinceMs);
-      return `zone ${zone} is out: nothing there is replaced for ${Math.ceil(leftMs / 1_000)} s more`;
+      return `zone ${zone} is down: nothing there is replaced for ${Math.ceil(leftMs / 1_000)} s more`;
     });
   }
 

@@ -76,7 +76,7 @@ export class BackupHosts {
     if (attempt === 0) running.sort((a, b) => b.applied - a.applied || Number(a.leads) - Number(b.leads));
     else running.sort((a, b) => a.replicaId - b.replicaId);
     const chosen = running[attempt % running.length];
-    if (chosen === undefined) throw new OpError("DL_ERR_UNREACHABLE", "no host that is heard runs a replica with data");
+    if (chosen === undefined) throw new OpError("DL_ERR_UNREACHABLE", "no reachable host runs a replica with data");
     const client = this.#clients.get(chosen.apiAddress) ?? new HostClient(chosen.apiAddress, this.#access);
     this.#clients.set(chosen.apiAddress, client);
     return { hostId: chosen.hostId, client };

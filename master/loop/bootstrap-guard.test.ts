@@ -34,14 +34,18 @@ function obeyed(lineage: number, term: number) {
 
 test("the first leader listens without interruption before it initializes the deployment", async () => {
   const { time, broker, bootstrapGuard } = await open();
-  assert.match(bootstrapGuard.whyNotInitialised(), /listening/);
+  assert.match(bootstrapGuard.whyNotInitialised(), /checking for other masters/);
   await time.run(LISTEN_MS - 100);
   broker.cut("a", { noticedAfterMs: 1 });
   await time.run(50);
   assert.match(bootstrapGuard.whyNotInitialised(), /not connected/);
   broker.heal("a");
   for (let i = 0; i < 1_000 && /not connected/.test(bootstrapGuard.whyNotInitialised()); i++) await time.run(10);
-  assert.match(bootstrapGuard.whyNotInitialised(), /listening/, "what was heard before the gap is not enough");
+  assert.match(
+    bootstrapGuard.whyNotInitialised(),
+    /checking for other masters/,
+    "what was heard before the gap is not enough",
+  );
   await time.run(LISTEN_MS);
   assert.equal(bootstrapGuard.whyNotInitialised(), "");
 });

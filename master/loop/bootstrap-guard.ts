@@ -49,7 +49,7 @@ export class BootstrapGuard {
     const { env, bus, deploymentId, listenMs } = this.#options;
     if (!bus.status().connected) {
       this.stop();
-      return "not initialised: the first leader must hear the bus first, and is not connected to it";
+      return "not initialised: the first leader must check the bus for other masters, and is not connected to it";
     }
     this.#sinceMs ??= this.#ask();
     const heard = this.#highestObeyed();
@@ -61,13 +61,13 @@ export class BootstrapGuard {
       const what = `host ${heard.hostId} has obeyed masters of deployment ${deploymentId} (${fenceText(heard.fence)})`;
       return `refused: ${what}, and these know nothing of it; ${RECOVER}`;
     }
-    return env.now() - this.#sinceMs < listenMs ? "not initialised yet: listening whether other masters are there" : "";
+    return env.now() - this.#sinceMs < listenMs ? "not initialised yet: checking for other masters" : "";
   }
 
   /** Why masters with this fence must only observe; empty = they may act. */
   whyObserveOnly(db: MasterView, own: Fence): string {
     if (own.lineage > db.confirmedLineage) {
-      return `shard 0 was rebuilt (lineage ${own.lineage}): look at it, then drumline master recover --confirm`;
+      return `shard 0 was rebuilt (lineage ${own.lineage}): review it, then run drumline master recover --confirm`;
     }
     const heard = this.#highestObeyed();
     if (heard === undefined || !isAbove(heard.fence, own)) return "";
@@ -91,7 +91,7 @@ export class BootstrapGuard {
         const answer = decodeDiscoverReply(message.payload);
         if (answer.deploymentId === deploymentId) this.#rivals.add(answer.masters.join(" ") || "an unknown address");
       } catch (error) {
-        env.logger.warn({ error: errorText(error) }, "discovery answer not readable: dropped");
+        env.logger.warn({ error: errorText(error) }, "dropped an unreadable discovery response");
       }
     });
     bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo));

@@ -46,7 +46,7 @@ export class EventDetector {
     const ended = mode === "normal" && (was === "observer" || was === "braked");
     if (was === mode || !(grave || ended)) return [];
     const severity: Severity = mode === "observer" ? "alert" : mode === "braked" ? "warning" : "info";
-    const text = ended ? "repairs go on as usual" : reasons.join("; ");
+    const text = ended ? "repairs continue as usual" : reasons.join("; ");
     return [{ kind: "appendEvent", severity, event: `mode.${mode}`, subject: "", text, atMs }];
   }
 

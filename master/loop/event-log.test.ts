@@ -50,7 +50,7 @@ test("thousands of shards produce a few lines and a number; other kinds are logg
   assert.equal(reported, 20);
   add("host.down", "h1", "warning");
   assert.deepEqual(write(10_000), ["warn host.down h1 why"]);
-  assert.deepEqual(write(60_000), [`info operation.opened ${50 * 64 - 20} there were more: see drumline events`]);
+  assert.deepEqual(write(60_000), [`info operation.opened ${50 * 64 - 20} more events occurred: see drumline events`]);
   add("operation.opened", "shard:9");
   assert.deepEqual(write(60_100), ["info operation.opened shard:9 why"]);
 });

@@ -58,7 +58,7 @@ export class EventLog {
     for (const [kind, { sinceMs, omitted }] of this.#periods) {
       if (nowMs - sinceMs < PERIOD_MS) continue;
       this.#periods.delete(kind);
-      if (omitted > 0) this.#logger.info({ omitted, text: "there were more: see drumline events" }, kind);
+      if (omitted > 0) this.#logger.info({ omitted, text: "more events occurred: see drumline events" }, kind);
     }
   }
 }

@@ -75,7 +75,7 @@ function firstStart({ raftAddress, initial }: MasterPlace): MasterStart {
   const self = initial.find((m) => m.raftAddress === raftAddress);
   if (self !== undefined) return { replicaId: self.replicaId, how: "initial", removed: [] };
   const list = initial.map((m) => m.raftAddress).join(", ");
-  const what = `${raftAddress} is none of the configured masters (${list}), and none of those answers`;
+  const what = `${raftAddress} is not one of the configured masters (${list}), and none of those answers`;
   throw new OpError("DL_ERR_INVALID_CONFIG", what);
 }
 
@@ -92,11 +92,11 @@ function newcomer(place: MasterPlace, known: KnownMasters): MasterStart {
   const here = known.members.find((m) => m.raftAddress === raftAddress);
   if (here === undefined) {
     const list = known.members.map((m) => m.raftAddress).join(", ");
-    throw new OpError("DL_ERR_ALREADY_BOOTSTRAPPED", `masters run at ${list}, ${raftAddress} is none of them`);
+    throw new OpError("DL_ERR_ALREADY_BOOTSTRAPPED", `masters run at ${list}, ${raftAddress} is not one of them`);
   }
   if (here.role !== "voter") return { replicaId: here.replicaId, how: "join", removed: [] };
   if (isFirstMembership(known, initial)) return { replicaId: here.replicaId, how: "initial", removed: [] };
-  const what = `master ${here.replicaId} at ${raftAddress} votes already, but ${dataDir} holds nothing of it`;
+  const what = `master ${here.replicaId} at ${raftAddress} is already a voter, but ${dataDir} has none of its data`;
   throw new OpError("DL_ERR_DATA_LOST", `${what}: drumline master replace ${raftAddress}`);
 }
 

@@ -240,7 +240,7 @@ export class Ingest {
     if (refusal !== undefined || verdict !== "accepted" || !detector.isRemoved(hostId)) return refusal;
     const [running] = image.replicasOn(hostId);
     if (running !== undefined || membersOn(hostId) > 0) return undefined;
-    return { code: "DL_ERR_HOST_REMOVED", detail: "an operator removed this host for ever" };
+    return { code: "DL_ERR_HOST_REMOVED", detail: "an operator removed this host permanently" };
   }
 
   /** Limits the number of hosts that are asked for data at the same time, so that a new leader is not overloaded. */

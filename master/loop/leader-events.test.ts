@@ -30,5 +30,5 @@ test("every shard whose leader the balancer moves is counted in an event, and ma
   assert.ok(moved.size >= 5, `${moved.size} leaders moved`);
   assert.equal(counted, moved.size);
   assert.ok(texts.length < moved.size / 2, texts.join("\n"));
-  assert.match(texts[0] ?? "", /on h1 is to lead/);
+  assert.match(texts[0] ?? "", /moving the leader to replica \d+ on h1/);
 });

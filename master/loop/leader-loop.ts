@@ -162,7 +162,10 @@ export class LeaderLoop {
     this.#cycling = this.#cycle()
       .catch((error: unknown) => {
         const level = isOpError(error) ? "debug" : "error";
-        this.#options.env.logger[level]({ error: errorText(error) }, "cycle ended early; the next one begins anew");
+        this.#options.env.logger[level](
+          { error: errorText(error) },
+          "planning cycle ended early; the next one starts over",
+        );
       })
       .finally(() => {
         this.#cycling = undefined;
@@ -285,7 +288,7 @@ export class LeaderLoop {
     try {
       await promoteMasters();
     } catch (error) {
-      env.logger.debug({ error: errorText(error) }, "a new master has no vote yet");
+      env.logger.debug({ error: errorText(error) }, "a new master is not a voter yet");
     }
   }
 

@@ -81,7 +81,7 @@ export class LeadershipProof {
     try {
       await this.prove();
     } catch (error) {
-      env.logger.debug({ error: errorText(error) }, "not proved that this master still leads: tried again");
+      env.logger.debug({ error: errorText(error) }, "could not confirm that this master is still the leader; retrying");
     } finally {
       this.#proving = false;
     }

@@ -105,11 +105,11 @@ export function planAdd(store: Store, raftAddress: string): MasterChange {
   for (const [replicaId, target] of membersOf(membership)) {
     if (target !== raftAddress) continue;
     const role = roleOf(membership, replicaId);
-    const plan = role === "voter" ? "is a master already" : "was added before; start it, and it gets its vote";
+    const plan = role === "voter" ? "is already a master" : "was added before; start it, and it becomes a voter";
     return { replicaId, needed: false, plan: [`${raftAddress} ${plan} (master ${replicaId})`] };
   }
   const replicaId = highestId(membership) + 1;
-  const start = `start it on an empty directory; when it keeps up it gets its vote`;
+  const start = `start it on an empty directory; it becomes a voter once it has caught up`;
   const plan = [`${raftAddress} is added as master ${replicaId}, without a vote`, start];
   for (const silent of membership.voters.size % 2 === 1 ? silentVoters(info) : []) {
     plan.push(
@@ -136,17 +136,17 @@ export function planRemove(store: Store, raftAddress: string): MasterChange {
   const membership = leadersMembership(info);
   const found = [...membersOf(membership)].find(([, target]) => target === raftAddress);
   if (found === undefined) {
-    return { replicaId: 0, needed: false, plan: [`no master is at ${raftAddress}`] };
+    return { replicaId: 0, needed: false, plan: [`no master found at ${raftAddress}`] };
   }
   const [replicaId] = found;
-  const plan = [`master ${replicaId} at ${raftAddress} is taken out for ever`];
+  const plan = [`master ${replicaId} at ${raftAddress} is removed permanently`];
   if (!membership.voters.has(replicaId)) return { replicaId, needed: true, plan };
   const rest = [...membership.voters.keys()].filter((id) => id !== replicaId);
   const live = rest.filter((id) => id === info.replicaId || isHeard(info.progress.find((p) => p.replicaId === id)));
   const quorum = Math.floor(rest.length / 2) + 1;
   if (rest.length === 0) throw new OpError("DL_ERR_UNSAFE", `master ${replicaId} is the only one`);
   if (live.length < quorum) {
-    const what = `without master ${replicaId}, ${live.length} of ${rest.length} are heard, ${quorum} are needed`;
+    const what = `without master ${replicaId}, ${live.length} of ${rest.length} are reachable, ${quorum} are needed`;
     throw new OpError("DL_ERR_UNSAFE", what);
   }
   if (rest.length < 3) plan.push(`${rest.length} are left: add others soon, three survive the loss of one`);
@@ -165,7 +165,10 @@ export async function removeMaster(store: Store, raftAddress: string): Promise<M
   if (change.replicaId === store.replicaId) {
     const to = info.progress.find((p) => voters.has(p.replicaId) && p.replicaId !== info.replicaId && isHeard(p));
     if (to !== undefined) await store.host.syncRequestLeaderTransfer(MASTER_SHARD, to.replicaId, STEP);
-    throw new OpError("DL_ERR_NOT_LEADER", `master ${change.replicaId} handed over, because it is to go`);
+    throw new OpError(
+      "DL_ERR_NOT_LEADER",
+      `master ${change.replicaId} transferred leadership, because it is being removed`,
+    );
   }
   await store.host.syncRequestDeleteReplica(MASTER_SHARD, change.replicaId, configChangeIndex, STEP);
   return change;

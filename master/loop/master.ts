@@ -215,7 +215,7 @@ export class Master {
   async backup(backupOptions: BackupOptions): Promise<BackupResult> {
     const view = this.loop.view();
     if (view === undefined) throw new OpError("DL_ERR_NOT_LEADER", `master ${this.replicaId} does not lead`);
-    if (this.#backingUp) throw new OpError("DL_ERR_SYSTEM_BUSY", "a backup is being made");
+    if (this.#backingUp) throw new OpError("DL_ERR_SYSTEM_BUSY", "a backup is already in progress");
     this.#backingUp = true;
     try {
       const { env } = this.options;
@@ -308,7 +308,7 @@ export class Master {
     try {
       bus.publish(registrySubject(deploymentId), encodeRegistryView(view));
     } catch (error) {
-      env.logger.debug({ error: errorText(error) }, "registry not published; it is repeated");
+      env.logger.debug({ error: errorText(error) }, "could not publish the registry; retrying");
     }
   }
 }

@@ -76,7 +76,10 @@ export class Dispatcher {
       this.#bus.publish(hostSubject(this.#deploymentId, hostId), encodeHostRequest(request));
       return true;
     } catch (error) {
-      this.#env.logger.debug({ hostId, error: errorText(error) }, "request not pushed; it goes with the next report");
+      this.#env.logger.debug(
+        { hostId, error: errorText(error) },
+        "could not push a request; it is sent in reply to the next report",
+      );
       return false;
     }
   }

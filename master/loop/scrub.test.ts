@@ -138,7 +138,7 @@ test("a machine without a hash is reported as unchecked, and so is an unreachabl
   await r.scrubber.ended();
   for (const { verdict, text } of r.scrubber.progress.findings) {
     assert.equal(verdict, "unchecked");
-    assert.match(text, /its machine has no hash/);
+    assert.match(text, /its state machine provides no hash/);
   }
   const gone = rig(1, () => "lost");
   gone.scrubber.begin([], "test");

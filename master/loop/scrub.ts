@@ -95,8 +95,8 @@ export class Scrubber {
    */
   begin(shardIds: readonly ShardId[], by: string): void {
     const view = this.#options.view();
-    if (view === undefined || this.#stopped) throw new OpError("DL_ERR_NOT_LEADER", "this master does not lead");
-    if (this.#progress.running) throw new OpError("DL_ERR_SYSTEM_BUSY", "states are being compared already");
+    if (view === undefined || this.#stopped) throw new OpError("DL_ERR_NOT_LEADER", "this master is not the leader");
+    if (this.#progress.running) throw new OpError("DL_ERR_SYSTEM_BUSY", "a scrub is already in progress");
     const { shards } = view.db;
     for (const shardId of shardIds) {
       if (shards.get(shardId)?.tombstone !== false) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
@@ -148,9 +148,7 @@ export class Scrubber {
       if (verdict.kind === "diverged") {
         const again = await this.#check(shardId);
         const same = again.kind === "diverged" && String(again.replicaIds) === String(verdict.replicaIds);
-        verdict = same
-          ? again
-          : { ...again, kind: "unchecked", text: `two checks say different things: ${again.text}` };
+        verdict = same ? again : { ...again, kind: "unchecked", text: `two checks disagree: ${again.text}` };
       }
       if (verdict.kind === "diverged") await this.#quarantine(shardId, verdict);
       if (verdict.kind === "poisoned") await this.#tell("alert", "shard.poisoned", shardId, verdict.text);
@@ -175,11 +173,11 @@ export class Scrubber {
     const view = this.#view();
     const shard = view?.db.shards.get(shardId);
     const unchecked = (text: string): Checked => ({ kind: "unchecked", replicaIds: [], text, index: 0 });
-    if (view === undefined) return unchecked("this master does not lead any more");
+    if (view === undefined) return unchecked("this master is no longer the leader");
     if (shard?.confirmed === undefined || shard.tombstone) return unchecked("it is being created or deleted");
     const leader = view.image.leaderOf(shardId, (hostId) => view.detector.hosts.get(hostId)?.fresh === true);
     const apiAddress = leader === undefined ? undefined : apiOf(view, leader.hostId);
-    if (apiAddress === undefined) return unchecked("no leader that can be asked");
+    if (apiAddress === undefined) return unchecked("no reachable leader");
     const index = await this.#options.source.mark(apiAddress, shardId);
     const answers = await Promise.all(
       dataMembers(shard).map((member) => this.#ask(view, shardId, { ...member, index })),
@@ -200,7 +198,7 @@ export class Scrubber {
         const answer = await source.stateAt(apiAddress, shardId, index);
         if (answer.replicaId !== replicaId) return none(`host ${hostId} runs replica ${answer.replicaId}`);
         if (answer.state === "hashed") return { replicaId, votes, hash: answer.hash, why: "" };
-        if (answer.state === "unhashed") return none("its machine has no hash");
+        if (answer.state === "unhashed") return none("its state machine provides no hash");
         if (answer.state !== "pending") return none(`it went past index ${index} without a hash`);
       } catch (error) {
         if (!isOpError(error) || !error.retryable) return none(errorText(error));
@@ -209,7 +207,7 @@ export class Scrubber {
       await this.#wait(pauseMs);
       pauseMs = Math.min(2 * pauseMs, ASK_AGAIN_MAX_MS);
     }
-    return none(`it did not come to index ${index} in time`);
+    return none(`it did not reach index ${index} in time`);
   }
 
   /** Shard 0 can still refuse the command, see master/db/update-scrub.ts. */
@@ -233,7 +231,7 @@ export class Scrubber {
     const counts = `${equal} equal, ${bad} not, ${count("unchecked")} unchecked`;
     const text = `${checked} of ${total} shards compared (${by}): ${counts}`;
     await this.#tell(bad === 0 ? "info" : "warning", "scrub.ended", 0, text).catch((error: unknown) => {
-      this.#options.env.logger.debug({ error: errorText(error) }, "the end of a scrub stands in no event");
+      this.#options.env.logger.debug({ error: errorText(error) }, "could not record the end of a scrub as an event");
     });
   }
 

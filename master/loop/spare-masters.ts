@@ -140,7 +140,7 @@ export class SpareMasters {
       const silent = silentVoters(info).join(", ");
       if (!isCaughtUp(info, replicaId)) texts.push(`waiting for the master at ${raftAddress} to start and catch up`);
       else if (isPromotionEarly(info))
-        texts.push(`${raftAddress} gets its vote when master ${silent} is back or removed`);
+        texts.push(`${raftAddress} becomes a voter when master ${silent} is back or removed`);
     }
     if (dead === undefined) return texts.join("; ");
     if (this.#options.store.view().scheduler.paused) texts.push("the scheduler is paused");

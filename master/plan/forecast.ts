@@ -103,7 +103,7 @@ function whyLater(facts: ShardFacts): string | undefined {
 
 function whyFixed(facts: ShardFacts): string | undefined {
   if (facts.inconsistent !== "") return facts.inconsistent;
-  if (facts.leader === undefined) return "no quorum of its voters runs";
+  if (facts.leader === undefined) return "fewer than a quorum of its voters are running";
   if (facts.margin < 0) return `${facts.margin + facts.quorum} live voters, quorum is ${facts.quorum}`;
   return undefined;
 }
@@ -186,16 +186,16 @@ export function placeChange(view: PlanView, shard: ShardRecord, spec: ShardSpec)
       if (!("place" in placement)) {
         // A group may be defined before hosts with its labels join.
         const temporary = placement.temporary || (slot?.filters.length ?? 0) > 0;
-        tellUnplaced({ lines, against }, `${wanted - n} of role ${role} have no place`, { ...placement, temporary });
+        tellUnplaced({ lines, against }, `${wanted - n} of role ${role} cannot be placed`, { ...placement, temporary });
         break;
       }
       const { hostId } = placement.place;
-      lines.push(`one more of role ${role}, as on ${hostId}`);
+      lines.push(`one more of role ${role}, for example on ${hostId}`);
       taken.add(hostId);
       staying.push(hostId);
     }
   }
-  return { lines: lines.length === 0 ? ["no member comes or goes"] : lines, against: against.join("; ") };
+  return { lines: lines.length === 0 ? ["no member is added or removed"] : lines, against: against.join("; ") };
 }
 
 interface Findings {
@@ -231,10 +231,15 @@ function moveUnfit({ ctx, facts, spec, taken, staying }: Changing): Findings {
     const placement = placeReplica(ctx, { ...request, limited: false });
     if ("place" in placement) {
       const to = placement.place.hostId;
-      findings.lines.push(`voter ${replicaId} moves from ${hostId}, as to ${to}`);
+      findings.lines.push(`voter ${replicaId} moves from ${hostId}, for example to ${to}`);
       taken.add(to);
       staying.splice(staying.indexOf(hostId), 1, to);
-    } else tellUnplaced(findings, `voter ${replicaId} on ${hostId} breaks a rule and has no other place`, placement);
+    } else
+      tellUnplaced(
+        findings,
+        `voter ${replicaId} on ${hostId} violates a rule, and no other host can take it`,
+        placement,
+      );
   }
   return findings;
 }

@@ -46,7 +46,7 @@ function returns(ctx: PlanContext): PlannedAction[] {
     if (acknowledgedAtMs > 0 && !removed && ctx.host(hostId)?.fresh === true) hostIds.push(hostId);
   }
   if (hostIds.length === 0) return [];
-  const reason = "heard again";
+  const reason = "reporting again";
   return [commit(0, { kind: "acknowledgeLoss", hostIds, acknowledged: false, reason, atMs }, reason)];
 }
 

@@ -95,7 +95,7 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
     const name = `replica ${seen.replicaId} on ${seen.hostId}`;
     const doubt = whyNotZombie(shard, seen, leader);
     if (doubt !== undefined) {
-      waiting.push(`${name} is no member, left alone: ${doubt}`);
+      waiting.push(`${name} is not a member, but is kept: ${doubt}`);
       continue;
     }
     const { hostId, replicaId } = seen;
@@ -106,7 +106,7 @@ export function zombies(ctx: PlanContext, shard: ShardRecord): Housekeeping {
       continue;
     }
     const kind = over ? "removeData" : "stop";
-    const text = over ? `removing ${name}, no member` : `stopping ${name}, no member`;
+    const text = over ? `removing ${name}, not a member` : `stopping ${name}, not a member`;
     const action = repeated({ ctx, shard, hostId, replicaId, text, key: `zombie-${kind}` }, { kind, replicaId });
     if (action !== undefined) actions.push(action);
     doing.push(text);

@@ -18,9 +18,9 @@ test("new shards are placed on hosts that their peers reach, and balancing moves
   assert.deepEqual(world.violations, []);
   assert.deepEqual([world.host(6).replicas.size, world.host(7).replicas.size], [0, 0]);
   const notDone = world.lastPlan?.notDone.map((r) => r.text).join("\n") ?? "";
-  assert.match(notDone, /host h6 gets no replicas: its peers do not reach it: .*refused/);
+  assert.match(notDone, /host h6 gets no replicas: its peers cannot reach it: .*refused/);
   const placement = placeNewShard(world.view(), specOf({ voters: 7 }), 1);
-  assert.match("reason" in placement ? placement.reason : "", /2 not reached by their peers/);
+  assert.match("reason" in placement ? placement.reason : "", /2 unreachable for their peers/);
   world.host(6).isolatedMs = undefined;
   const takes = world.runUntil(() => world.host(6).replicas.size > 0, 120_000);
   assert.ok(takes, "it takes its share when its peers reach it again");
@@ -45,7 +45,7 @@ test("a shard that cannot start, or lacks a member, because of such hosts says s
   const status = world.lastPlan?.shards.find((s) => s.shardId === 1);
   assert.match(
     status?.waiting ?? "",
-    new RegExp(`on ${first}: runs, but no leader hears it \\(its peers do not reach it`),
+    new RegExp(`on ${first}: is running, but no leader can reach it \\(its peers cannot reach it`),
   );
 
   const late = World.ready(3);
@@ -54,6 +54,6 @@ test("a shard that cannot start, or lacks a member, because of such hosts says s
   late.run(4 * TIMING.disconnectedMs);
   assert.match(
     explainShard(late.view(), late.nowMs, 1).join("\n"),
-    /cannot start yet .*replica \d on h\d: its peers do not reach it/,
+    /cannot start yet .*replica \d on h\d: its peers cannot reach it/,
   );
 });

@@ -130,7 +130,7 @@ test("D9: a whole zone is lost and returns: nothing moves during the hold, whose
   const from = world.commands.length;
   for (const i of [3, 6, 9]) world.kill(i);
   world.run(TIMING.zoneHoldMs - 5_000);
-  assert.match(world.view().detector.reasons.join(), /zone z0 is out: nothing there is replaced for \d+ s more/);
+  assert.match(world.view().detector.reasons.join(), /zone z0 is down: nothing there is replaced for \d+ s more/);
   for (const i of [3, 6, 9]) world.start(i);
   assert.ok(world.runUntil(() => world.whole, LONG_MS));
   assert.deepEqual(opened(world, from), []);

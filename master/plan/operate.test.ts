@@ -308,6 +308,6 @@ test("a shard that is being created leaves later; one without a quorum cannot", 
   for (const hostId of places.slice(0, 2)) world.kill(Number(hostId.slice(1)));
   world.run(2 * TIMING.disconnectedMs);
   const lost = forecast(world, places.slice(2));
-  assert.match(lost.blocked[0]?.text ?? "", /no quorum of its voters runs/);
+  assert.match(lost.blocked[0]?.text ?? "", /fewer than a quorum of its voters are running/);
   assert.deepEqual(lost.delayed, []);
 });

@@ -267,7 +267,7 @@ function openWanted(
   };
   if (ctx.repairsOpen >= max) {
     backlog.inAll += 1;
-    settle({ waiting: `${wantedOperation.reason}; waits: ${max} repairs are going on` });
+    settle({ waiting: `${wantedOperation.reason}; waits: ${max} repairs are in progress` });
     return [];
   }
   const built = wantedOperation.build();

@@ -275,7 +275,7 @@ test("repair limits: the number of operations is bounded, the others wait with a
   for (let i = 0; i < 160; i++) {
     world.step();
     most = Math.max(most, world.state.operations.size);
-    waited ||= world.lastPlan?.notDone.find((r) => /repairs are going on/.test(r.text))?.text ?? "";
+    waited ||= world.lastPlan?.notDone.find((r) => /repairs are in progress/.test(r.text))?.text ?? "";
   }
   assert.equal(most, 2);
   assert.match(waited, /waits: 2 repairs/);
@@ -319,7 +319,7 @@ test("explain: for a shard without a quorum, shows what its last replica waits f
   replica.waiting = "waits for votes of replica 2";
   for (const i of [2, 3]) world.kill(i);
   world.run(20_000);
-  const why = /on h1: runs, but no leader hears it \(waits for votes of replica 2\)/;
+  const why = /on h1: is running, but no leader can reach it \(waits for votes of replica 2\)/;
   assert.match(explainShard(world.view(), world.view().detector.effectiveMs, 1).join("\n"), why);
   assert.match(world.lastPlan?.shards[0]?.waiting ?? "", why);
 });

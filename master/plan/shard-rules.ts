@@ -245,10 +245,10 @@ function unkept(ctx: PlanContext, facts: ShardFacts | undefined): string {
   if (leader !== undefined && leads !== undefined && !fits(leads, leader)) {
     texts.push(`leader ${facts.leader?.info.replicaId} is on a host without ${filterText(leader)}`);
   }
-  return texts.map((text) => `rule not kept: ${text}`).join("; ");
+  return texts.map((text) => `rule violated: ${text}`).join("; ");
 }
 
-const UNHEARD = "runs, but no leader hears it";
+const UNHEARD = "is running, but no leader can reach it";
 
 /** Members that have a problem and are not being replaced. Only the status shows them. */
 function troubles(facts: ShardFacts | undefined): string {

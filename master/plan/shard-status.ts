@@ -131,7 +131,7 @@ function inconsistency(leader: LeaderClaim | undefined, m: Membership, members: 
     if (condition !== "faulty" || !fault.startsWith("fenced")) continue;
     const count = (faults.get(fault) ?? 0) + 1;
     if (count > 1) {
-      const cause = `two replicas failed alike (${fault}): an entry no replica can apply`;
+      const cause = `two replicas failed in the same way (${fault}): an entry no replica can apply`;
       return `${cause}; correct the app, then start the hosts again`;
     }
     faults.set(fault, count);

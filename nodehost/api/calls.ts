@@ -270,7 +270,7 @@ export class Calls {
     const never = kindRefusal(replica.rsm.membership, change);
     if (!replica.working) refuse(request, replica.whyNotWorking());
     else if (configChangeIndex === 0 && replica.config.orderedConfigChange) {
-      const what = `configChangeIndex is 0, shard ${shardId} wants the one the change was decided on`;
+      const what = `configChangeIndex is 0, but shard ${shardId} requires the index that the change is based on`;
       refuse(request, new OpError("DL_ERR_INVALID_ARGUMENT", what));
     } else if (never !== undefined) refuse(request, new OpError("DL_ERR_REJECTED", never));
     else if (replica.config.strictReconfig && isFirstWitness(replica.rsm.membership, change)) {

@@ -73,7 +73,7 @@ test("all disks full: elections and reads continue, each host logs it once, writ
   assert.deepEqual(fullHosts(), []);
   await cluster.put(await cluster.leader(), "b", "2");
   assert.equal(await cluster.get(await cluster.leader(), "b"), "2");
-  assert.deepEqual(reported("the disk has room again"), reported("the disk is full"));
+  assert.deepEqual(reported("the disk has free space again"), reported("the disk is full"));
   for (const number of HOSTS) assert.deepEqual(cluster.machine(number).fatal, []);
   await cluster.close();
 });

@@ -35,18 +35,18 @@ export class Health {
       return total;
     };
     this.#set("drumline_replicas", "Replicas on this host", replicas.length);
-    this.#set("drumline_leaders", "Replicas that lead", sum(leads));
+    this.#set("drumline_leaders", "Replicas that are leaders", sum(leads));
     const faulty = sum(({ fault }) => Number(fault !== ""));
     this.#set("drumline_replicas_faulty", "Replicas that stopped because of a fault", faulty);
-    this.#set("drumline_replicas_resting", "Idle replicas at rest", this.#parts.engine.hosts.resting);
+    this.#set("drumline_replicas_resting", "Idle replicas that are quiesced", this.#parts.engine.hosts.resting);
     this.#set(
       "drumline_open_proposals",
-      "Proposals not answered, at most",
+      "Upper bound on pending proposals",
       sum(({ openProposals }) => openProposals),
     );
     this.#set(
       "drumline_open_reads",
-      "Linearizable reads not answered",
+      "Pending linearizable reads",
       sum(({ openReads }) => openReads),
     );
     this.#set("drumline_apply_lag_entries", "Entries committed and not applied", sum(applyLag));
@@ -67,16 +67,16 @@ export class Health {
   #ofTransport(): void {
     const stats = this.#parts.transport.stats();
     const prefix = "drumline_transport_";
-    this.#set(`${prefix}message_connections`, "Connections for messages", stats.connections);
+    this.#set(`${prefix}message_connections`, "Open connections for Raft messages", stats.connections);
     this.#count(`${prefix}message_send_success_total`, "Messages sent", stats.messagesSent);
-    this.#count(`${prefix}message_send_failure_total`, "Messages given up", stats.messagesDropped);
+    this.#count(`${prefix}message_send_failure_total`, "Messages dropped", stats.messagesDropped);
     this.#count(`${prefix}received_message_total`, "Messages received", stats.messagesReceived);
     this.#count(`${prefix}sent_bytes_total`, "Bytes of messages sent", stats.bytesSent);
     this.#count(`${prefix}snapshot_send_success_total`, "Snapshots sent", stats.snapshotsSent);
     this.#count(`${prefix}received_snapshot_total`, "Snapshots received", stats.snapshotsReceived);
     const { delivered, dropped } = this.#parts.events.stats();
     this.#count("drumline_events_delivered_total", "Events delivered to listeners", delivered);
-    this.#count("drumline_events_dropped_total", "Events that listeners were too slow for", dropped);
+    this.#count("drumline_events_dropped_total", "Events dropped because a listener was too slow", dropped);
   }
 
   #set(name: string, help: string, value: number): void {
@@ -106,33 +106,33 @@ interface Series {
 
 const PER_REPLICA: readonly Series[] = [
   { name: "has_leader", kind: "gauge", help: "1 if a leader is known", of: ({ raft }) => Number(raft.leaderId !== 0) },
-  { name: "is_leader", kind: "gauge", help: "1 if it leads", of: leads },
-  { name: "term", kind: "gauge", help: "Its term", of: ({ raft }) => raft.term },
-  { name: "commit_index", kind: "gauge", help: "Its commit index", of: ({ raft }) => raft.commit },
+  { name: "is_leader", kind: "gauge", help: "1 if this replica is the leader", of: leads },
+  { name: "term", kind: "gauge", help: "Current term of this replica", of: ({ raft }) => raft.term },
+  { name: "commit_index", kind: "gauge", help: "Commit index of this replica", of: ({ raft }) => raft.commit },
   { name: "apply_lag_entries", kind: "gauge", help: "Entries committed and not applied", of: applyLag },
-  { name: "open_proposals", kind: "gauge", help: "Proposals not answered", of: ({ openProposals }) => openProposals },
+  { name: "open_proposals", kind: "gauge", help: "Pending proposals", of: ({ openProposals }) => openProposals },
   {
     name: "campaign_launched_total",
     kind: "counter",
-    help: "Elections that it began",
+    help: "Elections that this replica started",
     of: ({ raft }) => raft.counters.campaignsLaunched,
   },
   {
     name: "campaign_skipped_total",
     kind: "counter",
-    help: "Elections that were due and that it could not begin",
+    help: "Elections that were due but that this replica could not start",
     of: ({ raft }) => raft.counters.campaignsSkipped,
   },
   {
     name: "replication_rejected_total",
     kind: "counter",
-    help: "Entries of a leader that did not follow on its log",
+    help: "Appends from a leader rejected because they did not match this replica's log",
     of: ({ raft }) => raft.counters.replicationsRejected,
   },
   {
     name: "snapshot_rejected_total",
     kind: "counter",
-    help: "Snapshots of a leader that were not newer than what it had",
+    help: "Snapshots from a leader ignored because they were not newer than this replica's state",
     of: ({ raft }) => raft.counters.snapshotsRejected,
   },
   {
@@ -144,7 +144,7 @@ const PER_REPLICA: readonly Series[] = [
   {
     name: "read_index_dropped_total",
     kind: "counter",
-    help: "Read points of this host that were refused",
+    help: "Read index requests of this host that were refused",
     of: ({ requestCounts }) => requestCounts.droppedReads,
   },
 ];

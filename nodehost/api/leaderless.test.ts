@@ -77,7 +77,7 @@ test("a host that moved is named, and so are the other silent ones", async () =>
   await world.until(cluster.openHost(1, { raftAddress: "elsewhere.sim:7500" }));
   await world.until(cluster.host(1).startApp(new Map(), false, KV, { shardId: SHARD, replicaId: 2 }));
   await world.run(16_000);
-  const moved = "member as host-1.sim:7500, but this host is elsewhere.sim:7500, where no member calls it";
+  const moved = "the membership lists this replica at host-1.sim:7500, but the host listens on elsewhere.sim:7500";
   assert.equal(waitingOf(cluster.host(1)), moved);
   assert.match(waitingOf(cluster.host(0)), /^waits for votes of replica 2 at host-1\.sim:7500, silent for 15 s; /);
   assert.deepEqual(lines.map(({ host }) => host).sort(), [0, 1]);

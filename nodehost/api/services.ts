@@ -159,7 +159,7 @@ async function runAgent(context: ServicesContext, start: () => Promise<RunningAg
       }
     }
     if (deploymentId === host.identity.deploymentId)
-      env.logger.info({ deploymentId }, "deployment of the masters taken");
+      env.logger.info({ deploymentId }, "adopted the deployment id of the masters");
     else warn(env.logger, { deploymentId }, `the masters have deployment ${deploymentId}, but ${KEEPS_DEFAULT}`);
   };
   const stopAgent = async (): Promise<void> => {
@@ -178,7 +178,8 @@ async function runAgent(context: ServicesContext, start: () => Promise<RunningAg
         () => {
           isDone = true;
         },
-        (error: unknown) => env.logger.error({ error: errorText(error) }, "deployment of the masters not taken"),
+        (error: unknown) =>
+          env.logger.error({ error: errorText(error) }, "could not adopt the deployment id of the masters"),
       );
       await moving;
     }

@@ -111,7 +111,7 @@ async function startWithRoom(
   const stuckAt = replica.rsm.applied;
   const times = stuckAt === again.stuckAt ? again.times + 1 : 0;
   if (times === 0) {
-    again.logger.warn(nameOf(replica), "the state machine found its disk full: it is opened again until there is room");
+    again.logger.warn(nameOf(replica), "the state machine found its disk full: retrying until there is free space");
   }
   await engine.pause(Math.min(NO_ROOM_RETRY_MS * 2 ** times, NO_ROOM_RETRY_MS_MAX));
   await startAgain(engine, replica, { spec, again: { ...again, stuckAt, times } }, "DL_ERR_DISK_FULL");
@@ -139,7 +139,7 @@ async function startAgain(
     while (isWanted() && !(await startsWithRoom(engine, next, again))) await engine.pause(NO_ROOM_RETRY_MS);
   } catch (error) {
     if (!engine.closed)
-      again.logger.error({ ...nameOf(replica), error: errorText(error) }, "replica not started again");
+      again.logger.error({ ...nameOf(replica), error: errorText(error) }, "could not restart a replica");
   } finally {
     if (isWanted()) engine.restarts.delete(shardId);
   }

@@ -99,7 +99,7 @@ test("a replica that hears no leader ends its watches; the leader goes on", asyn
   await sim.put(await sim.leader(), "a", "1");
   await sim.world.run(3 * ELECTION_MS);
   for (const [number, { end, seen }] of readers.entries()) {
-    if (number === follower) assert.match(end, /has not heard a leader for \d+ ms/);
+    if (number === follower) assert.match(end, /has not heard from a leader for \d+ ms/);
     else assert.deepEqual([end, seen], ["", ["0", "1"]]);
   }
   await sim.close();

@@ -225,7 +225,7 @@ export class StateWatches {
       const silentMs = nowMs - watched.contactMs;
       if (silentMs <= replica.electionTimeoutMs) continue;
       const { shardId, replicaId } = replica;
-      const what = `shard ${shardId} replica ${replicaId} has not heard a leader for ${Math.round(silentMs)} ms`;
+      const what = `shard ${shardId} replica ${replicaId} has not heard from a leader for ${Math.round(silentMs)} ms`;
       for (const reader of watched.readers) reader.stop(new OpError("DL_ERR_SHARD_NOT_READY", what));
     }
   }

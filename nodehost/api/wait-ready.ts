@@ -45,6 +45,6 @@ async function serves(calls: Calls, shardId: ShardId, options: CallOptions): Pro
 }
 
 function notReady({ shardId, hold, raft }: Replica): OpError {
-  const why = hold !== "" ? hold : raft.leaderId === 0 ? "knows no leader" : "has no read point yet";
+  const why = hold !== "" ? hold : raft.leaderId === 0 ? "knows no leader" : "has no read index yet";
   return new OpError("DL_ERR_TIMEOUT", `shard ${shardId} is not ready: it ${why}`, { outcome: "rejected" });
 }

@@ -61,7 +61,7 @@ export async function noLongerThan<T>(
   return new Promise((resolve, reject) => {
     const patience = watch(env, options, (code) => {
       patience.end();
-      reject(new OpError(code, `${what} goes on`, { outcome: "unknown" }));
+      reject(new OpError(code, `${what} is still in progress`, { outcome: "unknown" }));
     });
     running.then(resolve, reject).finally(patience.end);
   });

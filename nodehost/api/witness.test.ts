@@ -195,7 +195,7 @@ test("a witness starts by joining or by a restart, without a machine; other form
   );
   await assert.rejects(
     start(new Map([[WITNESS, cluster.machine(2).address]]), false, undefined, config),
-    code("DL_ERR_INVALID_ARGUMENT", /a witness is no initial member/),
+    code("DL_ERR_INVALID_ARGUMENT", /a witness cannot be an initial member/),
   );
   await assert.rejects(start(none, false, undefined, config), code("DL_ERR_SHARD_NOT_BOOTSTRAPPED"));
   await start(none, true, undefined, config);

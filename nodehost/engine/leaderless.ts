@@ -136,7 +136,7 @@ export class LeaderlessShards {
     const { hostId, addressOf } = this.#ports;
     const address = addressOf(hostId);
     if (own === hostId || address === undefined || addressOf(own) === address) return "";
-    return `member as ${own}, but this host is ${address}, where no member calls it`;
+    return `the membership lists this replica at ${own}, but the host listens on ${address}`;
   }
 }
 

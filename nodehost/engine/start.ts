@@ -119,13 +119,16 @@ async function prepareRecord(spec: StartSpec, ports: ReplicaPorts): Promise<Prep
   }
   if (!spec.join && spec.initialMembers.size === 0) throw new OpError("DL_ERR_SHARD_NOT_BOOTSTRAPPED", name);
   if (!spec.join && spec.kind === "witness") {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name}: a witness is no initial member, add it and let it join`);
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      `${name}: a witness cannot be an initial member: add it and let it join`,
+    );
   }
   if (!spec.join) checkInitialMembers(spec, name);
   await ports.peers.setUnproven(key.shardId, key.replicaId, !spec.join && !spec.config.assumeNew);
   await appendDurably(ports, firstUpdate(spec, ports));
   const written = ports.logDb.state(key);
-  if (written === undefined) throw new OpError("DL_ERR_STORAGE_FAILED", `${name}: bootstrap record is not there`);
+  if (written === undefined) throw new OpError("DL_ERR_STORAGE_FAILED", `${name}: bootstrap record not found`);
   return { found: written, isFirst: true };
 }
 

@@ -207,7 +207,7 @@ export class WalQueue {
   /** The reason for refusing proposals, or undefined. Entries from leaders on other hosts are still appended. */
   refusal(): OpError | undefined {
     if (this.refusesWrites) return new OpError("DL_ERR_DISK_FULL");
-    return this.crowded ? new OpError("DL_ERR_SYSTEM_BUSY", "the log waits for room") : undefined;
+    return this.crowded ? new OpError("DL_ERR_SYSTEM_BUSY", "the log is waiting for free disk space") : undefined;
   }
 
   /** Queues an update. `durable` is called when it is durable. Nothing is written before `start`. */

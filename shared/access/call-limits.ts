@@ -156,7 +156,7 @@ export class CallLimits {
       this.#connections.set(session, { isLarge, takenBytes });
       if (!isLarge || !before.isLarge || takenBytes - before.takenBytes >= TAKEN_BYTES_MIN) continue;
       const peer = `${session.socket.remoteAddress}:${session.socket.remotePort}`;
-      this.#env.logger.warn({ peer, bytes }, "a client that does not take its answers is disconnected");
+      this.#env.logger.warn({ peer, bytes }, "disconnected a client that does not read its responses");
       session.destroy();
     }
   }

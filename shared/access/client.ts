@@ -54,12 +54,12 @@ export class Access {
     check.names(access, ACCESS_OPTIONS);
     check.names(tls, TLS_OPTIONS, "tls.");
     if (token !== undefined && tls === undefined) {
-      throw new OpError("DL_ERR_INVALID_CONFIG", "a token needs tls: others could read it on its way");
+      throw new OpError("DL_ERR_INVALID_CONFIG", "a token needs tls: others could read it in transit");
     }
     const odd = /[^!-~]/u.exec(token ?? "")?.[0].codePointAt(0);
     if (odd !== undefined) {
       const name = `U+${odd.toString(16).toUpperCase().padStart(4, "0")}`;
-      const expected = "expected letters, digits and signs of ASCII without blanks: copy it again";
+      const expected = "expected printable ASCII characters without spaces: copy it again";
       throw new OpError("DL_ERR_INVALID_CONFIG", `the token holds the character ${name}, ${expected}`);
     }
     this.#certificates = tls === undefined ? undefined : openCertificates(tls, "client", createRealEnv());

@@ -266,7 +266,7 @@ function refusalOf(path: string, needed: Role | undefined, caller: Caller | unde
   const method = path.slice(path.lastIndexOf("/") + 1);
   const who =
     caller === undefined
-      ? "the caller shows neither a valid certificate with a role nor a known token"
+      ? "the caller presented neither a valid certificate with a role nor a known token"
       : `${caller.name} has role ${caller.role}`;
   const Refused = caller === undefined ? UnknownCaller : OpError;
   return new Refused("DL_ERR_PERMISSION_DENIED", `${method} needs role ${needed ?? "of nobody"}; ${who}`);

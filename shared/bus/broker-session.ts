@@ -269,7 +269,7 @@ export class BrokerSession implements CommandSink {
   /** Disconnects the client. It gets no error message, because its buffers are full. */
   #slow(): void {
     this.#owner.cutOff("slow consumer");
-    this.#owner.env.logger.warn({ client: this.id }, "cut off a client that does not take its messages");
+    this.#owner.env.logger.warn({ client: this.id }, "disconnected a client that does not read its messages");
     this.destroy();
   }
 

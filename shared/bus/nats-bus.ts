@@ -254,7 +254,7 @@ class NatsLink implements BusLink {
     const waitingBytes = this.#socket?.writableLength ?? 0;
     if (waitingBytes > LIMITS.sendBufferBytesMax) {
       this.#core.countLost(1);
-      throw lost(`the broker does not take its bytes, ${waitingBytes} are waiting`);
+      throw lost(`the broker is not reading, ${waitingBytes} bytes are waiting`);
     }
     try {
       this.#connection.publish(subject, frame, reply === undefined ? undefined : { reply });

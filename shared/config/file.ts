@@ -46,7 +46,7 @@ export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<st
   const options = { schema: "failsafe", merge: true, lineCounter, prettyErrors: false, logLevel: "error" } as const;
   const document = yaml.parseDocument(file.text, options);
   const problem = document.errors[0] ?? document.warnings[0];
-  if (problem !== undefined) refuse(problem.pos[0], REASONS[problem.code] ?? "this is no YAML");
+  if (problem !== undefined) refuse(problem.pos[0], REASONS[problem.code] ?? "this is not valid YAML");
   yaml.visit(document, {
     Alias: (_key, node) => {
       if (node.resolve(document) === undefined) refuse(node.range?.[0] ?? 0, QUOTE);
@@ -70,19 +70,18 @@ export function readEntries(yaml: typeof Yaml, file: ConfigFile): ReadonlyMap<st
   );
 }
 
-const QUOTE = 'a value that begins with one of @ ` % * & ! must stand in quotes: "…"';
+const QUOTE = 'a value that begins with one of @ ` % * & ! must be in quotes: "…"';
 
 /** Own messages for parser errors, because the parser's messages may quote the file. */
 const REASONS: Readonly<Partial<Record<Yaml.ErrorCode, string>>> = {
   BAD_SCALAR_START: QUOTE,
   TAG_RESOLVE_FAILED: QUOTE,
   BAD_DQ_ESCAPE: 'a "\\" in double quotes begins an escape sequence: use single quotes',
-  DUPLICATE_KEY: "this key is there twice",
+  DUPLICATE_KEY: "this key occurs twice",
   TAB_AS_INDENT: "a tab cannot indent a line: use spaces",
   MISSING_CHAR: "a closing quote or bracket is missing before this place",
   MULTIPLE_DOCS: "a second document begins here: the file must hold one",
   BAD_INDENT: "a bracket is not closed before this place, or the line is not indented as those around it",
-  BLOCK_AS_IMPLICIT_KEY:
-    'either ": " stands inside of a value, which must then be in quotes, or the indentation is wrong',
+  BLOCK_AS_IMPLICIT_KEY: 'either ": " occurs inside a value, which must then be in quotes, or the indentation is wrong',
   MULTILINE_IMPLICIT_KEY: "this line is not indented as those around it",
 };

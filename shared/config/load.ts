@@ -143,19 +143,19 @@ function mismatches(c: Configs[ProcessKind]): string[] {
   if (c.electionTicks < 2 * c.heartbeatTicks) problems.push("electionTicks must be at least twice heartbeatTicks");
   const tls = [c.tlsCert, c.tlsKey, c.tlsCa].filter((value) => value !== undefined);
   if (tls.length !== 0 && tls.length !== 3)
-    problems.push("tlsCert, tlsKey and tlsCa belong together: give all or none");
+    problems.push("tlsCert, tlsKey and tlsCa must be used together: give all or none");
   if (c.tokenFile !== undefined && tls.length === 0) problems.push("tokenFile needs tlsCert, tlsKey and tlsCa");
   if (c.controlSignatures === "require" && tls.length === 0) {
     problems.push("controlSignatures: require needs tlsCert, tlsKey and tlsCa");
   }
   if ((c.natsUser === undefined) !== (c.natsPassword === undefined)) {
-    problems.push("natsUser and natsPassword belong together: give both or none");
+    problems.push("natsUser and natsPassword must be used together: give both or none");
   }
   const ways = [c.natsUser, c.natsToken, c.natsCreds, c.natsNkey].filter((value) => value !== undefined);
-  if (ways.length > 1) problems.push("natsUser, natsToken, natsCreds and natsNkey exclude each other: give one");
+  if (ways.length > 1) problems.push("natsUser, natsToken, natsCreds and natsNkey are mutually exclusive: give one");
   if (c.ports === undefined && c.raftAddress === undefined) problems.push("ports is missing, or give raftAddress");
   if ("instances" in c && c.instances !== 1) problems.push(...instanceMismatches(c));
-  if (new Set(c.masters).size !== (c.masters?.length ?? 0)) problems.push("masters holds an address twice");
+  if (new Set(c.masters).size !== (c.masters?.length ?? 0)) problems.push("masters lists an address twice");
   const both = "spareMasters" in c ? c.spareMasters?.find((spare) => c.masters?.includes(spare)) : undefined;
   if (both !== undefined) problems.push(`spareMasters has ${both}, which is in masters`);
   return problems;

@@ -56,16 +56,20 @@ const common = {
   natsTlsFirst: truth
     .default(false)
     .describe("whether the NATS servers expect TLS from the first byte (handshake_first)"),
-  data: text("expected a directory").describe("data directory of this process; never shared, never copied"),
+  data: text("expected a directory").describe("data directory of this process; never share or copy it"),
   walDir: text("expected a directory").optional().describe("log directory on another disk"),
   host: hostName.default("127.0.0.1").describe("name or address of this machine"),
   ports: integer(0, 65_533).optional().describe("base port: Raft here, gRPC API one above, HTTP two above; 0 = any"),
   raftAddress: listenAddress.describe("host:port of the Raft port, instead of host and ports"),
   apiAddress: listenAddress.describe("host:port of the gRPC API, instead of host and ports"),
-  httpAddress: listenAddress.describe("host:port of health, metrics, a master's dashboard, instead of host and ports"),
+  httpAddress: listenAddress.describe(
+    "host:port for health checks, metrics and a master's dashboard, instead of host and ports",
+  ),
   listenHost: hostName.optional().describe("address to bind all ports to, if it differs from host"),
-  tlsCert: file("a PEM file").describe("own certificate: mutual TLS on the Raft port and the gRPC API"),
-  tlsKey: file("a PEM file").describe("key of the own certificate"),
+  tlsCert: file("a PEM file").describe(
+    "this process's certificate; enables mutual TLS on the Raft port and the gRPC API",
+  ),
+  tlsKey: file("a PEM file").describe("private key of this process's certificate"),
   tlsCa: file("a PEM file").describe("CA of all certificates of the deployment"),
   tlsCheckNames: truth
     .default(true)
@@ -73,7 +77,9 @@ const common = {
   controlSignatures: word("expected accept or require", ["accept", "require"])
     .default("accept")
     .describe("accept or refuse (require) control messages over NATS without the signature of a host or master"),
-  tokenFile: file("a file of tokens").describe("who may call the gRPC API without a certificate; needs TLS"),
+  tokenFile: file("a file of tokens").describe(
+    "file of tokens for calling the gRPC API without a certificate; needs TLS",
+  ),
   downAfter: duration(DOWN_AFTER_MIN_MS, DOWN_AFTER_MAX_MS)
     .prefault("5m")
     .describe("silence after which the replicas of a host are replaced; all other times derive from it"),
@@ -86,10 +92,12 @@ const common = {
   compactionOverhead: integer(0, 2 ** 40)
     .default(1_000)
     .describe("entries kept behind a snapshot for slow followers"),
-  shutdownTimeout: duration(0, 3_600_000).prefault("15s").describe("time to stop in order after SIGTERM"),
+  shutdownTimeout: duration(0, 3_600_000)
+    .prefault("15s")
+    .describe("time allowed for a graceful shutdown after SIGTERM"),
   logLevel: word("expected debug, info, warn or error", ["debug", "info", "warn", "error"])
     .default("info")
-    .describe("least severe log lines that are written"),
+    .describe("minimum level of log messages"),
 };
 
 const deploymentId = integer(1, Number.MAX_SAFE_INTEGER);
@@ -99,7 +107,7 @@ const master = {
   ...common,
   spareMasters: masterList
     .optional()
-    .describe("host:port of masters that take the place of lost ones by themselves; start them like the others"),
+    .describe("host:port of spare masters, which replace lost ones automatically; start them like the others"),
   planner: file("a module").describe("module whose function plan places the shards with the rule balance=planner"),
   backupDir: text("expected an absolute path")
     .refine((path) => path.startsWith("/"), { error: "expected an absolute path" })
@@ -108,39 +116,41 @@ const master = {
   backupSchedule: cronExpression
     .default("0 3 * * *")
     .describe("when the leading master makes a backup into backupDir, as a cron expression in local time"),
-  backupKeep: integer(1, 10_000).default(7).describe("backups that are kept"),
+  backupKeep: integer(1, 10_000).default(7).describe("number of backups to keep"),
   scrubSchedule: cronExpression
     .optional()
     .describe("when the states of all replicas are compared: cron expression in local time; a minority is replaced"),
   balanceWindow: cronExpression
     .optional()
-    .describe("when replicas and leaders may be moved for balance: cron expression of the beginning, in local time"),
-  balanceWindowLength: duration(60_000, 604_800_000).prefault("4h").describe("how long a balance window is"),
+    .describe(
+      "start of the window in which replicas and leaders may be moved for balancing: cron expression in local time",
+    ),
+  balanceWindowLength: duration(60_000, 604_800_000).prefault("4h").describe("length of a balancing window"),
 };
 
 const nodehost = {
-  deploymentId: deploymentId.optional().describe("id of the deployment; asked of the masters at the first start"),
+  deploymentId: deploymentId.optional().describe("id of the deployment; fetched from the masters at the first start"),
   ...common,
   hostId: text("expected a UUID")
     .toLowerCase()
     .refine(isUuid, { error: "expected a UUID" })
     .optional()
-    .describe("identity of this host; made at the first start"),
+    .describe("identity of this host; generated at the first start"),
   instances: countOrAuto(INSTANCES_MAX)
     .default(1)
-    .describe("hosts that run here, each in a process of its own; auto = one for each core, less one from three on"),
+    .describe("number of host processes to run; auto = one per core, minus one with three or more cores"),
   labels: labels.default({}).describe("key=value pairs that placement rules use, such as zone and machine"),
   objectsPort: integer(0, 65_535).optional().describe("port on which objects are called over HTTP with JSON; 0 = any"),
-  objectsHosts: hostNameList
-    .optional()
-    .describe("further names under which objectsPort is called, such as that of a proxy"),
+  objectsHosts: hostNameList.optional().describe("additional host names to accept on objectsPort, such as a proxy's"),
   objectsOrigins: originList
     .optional()
     .describe("origins of the pages that may call objectsPort, such as https://shop.example"),
   region: text("expected a name").optional().describe("region that the host reports"),
   snapshotBandwidth: bandwidth
     .prefault("50MB")
-    .describe("bytes per second for sending, and for receiving, snapshots; 0 = no limit; `scheduler limits` wins"),
+    .describe(
+      "bytes per second for sending, and for receiving, snapshots; 0 = no limit; `scheduler limits` overrides it",
+    ),
   apps: listOf("expected names or paths of app modules")
     .default([...DEFAULT_APPS])
     .describe("app modules to offer"),

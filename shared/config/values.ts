@@ -99,7 +99,7 @@ export function secret(expected: string) {
   return z
     .string({ error: expected })
     .min(1, { error: expected })
-    .refine((value) => !/[\r\n]/.test(value), { error: "it holds a line end: remove it" });
+    .refine((value) => !/[\r\n]/.test(value), { error: "it contains a line break: remove it" });
 }
 
 /** One of a few words; upper and lower case are accepted. */
@@ -180,7 +180,7 @@ export const labels = form((value) => {
   const found = new Map<string, string>();
   for (const [key, label] of pairs) {
     if (!LABEL_KEY.test(key) || typeof label !== "string" || label.includes(";")) return new Refused(LABELS_EXPECTED);
-    if (found.has(key)) return new Refused(`${key} is there twice`);
+    if (found.has(key)) return new Refused(`${key} occurs twice`);
     const problem = textProblem(label);
     if (problem !== undefined) return new Refused(`of ${key}: ${problem}`);
     found.set(key, label);

@@ -4,5 +4,7 @@ import type { Metrics } from "./env.js";
 
 export function setBuildInfo(metrics: Metrics, version: string): void {
   const labels = { version, level: String(FEATURE_LEVEL) };
-  metrics.gauge("drumline_build_info", "1; its labels are the version and the highest feature level", labels).set(1);
+  metrics
+    .gauge("drumline_build_info", "Always 1; the labels give the version and the highest feature level", labels)
+    .set(1);
 }

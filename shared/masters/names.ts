@@ -47,10 +47,10 @@ export async function hostIdsOf(ask: Ask, words: readonly string[]): Promise<str
     const [first, ...others] = exact.length > 0 ? exact : begin;
     if (first?.hostId && others.length === 0) return first.hostId;
     if (first === undefined) {
-      throw new OpError("DL_ERR_HOST_NOT_FOUND", `no host is ${JSON.stringify(word)}, see drumline host list`);
+      throw new OpError("DL_ERR_HOST_NOT_FOUND", `host ${JSON.stringify(word)} not found, see drumline host list`);
     }
     const all = [first, ...others].map((h) => `${h.hostId} (${h.raftAddress}, ${h.state})`).join(" and ");
-    const what = `host is ${JSON.stringify(word)}, which fits ${all}: give more of its id`;
+    const what = `host is ${JSON.stringify(word)}, which matches ${all}: give more of its id`;
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   });
 }

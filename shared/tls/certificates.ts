@@ -34,8 +34,9 @@ export function openCertificates(
     const isRepeated = hasEnded === warned.hasEnded && nowMs - warned.atMs < DAY_MS;
     if (leftMs > WARN_DAYS * DAY_MS || isRepeated) return;
     warned = { atMs: nowMs, hasEnded };
-    if (!hasEnded) env.logger.warn({ certFile, hoursLeft: Math.floor(leftMs / HOUR_MS) }, "the certificate ends soon");
-    else env.logger.error({ certFile }, "the certificate has ended: peers refuse new connections");
+    if (!hasEnded)
+      env.logger.warn({ certFile, hoursLeft: Math.floor(leftMs / HOUR_MS) }, "the certificate expires soon");
+    else env.logger.error({ certFile }, "the certificate has expired: peers refuse new connections");
   };
   return new Watched({
     paths: { caFile, certFile, keyFile },

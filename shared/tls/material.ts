@@ -68,7 +68,7 @@ export function materialOf(contents: Pem, options: CheckOptions): Material {
   if (ca === undefined) return bad("caFile", caFile, "is not there", "PEM certificates");
   const authorities = certificatesOf("caFile", caFile, ca);
   if ((cert === undefined) !== (key === undefined)) {
-    throw new OpError("DL_ERR_INVALID_CONFIG", "certFile and keyFile belong together: give both or none");
+    throw new OpError("DL_ERR_INVALID_CONFIG", "certFile and keyFile must be used together: give both or none");
   }
   const own =
     cert === undefined || key === undefined ? undefined : { chain: certificatesOf("certFile", certFile, cert), key };
@@ -159,7 +159,7 @@ function checkOwn(
   }
   const purposes: readonly string[] = own.keyUsage ?? [];
   if (use === "host" && !HOST_PURPOSES.every((purpose) => purposes.includes(purpose))) {
-    const expected = "extendedKeyUsage serverAuth and clientAuth: by them hosts and masters are told from clients";
+    const expected = "extendedKeyUsage serverAuth and clientAuth: they distinguish hosts and masters from clients";
     bad("certFile", certFile, "is not a host's certificate", expected);
   }
   return own;
@@ -193,7 +193,7 @@ function keyOf(path: string, pem: Buffer): KeyObject {
 function checkDates(path: string, { validFrom, validTo }: X509Certificate, wallClockMs: number): void {
   if (wallClockMs > Date.parse(validTo)) bad("certFile", path, `expired on ${validTo}`, "a renewed certificate");
   if (wallClockMs < Date.parse(validFrom)) {
-    bad("certFile", path, `is not valid before ${validFrom}`, "a certificate that is valid now, and a right clock");
+    bad("certFile", path, `is not valid before ${validFrom}`, "a certificate that is valid now, and a correct clock");
   }
 }
 

@@ -58,14 +58,14 @@ test("a signature needs a valid certificate of a host, issued by a CA of the dep
   assert.match(keys.whyUnverified(text, { ...other, certificates: [text] }), /^its certificate cannot be read/);
   const client = ca.issue("client", { usage: "clientAuth" });
   assert.equal(why(client), "the certificate of client is a client's, not a host's");
-  assert.equal(why(ca.issue("ended", { days: -1 })), "the certificate of ended has ended");
+  assert.equal(why(ca.issue("ended", { days: -1 })), "the certificate of ended has expired");
   const stranger = new TestCa("stranger");
   assert.equal(why(stranger.issue("foreign")), "the certificate of foreign is not issued by a CA of tlsCa");
   stranger.remove();
   const minted = issuedBy(client, ca.issue("minted"), "minted");
   assert.equal(why(minted), "the certificate of minted is not issued by a CA of tlsCa", "a client is no CA");
   clock.aheadMs += 31 * DAY_MS;
-  assert.equal(why(good), "the certificate of good has ended", "also if it was judged before");
+  assert.equal(why(good), "the certificate of good has expired", "also if it was judged before");
   clock.aheadMs -= 62 * DAY_MS;
   assert.equal(why(good), "the certificate of good is not valid yet");
 });

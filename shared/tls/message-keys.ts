@@ -80,7 +80,7 @@ export class MessageKeys {
     if (known === undefined) this.#remember(bytes, trusted);
     const { name, key, fromMs, untilMs } = trusted;
     const nowMs = this.#env.wallClockMs();
-    if (nowMs > untilMs) return `the certificate of ${name} has ended`;
+    if (nowMs > untilMs) return `the certificate of ${name} has expired`;
     if (nowMs < fromMs) return `the certificate of ${name} is not valid yet`;
     return isSigned(text, key, signature) ? "" : `${name} signed another message, or this one was changed or repeated`;
   }

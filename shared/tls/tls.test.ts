@@ -68,7 +68,7 @@ test("invalid certificate files are refused with their name and the valid form",
   assert.throws(() => openCertificates(good, "host", clockBehind), /is not valid before/);
   assert.throws(
     () => openCertificates({ caFile: good.caFile, certFile: good.certFile }, "client", createRealEnv()),
-    /certFile and keyFile belong together/,
+    /certFile and keyFile must be used together/,
   );
 });
 
@@ -89,7 +89,7 @@ test("renewed files are loaded; half of a renewal, and an expiry that is near, a
   await certificates.look();
   assert.equal(certificates.current, before);
   assert.equal(lines.length, 1);
-  assert.match(lines[0] ?? "", /cannot be used; what they held before holds .*renewed.key does not belong to/);
+  assert.match(lines[0] ?? "", /cannot be used; keeping their previous contents .*renewed.key does not belong to/);
   copyFileSync(next.keyFile, files.keyFile);
   await certificates.look();
   assert.ok(certificates.current.expiresAtMs > before.expiresAtMs);
@@ -104,7 +104,7 @@ test("renewed files are loaded; half of a renewal, and an expiry that is near, a
   await certificates.look();
   assert.deepEqual(
     lines.map((line) => line.replace(/ \{.*/, "")),
-    ["the certificate ends soon", "the certificate has ended: peers refuse new connections"],
+    ["the certificate expires soon", "the certificate has expired: peers refuse new connections"],
   );
 });
 

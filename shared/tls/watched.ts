@@ -93,7 +93,7 @@ export class Watched<Name extends string, T> {
     } catch (error) {
       const text = errorText(error);
       if (this.#refusals.due(text)) {
-        env.logger.warn({ files, error: text }, "files changed and cannot be used; what they held before holds");
+        env.logger.warn({ files, error: text }, "files changed and cannot be used; keeping their previous contents");
       }
       return;
     }

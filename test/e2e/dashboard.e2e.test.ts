@@ -117,7 +117,7 @@ describe("dashboard in a browser", { skip: skipWithoutChromium() }, () => {
       ["largest", "shard 6"],
     ] as const) {
       await show("shards", "Shards");
-      await page.getByLabel("Order").selectOption({ label: order });
+      await page.getByLabel("Sort by").selectOption({ label: order });
       await page.locator("tbody tr").first().filter({ hasText: first }).waitFor();
     }
   });

@@ -14,12 +14,12 @@ export function settingsLook({ db, config }: PlanView): readonly Setting[] {
   const time = (text: string, value: number): Setting => ({ text, value, unit: "ms" });
   return [
     time("Hosts report every", timing.reportIntervalMs),
-    count("Repairs at once", repairsMax),
-    count("Repairs to one host at once", repairsPerHostMax),
-    count("Moves for balance at once", movesMax),
-    count("Moves from or to one host at once", movesPerHostMax),
-    count("Leaders that change hosts at once", transfersMax),
-    time("Balancing begins after hosts were well for", calmMs),
+    count("Concurrent repairs", repairsMax),
+    count("Concurrent repairs to one host", repairsPerHostMax),
+    count("Concurrent balancing moves", movesMax),
+    count("Concurrent moves from or to one host", movesPerHostMax),
+    count("Concurrent leader transfers", transfersMax),
+    time("Balancing begins after hosts have been healthy for", calmMs),
     time("Time between two moves of a shard", coolMs),
   ];
 }

@@ -60,7 +60,7 @@ export class PlannerRounds {
       this.#round().then(
         ({ problem }) => this.#schedule(problem === "" ? 1 : INTERVALS_AFTER_FAILURE),
         (error: unknown) => {
-          env.logger.warn({ error: errorText(error) }, "a round of the planner module ended early; it is repeated");
+          env.logger.warn({ error: errorText(error) }, "a round of the planner module ended early; retrying");
           this.#schedule(1);
         },
       );

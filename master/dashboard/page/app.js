@@ -129,10 +129,10 @@ function showTrouble(error) {
   const what = error.isUnreachable
     ? ["No master can be reached from this browser.", linksToOthers()]
     : isElecting
-      ? "No master leads at this moment: repairs wait for the next leader."
+      ? "The masters have no leader at the moment: repairs wait for the next leader."
       : `The masters do not answer: ${error.message}.`;
   const banner = { class: `banner ${isElecting ? "warn" : "bad"}`, title: error.message };
-  show(document.getElementById("contact"), h("p", banner, what, `${age} Shards go on serving.`));
+  show(document.getElementById("contact"), h("p", banner, what, `${age} Shards keep serving.`));
 }
 
 function linksToOthers() {

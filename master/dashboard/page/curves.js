@@ -12,7 +12,7 @@ const digits = (value) => number(value < 10 ? Math.round(value * 10) / 10 : Math
 /** The curves that hosts have, in the order of the pages. `floor`: the scale never ends below this value. */
 export const CURVES = [
   { name: "writesPerSecond", title: "Writes per second", text: digits, floor: 10 },
-  { name: "writeMs", title: "Time of a write", text: (value) => `${digits(value)} ms`, floor: 1 },
+  { name: "writeMs", title: "Write latency", text: (value) => `${digits(value)} ms`, floor: 1 },
   { name: "cpuPercent", title: "Processor", text: (value) => `${digits(value)} %`, floor: 100 },
   { name: "diskPercent", title: "Disk", text: (value) => `${digits(value)} %`, floor: 100 },
 ];

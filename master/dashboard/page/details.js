@@ -41,8 +41,8 @@ export const shardPage = {
         { class: "replicas" },
         shard.replicas.map((replica) => replicaCard(replica, answer)),
       ),
-      open.length > 0 && [h("h2", {}, "Being done"), open.map((row) => operation(row, answer))],
-      h("h2", {}, "What happened"),
+      open.length > 0 && [h("h2", {}, "In progress"), open.map((row) => operation(row, answer))],
+      h("h2", {}, "Events"),
       events(answer.events, answer),
       ended.length > 0 &&
         h(
@@ -56,7 +56,7 @@ export const shardPage = {
 
 function wantedText({ app, voters, nonVotings, witnesses, placement, lineage, configChangeIndex }) {
   const others = [
-    nonVotings > 0 && `${nonVotings} without a vote`,
+    nonVotings > 0 && `${nonVotings} non-voting`,
     witnesses > 0 && `${witnesses} witnesses`,
     placement.length > 0 && `rules ${placement.join(" ")}`,
     lineage > 0 && `membership was forced ${lineage} times`,
@@ -65,10 +65,10 @@ function wantedText({ app, voters, nonVotings, witnesses, placement, lineage, co
 }
 
 const PARTS = [
-  ["doing: ", "Being done"],
+  ["doing: ", "In progress"],
   ["wanted: ", "Planned next"],
-  ["waiting: ", "Not done, because"],
-  ["last failure", "Failed before"],
+  ["waiting: ", "Blocked by"],
+  ["last failure", "Last failure"],
 ];
 
 /** The explanation of the shard's state. The most useful lines come first. */
@@ -87,9 +87,9 @@ function why({ shard, planned, names }) {
   return h(
     "section",
     { class: `why ${levelOf(shard.state)}` },
-    nothing && h("p", {}, icon("ok"), " It is as wanted: there is nothing to do."),
+    nothing && h("p", {}, icon("ok"), " It matches its specification: there is nothing to do."),
     h("dl", {}, described, asked),
-    h("details", {}, h("summary", {}, "All the masters know"), h("pre", {}, linked(shard.reason, names))),
+    h("details", {}, h("summary", {}, "Full status"), h("pre", {}, linked(shard.reason, names))),
   );
 }
 
@@ -151,10 +151,10 @@ export const hostPage = {
     const disk = load === undefined ? 0 : load.diskUsedBytes + load.diskFreeBytes;
     const pairs = Object.entries(labels).map(([key, value]) => `${key}=${value}`);
     const facts = [
-      ["Why", host.reason === "" ? "heard lately" : linked(host.reason, names)],
+      ["Why", host.reason === "" ? "reporting normally" : linked(host.reason, names)],
       ["Silent for", host.silentMs > 2_000 && silenceText(host, head)],
       ["Maintenance ends", host.maintenanceUntilMs > 0 && new Date(host.maintenanceUntilMs).toLocaleString()],
-      ["Leaves", host.drainedFrom > 0 && `${host.members} of ${host.drainedFrom} replicas are still here`],
+      ["Draining", host.drainedFrom > 0 && `${host.members} of ${host.drainedFrom} replicas are still here`],
       [
         "Replicas",
         `${number(host.members)}${load === undefined || levelOf(state) === "bad" ? "" : `, leads ${number(load.leaders)}`}`,
@@ -167,7 +167,7 @@ export const hostPage = {
         ],
       ],
       ["Memory", load !== undefined && bytes(load.rssBytes)],
-      ["Pace", load !== undefined && levelOf(state) !== "bad" && paceText(load)],
+      ["Load", load !== undefined && levelOf(state) !== "bad" && paceText(load)],
       ["Reaches", contacts?.length > 0 && contactList(contacts, names)],
       ["Labels", pairs.join(", ")],
       ["Apps", host.apps.join(", ")],

@@ -101,7 +101,7 @@ export const operationsPage = {
     const more = head.operationsOpen - open.length;
     return [
       h("h1", {}, "Operations"),
-      h("h2", {}, "Under way"),
+      h("h2", {}, "In progress"),
       open.length === 0 && h("p", { class: "quiet" }, "None."),
       h(
         "div",
@@ -129,13 +129,13 @@ export const eventsPage = {
 function sortField(params) {
   const sort = params.get("sort") ?? "";
   const options = Object.entries(SORTS).map(([value, text]) => h("option", { value, selected: value === sort }, text));
-  return h("label", {}, "Order ", h("select", { "data-param": "sort" }, options));
+  return h("label", {}, "Sort by ", h("select", { "data-param": "sort" }, options));
 }
 
 function filters(params, states, hint, ...more) {
   const state = params.get("state") ?? "";
   const option = (value, text) => h("option", { value, selected: value === state }, text);
-  const named = states.map((one) => option(one, one === "trouble" ? "all that are not well" : one));
+  const named = states.map((one) => option(one, one === "trouble" ? "any unhealthy state" : one));
   const known = states.includes(state) || state === "" ? [] : [option(state, state)];
   return h(
     "form",
@@ -152,7 +152,7 @@ function searchField(params, hint) {
 }
 
 function pager({ params, name, found, first, count, last, back }) {
-  if (found === 0) return h("p", { class: "quiet" }, "Nothing fits.");
+  if (found === 0) return h("p", { class: "quiet" }, "No matches.");
   const to = (after) => {
     const query = only(params, "state", "search", "host");
     if (after > 0) query.set("after", String(after));

@@ -5,8 +5,8 @@ import { hostLink, number, table } from "./parts.js";
 
 const TOTALS = {
   writesPerSecond: "Writes per second, all hosts",
-  writeMs: "Time of a write, mean",
-  cpuPercent: "Processor, busiest host",
+  writeMs: "Mean write latency",
+  cpuPercent: "CPU, busiest host",
   diskPercent: "Disk, fullest host",
 };
 
@@ -28,7 +28,7 @@ export const loadPage = {
       h("h2", {}, "Busiest hosts"),
       hostCurves(shown, names),
       more > 0 && h("p", { class: "quiet" }, `${number(more)} more hosts, all less busy.`),
-      h("p", { class: "quiet" }, "The last hour, as far as this master has run."),
+      h("p", { class: "quiet" }, "The last hour, or since this master started."),
     ];
   },
 };

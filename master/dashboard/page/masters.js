@@ -60,7 +60,7 @@ export const mastersPage = {
         headers,
         head.masters.map((master) => masterRow(master, head)),
       ),
-      h("h2", {}, "Settings in force"),
+      h("h2", {}, "Current settings"),
       h(
         "dl",
         { class: "facts" },

@@ -41,7 +41,7 @@ export const overviewPage = {
       h(
         "section",
         {},
-        h("h2", {}, "Being done"),
+        h("h2", {}, "In progress"),
         soonText(answer) || (open === 0 && h("p", { class: "quiet" }, idleText(answer))),
         h(
           "div",
@@ -50,7 +50,7 @@ export const overviewPage = {
         ),
         open > operations.length && h("p", {}, h("a", { href: "#/operations" }, `All ${number(open)} operations`)),
       ),
-      h("section", {}, h("h2", {}, "Lately"), events(answer.events, answer)),
+      h("section", {}, h("h2", {}, "Recent events"), events(answer.events, answer)),
     ];
   },
 };
@@ -61,8 +61,8 @@ function verdict({ head, shardCounts, hostCounts, writesPerSecond }) {
   const all = healthy + creating + degraded + unavailable;
   const away = Object.entries(hostCounts).filter(([state]) => levelOf(state) === "bad" || levelOf(state) === "warn");
   const awayCount = away.reduce((sum, [, count]) => sum + count, 0);
-  const hosts = awayCount === 0 ? "" : `${plural(awayCount, "host")} ${awayCount === 1 ? "is" : "are"} not well.`;
-  const doing = head.operationsOpen === 0 ? "" : `${plural(head.operationsOpen, "operation")} under way.`;
+  const hosts = awayCount === 0 ? "" : `${plural(awayCount, "host")} ${awayCount === 1 ? "is" : "are"} unhealthy.`;
+  const doing = head.operationsOpen === 0 ? "" : `${plural(head.operationsOpen, "operation")} in progress.`;
   const rate = !writesPerSecond ? "" : `${plural(writesPerSecond, "write")} a second.`;
   const more = h("p", {}, [hosts, doing, head.mode === "running" ? "" : head.reason, rate].filter(Boolean).join(" "));
   if (unavailable > 0)
@@ -91,12 +91,12 @@ function soonText({ hosts, head, names }) {
 
 function idleText({ shardCounts: { creating, degraded, unavailable } }) {
   const isWell = creating + degraded + unavailable === 0;
-  return isWell ? "Nothing: every shard is as wanted." : "Nothing at the moment. Each shard in trouble says why.";
+  return isWell ? "Nothing: every shard is healthy." : "Nothing at the moment. Open an unhealthy shard to see why.";
 }
 
 function whyNot(notes, names) {
   const lines = notes.map((note) => h("li", {}, linked(note, names)));
-  return h("section", { class: "notes" }, h("h2", {}, "Not done now, and why"), h("ul", {}, lines));
+  return h("section", { class: "notes" }, h("h2", {}, "What is blocked, and why"), h("ul", {}, lines));
 }
 
 function hostSummary({ hostCounts }) {
@@ -127,7 +127,7 @@ function hostMap({ hosts, more, names }) {
     );
   });
   const hint = isSmall && h("p", { class: "quiet" }, "Each cell is a host, filled by how many replicas it has.");
-  const rest = more > 0 && h("p", {}, `${number(more)} more hosts, all better than these.`);
+  const rest = more > 0 && h("p", {}, `${number(more)} more hosts, all healthier than these.`);
   return [h("div", { class: `zones${isSmall ? " small" : ""}` }, zones), hint, rest];
 }
 
@@ -196,6 +196,6 @@ function shardMap({ shards, shardCounts }) {
     const attributes = { class: `shard ${levelOf(state)}`, title: label, "aria-label": label };
     return h("a", { ...attributes, href: `#/shard/${shardId}`, "data-key": `s${shardId}` }, String(shardId));
   });
-  const hint = !isAll && shards.length > 0 && h("p", { class: "quiet" }, "Only shards in trouble, the gravest first.");
+  const hint = !isAll && shards.length > 0 && h("p", { class: "quiet" }, "Only unhealthy shards, the worst first.");
   return [h("div", { class: "shards" }, cells), hint];
 }

@@ -132,19 +132,19 @@ export function linked(message, names) {
 
 const STEPS = {
   create: "create the replicas",
-  addNonVoting: "add without a vote",
+  addNonVoting: "add as non-voting",
   join: "start it",
   catchUp: "copy the data",
-  promote: "give the new one a vote",
+  promote: "promote to voter",
   remove: "remove the old one",
   addWitness: "add a witness",
 };
 const KINDS = {
   create: "Create",
-  makeUp: "One voter more for",
+  makeUp: "Add a voter to",
   replace: "Replace a replica of",
-  addNonVoting: "One reader more for",
-  addWitness: "One witness more for",
+  addNonVoting: "Add a non-voting replica to",
+  addWitness: "Add a witness to",
   remove: "Remove a replica of",
   move: "Move a replica of",
   promote: "Promote a non-voting replica of",

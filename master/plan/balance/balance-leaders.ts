@@ -84,7 +84,7 @@ function preferred(round: Round, { shard, hostId }: Led): void {
   if (facts === undefined) return;
   const able = candidates(round, facts).filter((m) => isWanted(ctx, filters, m.hostId));
   const best = able.sort((a, b) => countOf(round, a.hostId) - countOf(round, b.hostId))[0];
-  if (best !== undefined) give(round, facts, best, "its rule wants it led there");
+  if (best !== undefined) give(round, facts, best, "a placement rule requires the leader there");
 }
 
 function isEven(counts: Counts): boolean {
@@ -116,7 +116,7 @@ function* spread(round: Round, led: readonly Led[]): Generator<void, void, undef
     const better = candidates(round, facts)
       .filter((m) => here - countOf(round, m.hostId) > tolerance && mayLead(ctx, one, m.hostId))
       .sort((a, b) => countOf(round, a.hostId) - countOf(round, b.hostId))[0];
-    if (better !== undefined) give(round, facts, better, "fewer shards are led there");
+    if (better !== undefined) give(round, facts, better, "that host has fewer leaders");
   }
 }
 
@@ -167,7 +167,7 @@ function* relieveAny(round: Round, led: readonly Led[], efforts: Extremes): Gene
     const facts = steady(ctx, one.shard);
     const target = facts === undefined ? undefined : candidates(round, facts).find((m) => m.hostId === coolest);
     if (facts === undefined || target === undefined) continue;
-    give(round, facts, target, "that host works less");
+    give(round, facts, target, "that host is less busy");
     apart -= 2 * eachLeader;
   }
 }

@@ -90,7 +90,9 @@ function whyNotCalm(ctx: PlanContext, busy: boolean): string | undefined {
     if (!CALM.has(state)) return `balancing waits: host ${host.hostId} is ${state}`;
   }
   const { calmMs } = ctx.view.config;
-  return ctx.held("calm", calmMs) ? undefined : `balancing waits until all hosts were well for ${calmMs / 1_000} s`;
+  return ctx.held("calm", calmMs)
+    ? undefined
+    : `balancing waits until all hosts have been healthy for ${calmMs / 1_000} s`;
 }
 
 interface Moved {
@@ -179,7 +181,7 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
     if (!("place" in placement)) continue;
     const to = placement.place.hostId;
     if (compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to)) continue;
-    return move(ctx, facts, { victim, to, reason: `better spread or rules kept on ${to}` });
+    return move(ctx, facts, { victim, to, reason: `better spread or fit with the placement rules on ${to}` });
   }
   return undefined;
 }
@@ -299,7 +301,7 @@ function makeWay({ ctx, hosts, recent }: Evening, { shard, better }: StuckShard)
     for (const victim of followers) {
       const apart = ctx.balanceOf(hostId) + 1 - (ctx.balanceOf(victim.hostId) - 1);
       if (apart > tolerance || !ctx.mayMove(victim.hostId, hostId) || !mayGo(ctx, facts, victim, to)) continue;
-      const action = move(ctx, facts, { victim, to: hostId, reason: `the shard is hot, and ${hostId} works less` });
+      const action = move(ctx, facts, { victim, to: hostId, reason: `the shard is hot, and ${hostId} is less busy` });
       ctx.noteCool(WAY);
       return action === undefined ? [] : [action];
     }

@@ -113,7 +113,7 @@ interface Transfer {
 /** Transfers the leadership, and that of a quiet shard the other way if the numbers of leaders would be uneven. */
 function transfer(round: Round, led: readonly Led[], { one, facts, to, efforts }: Transfer): boolean {
   const apart = countOf(round, to.hostId) + 1 - (countOf(round, one.hostId) - 1);
-  const why = `it is hot, and ${one.hostId} works more`;
+  const why = `it is hot, and ${one.hostId} is busier`;
   if (apart <= toleranceOf(round.counts)) return give(round, facts, to, why);
   let tried = 0;
   for (const other of led) {

@@ -74,7 +74,7 @@ export function give(round: Round, facts: ShardFacts, to: Candidate, why: string
   const from = facts.leader?.hostId ?? "";
   if (!ctx.takeTransfer(from, to.hostId)) return false;
   const { shard } = facts;
-  const text = `replica ${to.replicaId} on ${to.hostId} is to lead: ${why}`;
+  const text = `moving the leader to replica ${to.replicaId} on ${to.hostId}: ${why}`;
   const request = { ctx, shard, hostId: from, replicaId: to.replicaId, text, key: "balance" };
   const action = repeated(request, { kind: "transferLeader", replicaId: to.replicaId });
   if (action === undefined) return false;

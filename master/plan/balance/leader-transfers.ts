@@ -51,9 +51,9 @@ export function handOver(
   const waitingFor = (text: string): Housekeeping => ({ actions: [], doing: [], waiting: [text] });
   const target = successor(ctx, facts, (to) => to !== hostId && fits(to));
   if (target === undefined) return waitingFor(`${why}, and no other voter may lead`);
-  if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor(`${why}; others hand over the leadership first`);
+  if (!ctx.takeTransfer(hostId, target.hostId)) return waitingFor(`${why}; waiting for other leader transfers`);
   const { replicaId } = target;
-  const text = `${why}: replica ${replicaId} on ${target.hostId} is to lead`;
+  const text = `${why}: moving the leader to replica ${replicaId} on ${target.hostId}`;
   ctx.since(choiceKey(facts, target));
   const request = { ctx, shard, hostId, replicaId, text, key: "lead" };
   const action = repeated(request, { kind: "transferLeader", replicaId });

@@ -24,7 +24,7 @@ export function changeable(ctx: PlanContext, shardId: ShardId): LedShard {
   }
   if (!ctx.mayPlan) {
     const code = detector.mode === "warming" ? "DL_ERR_WARMING_UP" : "DL_ERR_REJECTED";
-    throw new OpError(code, `the masters change nothing at the moment: ${ctx.restraints.join("; ")}`);
+    throw new OpError(code, `the masters are making no changes at the moment: ${ctx.restraints.join("; ")}`);
   }
   const held = ctx.holdOf(shard);
   if (held !== "")

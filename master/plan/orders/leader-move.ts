@@ -39,8 +39,9 @@ export function orderLeader(view: PlanView, shardId: ShardId, hostId: HostId): O
   if (info.replicaId === replicaId)
     return { replicaId, leads: true, lines: [`replica ${replicaId} on ${hostId} leads`] };
   const why = whyNotLead(ctx, facts, target);
-  if (why !== "") throw new OpError("DL_ERR_UNSAFE", `replica ${replicaId} on ${hostId} gets no leadership: ${why}`);
-  const line = `replica ${info.replicaId} on ${from} hands over the leadership to replica ${replicaId} on ${hostId}`;
+  if (why !== "")
+    throw new OpError("DL_ERR_UNSAFE", `replica ${replicaId} on ${hostId} cannot become the leader: ${why}`);
+  const line = `replica ${info.replicaId} on ${from} transfers leadership to replica ${replicaId} on ${hostId}`;
   return { replicaId, leads: false, lines: [line] };
 }
 
@@ -80,7 +81,7 @@ export function orderedLeaders(ctx: PlanContext): Ordered {
     ctx.noteCool(`lead.${shardId}`);
     const { hostId, info } = facts.leader;
     if (info.replicaId === replicaId) continue;
-    const text = `replica ${replicaId} on ${target.hostId} is to lead, as ordered`;
+    const text = `moving the leader to replica ${replicaId} on ${target.hostId}, as requested`;
     const why = whyNotLead(ctx, facts, target);
     if (why !== "") notDone.push({ shardId, text: `${text}: ${why}` });
     if (why !== "" || !ctx.takeTransfer(hostId, target.hostId)) continue;

@@ -122,7 +122,7 @@ test("a non-voting member moves only where a rule wants it", () => {
   const other = reader === "h5" ? "h6" : "h5";
   const order = (to: string) => () => orderMove(world.view(), { shardId: 1, from: reader, to, why: "" });
   const plain = ["h1", "h2", "h3", "h4"].find((hostId) => !voterHosts(world).includes(hostId)) ?? "";
-  assert.throws(order(plain), refuses("DL_ERR_UNSAFE", /no rule wants it/));
+  assert.throws(order(plain), refuses("DL_ERR_UNSAFE", /no placement rule allows it/));
   assert.equal(move(world, reader, other), "");
   settled(world);
   assert.deepEqual(readers(), [other]);

@@ -89,7 +89,7 @@ function move(ctx: PlanContext, facts: LedShard, { name, members, hostIds, why }
       ctx.noteNewMove(victim.hostId, host.hostId);
       ctx.noteCool(`left.${shardId}.${victim.hostId}`);
       const command = openMove(facts, { victim, host, why, atMs: ctx.view.wallClockMs });
-      return commit(shardId, command, `replica ${victim.replicaId} is to move to ${host.hostId}: ${why}`);
+      return commit(shardId, command, `moving replica ${victim.replicaId} to ${host.hostId}: ${why}`);
     }
   }
   return refusal;
@@ -103,7 +103,7 @@ function whyLater(ctx: PlanContext, { shard }: LedShard, victim: MemberFacts, { 
     return `the last operation failed (${failure.reason})`;
   }
   if (ctx.repairsOpen > 0) return "repairs come first";
-  if (ctx.cooling(`left.${shardId}.${hostId}`, coolMs)) return "one has just left this host";
+  if (ctx.cooling(`left.${shardId}.${hostId}`, coolMs)) return "a replica has just left this host";
   if (isLow(ctx, hostId)) return "the disk is nearly full";
   return ctx.mayMove(victim.hostId, hostId) ? "" : "the limit of concurrent moves is reached";
 }
@@ -122,7 +122,7 @@ function lead(ctx: PlanContext, facts: LedShard, hostId: HostId, why: string): S
   if (!ctx.takeTransfer(leader.hostId, hostId)) return `${goal}: the limit of concurrent transfers is reached`;
   ctx.noteCool(`led.${shard.shardId}.${leader.hostId}`);
   const { replicaId } = target;
-  const text = `replica ${replicaId} on ${hostId} is to lead: ${why}`;
+  const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
   const key = "planner";
   return repeated({ ctx, shard, hostId: leader.hostId, replicaId, text, key }, { kind: "transferLeader", replicaId });
 }

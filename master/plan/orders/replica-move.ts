@@ -63,7 +63,8 @@ export function orderMove(view: PlanView, order: MoveOrder): OrderedMove {
     throw new OpError("DL_ERR_UNSAFE", `replica ${victim.replicaId} stays on ${from}: ${forbidden}`);
   const { replicaId } = victim;
   const lines = [`replica ${replicaId} of shard ${shardId} moves from ${from} to ${to}: a copy joins, then it leaves`];
-  if (facts.leader.info.replicaId === replicaId) lines.push("it leads, and hands over the leadership before it leaves");
+  if (facts.leader.info.replicaId === replicaId)
+    lines.push("it is the leader, and transfers leadership before it is removed");
   const command = openMove(facts, { victim, host, why, atMs: view.wallClockMs });
   return { replicaId, operationId: 0, command, lines, against: whyWorse(ctx, facts, victim, host) };
 }
@@ -80,7 +81,7 @@ function repeatedMove({ db }: PlanView, { shardId, from, to }: MoveOrder): Order
       ...nothing,
       replicaId: leaves.replicaId,
       operationId,
-      lines: [`operation ${operationId} does this already`],
+      lines: [`operation ${operationId} is already doing this`],
     };
   }
   const members = shard?.confirmed === undefined || shard.tombstone ? [] : [...membersOf(shard.confirmed)];
@@ -112,7 +113,9 @@ export function whyForbidden(ctx: PlanContext, facts: ShardFacts, victim: Member
   const request = { role, shardId, spec, taken, staying, avoid: "", limited: false };
   const unfit = whyNot(ctx, host, request);
   if (unfit !== undefined) return `${host.hostId} is ${unfit}`;
-  return role === "nonVoting" && !isWantedThere(ctx, facts, victim, host) ? `no rule wants it on ${host.hostId}` : "";
+  return role === "nonVoting" && !isWantedThere(ctx, facts, victim, host)
+    ? `no placement rule allows it on ${host.hostId}`
+    : "";
 }
 
 function stayingHosts({ voters, witnesses }: ShardFacts, victim: MemberFacts): readonly HostId[] {
@@ -156,7 +159,7 @@ export function openMove({ shard, membership }: ShardFacts, { victim, host, why,
   const kind = role === "voter" ? "move" : role === "nonVoting" ? "addNonVoting" : "addWitness";
   const steps = stepsFor(kind, place, { replicaId, hostId, dataSetId: dataSets.get(replicaId) ?? "" });
   const operation = role === "witness" ? "addWitness" : "move";
-  const reason = `replica ${replicaId} on ${hostId}: ordered to ${host.hostId}: ${why}`;
+  const reason = `replica ${replicaId} on ${hostId}: move to ${host.hostId} requested: ${why}`;
   const { lineage, configChangeIndex: cci } = membership;
   return { kind: "openOperation", operation, shardId, reason, steps, lineage, cci, atMs };
 }

@@ -156,7 +156,7 @@ test("voters only where the filter matches; a host that loses the label is left 
   world.run(60_000);
   assert.equal(world.requests.length, length, "never churned");
   assert.ok(voters(world).includes(next));
-  assert.match(explainShard(world.view(), 0, 1).join("\n"), /rule not kept: voter .* is on a host without disk=ssd/);
+  assert.match(explainShard(world.view(), 0, 1).join("\n"), /rule violated: voter .* is on a host without disk=ssd/);
 });
 
 test("groups do not hide each other or voters: each has its own members", () => {
@@ -218,7 +218,7 @@ test("leaders move to hosts that match their rule, and return after an absence, 
   world.kill(2);
   world.run(4_000);
   assert.ok(!ledIn().includes("b"));
-  assert.match(explainShard(world.view(), 0, 1).join("\n"), /rule not kept: leader \d is on a host without zone=b/);
+  assert.match(explainShard(world.view(), 0, 1).join("\n"), /rule violated: leader \d is on a host without zone=b/);
   world.start(2);
   assert.ok(world.runUntil(() => ledIn().every((zone) => zone === "b"), LONG_MS));
   quiet(world);
@@ -251,12 +251,15 @@ test("the preview of a changed rule shows the voters that move; a rule without m
     assert.ok(shard !== undefined);
     return placeChange(world.view(), shard, { ...shard.spec, placement });
   };
-  assert.deepEqual(changed("member=3"), { lines: ["no member comes or goes"], against: "" });
+  assert.deepEqual(changed("member=3"), { lines: ["no member is added or removed"], against: "" });
   const nowhere = changed("member=3;gpu");
-  assert.match(nowhere.against, /voter 1 on h\d breaks a rule and has no other place: .*1 without gpu.*; voter 2 on/);
+  assert.match(
+    nowhere.against,
+    /voter 1 on h\d violates a rule, and no other host can take it: .*1 without gpu.*; voter 2 on/,
+  );
   const some = changed("member=3;disk=ssd");
-  assert.match(some.lines.join(), /^voter 1 moves from h\d, as to h4$/);
-  assert.match(some.against, /^voter 2 on h\d breaks a rule.*; voter 3 on/);
+  assert.match(some.lines.join(), /^voter 1 moves from h\d, for example to h4$/);
+  assert.match(some.against, /^voter 2 on h\d violates a rule.*; voter 3 on/);
 });
 
 test("voters on hosts without the label of a `vary` rule are reported", () => {
@@ -288,8 +291,8 @@ test("the preview of a group of non-voting members names a host that fits its ru
     assert.equal(rulesProblem(spec), undefined, "the group needs no number of non-voters");
     return placeChange(world.view(), shard, spec).lines.join("; ");
   };
-  assert.match(preview("b"), /^1 of 1 members of role nonVoting leave; .* as on h4$/);
-  assert.match(preview("c"), /as on h5$/);
-  assert.equal(preview("d"), "no member comes or goes");
-  assert.match(preview("e"), /no place yet: .*without zone=e/);
+  assert.match(preview("b"), /^1 of 1 members of role nonVoting leave; .* for example on h4$/);
+  assert.match(preview("c"), /for example on h5$/);
+  assert.equal(preview("d"), "no member is added or removed");
+  assert.match(preview("e"), /cannot be placed yet: .*without zone=e/);
 });

@@ -120,7 +120,7 @@ export function hasPlanner({ placement }: Pick<ShardSpec, "placement">): boolean
 function parseVary(rest: string, into: Building): string | undefined {
   const strict = rest.endsWith("!");
   const key = strict ? rest.slice(0, -1) : rest;
-  if (!KEY.test(key)) return `${JSON.stringify(key)} is no label`;
+  if (!KEY.test(key)) return `${JSON.stringify(key)} is not a valid label`;
   if (into.vary.some((rule) => rule.key === key)) return `label ${key} is named twice`;
   into.vary.push({ key, strict });
   return undefined;
@@ -129,7 +129,7 @@ function parseVary(rest: string, into: Building): string | undefined {
 function parseMember(rest: string, into: Building): string | undefined {
   const [count = "", ...words] = rest.split(";");
   if (into.members !== undefined) return "there is another rule for members";
-  if (!/^[1-9]\d?$/.test(count)) return `${JSON.stringify(count)} is no number of voters`;
+  if (!/^[1-9]\d?$/.test(count)) return `${JSON.stringify(count)} is not a valid number of voters`;
   const filters = parseFilters(words);
   if (typeof filters === "string") return filters;
   into.members = Number(count);
@@ -139,8 +139,8 @@ function parseMember(rest: string, into: Building): string | undefined {
 
 function parseGroup(name: string, rest: string, into: Building): string | undefined {
   const [count = "", ...words] = rest.split(";");
-  if (!GROUP.test(name) || name === "member") return `${JSON.stringify(name)} is no name of a group`;
-  if (into.groups.some((group) => group.name === name)) return `group ${name} is there twice`;
+  if (!GROUP.test(name) || name === "member") return `${JSON.stringify(name)} is not a valid group name`;
+  if (into.groups.some((group) => group.name === name)) return `group ${name} occurs twice`;
   if (!/^[1-9]\d?$/.test(count) || Number(count) > GROUP_MAX) return `expected 1 to ${GROUP_MAX} members`;
   const filters = parseFilters(words);
   if (typeof filters === "string") return filters;
@@ -153,7 +153,7 @@ function parseFilters(words: readonly string[]): HostFilter[] | string {
   for (const word of words) {
     const at = word.indexOf("=");
     const key = at < 0 ? word : word.slice(0, at);
-    if (!KEY.test(key)) return `${JSON.stringify(word)} is no label`;
+    if (!KEY.test(key)) return `${JSON.stringify(word)} is not a valid label`;
     filters.push({ key, value: at < 0 ? undefined : word.slice(at + 1) });
   }
   return filters;
@@ -182,7 +182,7 @@ export function rulesProblem(spec: Pick<ShardSpec, "voters" | "nonVotings" | "pl
   if (problems.length > 0) return problems[0];
   const { members, groups } = rules;
   if (members !== undefined && members !== spec.voters) {
-    return `a rule wants ${members} members, the shard has ${spec.voters} voters`;
+    return `a rule requires ${members} members, the shard has ${spec.voters} voters`;
   }
   const grouped = groups.reduce((sum, group) => sum + group.count, 0);
   if (groups.length > 0 && spec.nonVotings !== 0 && spec.nonVotings !== grouped) {

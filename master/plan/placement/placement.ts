@@ -103,7 +103,7 @@ export function whyNot(ctx: PlanContext, host: HostRecord, request: PlacementReq
   if (host.draining) return "draining";
   if (isTooOld(ctx.view, host.hostId)) return "with a version below the feature level";
   const state = ctx.host(host.hostId)?.state ?? "Unknown";
-  if (state === "Isolated") return "not reached by their peers";
+  if (state === "Isolated") return "unreachable for their peers";
   if (state !== "Up") return state.toLowerCase();
   if (ctx.host(host.hostId)?.dataSetId !== host.dataSetId) return "with an unregistered data set";
   if (request.role !== "witness" && !host.apps.includes(request.spec.app)) return `without app ${request.spec.app}`;

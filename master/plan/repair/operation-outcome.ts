@@ -13,7 +13,7 @@ export interface Outcome {
 export const nothing: Outcome = { actions: [], doing: "", waiting: "" };
 
 export function acting(action: PlannedAction | undefined, doing: string): Outcome {
-  if (action === undefined) return { actions: [], doing, waiting: "the host's request slots are taken" };
+  if (action === undefined) return { actions: [], doing, waiting: "the host is at its limit of concurrent requests" };
   return { actions: [action], doing, waiting: "" };
 }
 

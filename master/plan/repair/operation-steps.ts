@@ -22,11 +22,11 @@ import { lostVoting, promotionRaisesQuorum, stepToTake } from "./replacement.js"
 /** The note with which a step begins. */
 const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
   create: "creating the replicas",
-  addNonVoting: "adding the new member without a vote",
+  addNonVoting: "adding the new replica as a non-voting member",
   addWitness: "adding the witness",
   join: "starting the new replica",
   catchUp: "the new replica is catching up",
-  promote: "giving the new replica its vote",
+  promote: "promoting the new replica to voter",
   remove: "removing the old member",
   goOnAlone: "the survivor continues alone",
 };
@@ -46,7 +46,7 @@ export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation
   if (current.expectedLineage !== m.lineage) {
     return acting(finish(ctx, operation, "canceled", "the membership was forced meanwhile"), going.doing);
   }
-  if (facts.leader === undefined) return waiting(going.doing, "no leader has reported the present members");
+  if (facts.leader === undefined) return waiting(going.doing, "no leader has reported the current members");
   const end = whyEnd(going);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
   // Shard 0 blames a failure on the replica of the current step, and that must be the new one.
@@ -131,7 +131,7 @@ function whyEnd(going: Going): End | undefined {
     return { state: "failed", note: "it may be a copy of a replica whose state differs" };
   }
   if (operation.kind === "makeUp" && facts.voters.length >= facts.shard.spec.voters) {
-    return { state: "canceled", note: "there are voters enough now" };
+    return { state: "canceled", note: "the shard has enough voters now" };
   }
   const trouble = operation.kind === "addNonVoting" ? undefined : inTrouble(facts, newcomer, victim);
   if (trouble !== undefined) return trouble;
@@ -139,7 +139,7 @@ function whyEnd(going: Going): End | undefined {
   if (operation.kind === "addWitness") return whyNotWitness(facts, newcomer, victim);
   const back = victim === undefined ? undefined : memberOf(facts, victim);
   if (operation.kind === "replace" && back === undefined && facts.voters.length >= facts.shard.spec.voters) {
-    return { state: "canceled", note: "the replica to replace is gone, and there are voters enough" };
+    return { state: "canceled", note: "the replica to replace is gone, and the shard has enough voters" };
   }
   // D13: if the old replica returns before the promotion, keeping it is better than finishing the copy.
   if (back !== undefined && back.condition === "running" && !back.leaving) {
@@ -184,7 +184,7 @@ function whyNotWitness(facts: ShardFacts, newcomer: ReplicaPlace, victim: Replic
   const others = facts.witnesses.filter((m) => m !== old).length;
   return others < facts.shard.spec.witnesses
     ? undefined
-    : { state: "canceled", note: "there are witnesses enough now" };
+    : { state: "canceled", note: "the shard has enough witnesses now" };
 }
 
 function newcomerUnfit(going: Going, newcomer: ReplicaPlace): End | undefined {
@@ -231,16 +231,16 @@ function whyNotRemove({ facts, operation }: Going, victim: ReplicaPlace | undefi
   const mustGo = member.lost || member.leaving || member.replicaId === failure?.replicaId;
   if (member.role === "nonVoting") {
     const surplus = facts.readers.surplus.includes(member.replicaId);
-    return mustGo || surplus ? undefined : { state: "canceled", note: "the member is wanted again" };
+    return mustGo || surplus ? undefined : { state: "canceled", note: "the member is needed again" };
   }
   if (member.role === "witness") {
     return mustGo || facts.witnesses.length > spec.witnesses
       ? undefined
-      : { state: "canceled", note: "the witness is wanted again" };
+      : { state: "canceled", note: "the witness is needed again" };
   }
   return member.lost || facts.voters.length > spec.voters
     ? undefined
-    : { state: "canceled", note: "there is no voter to spare any more" };
+    : { state: "canceled", note: "the shard no longer has a surplus voter" };
 }
 
 function perform(going: Going, step: OperationStep): Outcome {
@@ -289,8 +289,8 @@ function handOverFirst(going: Going, leader: LeaderClaim, replicaId: ReplicaId):
   const { ctx, facts, operation, doing } = going;
   if (leader.info.replicaId !== replicaId) return undefined;
   if (ctx.held(`lead.${operation.operationId}.${operation.step}`, ctx.view.config.retryMs * 4)) return undefined;
-  const { actions } = handOver(ctx, facts, `replica ${replicaId} is to leave`);
-  return actions.length === 0 ? undefined : { actions, doing, waiting: "the leadership is handed over first" };
+  const { actions } = handOver(ctx, facts, `replica ${replicaId} is being removed`);
+  return actions.length === 0 ? undefined : { actions, doing, waiting: "transferring leadership first" };
 }
 
 /**
@@ -306,7 +306,7 @@ function handOverBeforeCopy({ ctx, facts, operation, doing }: Going): Outcome | 
   if (ctx.held(`lead.${operation.operationId}.${operation.step}`, ctx.view.config.retryMs * 4)) return undefined;
   // `leaderMoves` transfers all leaderships of a host that is taken out of use.
   const actions = why === "slow" ? handOver(ctx, facts, `host ${from} is slow`, fits).actions : [];
-  return { actions, doing, waiting: "the leadership is handed over before the copy" };
+  return { actions, doing, waiting: "transferring leadership before the copy" };
 }
 
 function join(going: Going, target: ReplicaPlace): Outcome {

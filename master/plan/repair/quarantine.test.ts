@@ -94,5 +94,5 @@ test("it keeps running while the others are no quorum without it", () => {
   world.run(20_000);
   const stops = world.requests.slice(length).filter((r) => r.action.kind === "stop");
   assert.deepEqual(stops, []);
-  assert.match(explained(world), /is not stopped: the others are no quorum/);
+  assert.match(explained(world), /is not stopped: the others are not a quorum/);
 });

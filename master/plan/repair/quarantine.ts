@@ -26,7 +26,7 @@ export function quarantineStops(ctx: PlanContext, facts: ShardFacts): Housekeepi
     if (condition !== "diverged" || !runs) continue;
     const name = `replica ${replicaId} on ${hostId}, whose state differs`;
     if (role !== "nonVoting" && facts.margin < 0) {
-      waiting.push(`${name}, is not stopped: the others are no quorum`);
+      waiting.push(`${name}, is not stopped: the others are not a quorum`);
       continue;
     }
     const leads = leader?.info.replicaId === replicaId;

@@ -36,7 +36,10 @@ test("one copy begins the next lineage, also if the leading master changes; then
   give(world);
   world.run(1_000);
   world.failover(1);
-  assert.throws(() => orderRestore(world.view(), ORDER), refuses("DL_ERR_OPERATION_OPEN", /restores shard 1 already/));
+  assert.throws(
+    () => orderRestore(world.view(), ORDER),
+    refuses("DL_ERR_OPERATION_OPEN", /is already restoring shard 1/),
+  );
   world.lose = () => false;
   settled(world, 2 * LONG_MS);
   const asked = world.requests.filter(({ action }) => action.kind === "restore");

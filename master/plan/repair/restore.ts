@@ -57,7 +57,7 @@ export function orderRestore(view: PlanView, { shardId, from, why }: RestoreInpu
   }
   const before = view.db.operations.get(shard.operationId);
   if (before !== undefined && isRestore(before)) {
-    throw new OpError("DL_ERR_OPERATION_OPEN", `operation ${before.operationId} restores shard ${shardId} already`);
+    throw new OpError("DL_ERR_OPERATION_OPEN", `operation ${before.operationId} is already restoring shard ${shardId}`);
   }
   const loss = lossOf(ctx, shard);
   if (!("code" in loss)) {

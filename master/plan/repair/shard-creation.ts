@@ -34,7 +34,7 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
     return waiting(doing, hopeless(shard, missing.length + apart.length, texts) ?? texts.join("; "));
   const key = `step.${operation.operationId}.${operation.step}.${operation.attempt}`;
   if (ctx.held(key, backoffMs(ctx, operation.attempt))) {
-    const note = `not all run yet (${texts.join("; ")}), trying again`;
+    const note = `not all are running yet (${texts.join("; ")}), trying again`;
     return acting(advance(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }), doing);
   }
   const actions: PlannedAction[] = [];
@@ -69,7 +69,7 @@ function readiness(
   const record = ctx.view.db.hosts.get(place.hostId);
   const host = ctx.host(place.hostId);
   const m = shard.confirmed;
-  if (m !== undefined && !m.voters.has(place.replicaId)) return { ready: "running", why: "no member any more" };
+  if (m !== undefined && !m.voters.has(place.replicaId)) return { ready: "running", why: "no longer a member" };
   if (record === undefined || record.removed) return { ready: "unable", why: "the host was removed" };
   if (record.dataSetId !== place.dataSetId) return { ready: "unable", why: "the host lost its data set" };
   if (host?.liveness === "down") return { ready: "unable", why: "the host is Down" };
@@ -86,7 +86,7 @@ function readiness(
   if (match > 0 && ctx.held(`ran.${shard.shardId}.${place.replicaId}`, ctx.view.config.timing.suspectMs)) {
     return { ready: "unable", why: "it ran before and its data is gone" };
   }
-  if (match > 0) return { ready: "waiting", why: "its leader hears it already" };
+  if (match > 0) return { ready: "waiting", why: "its leader is already in contact with it" };
   return { ready: "askable", why: "not started yet" };
 }
 
@@ -94,5 +94,5 @@ function readiness(
 function hopeless(shard: ShardRecord, missing: number, texts: readonly string[]): string | undefined {
   const quorum = Math.floor(shard.bootstrap.length / 2) + 1;
   if (shard.confirmed !== undefined || shard.bootstrap.length - missing >= quorum) return undefined;
-  return `cannot start yet (${texts.join("; ")}); if these hosts are lost, delete the shard and create it anew`;
+  return `cannot start yet (${texts.join("; ")}); if these hosts are lost, delete the shard and create it again`;
 }

@@ -19,7 +19,7 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
   const survivor = step?.targets[0];
   if (step === undefined || survivor === undefined) return acting(finish(ctx, operation, "failed", "no survivor"), "");
   const { replicaId, hostId } = survivor;
-  const doing = `operation ${operation.operationId} recover: replica ${replicaId} on ${hostId} goes on alone`;
+  const doing = `operation ${operation.operationId} recover: replica ${replicaId} on ${hostId} continues alone`;
   const { lineage, voters } = facts.membership;
   if (lineage > step.expectedLineage) {
     const isOurs = voters.has(replicaId);

@@ -74,13 +74,13 @@ export function lossOf(ctx: PlanContext, shard: ShardRecord): ShardLoss | NoLoss
   const no = (text: string, over = false): NoLoss => {
     return { code: over ? "DL_ERR_REJECTED" : "DL_ERR_SHARD_NOT_READY", text: `shard ${shardId}: ${text}`, over };
   };
-  if (membership === undefined) return no("it never had a leader: delete it and create it anew", true);
+  if (membership === undefined) return no("it never had a leader: delete it and create it again", true);
   const facts = shardFacts(ctx, shard, membership);
   if (facts.leader !== undefined || facts.toConfirm !== undefined) return no("it has a leader", true);
   const standings = facts.members.map((member) => standingOf(ctx, facts, member));
   const voting = standings.filter((s) => s.member.role !== "nonVoting");
   if (voting.filter((s) => s.state === "here").length >= facts.quorum) {
-    return no(`${facts.quorum} of ${voting.length} members that vote are here, a quorum`, true);
+    return no(`${facts.quorum} of ${voting.length} voting members are available, which is a quorum`, true);
   }
   const unsure = standings.filter((s) => s.state === "unsure").map((s) => s.why);
   if (unsure.length > 0) return no(unsure.join("; "));
@@ -151,15 +151,17 @@ function standingOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): L
   switch (condition) {
     case "running":
     case "unconfirmed":
-      return here(ctx, facts, member) ?? unsure("does not say how far its log is: drumline data shrink on its host");
+      return (
+        here(ctx, facts, member) ?? unsure("does not report its last log index: run drumline data shrink on its host")
+      );
     case "stopped":
       return unsure("has its data and is about to be started");
     case "maintenance":
       return unsure("is in maintenance: end it, or remove the host");
     case "diverged":
-      return unsure("is stopped, because its state differed: drumline shard scrub --release takes that back");
+      return unsure("is stopped, because its state differed: drumline shard scrub --release lets it run again");
     case "absent":
-      return member.lost ? lost("its data is gone") : unsure("is not there at the moment");
+      return member.lost ? lost("its data is gone") : unsure("is unavailable at the moment");
     case "faulty":
       return lost(`it cannot run: ${member.fault}`);
     case "wiped":

@@ -102,7 +102,7 @@ test("a bus that is not connected is logged from the second report on", async ()
   await world.run(500);
   assert.deepEqual(logged, []);
   await world.run(1_000);
-  assert.deepEqual(logged, ["no master answers; serving on, trying again"]);
+  assert.deepEqual(logged, ["no master answers; still serving, and retrying"]);
 });
 
 test("a slow request does not delay reports, because the host would be taken for dead", async () => {

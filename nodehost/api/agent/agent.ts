@@ -94,7 +94,7 @@ export class MasterAgent {
       // The first report may be sent while the bus is still connecting, which needs no warning.
       const isEarly = this.#sequence === 1 && isOpError(error) && error.code === "DL_ERR_BUS_LOST";
       if (!this.#lost && !isEarly) {
-        env.logger.warn({ error: errorText(error) }, "no master answers; serving on, trying again");
+        env.logger.warn({ error: errorText(error) }, "no master answers; still serving, and retrying");
         this.#lost = true;
       }
     }

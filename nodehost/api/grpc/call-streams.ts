@@ -237,7 +237,7 @@ class CallStream {
     } catch (error) {
       const wire = errorToWire(error);
       if (wire.code === "DL_ERR_INTERNAL") {
-        env.logger.error({ error: errorText(error) }, "a call failed for a reason that is a bug of ours");
+        env.logger.error({ error: errorText(error) }, "a call failed with an internal error; please report this bug");
       }
       answer = { id, error: wire };
     }

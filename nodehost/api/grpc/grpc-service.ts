@@ -58,7 +58,10 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
   const guarded = guard?.serverOptions(service, NODE_HOST_ROLES);
   const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions(guarded) });
   const onBug = (method: string, error: unknown): void =>
-    env.logger.error({ method, error: errorText(error) }, "a call failed for a reason that is a bug of ours");
+    env.logger.error(
+      { method, error: errorText(error) },
+      "a call failed with an internal error; please report this bug",
+    );
   const forwarder = new Forwarder({ hostId: host.hostId, registry, tls: host.options.mutualTls, now: env.now });
   const objects = new ObjectService({ host, registry, isGuarded: guard !== undefined });
   const calls = new RoutedCalls(new DataCalls(host, registry, env, objects), forwarder);

@@ -40,7 +40,7 @@ export class DurableAddressBook implements AddressBook {
       if (typeof parsed !== "object" || parsed === null) return;
       for (const [hostId, place] of Object.entries(parsed)) this.#take(hostId, place);
     } catch (error) {
-      this.#logger.warn({ file, error: errorText(error) }, "address book not readable: it is learned again");
+      this.#logger.warn({ file, error: errorText(error) }, "cannot read the address book; rebuilding it");
     }
   }
 
@@ -85,7 +85,7 @@ export class DurableAddressBook implements AddressBook {
         await writeDurably(this.#files, this.#directory, FILE, Buffer.from(text));
       }
     } catch (error) {
-      this.#logger.warn({ error: errorText(error) }, "address book not written");
+      this.#logger.warn({ error: errorText(error) }, "could not write the address book");
     } finally {
       // Must be reset in the same turn in which the loop ends, so that a later change starts a new write.
       this.#writing = undefined;

@@ -42,7 +42,7 @@ export async function writeExport(
   chunks: AsyncIterable<Uint8Array>,
 ): Promise<ExportDescription> {
   if (await files.exists(directory)) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} exists already; export into a new directory`);
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} already exists; export into a new directory`);
   }
   const temporary = `${directory}.partial`;
   try {

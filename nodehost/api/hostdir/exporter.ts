@@ -52,7 +52,7 @@ async function exportSnapshot(
       `exportPath is ${JSON.stringify(exportPath)}, expected an absolute path`,
     );
   }
-  if (await files.exists(exportPath)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `${exportPath} exists already`);
+  if (await files.exists(exportPath)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `${exportPath} already exists`);
   const { shardId, replicaId } = replica;
   const bootstrap = logDb.state({ shardId, replicaId })?.bootstrap;
   if (bootstrap === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);

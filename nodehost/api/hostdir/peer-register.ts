@@ -248,7 +248,7 @@ export class PeerRegister implements PeerMemory {
   }
 
   #warn(error: unknown): void {
-    this.#env.logger.warn({ error: errorText(error) }, "what is known of peers could not be written");
+    this.#env.logger.warn({ error: errorText(error) }, "could not write the record of peers");
   }
 
   /** Limits the number of data sets: the one that was accepted least recently is removed. */
@@ -307,10 +307,16 @@ function checkLater(hello: Hello, known: Known): void {
     throw new OpError("DL_ERR_HOST_CLONED", what);
   }
   if (counter < known.counter && nonce === known.earlierNonce) {
-    throw new OpError("DL_ERR_HOST_CLONED", `${name} runs twice: starts ${counter} and ${known.counter} both speak`);
+    throw new OpError(
+      "DL_ERR_HOST_CLONED",
+      `${name} runs twice: starts ${counter} and ${known.counter} are both active`,
+    );
   }
   if (counter < known.counter) {
-    throw new OpError("DL_ERR_DATA_STALE", `${name} counts start ${counter}, its start ${known.counter} was seen`);
+    throw new OpError(
+      "DL_ERR_DATA_STALE",
+      `${name} has start counter ${counter}, but ${known.counter} was already seen`,
+    );
   }
   if (recoveredWalSequence < known.sequence) {
     const what = `${name} recovered its log up to ${recoveredWalSequence}, it had acknowledged ${known.sequence}`;

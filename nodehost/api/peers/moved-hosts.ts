@@ -62,7 +62,7 @@ export class MovedHosts {
     }
     if (this.#sinceMs.size >= WAITING_MAX) this.#sinceMs.clear();
     this.#sinceMs.set(nonce, sinceMs);
-    const what = `host ${hostId} was at ${earlier.raftAddress}: ${raftAddress} is heard when nobody answers there`;
+    const what = `host ${hostId} was at ${earlier.raftAddress}: ${raftAddress} is accepted once nobody answers there`;
     throw new OpError("DL_ERR_SYSTEM_BUSY", what);
   }
 }

@@ -30,7 +30,7 @@ import type { PeerContacts } from "./peer-contacts.js";
 
 /** Instruction for operators, appended to errors about a refused directory. */
 export const REFUSED_TODO =
-  "stop it for good, let its replicas be replaced under new ids, and start this host again with an empty directory";
+  "stop it permanently, let its replicas be replaced under new ids, and start this host again with an empty directory";
 
 export interface PeerGateOptions {
   readonly env: Env;
@@ -101,7 +101,7 @@ export class PeerGate implements TransportHandler {
     const { code, message } = error;
     const { engine, env } = this.#options;
     if (engine.refusal === undefined && this.#logRateLimit.due(`${peer} ${code} ${byPeer}`)) {
-      env.logger.warn({ peer, code, message, byPeer }, byPeer ? "a peer refuses us" : "a peer is refused");
+      env.logger.warn({ peer, code, message, byPeer }, byPeer ? "a peer refuses this host" : "a peer is refused");
     }
     if (!byPeer || (code !== "DL_ERR_DATA_STALE" && code !== "DL_ERR_HOST_CLONED")) return;
     const said = message.slice(message.lastIndexOf(PEER_ANSWERED) + PEER_ANSWERED.length);
@@ -119,7 +119,7 @@ export class PeerGate implements TransportHandler {
     if (engine.refusal !== undefined) return;
     engine.refuseDirectory(refusal);
     peers.setRefusal(refusal).catch((error: unknown) => {
-      env.logger.error({ error: errorText(error) }, "not remembered that this directory must not be used");
+      env.logger.error({ error: errorText(error) }, "could not record that this directory must not be used");
     });
   }
 

@@ -33,8 +33,9 @@ export class FullDisk {
     if (isFull === this.#reportedFull) return;
     this.#reportedFull = isFull;
     this.#gauge.set(isFull ? 1 : 0);
-    if (isFull) logger.warn({ code: "DL_ERR_DISK_FULL" }, "the disk is full: writes are refused until there is room");
-    else logger.info({}, "the disk has room again: writes go on");
+    if (isFull)
+      logger.warn({ code: "DL_ERR_DISK_FULL" }, "the disk is full: writes are refused until there is free space");
+    else logger.info({}, "the disk has free space again: writes resume");
   }
 
   /**

@@ -18,6 +18,6 @@ export async function returnDiskOnly({ logDb }: ReplicaPorts, request: Compactio
   const before = logDb.metrics().diskBytes;
   await logDb.returnDisk();
   if (logDb.metrics().diskBytes < before) return first - 1;
-  const what = `shard ${shardId} replica ${replicaId}: no entries behind the newest snapshot can be given up`;
+  const what = `shard ${shardId} replica ${replicaId}: no entries behind the newest snapshot can be removed`;
   throw new OpError("DL_ERR_REJECTED", what);
 }

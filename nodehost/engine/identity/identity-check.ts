@@ -264,7 +264,9 @@ export class IdentityCheck {
     const { peers, logger } = this.#options.ports;
     const { shardId, replicaId } = replica;
     // If this is lost, the next start asks again, which is harmless.
-    peers.setUnproven(shardId, replicaId, false).catch((error: unknown) => logger.warn({ error }, "not remembered"));
+    peers
+      .setUnproven(shardId, replicaId, false)
+      .catch((error: unknown) => logger.warn({ error }, "could not record the identity check"));
   }
 
   #refuse(replica: Newcomer, from: Hello, what: string): void {

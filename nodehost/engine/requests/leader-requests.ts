@@ -74,7 +74,7 @@ export class LeaderRequests {
     }
     const facts = { shardId: this.#shardId, member, reason };
     if (reason === undefined) this.#logger.info(facts, "a non-voting member became a voter");
-    else this.#logger.warn(facts, "the promotion of a non-voting member was given up");
+    else this.#logger.warn(facts, "the promotion of a non-voting member was abandoned");
   }
 
   failAll(code: RequestCode, error: OpError): void {
@@ -85,13 +85,13 @@ export class LeaderRequests {
 }
 
 function busyError(member: ReplicaId): OpError {
-  return new OpError("DL_ERR_SYSTEM_BUSY", `replica ${member} is being promoted already`);
+  return new OpError("DL_ERR_SYSTEM_BUSY", `replica ${member} is already being promoted`);
 }
 
 function refusalError(refusal: PromotionRefusal, raft: RaftCore, member: ReplicaId): OpError {
   if (refusal === "notLeader") return notLeaderError(raft);
   if (refusal === "busy") return busyError(member);
-  return new OpError("DL_ERR_INVALID_TARGET", `replica ${member} is no non-voting member of the shard`);
+  return new OpError("DL_ERR_INVALID_TARGET", `replica ${member} is not a non-voting member of the shard`);
 }
 
 function endError({ replicaId: member, reason, index }: PromotionEnd): OpError {
@@ -101,6 +101,6 @@ function endError({ replicaId: member, reason, index }: PromotionEnd): OpError {
   }
   if (reason === "leaderChanged") return new OpError("DL_ERR_NOT_LEADER", "the leader changed", { outcome });
   if (reason === "memberChanged")
-    return new OpError("DL_ERR_INVALID_TARGET", `replica ${member} is no member any more`);
+    return new OpError("DL_ERR_INVALID_TARGET", `replica ${member} is no longer a member`);
   return new OpError("DL_ERR_REJECTED", `the shard refused the promotion of replica ${member}`);
 }

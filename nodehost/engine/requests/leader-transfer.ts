@@ -55,13 +55,13 @@ export class PendingTransfers {
 }
 
 function busyError(): OpError {
-  return new OpError("DL_ERR_SYSTEM_BUSY", "leadership is being transferred already");
+  return new OpError("DL_ERR_SYSTEM_BUSY", "a leader transfer is already in progress");
 }
 
 function refusalError(refusal: TransferRefusal, raft: RaftCore, target: ReplicaId): OpError {
   if (refusal === "busy") return busyError();
   if (refusal === "invalidTarget") {
-    return new OpError("DL_ERR_INVALID_TARGET", `replica ${target} is no other voter of the shard`);
+    return new OpError("DL_ERR_INVALID_TARGET", `replica ${target} is not another voter of the shard`);
   }
   return notLeaderError(raft);
 }
@@ -73,7 +73,7 @@ export function notLeaderError({ leaderId }: RaftCore): OpError {
 
 /** The outcome is certain only if the target never got TimeoutNow. */
 function abortError({ target, reason, asked }: TransferResult): OpError {
-  if (reason === "targetRemoved") return new OpError("DL_ERR_INVALID_TARGET", `replica ${target} is no voter any more`);
+  if (reason === "targetRemoved") return new OpError("DL_ERR_INVALID_TARGET", `replica ${target} is no longer a voter`);
   if (reason === "leadsAgain") return new OpError("DL_ERR_REJECTED", "this replica was elected again");
   const what = asked ? "did not take over" : "did not catch up";
   const outcome = asked ? "unknown" : "rejected";

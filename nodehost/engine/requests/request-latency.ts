@@ -20,18 +20,18 @@ export interface LatencyMeters {
 
 /** `clients` also gets every sample of a proposal. */
 export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
-  const propose = metrics.histogram("drumline_propose_ms", "From a turn that takes a proposal to its answer; sampled");
+  const propose = metrics.histogram("drumline_propose_ms", "Time from proposal to result on this host; sampled");
   const observe = (tookMs: number): void => {
     propose.observe(tookMs);
     clients?.observe(tookMs);
   };
   return {
     propose: { observe },
-    commit: metrics.histogram("drumline_commit_ms", "From that turn to the commit being known here; sampled"),
-    apply: metrics.histogram("drumline_apply_ms", "From the commit being known to the answer; sampled"),
-    readIndex: metrics.histogram("drumline_read_index_ms", "From asking for a read point to having it; sampled"),
-    saveSnapshot: metrics.histogram("drumline_snapshot_save_ms", "Making and recording a snapshot"),
-    sendSnapshot: metrics.histogram("drumline_snapshot_send_ms", "Sending a snapshot, until the receiver has it"),
+    commit: metrics.histogram("drumline_commit_ms", "Time from proposal to commit on this host; sampled"),
+    apply: metrics.histogram("drumline_apply_ms", "Time from commit to result on this host; sampled"),
+    readIndex: metrics.histogram("drumline_read_index_ms", "Time to obtain a read index; sampled"),
+    saveSnapshot: metrics.histogram("drumline_snapshot_save_ms", "Time to create and record a snapshot"),
+    sendSnapshot: metrics.histogram("drumline_snapshot_send_ms", "Time to send a snapshot, until the receiver has it"),
   };
 }
 

@@ -198,13 +198,13 @@ export function dropError(reason: DropReason, waiting = ""): OpError {
     case "busy":
       return new OpError("DL_ERR_SYSTEM_BUSY");
     case "notMember":
-      return new OpError("DL_ERR_INVALID_OPERATION", "this replica is no member of the shard (yet)");
+      return new OpError("DL_ERR_INVALID_OPERATION", "this replica is not a member of the shard (yet)");
     case "notCaughtUp":
       return new OpError("DL_ERR_NOT_CAUGHT_UP");
     case "unsafe":
       return new OpError(
         "DL_ERR_UNSAFE",
-        "the members that are heard would be no quorum after this change: first bring back the silent ones",
+        "the reachable members would not be a quorum after this change: first bring back the silent ones",
       );
     case "witness":
       return new OpError("DL_ERR_WITNESS");

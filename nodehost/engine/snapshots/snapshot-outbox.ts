@@ -138,7 +138,7 @@ export class SnapshotOutbox {
     const { to, term } = request;
     const { events, transport, sendRate } = this.#ports;
     const target = targetOf(raft.membership, to);
-    if (target === undefined) throw new OpError("DL_ERR_INVALID_TARGET", `replica ${to} is no member`);
+    if (target === undefined) throw new OpError("DL_ERR_INVALID_TARGET", `replica ${to} is not a member`);
     const source = request.witness ? nothingOf(newest) : await this.#open(newest);
     try {
       const { meta, chunks } = source;

@@ -90,7 +90,7 @@ export class Snapshotter {
       this.#syncTimer = undefined;
       if (!this.#replica.working) return;
       this.#replica.rsm.sync().catch((error: unknown) => {
-        this.#warn(error, "syncing the machine failed");
+        this.#warn(error, "syncing the state machine failed");
         this.#replica.ready();
       });
     });
