@@ -256,6 +256,12 @@ export class OpError extends Error {
   }
 }
 
+/** Removes the standard text of the code, which the OpError on the other side adds again. */
+export function detailOf(error: OpError): string {
+  const { text } = ERROR_CODES[error.code];
+  return error.message.startsWith(`${text}: `) ? error.message.slice(text.length + 2) : "";
+}
+
 /** The host can no longer store data durably. The NodeHost stops itself. */
 export class FatalStorageError extends Error {
   override readonly name = "FatalStorageError";

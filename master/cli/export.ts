@@ -1,10 +1,8 @@
 /** `drumline shard export`: asks a host of the shard to write a snapshot to a directory on its machine. */
 import { HostClient } from "../../nodehost/client/index.js";
 import { OpError } from "../../shared/errors.js";
-import type { AdminClient } from "./admin-client.js";
-import type { Output } from "./output.js";
+import type { Call } from "./call.js";
 import { routeOf } from "./route.js";
-import { shardIdOf } from "./words.js";
 
 export interface ExportFlags {
   readonly to: string;
@@ -12,18 +10,17 @@ export interface ExportFlags {
 }
 
 export async function exportShard(
-  output: Output,
-  admin: AdminClient,
-  call: { readonly shard: string; readonly flags: ExportFlags; readonly timeoutMs: number },
+  { output, admin, access, timeoutMs }: Call,
+  shard: string,
+  flags: ExportFlags,
 ): Promise<void> {
-  const { shard, flags, timeoutMs } = call;
-  const shardId = flags.api === undefined ? await shardIdOf(admin, shard) : Number(shard);
+  const shardId = flags.api === undefined ? await admin.shardId(shard) : Number(shard);
   if (!Number.isSafeInteger(shardId) || shardId < 0) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard is ${shard}, expected its id: only masters know names`);
   }
   const api = flags.api ?? (await routeOf(admin)(shardId))[0];
   if (api === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no host with an API runs shard ${shardId}`);
-  const client = new HostClient(api, admin.access);
+  const client = new HostClient(api, access);
   try {
     const index = await client.requestSnapshot(shardId, { exportPath: flags.to }, { timeoutMs });
     if (output.json) output.object({ shardId, index, host: api, directory: flags.to });

@@ -2,9 +2,10 @@
  * Shows hosts in tables and texts: by their label `name`, or by the first 8 characters of their id. Every command
  * accepts both.
  */
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import type { AdminClient } from "./admin-client.js";
+
+import type { MasterClient } from "../../nodehost/client/index.js";
 import { escaped } from "./escape.js";
+import type { Output } from "./output.js";
 
 const HOST_ID = /\b([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g;
 
@@ -33,10 +34,16 @@ export function uniqueNamesOf(hosts: readonly NamedHost[]): HostNames {
   return (text) => text.replace(HOST_ID, (id: string) => names.get(id) || id);
 }
 
-export function hasHostId(text: string): boolean {
-  return text.search(HOST_ID) >= 0;
+/** Lets the output ask the masters for the names, once. If they do not answer, it prints ids. */
+export function useNames(output: Output, admin: MasterClient): void {
+  let isKnown = false;
+  output.learnNames = async (answer) => {
+    if (isKnown || JSON.stringify(answer).search(HOST_ID) < 0) return;
+    isKnown = true;
+    output.named = uniqueNamesOf(await admin.hosts().catch(() => []));
+  };
 }
 
-export async function hostNames(admin: AdminClient): Promise<HostNames> {
-  return namesOf((await admin.call(MASTER_SERVICE.listHosts, {})).hosts);
+export async function hostNames(admin: MasterClient): Promise<HostNames> {
+  return namesOf(await admin.hosts());
 }

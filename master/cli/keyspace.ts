@@ -1,16 +1,13 @@
 /** `keyspace create`, `keyspace list`, `keyspace show` and `keyspace delete`; the verbs of `object`. */
 import type { Command } from "commander";
-import { keyspaceFromWire, type ManagedKeyspace } from "../../shared/masters/index.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import type { AdminClient } from "./admin-client.js";
+import type { MasterClient } from "../../nodehost/client/index.js";
 import type { Call, Run } from "./call.js";
-import { EXIT } from "./failure.js";
 import type { RepairFlags } from "./object-repair.js";
 import type { TransferFlags } from "./object-transfer.js";
-import { audit, type OrderFlags, tell } from "./orders.js";
+import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./orders.js";
 import { type Output, stateCell } from "./output.js";
-import { type MemberFlags, membersOfFlags, withMemberFlags } from "./shard-defaults.js";
-import { count, shardIdOf } from "./words.js";
+import { withMemberFlags } from "./shard-defaults.js";
+import { countIfGiven, given, type MemberFlags, membersOfFlags } from "./words.js";
 
 interface CreateFlags extends MemberFlags {
   readonly app: string;
@@ -119,15 +116,9 @@ function addRepairVerbs(object: Command, run: Run): void {
 
 async function createKeyspace({ output, admin }: Call, name: string, flags: CreateFlags): Promise<void> {
   const dryRun = flags.dryRun === true;
-  const request = {
-    name,
-    app: flags.app,
-    shards: count("shards", flags.shards ?? "0"),
-    shardIds: await Promise.all((flags.existing ?? []).map((word) => shardIdOf(admin, word))),
-    ...membersOfFlags(flags),
-    dryRun,
-  };
-  const { created, plan } = await admin.call(MASTER_SERVICE.createKeyspace, request);
+  const shards = given({ shards: countIfGiven("shards", flags.shards), existingShards: flags.existing });
+  const options = { app: flags.app, ...shards, ...membersOfFlags(flags), dryRun };
+  const { created, plan } = await admin.detailed.createKeyspace(name, options);
   if (output.json) {
     output.object({ name, created, dryRun, plan });
     return;
@@ -136,9 +127,8 @@ async function createKeyspace({ output, admin }: Call, name: string, flags: Crea
   for (const line of plan) output.line(dryRun ? `would: ${line}` : line);
 }
 
-async function listKeyspaces(output: Output, admin: AdminClient): Promise<void> {
-  const reply = await admin.call(MASTER_SERVICE.listKeyspaces, {});
-  const keyspaces = reply.keyspaces.map(keyspaceFromWire);
+async function listKeyspaces(output: Output, admin: MasterClient): Promise<void> {
+  const keyspaces = await admin.keyspaces();
   if (output.json) {
     output.object({ keyspaces });
     return;
@@ -154,9 +144,8 @@ async function listKeyspaces(output: Output, admin: AdminClient): Promise<void> 
   );
 }
 
-async function showKeyspace(output: Output, admin: AdminClient, name: string): Promise<void> {
-  const { keyspaces } = await admin.call(MASTER_SERVICE.listKeyspaces, { name });
-  const keyspace: ManagedKeyspace = keyspaceFromWire(keyspaces[0] ?? {});
+async function showKeyspace(output: Output, admin: MasterClient, name: string): Promise<void> {
+  const keyspace = await admin.keyspace(name);
   if (output.json) {
     output.object(keyspace);
     return;
@@ -175,10 +164,9 @@ async function showKeyspace(output: Output, admin: AdminClient, name: string): P
 
 /** Without --yes this is a dry run, and a failure unless --dry-run was given, as for `shard delete`. */
 async function deleteKeyspace({ output, admin }: Call, name: string, flags: DeleteFlags): Promise<number> {
-  const dryRun = flags.yes !== true || flags.dryRun === true;
-  const request = { name, deleteShards: flags.shards === true, dryRun, ...audit(flags) };
-  const { deleted, plan } = await admin.call(MASTER_SERVICE.deleteKeyspace, request);
-  tell(output, { name, deleted, dryRun, plan });
-  if (dryRun) output.note("nothing was changed: say --yes to do it");
-  return flags.yes === true || flags.dryRun === true ? EXIT.ok : EXIT.failed;
+  const dryRun = isDryRun(flags);
+  const options = { deleteShards: flags.shards === true, dryRun, ...audit(flags) };
+  const { deleted, plan } = await admin.detailed.deleteKeyspace(name, options);
+  await tell(output, { name, deleted, dryRun, plan });
+  return confirmedCode(output, flags);
 }

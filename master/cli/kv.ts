@@ -2,6 +2,7 @@
  * `drumline kv`: reads and writes keys of a shard with the app kv. The masters provide the addresses of its hosts. With
  * --api a given host is asked directly, and no master is needed.
  */
+
 import { readFileSync } from "node:fs";
 import {
   decodeKvAnswer,
@@ -13,15 +14,14 @@ import {
   KvStatus,
   kvBytes,
 } from "../../nodehost/apps/index.js";
-import { ShardClient } from "../../nodehost/client/index.js";
+import { type MasterClient, ShardClient } from "../../nodehost/client/index.js";
+import type { Access } from "../../shared/access/index.js";
 import { errorText, OpError } from "../../shared/errors.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import type { AdminClient } from "./admin-client.js";
 import { escaped } from "./escape.js";
 import { EXIT } from "./failure.js";
 import type { Output } from "./output.js";
 import { routeOf } from "./route.js";
-import { count, shardIdOf } from "./words.js";
+import { count } from "./words.js";
 
 export interface KvFlags {
   readonly api?: string;
@@ -39,14 +39,15 @@ export interface KvCall {
   /** Undefined: the value is in the file given by --file. */
   readonly value: string | undefined;
   readonly flags: KvFlags;
+  readonly access: Access;
   readonly timeoutMs: number;
 }
 
 /** Resolves to the exit code: 1 if the key does not exist, or if the comparison failed. */
-export async function runKv(output: Output, admin: AdminClient, call: KvCall): Promise<number> {
+export async function runKv(output: Output, admin: MasterClient, call: KvCall): Promise<number> {
   const { api } = call.flags;
   const route = api === undefined ? routeOf(admin) : () => Promise.resolve([api]);
-  const client = new ShardClient(route, admin.access);
+  const client = new ShardClient(route, call.access);
   try {
     const shardId = await shardOf(admin, call);
     if (call.verb !== "get") return await write(output, client, shardId, call);
@@ -68,17 +69,18 @@ export interface KvListCall {
   readonly shard: string;
   readonly prefix: string;
   readonly flags: KvListFlags;
+  readonly access: Access;
   readonly timeoutMs: number;
 }
 
 /** Prints pairs in byte order of their keys. Without --limit all pairs are read, page by page. */
-export async function listKv(output: Output, admin: AdminClient, call: KvListCall): Promise<void> {
+export async function listKv(output: Output, admin: MasterClient, call: KvListCall): Promise<void> {
   const { shard, prefix, flags, timeoutMs } = call;
   const limit = flags.limit === undefined ? Number.POSITIVE_INFINITY : count("limit", flags.limit);
   if (limit === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "limit is 0, expected at least 1");
   const client = new ShardClient(
     flags.api === undefined ? routeOf(admin) : () => Promise.resolve([flags.api ?? ""]),
-    admin.access,
+    call.access,
   );
   try {
     const shardId = await shardOf(admin, { shard, flags });
@@ -111,7 +113,7 @@ const APPS = ["kv", "kv-disk"];
 
 /** Checks the app, because another one would misinterpret the command. */
 async function shardOf(
-  admin: AdminClient,
+  admin: MasterClient,
   { shard, flags }: { readonly shard: string; readonly flags: { readonly api?: string } },
 ): Promise<number> {
   if (flags.api !== undefined) {
@@ -119,8 +121,7 @@ async function shardOf(
     const what = `shard is ${JSON.stringify(shard)}, expected its id: names are known to masters only`;
     throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
   }
-  const shardId = await shardIdOf(admin, shard);
-  const { app } = await admin.call(MASTER_SERVICE.getShard, { shardId });
+  const { shardId, app } = await admin.shard(shard);
   if (APPS.includes(app)) return shardId;
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard ${shardId} runs the app ${app}, expected ${APPS.join(" or ")}`);
 }

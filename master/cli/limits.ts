@@ -1,10 +1,9 @@
 /** `drumline scheduler limits`: shows or changes the masters' limits of concurrent work and snapshot bandwidth. */
 
 import { bytesText } from "../../shared/codec/size-text.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { Call } from "./call.js";
-import { audit, type OrderFlags } from "./orders.js";
-import { bandwidthOf, count } from "./words.js";
+import { type OrderFlags, orderOf } from "./orders.js";
+import { bandwidthOf, countIfGiven, given } from "./words.js";
 
 export interface LimitFlags extends OrderFlags {
   readonly copies?: string;
@@ -18,26 +17,25 @@ export interface LimitFlags extends OrderFlags {
 export async function changeLimits({ output, admin }: Call, flags: LimitFlags): Promise<void> {
   const { snapshotBandwidth } = flags;
   const limits = {
-    copies: count("copies", flags.copies ?? "0"),
-    copiesPerHost: count("copies-per-host", flags.copiesPerHost ?? "0"),
-    restartsPerHost: count("restarts-per-host", flags.restartsPerHost ?? "0"),
-    requestsPerHost: count("requests-per-host", flags.requestsPerHost ?? "0"),
-    snapshotBytesPerSecond: snapshotBandwidth === undefined ? 0 : bandwidthOf("snapshot-bandwidth", snapshotBandwidth),
+    copies: countIfGiven("copies", flags.copies),
+    copiesPerHost: countIfGiven("copies-per-host", flags.copiesPerHost),
+    restartsPerHost: countIfGiven("restarts-per-host", flags.restartsPerHost),
+    requestsPerHost: countIfGiven("requests-per-host", flags.requestsPerHost),
+    snapshotBytesPerSecond:
+      snapshotBandwidth === undefined ? undefined : bandwidthOf("snapshot-bandwidth", snapshotBandwidth),
   };
-  const request = { limits, reset: flags.reset === true, dryRun: flags.dryRun === true, ...audit(flags) };
-  const reply = await admin.call(MASTER_SERVICE.setLimits, request);
-  const { copies = 0, copiesPerHost = 0, restartsPerHost = 0, requestsPerHost = 0 } = reply.limits ?? {};
-  const rate = reply.limits?.snapshotBytesPerSecond ?? 0;
+  const now = await admin.setLimits(given(limits), { reset: flags.reset === true, ...orderOf(flags) });
+  const { copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond: rate } = now;
   if (output.json) {
-    output.object({ copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond: rate });
+    output.object(now);
     return;
   }
   output.table(
     ["AT A TIME", "IN ALL", "PER HOST"],
     [
-      ["copies of replicas", copies ?? 0, copiesPerHost ?? 0],
-      ["restarts", "", restartsPerHost ?? 0],
-      ["requests", "", requestsPerHost ?? 0],
+      ["copies of replicas", copies, copiesPerHost],
+      ["restarts", "", restartsPerHost],
+      ["requests", "", requestsPerHost],
       ["snapshot bandwidth", "", rate === 0 ? "its own setting" : `${bytesText(rate)}/s`],
     ],
   );

@@ -1,8 +1,8 @@
 /** Machines as operators see them. Hosts with the same label `machine` run on one machine, and fail together. */
+
+import type { MasterClient } from "../../nodehost/client/index.js";
 import { parseHostPort } from "../../shared/codec/host-port.js";
 import { OpError } from "../../shared/errors.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import type { AdminClient } from "./admin-client.js";
 import { ageText, type Cell, stateCell } from "./output.js";
 
 interface Placed {
@@ -16,10 +16,9 @@ export function machineOf({ labels, raftAddress }: Placed): string {
 }
 
 /** Ids of all hosts on a machine. Rejects with DL_ERR_HOST_NOT_FOUND, which names the machines. */
-export async function hostsOnMachine(admin: AdminClient, machine: string): Promise<string[]> {
-  const { hosts } = await admin.call(MASTER_SERVICE.listHosts, {});
-  const present = hosts.filter((host) => host.state !== "removed");
-  const found = present.filter((host) => machineOf(host) === machine).flatMap(({ hostId }) => hostId ?? []);
+export async function hostsOnMachine(admin: MasterClient, machine: string): Promise<string[]> {
+  const present = (await admin.hosts()).filter((host) => host.state !== "removed");
+  const found = present.filter((host) => machineOf(host) === machine).map(({ hostId }) => hostId);
   if (found.length > 0) return found;
   const names = [...new Set(present.map(machineOf))].sort().join(", ");
   throw new OpError("DL_ERR_HOST_NOT_FOUND", `no host is on machine ${JSON.stringify(machine)}, there are: ${names}`);

@@ -1,9 +1,6 @@
 /** Entry point of the `drumline` command. */
-import { logVerbosity, setLogVerbosity } from "@grpc/grpc-js";
+import "./process/quiet-grpc.js";
 import { runCli } from "./program.js";
-
-// grpc-js logs errors that it also throws. Its log is silenced, so that each error is reported once.
-setLogVerbosity(logVerbosity.NONE);
 
 // Not a failure: the reader of the output has stopped reading, like `head` (EPIPE), or the terminal is closed (EIO).
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {

@@ -2,11 +2,11 @@
  * `drumline master add|remove|replace|status|backup`: manages the masters of a running deployment. Each step is a
  * separate membership change of shard 0, so an interrupted command can be repeated and continues.
  */
+import { pick } from "../../shared/codec/pick.js";
 import { OpError } from "../../shared/errors.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { Call } from "./call.js";
 import { EXIT } from "./failure.js";
-import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./orders.js";
+import { confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
 import { buildText } from "./show.js";
 import { count } from "./words.js";
 
@@ -48,7 +48,8 @@ export async function replaceMaster(
   const dry = given.dryRun === true;
   if (next === old) {
     await change(call, remove);
-    if (dry) tell(call.output, { dryRun: true, plan: [`${next} is added under a new id, without a vote at first`] });
+    if (dry)
+      await tell(call.output, { dryRun: true, plan: [`${next} is added under a new id, without a vote at first`] });
     else await change(call, add);
     call.output.note(`then start it: drumline master --raft-address ${next} --data <an empty directory>`);
     if (!dry && flags.wait === true) await untilVoter(call, next);
@@ -58,7 +59,7 @@ export async function replaceMaster(
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
-      tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is taken out for ever`] });
+      await tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is taken out for ever`] });
     }
     call.output.note(`start the new one: drumline master --raft-address ${next} --data <an empty directory>`);
     if (!dry) {
@@ -75,8 +76,8 @@ export async function replaceMaster(
  */
 async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boolean> {
   const isSilent = async (): Promise<boolean> => {
-    const voters = (await admin.call(MASTER_SERVICE.status, {})).masters.filter((m) => m.role === "voter");
-    return voters.length % 2 === 1 && voters.some((m) => m.raftAddress === raftAddress && m.reachable !== true);
+    const voters = (await admin.detailed.status()).masters.filter((m) => m.role === "voter");
+    return voters.length % 2 === 1 && voters.some((m) => m.raftAddress === raftAddress && !m.reachable);
   };
   if (!(await isSilent())) return false;
   await new Promise((resolve) => setTimeout(resolve, POLL_MS));
@@ -84,20 +85,14 @@ async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boo
 }
 
 export async function showMasters({ output, admin }: Call): Promise<void> {
-  const status = await admin.call(MASTER_SERVICE.status, {});
+  const status = await admin.detailed.status();
   const { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel } = status;
+  const { spares, replacement } = status;
   const masters = status.masters.map((m) => ({
-    replicaId: m.replicaId ?? 0,
-    raftAddress: m.raftAddress ?? "",
-    apiAddress: m.apiAddress ?? "",
-    role: m.isLeader === true ? "leader" : (m.role ?? ""),
-    reachable: m.reachable ?? false,
-    lagEntries: m.lagEntries ?? 0,
-    version: m.version ?? "",
-    featureLevel: m.featureLevel ?? 0,
+    ...pick(m, "replicaId", "raftAddress", "apiAddress"),
+    role: m.isLeader ? "leader" : m.role,
+    ...pick(m, "reachable", "lagEntries", "version", "featureLevel"),
   }));
-  const { replacement } = status;
-  const spares = status.spares.map((spare) => ({ raftAddress: spare.raftAddress ?? "", state: spare.state ?? "" }));
   if (output.json) {
     const shardZero = { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel };
     output.object({ ...shardZero, masters, spares, replacement });
@@ -126,9 +121,9 @@ export interface BackupFlags {
 /** Returns exit code 1 if the backup is incomplete. Large shards need a longer --timeout. */
 export async function backupNow({ output, admin }: Call, flags: BackupFlags): Promise<number> {
   const keep = count("keep", flags.keep ?? "0");
-  const request = { directory: flags.to, keep, mastersOnly: flags.mastersOnly === true };
-  const { directory, entries, failed, pruned, warnings } = await admin.call(MASTER_SERVICE.runBackup, request);
-  if (output.json) output.object({ directory, entries, failed, pruned, warnings });
+  const backup = await admin.backup({ to: flags.to, keep, mastersOnly: flags.mastersOnly === true });
+  const { directory, entries, failed, pruned, warnings } = backup;
+  if (output.json) output.object({ ...backup, entries: entries.map(entryJson) });
   else {
     output.line(`${entries.length - failed} of ${entries.length} shards are in ${directory}, and can be restored`);
     for (const e of entries) if (e.error) output.line(output.paint("red", `shard ${e.shardId}: ${e.error}`));
@@ -138,6 +133,12 @@ export async function backupNow({ output, admin }: Call, flags: BackupFlags): Pr
   return failed === 0 ? EXIT.ok : EXIT.failed;
 }
 
+/** Programs expect the JSON form of Protobuf here: numbers are strings, and default values are left out. */
+function entryJson(entry: object): object {
+  const fields = Object.entries(entry).filter(([, value]) => value);
+  return Object.fromEntries(fields.map(([name, value]) => [name, typeof value === "number" ? String(value) : value]));
+}
+
 interface Change {
   readonly action: string;
   readonly raftAddress: string;
@@ -145,17 +146,18 @@ interface Change {
 }
 
 async function change({ output, admin }: Call, { action, raftAddress, flags }: Change): Promise<void> {
-  const dryRun = flags.dryRun === true;
-  const request = { action, raftAddress, dryRun, ...audit(flags) };
-  const { replicaId, changed, plan } = await admin.call(MASTER_SERVICE.changeMasters, request);
-  tell(output, { action, raftAddress, replicaId, changed, dryRun, plan });
+  const { replicaId, changed, plan } = await admin[action === "add" ? "addMaster" : "removeMaster"](
+    raftAddress,
+    orderOf(flags),
+  );
+  await tell(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun === true, plan });
 }
 
 /** Waits up to the timeout of the command, because somebody must start the new master. */
 async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: string): Promise<void> {
   const endMs = performance.now() + timeoutMs;
   for (;;) {
-    const { masters } = await admin.call(MASTER_SERVICE.status, {});
+    const { masters } = await admin.detailed.status();
     const found = masters.find((m) => m.raftAddress === raftAddress);
     if (found?.role === "voter") {
       if (output.json) output.object({ event: "voter", raftAddress, replicaId: found.replicaId });

@@ -8,7 +8,6 @@ import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../nodehost/i
 import { addressesOf } from "../../shared/config/index.js";
 import { OpError } from "../../shared/errors.js";
 import { MASTER_SHARD } from "../../shared/types/ids.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { ask } from "./ask.js";
 import type { Call } from "./call.js";
 import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./orders.js";
@@ -47,7 +46,7 @@ async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given:
     `master ${replicaId} at ${raftAddress} is made in ${values.data}, the only one, with lineage ${after.lineage}`,
     `it knows what the backup of ${new Date(exportedAtMs).toISOString()} knew (index ${index})`,
   ];
-  tell(output, { replicaId, raftAddress, index, exportedAtMs, lineage: after.lineage, done, dryRun, plan });
+  await tell(output, { replicaId, raftAddress, index, exportedAtMs, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);
   return confirmedCode(output, flags);
 }
@@ -70,25 +69,25 @@ async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: 
     `master ${replicaId} becomes the only one, with lineage ${after.lineage}; all others are out for ever`,
     `its log ends at index ${lastIndex}, term ${lastTerm}; ${uncommittedEntries} behind ${commit} count from now on`,
   ];
-  tell(output, { replicaId, commit, lastIndex, lastTerm, lineage: after.lineage, done, dryRun, plan });
+  await tell(output, { replicaId, commit, lastIndex, lastTerm, lineage: after.lineage, done, dryRun, plan });
   if (done) output.note(NEXT);
   return confirmedCode(output, flags);
 }
 
 /** The deployment id must be typed, so that nobody confirms the wrong deployment. */
 async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<void> {
-  const looked = await admin.call(MASTER_SERVICE.confirmRecovery, { dryRun: true, ...audit(flags) });
+  const looked = await admin.confirmRecovery({ dryRun: true, ...audit(flags) });
   const { deploymentId, lineage } = looked;
   const summary = { deploymentId, lineage };
   if (flags.dryRun === true) {
-    tell(output, { ...summary, dryRun: true, plan: looked.plan });
+    await tell(output, { ...summary, dryRun: true, plan: looked.plan });
     return;
   }
-  if (!output.json) tell(output, { ...summary, dryRun: true, plan: looked.plan });
+  if (!output.json) await tell(output, { ...summary, dryRun: true, plan: looked.plan });
   const typed =
     flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
   if (typed !== String(deploymentId)) invalid(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
-  const reply = await admin.call(MASTER_SERVICE.confirmRecovery, { deploymentId, lineage, ...audit(flags) });
+  const reply = await admin.confirmRecovery({ deploymentId, lineage, ...audit(flags) });
   if (output.json) output.object({ ...summary, confirmed: reply.confirmed, plan: reply.plan });
   else
     output.line(

@@ -6,8 +6,7 @@
 import { crc32 } from "node:zlib";
 import { type ImportCounts, type ObjectClient, type ObjectRecord, valueToJson } from "../../nodehost/objects/index.js";
 import { slotOf } from "../../shared/codec/slots.js";
-import { isOpError, OpError } from "../../shared/errors.js";
-import { detailOf } from "../../shared/wire/grpc-status.js";
+import { detailOf, isOpError, OpError } from "../../shared/errors.js";
 import { readObjectLines } from "./object-lines.js";
 
 export class ImportFile {

@@ -17,7 +17,6 @@ import { LIMITS } from "../../shared/limits.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
-import { AdminClient } from "./admin-client.js";
 import { exportObjects, importObjects, type TransferFlags } from "./object-transfer.js";
 import { Output } from "./output.js";
 
@@ -41,7 +40,7 @@ async function open(t: TestContext) {
   const host = await openHost(Account, Coupon);
   const addresses = deployment.members.map(({ apiAddress }) => apiAddress);
   const masters = new MasterClient(addresses);
-  const admin = new AdminClient({ addresses, access: new Access({}), ...PATIENT });
+  const admin = new MasterClient(addresses, {}, PATIENT);
   t.after(() => Promise.all([masters.close(), admin.close()]));
   await eventually("the keyspace is accepted", () =>
     masters.createKeyspace("main", { app: "shop", shards: 2, voters: 1, ...PATIENT }),
@@ -54,7 +53,7 @@ async function open(t: TestContext) {
     line: (text: string) => said.push(text),
     note: (text: string) => said.push(text),
   });
-  const call = { output, admin, configPath: undefined, ...PATIENT };
+  const call = { output, admin, access: new Access({}), configPath: undefined, ...PATIENT };
   let files = 0;
   const importLines = async (lines: readonly string[], flags: TransferFlags = {}): Promise<string> => {
     const file = deployment.pathOf(`${++files}.jsonl`);

@@ -1,6 +1,5 @@
 /** `object status`. The verbs of `object` get the hosts from the masters and call them directly. */
 import { connect, type ObjectClient, type ObjectShardStatus } from "../../nodehost/objects/index.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { credentialsOf } from "./access.js";
 import type { Call } from "./call.js";
 
@@ -11,9 +10,8 @@ export async function withKeyspace<T>(
 ): Promise<T> {
   const { admin, configPath, timeoutMs } = call;
   // The masters refuse an unknown name at once, while `connect` would wait for it.
-  await admin.call(MASTER_SERVICE.listKeyspaces, { name: keyspace });
-  const { hosts } = await admin.call(MASTER_SERVICE.listHosts, {});
-  const addresses = hosts.flatMap(({ apiAddress }) => apiAddress || []);
+  await admin.keyspace(keyspace);
+  const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
   const client = await connect(addresses, { ...credentialsOf(configPath), keyspace, timeoutMs });
   try {
     return await use(client);

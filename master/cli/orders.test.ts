@@ -1,8 +1,11 @@
 /** Tests orders as real commands, with masters and hosts in this process. */
+
 import assert from "node:assert/strict";
-import { execFile } from "node:child_process";
+import { execFile, spawn } from "node:child_process";
+import { once } from "node:events";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { MasterClient } from "../../nodehost/client/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
@@ -122,4 +125,32 @@ test("an operator sets the defaults of new shards and the bandwidth of snapshots
   assert.deepEqual([bare.voters, bare.placement], [1, []]);
   assert.match((await drumline("scheduler limits --snapshot-bandwidth 20MB")).stdout, /snapshot bandwidth +20 MB\/s/);
   assert.match((await drumline("scheduler limits --snapshot-bandwidth 20")).stderr, /is "20", expected bytes per/);
+});
+
+test("host drain --wait succeeds if the empty host is removed before the command sees it", async (t) => {
+  const d = await Deployment.open(t, 2);
+  const addresses = d.members.map(({ apiAddress }) => apiAddress);
+  const masters = new MasterClient(addresses, {}, { timeoutMs: HANG_MS });
+  t.after(() => masters.close());
+  const shardId = await masters.createShard({ app: "kv", voters: 1 });
+  await d.allHealthy();
+  const hostId = (await masters.shard(shardId)).replicas[0]?.hostId ?? "";
+  await masters.pauseScheduler();
+  const args = [MAIN, "--master", addresses.join(), "--timeout", "2m", "host", "drain", hostId, "--wait"];
+  const child = spawn(process.execPath, args, { env: {} });
+  t.after(() => child.kill("SIGKILL"));
+  const closed = once(child, "close");
+  let said = "";
+  for (const stream of [child.stdout, child.stderr]) {
+    stream.on("data", (text) => {
+      said += text;
+    });
+  }
+  await eventually("the command waits", () => said.includes("0 of 1 members have left"));
+  child.kill("SIGSTOP");
+  await masters.resumeScheduler();
+  await masters.waitForDrain([hostId], { timeoutMs: HANG_MS });
+  await masters.removeHosts([hostId]);
+  child.kill("SIGCONT");
+  assert.deepEqual(await closed, [0, null], said);
 });

@@ -11,10 +11,15 @@ export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
 /** Interval at which a waiting command asks the masters. */
 export const POLL_MS = 1_000;
 
+/** Options for a wait without a time limit. It fails like every other command when no master answers. */
+export const UNTIL_DONE = { timeoutMs: Number.POSITIVE_INFINITY, failFast: true } as const;
+
 export class Output {
   readonly json: boolean;
-  /** Replaces host ids by names in a text of the masters, once their client has learned the names. */
+  /** Replaces host ids by names in a text of the masters, after `learnNames`. */
   named = (text: string): string => text;
+  /** Looks up the names for `named` if this answer of the masters mentions a host. Never fails. */
+  learnNames = async (_answer: unknown): Promise<void> => {};
   readonly #colours: boolean;
 
   constructor(json: boolean) {
@@ -102,13 +107,6 @@ const COLOURS: Readonly<Record<string, Colour>> = {
 export function stateCell(state: string): Cell {
   const colour = COLOURS[state];
   return colour === undefined ? state : { text: state, colour };
-}
-
-/** The named fields of a decoded message in the given order, including those with default values. */
-export function pick<T extends object, K extends keyof T>(value: T, ...keys: readonly K[]): Pick<T, K> {
-  const picked: Partial<Pick<T, K>> = {};
-  for (const key of keys) picked[key] = value[key];
-  return picked as Pick<T, K>;
 }
 
 /** For example 1500 → "1.5 s". */

@@ -150,7 +150,7 @@ function addHostVerbs(host: Command, run: Run): void {
     .command("list")
     .description("show all hosts, their states and the reasons")
     .option("--machines", "one row for each machine, which may run several hosts")
-    .action((flags: HostListFlags) => run(({ output, admin }) => showHosts(output, admin, flags))());
+    .action((flags: HostListFlags) => run((call) => showHosts(call, flags))());
   const act = (action: (call: Parameters<Parameters<Run>[0]>[0]) => unknown) => run(action)();
   planned(onHosts(host, "drain"))
     .description("move all replicas off these hosts, leaders first")

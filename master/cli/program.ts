@@ -3,16 +3,18 @@
  * that every command starts quickly.
  */
 import { Command, Option } from "commander";
+import { MasterClient } from "../../nodehost/client/index.js";
+import type { Access } from "../../shared/access/index.js";
 import { parseDuration } from "../../shared/codec/duration.js";
-import { OpError } from "../../shared/errors.js";
+import { isOpError, OpError } from "../../shared/errors.js";
 import { accessOf } from "./access.js";
-import { AdminClient } from "./admin-client.js";
 import type { Action, Call, Run } from "./call.js";
 import { completionScript } from "./completion.js";
 import type { CheckDiskFlags, DataFlags, ImportFlags, ReconfigureFlags, ShrinkFlags } from "./data.js";
 import type { DevFlags } from "./dev/dev.js";
 import { type ExportFlags, exportShard } from "./export.js";
 import { askedOf, EXIT, failureReportOf } from "./failure.js";
+import { useNames } from "./host-names.js";
 import type { InitFlags } from "./init.js";
 import { addKeyspaceVerbs } from "./keyspace.js";
 import type { KvCall, KvFlags, KvListFlags } from "./kv.js";
@@ -111,27 +113,38 @@ async function perform(program: Command, action: Action): Promise<number | undef
     );
   }
   const { config: configPath } = flags;
-  const made: { admin: AdminClient | undefined } = { admin: undefined };
+  const output = new Output(flags.json === true);
+  let admin: MasterClient | undefined;
+  let access: Access | undefined;
   const call: Call = {
-    output: new Output(flags.json === true),
+    output,
     configPath,
     timeoutMs,
+    get access() {
+      access ??= accessOf(configPath, (text) => output.note(`warning: ${text}`));
+      return access;
+    },
     get admin() {
-      made.admin ??= new AdminClient({
-        addresses: masterAddresses(flags.master, configPath, (text) => call.output.note(text)),
-        timeoutMs,
-        access: accessOf(configPath, (text) => call.output.note(`warning: ${text}`)),
-        // Programs read JSON, and need the ids.
-        onNames: flags.json === true ? undefined : (named) => Object.assign(call.output, { named }),
-      });
-      return made.admin;
+      if (admin !== undefined) return admin;
+      const addresses = masterAddresses(flags.master, configPath, (text) => output.note(text));
+      admin = new MasterClient(addresses, call.access, { timeoutMs });
+      // Programs read JSON, and need the ids.
+      if (!output.json) useNames(output, admin);
+      return admin;
     },
   };
   try {
     const result = await action(call);
     return typeof result === "number" ? result : undefined;
+  } catch (error) {
+    // The errors of servers have a cause. Others keep their ids, for example the one about an ambiguous host.
+    if (isOpError(error) && error.cause !== undefined) {
+      await output.learnNames(error.message);
+      error.message = output.named(error.message);
+    }
+    throw error;
   } finally {
-    made.admin?.close();
+    admin?.close();
   }
 }
 
@@ -270,9 +283,7 @@ function addShardVerbs(program: Command, run: Run): void {
     .description("export a snapshot to a new directory on the machine of one of its hosts")
     .requiredOption("--to <dir>", "absolute path of the new directory")
     .option("--api <host:port>", "address of the host to ask, instead of the masters")
-    .action((id: string, flags: ExportFlags) =>
-      run(({ output, admin, timeoutMs }) => exportShard(output, admin, { shard: id, flags, timeoutMs }))(),
-    );
+    .action((id: string, flags: ExportFlags) => run((call) => exportShard(call, id, flags))());
   addShardOrderVerbs(shard, run);
 }
 
@@ -347,10 +358,10 @@ function addDataVerbs(program: Command, run: Run): void {
 function addKvVerbs(program: Command, run: Run): void {
   const kv = program.command("kv").description("read and write keys in a shard that runs the kv app");
   const act = (verb: KvCall["verb"], words: Words, flags: KvFlags) =>
-    run(async ({ output, admin, timeoutMs }) => {
+    run(async ({ output, admin, access, timeoutMs }) => {
       // Loaded here because only this command needs the apps and their database.
       const { runKv } = await import("./kv.js");
-      return await runKv(output, admin, { verb, ...words, flags, timeoutMs });
+      return await runKv(output, admin, { verb, ...words, flags, access, timeoutMs });
     })();
   const api = ["--api <host:port>", "address of the host to ask, instead of the masters"] as const;
   const file = ["--file <path>", "read the value from this file; - is standard input"] as const;
@@ -367,9 +378,9 @@ function addKvVerbs(program: Command, run: Run): void {
     .option("--limit <number>", "maximum number of pairs")
     .option("--keys", "omit the values")
     .action((shard: string, prefix: string | undefined, flags: KvListFlags) =>
-      run(async ({ output, admin, timeoutMs }) => {
+      run(async ({ output, admin, access, timeoutMs }) => {
         const { listKv } = await import("./kv.js");
-        await listKv(output, admin, { shard, prefix: prefix ?? "", flags, timeoutMs });
+        await listKv(output, admin, { shard, prefix: prefix ?? "", flags, access, timeoutMs });
       })(),
     );
   kv.command("delete <shard> <key>")

@@ -1,15 +1,11 @@
 /** `shard create`, `shard list` and `shard show`. */
-import { randomUUID } from "node:crypto";
-import type { drumline } from "#gen/drumline.js";
+
+import type { ManagedReplica, ManagedShard, MasterClient } from "../../nodehost/client/index.js";
 import { bytesText, copyText } from "../../shared/codec/size-text.js";
 import { OpError } from "../../shared/errors.js";
-import { type ManagedReplica, type ManagedShard, shardFromWire } from "../../shared/masters/index.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import type { AdminClient } from "./admin-client.js";
 import { type HostNames, hostNames } from "./host-names.js";
 import { type Cell, type Output, stateCell } from "./output.js";
-import { type MemberFlags, membersOfFlags } from "./shard-defaults.js";
-import { count, hostIdsOf, shardIdOf } from "./words.js";
+import { count, given, type MemberFlags, membersOfFlags } from "./words.js";
 
 export interface CreateFlags extends MemberFlags {
   readonly app: string;
@@ -19,20 +15,19 @@ export interface CreateFlags extends MemberFlags {
   readonly dryRun?: boolean;
 }
 
-export async function createShard(output: Output, admin: AdminClient, flags: CreateFlags): Promise<void> {
-  const { app, name = "" } = flags;
-  const numbers = { ...membersOfFlags(flags), count: count("count", flags.count) };
-  if (numbers.count < 1) throw new OpError("DL_ERR_INVALID_ARGUMENT", "count is 0, expected at least 1");
-  // With a key the call can be repeated if its reply was lost.
-  const key = flags.key ?? randomUUID();
+export async function createShard(output: Output, admin: MasterClient, flags: CreateFlags): Promise<void> {
   const dryRun = flags.dryRun === true;
-  const reply = await admin.call(MASTER_SERVICE.createShard, { key, app, name, dryRun, ...numbers });
-  if (output.json) output.object({ shardIds: reply.shardIds, created: reply.created, key, dryRun, plan: reply.plan });
-  else if (dryRun) for (const line of reply.plan) output.line(output.named(line));
+  const options = { app: flags.app, ...given({ name: flags.name, key: flags.key }), ...membersOfFlags(flags), dryRun };
+  const number = count("count", flags.count);
+  if (number < 1) throw new OpError("DL_ERR_INVALID_ARGUMENT", "count is 0, expected at least 1");
+  const { shardIds, created, key, plan } = await admin.detailed.createShards(number, options);
+  await output.learnNames(plan);
+  if (output.json) output.object({ shardIds, created, key, dryRun, plan });
+  else if (dryRun) for (const line of plan) output.line(output.named(line));
   else {
-    const ids = reply.shardIds.join(", ");
-    output.line(`${reply.created ? "created" : "known already:"} shard${reply.shardIds.length > 1 ? "s" : ""} ${ids}`);
-    for (const line of reply.plan) output.note(line);
+    const ids = shardIds.join(", ");
+    output.line(`${created ? "created" : "known already:"} shard${shardIds.length > 1 ? "s" : ""} ${ids}`);
+    for (const line of plan) output.note(line);
   }
 }
 
@@ -55,27 +50,13 @@ function sortOf(word: string): (s: ManagedShard) => number {
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `sort is ${JSON.stringify(word)}, expected writes, reads or size`);
 }
 
-type ListRequest = drumline.v1.ListShardsRequest.$Properties;
-type ListReply = drumline.v1.ListShardsReply;
-
-/** Reads all pages. The revision is that of the last page. */
-export async function allShards(call: (page: ListRequest) => Promise<ListReply>, request: ListRequest) {
-  const shards: ListReply["shards"] = [];
-  let afterShardId = 0;
-  for (;;) {
-    const page = await call({ ...request, afterShardId });
-    for (const shard of page.shards) shards.push(shard);
-    if (page.nextShardId === 0) return { shards, revision: page.revision };
-    afterShardId = page.nextShardId;
-  }
-}
-
-export async function listShards(output: Output, admin: AdminClient, flags: ListFlags): Promise<void> {
-  const [hostId = ""] = flags.host === undefined ? [] : await hostIdsOf(admin, [flags.host]);
+export async function listShards(output: Output, admin: MasterClient, flags: ListFlags): Promise<void> {
   const rankOf = flags.sort === undefined ? undefined : sortOf(flags.sort);
-  const request = { unhealthyOnly: flags.unhealthy === true, hostId };
-  const { shards, revision } = await allShards((page) => admin.call(MASTER_SERVICE.listShards, page), request);
-  const shown = shards.map(shardFromWire);
+  const { shards, revision } = await admin.detailed.shards({
+    unhealthy: flags.unhealthy === true,
+    ...given({ host: flags.host }),
+  });
+  const shown = [...shards];
   if (rankOf !== undefined) shown.sort((a, b) => rankOf(b) - rankOf(a) || a.shardId - b.shardId);
   if (output.json) {
     output.object({ shards: shown, revision });
@@ -89,6 +70,7 @@ export async function listShards(output: Output, admin: AdminClient, flags: List
     );
     return;
   }
+  await output.learnNames(shown.map((s) => s.reason));
   output.table(
     ["SHARD", "NAME", "APP", "STATE", "VOTERS", "LEADER", "REPLICAS", "WHY"],
     shown.map((s) => {
@@ -123,9 +105,9 @@ function sizeText({ sizeBytes }: ManagedShard): string {
   return sizeBytes === 0 ? "-" : bytesText(sizeBytes);
 }
 
-export async function showShard(output: Output, admin: AdminClient, word: string): Promise<void> {
-  const shardId = await shardIdOf(admin, word);
-  const shard = shardFromWire(await admin.call(MASTER_SERVICE.getShard, { shardId }));
+export async function showShard(output: Output, admin: MasterClient, word: string): Promise<void> {
+  const shard = await admin.shard(word);
+  await output.learnNames(shard.reason);
   if (output.json) {
     output.object(shard);
     return;

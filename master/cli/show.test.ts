@@ -1,7 +1,9 @@
 /** Tests the output of `drumline status` and `drumline host list`. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
-import type { AdminClient } from "./admin-client.js";
+import { type TestContext, test } from "node:test";
+import { Access } from "../../shared/access/index.js";
+import { fakeMasters } from "../../test/kit/fake-masters.js";
+import type { Call } from "./call.js";
 import { Output } from "./output.js";
 import { listShards, showShard } from "./shard.js";
 import { type HostListFlags, showHosts, signaturesText } from "./show.js";
@@ -19,7 +21,7 @@ class Printed extends Output {
   }
 }
 
-test("shard list --sort shows the load, the highest first; shard show also how far a copy is", async () => {
+test("shard list --sort shows the load, the highest first; shard show also how far a copy is", async (t) => {
   const load = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0, sizeBytes: 0 };
   const copy = { sentBytes: 12e6, totalBytes: 4e8, bytesPerSecond: 4e6 };
   const replicas = [{ replicaId: 1, hostId: "e5cebd43-0000-4000-8000-00000000000a", isLeader: true }, { replicaId: 2 }];
@@ -34,7 +36,7 @@ test("shard list --sort shows the load, the highest first; shard show also how f
     { shardId: 2, app: "kv", state: "healthy" },
     { shardId: 3, app: "kv", state: "healthy", load: { ...load, writesPerSecond: 1_500, bytesPerSecond: 150_000 } },
   ];
-  const admin = { call: async () => ({ shards, hosts: [], revision: 1, nextShardId: 0 }) } as unknown as AdminClient;
+  const admin = fakeMasters(t, () => ({ shards, hosts: [], revision: 1, nextShardId: 0 }));
   const orderBy = async (sort: string): Promise<string> => {
     const output = new Printed();
     await listShards(output, admin, { sort });
@@ -46,21 +48,30 @@ test("shard list --sort shows the load, the highest first; shard show also how f
   await assert.rejects(orderBy("heat"), /sort is "heat", expected writes, reads or size/);
   const one = { ...shards[0], hosts: [], reason: "healthy", replicas: [replicas[0], { replicaId: 2, copy }] };
   const output = new Printed();
-  await showShard(output, { call: async () => one } as unknown as AdminClient, "1");
+  await showShard(
+    output,
+    fakeMasters(t, () => one),
+    "1",
+  );
   assert.match(output.lines.join("\n"), /load: 0 writes\/s, 9 reads\/s, 0 B\/s; size: 2\.5 GB\n/);
   assert.match(output.lines.at(-1) ?? "", / 12 MB of 400 MB, about 2 min left$/);
 });
 
 const HOST = { hostId: "e5cebd43-0000-4000-8000-00000000000a", state: "up", version: "0.2.0", featureLevel: 2 };
 
+function callWith(t: TestContext, output: Output, hosts: readonly object[]): Call {
+  const admin = fakeMasters(t, () => ({ hosts, revision: 1 }));
+  return { output, admin, access: new Access({}), configPath: undefined, timeoutMs: 1 };
+}
+
 /** Lines of `host list` for these hosts. */
-async function listed(hosts: readonly object[], flags?: HostListFlags): Promise<readonly string[]> {
+async function listed(t: TestContext, hosts: readonly object[], flags?: HostListFlags): Promise<readonly string[]> {
   const output = new Printed();
-  await showHosts(output, { call: async () => ({ hosts, revision: 1 }), access: {} } as unknown as AdminClient, flags);
+  await showHosts(callWith(t, output, hosts), flags);
   return output.lines;
 }
 
-test("host list --json has the load and the start of each host", async () => {
+test("host list --json has the load and the start of each host", async (t) => {
   const objects: object[] = [];
   const output = new (class extends Output {
     override object(value: object): void {
@@ -68,15 +79,14 @@ test("host list --json has the load and the start of each host", async () => {
     }
   })(true);
   const host = { hostId: "h", version: "0.2.0", startedAtMs: 5, load: { writesPerSecond: 7, writeMicros: 1_200 } };
-  const admin = { call: async () => ({ hosts: [host], revision: 1 }), access: {} } as unknown as AdminClient;
-  await showHosts(output, admin);
+  await showHosts(callWith(t, output, [host]));
   const [printed] = objects as { hosts: { writesPerSecond: number; writeMicros: number; startedAtMs: number }[] }[];
   const [{ writesPerSecond, writeMicros, startedAtMs } = assert.fail()] = printed?.hosts ?? [];
   assert.deepEqual([writesPerSecond, writeMicros, startedAtMs], [7, 1_200, 5]);
 });
 
-test("a row of host list fits a terminal of 80 columns", async () => {
-  const [, first = "", second = ""] = await listed([
+test("a row of host list fits a terminal of 80 columns", async (t) => {
+  const [, first = "", second = ""] = await listed(t, [
     { ...HOST, raftAddress: "10.0.0.11:7500", apiAddress: "10.0.0.11:7501" },
     { ...HOST, raftAddress: "10.0.0.12:7500", apiAddress: "api:7501" },
   ]);
@@ -85,7 +95,7 @@ test("a row of host list fits a terminal of 80 columns", async () => {
   assert.ok(first.length <= 80, `${first.length} columns`);
 });
 
-test("hosts of one machine stand together, and --machines sums them up", async () => {
+test("hosts of one machine stand together, and --machines sums them up", async (t) => {
   const load = { replicas: 3, leaders: 1 };
   const db1 = { ...HOST, load, labels: { machine: "db1" } };
   const down = { state: "down", reason: "silent for 9.0 s", silentMs: 9_000 };
@@ -94,9 +104,9 @@ test("hosts of one machine stand together, and --machines sums them up", async (
     { ...HOST, load, raftAddress: "db2:7500" },
     { ...db1, ...down, raftAddress: "10.0.0.1:7510" },
   ];
-  const addresses = (await listed(hosts)).slice(1).map((line) => line.split(/ +/)[2]);
+  const addresses = (await listed(t, hosts)).slice(1).map((line) => line.split(/ +/)[2]);
   assert.deepEqual(addresses, ["10.0.0.1:7500", "10.0.0.1:7510", "db2:7500"]);
-  const [, first = "", second = ""] = await listed(hosts, { machines: true });
+  const [, first = "", second = ""] = await listed(t, hosts, { machines: true });
   assert.match(first, /^db1 +2 +1 up, 1 down +6 +2 +9\.0 s ago +silent for 9\.0 s$/);
   assert.match(second, /^db2 +1 +up +3 +1 /);
 });

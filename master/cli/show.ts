@@ -1,35 +1,27 @@
 /** `status`, `host list`, `op list` and `events`: print the state of the deployment as tables or JSON. */
-import type { drumline } from "#gen/drumline.js";
+
+import type { DetailedStatus, MasterClient, MasterOperation } from "../../nodehost/client/index.js";
+import { pick } from "../../shared/codec/pick.js";
 import { OpError } from "../../shared/errors.js";
-import { hostFromWire, type MasterOperation, operationFromWire } from "../../shared/masters/index.js";
-import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import type { AdminClient } from "./admin-client.js";
+import type { Call } from "./call.js";
 import { EXIT } from "./failure.js";
 import { hostNames, namesOf } from "./host-names.js";
 import { askVersions } from "./host-versions.js";
 import { byMachine, MACHINE_COLUMNS, machineRows } from "./machines.js";
-import { ageText, type Output, POLL_MS, pick, stateCell } from "./output.js";
-import { shardIdOf } from "./words.js";
+import { ageText, type Output, stateCell, UNTIL_DONE } from "./output.js";
+import { given } from "./words.js";
 
-export async function showStatus(output: Output, admin: AdminClient): Promise<void> {
-  const status = await admin.call(MASTER_SERVICE.status, {});
-  const masters = status.masters.map((m) => ({
-    replicaId: m.replicaId ?? 0,
-    raftAddress: m.raftAddress ?? "",
-    apiAddress: m.apiAddress ?? "",
-    isLeader: m.isLeader ?? false,
-    reachable: m.reachable ?? false,
-    version: m.version ?? "",
-    featureLevel: m.featureLevel ?? 0,
-    startedAtMs: m.startedAtMs ?? 0,
-  }));
+export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
+  const status = await admin.detailed.status();
+  const masters = status.masters.map(({ role, lagEntries, ...shown }) => shown);
   if (output.json) {
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
-    output.object({ ...rest, ...counts, ...levels, unverifiedSenders: unverifiedSenders(status), masters });
+    output.object({ ...rest, ...counts, ...levels, unverifiedSenders: status.unverifiedSenders, masters });
     return;
   }
+  await output.learnNames(status.reason);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
   const why = reason === "" ? "" : `: ${output.named(reason)}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
@@ -62,17 +54,11 @@ export async function showStatus(output: Output, admin: AdminClient): Promise<vo
   );
 }
 
-type Status = Pick<drumline.v1.StatusReply, "controlSignatures" | "unverifiedSenders">;
-
-function unverifiedSenders(status: Status): { readonly sender: string; readonly reason: string }[] {
-  return status.unverifiedSenders.map(({ sender, reason }) => ({ sender: sender ?? "", reason: reason ?? "" }));
-}
-
 const SENDERS_SHOWN = 5;
 
 /** The line `signatures` in the output of `status`. */
-export function signaturesText(status: Status): string {
-  const senders = unverifiedSenders(status);
+export function signaturesText(status: Pick<DetailedStatus, "controlSignatures" | "unverifiedSenders">): string {
+  const senders = status.unverifiedSenders;
   const verb = status.controlSignatures === "require" ? "refused" : "accepted";
   const meaning = `${status.controlSignatures}: control messages without a valid signature are ${verb}`;
   if (senders.length === 0) return `${meaning}; none in the last minute`;
@@ -86,10 +72,9 @@ export interface HostListFlags {
   readonly machines?: boolean;
 }
 
-export async function showHosts(output: Output, admin: AdminClient, flags: HostListFlags = {}): Promise<void> {
-  const { hosts, revision } = await admin.call(MASTER_SERVICE.listHosts, {});
-  const reported = hosts.map(hostFromWire);
-  const shown = await askVersions(reported, admin.access);
+export async function showHosts({ output, admin, access }: Call, flags: HostListFlags = {}): Promise<void> {
+  const { hosts, revision } = await admin.detailed.hosts();
+  const shown = await askVersions(hosts, access);
   if (output.json) {
     const machines = [...byMachine(shown)].map(([name, own]) => ({ name, hostIds: own.map((h) => h.hostId) }));
     output.object({ hosts: shown, revision, ...(flags.machines === true ? { machines } : {}) });
@@ -150,11 +135,8 @@ export interface OperationFlags {
   readonly shard?: string;
 }
 
-export async function showOperations(output: Output, admin: AdminClient, flags: OperationFlags): Promise<void> {
-  const shardId = flags.shard === undefined ? 0 : await shardIdOf(admin, flags.shard);
-  const request = { includeFinished: flags.all === true, shardId };
-  const { operations } = await admin.call(MASTER_SERVICE.listOperations, request);
-  const shown = operations.map(operationFromWire);
+export async function showOperations(output: Output, admin: MasterClient, flags: OperationFlags): Promise<void> {
+  const shown = await admin.operations({ finished: flags.all === true, ...given({ shard: flags.shard }) });
   if (output.json) {
     output.object({ operations: shown });
     return;
@@ -178,10 +160,8 @@ export async function showOperations(output: Output, admin: AdminClient, flags: 
 }
 
 /** Rejects with DL_ERR_OPERATION_NOT_FOUND. */
-async function operationOf(admin: AdminClient, word: string): Promise<MasterOperation> {
-  const request = { includeFinished: true, shardId: 0 };
-  const { operations } = await admin.call(MASTER_SERVICE.listOperations, request);
-  const found = operations.map(operationFromWire).find((o) => String(o.operationId) === word);
+async function operationOf(admin: MasterClient, word: string): Promise<MasterOperation> {
+  const found = (await admin.operations({ finished: true })).find((o) => String(o.operationId) === word);
   if (found === undefined) throw new OpError("DL_ERR_OPERATION_NOT_FOUND", `operation ${word}, open or remembered`);
   return found;
 }
@@ -190,29 +170,28 @@ async function operationOf(admin: AdminClient, word: string): Promise<MasterOper
  * Prints a line whenever the operation makes progress, until it ends. Returns exit code 0 if it is done, and 1 if it
  * failed or was canceled.
  */
-export async function waitForOperation(output: Output, admin: AdminClient, word: string): Promise<number> {
+export async function waitForOperation(output: Output, admin: MasterClient, word: string): Promise<number> {
+  const { operationId } = await operationOf(admin, word);
   let shown = "";
-  for (;;) {
-    const found = await operationOf(admin, word);
-    const { operationId, state, step, steps, detail } = found;
+  const onProgress = async ({ state, step, steps, detail }: MasterOperation): Promise<void> => {
     const line = `operation ${operationId}: ${state === "open" ? `${step + 1}/${steps.length}` : state}: ${detail}`;
+    await output.learnNames(line);
     if (!output.json && line !== shown) output.line(output.named(line));
     shown = line;
-    if (state !== "open") {
-      if (output.json) output.object(found);
-      return state === "done" ? EXIT.ok : EXIT.failed;
-    }
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
-  }
+  };
+  const ended = await admin.waitForOperation(operationId, { ...UNTIL_DONE, onProgress });
+  if (output.json) output.object(ended);
+  return ended.state === "done" ? EXIT.ok : EXIT.failed;
 }
 
 /** Rejects with DL_ERR_OPERATION_NOT_FOUND. */
-export async function showOperation(output: Output, admin: AdminClient, word: string): Promise<void> {
+export async function showOperation(output: Output, admin: MasterClient, word: string): Promise<void> {
   const found = await operationOf(admin, word);
   if (output.json) {
     output.object(found);
     return;
   }
+  await output.learnNames(found);
   const { operationId, kind, shardId, state, reason, detail, ageMs } = found;
   output.line(`operation ${operationId}, ${kind} of shard ${shardId}: ${state}, ${ageText(ageMs)} old`);
   output.line(`because:  ${output.named(reason)}`);
@@ -232,19 +211,11 @@ export async function showOperation(output: Output, admin: AdminClient, word: st
 
 export async function showEvents(
   output: Output,
-  admin: AdminClient,
+  admin: MasterClient,
   flags: { readonly after?: string },
 ): Promise<void> {
-  const { events } = await admin.call(MASTER_SERVICE.listEvents, { after: Number(flags.after ?? 0), limit: 0 });
-  const shown = events.map((e) => ({
-    sequence: e.sequence ?? 0,
-    at: new Date(e.wallClockMs ?? 0).toISOString(),
-    severity: e.severity ?? "",
-    kind: e.kind ?? "",
-    shardId: e.shardId ?? 0,
-    hostId: e.hostId ?? "",
-    text: e.text ?? "",
-  }));
+  const shown = await admin.events({ after: Number(flags.after ?? 0) });
+  await output.learnNames(shown);
   if (output.json) {
     output.object({ events: shown });
     return;

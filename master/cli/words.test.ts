@@ -1,16 +1,17 @@
 /** Tests how names of shards and hosts are resolved, and that errors quote the wrong word. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
+import { Access } from "../../shared/access/index.js";
 import { type ErrorCode, OpError } from "../../shared/errors.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
-import type { AdminClient } from "./admin-client.js";
+import { fakeMasters } from "../../test/kit/fake-masters.js";
 import { membersFlag } from "./data.js";
 import { namesOf, uniqueNamesOf } from "./host-names.js";
 import { givenValue, runKv, valueFields } from "./kv.js";
 import { Output } from "./output.js";
 import { listShards } from "./shard.js";
 import { showOperations } from "./show.js";
-import { durationOf, hostIdsOf, idOf, shardIdOf } from "./words.js";
+import { durationOf, hostIdsOf, idOf } from "./words.js";
 
 const SHARDS = [
   { shardId: 1, name: "" },
@@ -27,11 +28,8 @@ const HOSTS = [
 /** The masters' list of shards with this name. */
 const named = (request: object) => ({ shards: SHARDS.filter((s) => "name" in request && s.name === request.name) });
 
-const admin = {
-  call: async (method: unknown, request: object) => {
-    return method === MASTER_SERVICE.listHosts ? { hosts: HOSTS } : named(request);
-  },
-} as unknown as AdminClient;
+const answer = (method: unknown, request: object) =>
+  method === MASTER_SERVICE.listHosts ? { hosts: HOSTS } : named(request);
 
 const refused = (code: ErrorCode, text: RegExp) => (error: unknown) => {
   assert.ok(error instanceof OpError && error.code === code, String(error));
@@ -39,21 +37,17 @@ const refused = (code: ErrorCode, text: RegExp) => (error: unknown) => {
   return true;
 };
 
-test("a shard is given by id or name; an empty text is refused", async () => {
-  assert.deepEqual([await shardIdOf(admin, "7"), await shardIdOf(admin, " orders ")], [7, 2]);
+test("a shard is given by id or name; an empty text is refused", async (t) => {
+  const admin = fakeMasters(t, answer);
+  assert.deepEqual([await admin.shardId("7"), await admin.shardId(" orders ")], [7, 2]);
   for (const word of ["", "  "]) {
-    await assert.rejects(
-      shardIdOf(admin, word),
-      refused("DL_ERR_INVALID_ARGUMENT", /shard is " *", expected an id or a/),
-    );
+    await assert.rejects(admin.shardId(word), refused("DL_ERR_INVALID_ARGUMENT", /shard is " *", expected an id or a/));
   }
-  await assert.rejects(
-    shardIdOf(admin, "order"),
-    refused("DL_ERR_SHARD_NOT_FOUND", /"order", see drumline shard list/),
-  );
+  await assert.rejects(admin.shardId("order"), refused("DL_ERR_SHARD_NOT_FOUND", /"order", see drumline shard list/));
 });
 
-test("a host is given by its id, the beginning of its id, or an address, also as tables print it", async () => {
+test("a host is given by its id, the beginning of its id, or an address, also as tables print it", async (t) => {
+  const admin = fakeMasters(t, answer);
   const words = [A, "e5cebd43", "E5CEBD43", "3@e5cebd43", "e5cebd43…", "{e5cebd43},", "db1:7500", "web-1"];
   assert.deepEqual(
     await hostIdsOf(admin, words),
@@ -68,14 +62,14 @@ test("a host is given by its id, the beginning of its id, or an address, also as
   await assert.rejects(hostIdsOf(admin, ["db2:7500"]), refused("DL_ERR_INVALID_ARGUMENT", /12345678/));
 });
 
-test("a machine stands for all its hosts, by label or by host name", async () => {
+test("a machine stands for all its hosts, by label or by host name", async (t) => {
   const rows = [
     { hostId: A, raftAddress: "10.0.0.1:7500", labels: { machine: "db1" }, state: "up" },
     { hostId: B, raftAddress: "10.0.0.1:7510", labels: { machine: "db1" }, state: "down" },
     { hostId: "12345678-0000-4000-8000-00000000000c", raftAddress: "db2:7500", state: "up" },
     { hostId: "22345678-0000-4000-8000-00000000000c", raftAddress: "db2:7500", state: "removed" },
   ];
-  const masters = { call: async () => ({ hosts: rows }) } as unknown as AdminClient;
+  const masters = fakeMasters(t, () => ({ hosts: rows }));
   assert.deepEqual(await hostIdsOf(masters, [], "db1"), [A, B]);
   assert.deepEqual(await hostIdsOf(masters, [B], "db1"), [B, A]);
   assert.deepEqual(await hostIdsOf(masters, [], "db2"), [rows[2]?.hostId]);
@@ -83,16 +77,16 @@ test("a machine stands for all its hosts, by label or by host name", async () =>
   await assert.rejects(hostIdsOf(masters, []), refused("DL_ERR_INVALID_ARGUMENT", /--machine/));
 });
 
-/** A fake admin client that records requests and returns empty results. */
-function asked(app = "kv") {
+/** Fake masters that record requests and return empty results. */
+function asked(t: TestContext, app = "kv") {
   const requests: object[] = [];
-  const call = async (method: unknown, request: object) => {
+  const call = (method: unknown, request: object) => {
     if (method === MASTER_SERVICE.listHosts) return { hosts: HOSTS };
     if ("name" in request) return named(request);
     requests.push(request);
-    return { app, shards: [], operations: [], revision: 1, nextShardId: 0 };
+    return { ...request, app, shards: [], operations: [], revision: 1, nextShardId: 0 };
   };
-  return { requests, admin: { call, access: {} } as unknown as AdminClient };
+  return { requests, admin: fakeMasters(t, call) };
 }
 
 class Silent extends Output {
@@ -113,8 +107,8 @@ test("sentences keep the id of a host without a name, and of hosts that share on
 
 const silent = new Silent(false);
 
-test("lists accept hosts and shards in every form, and refuse unknown ones", async () => {
-  const { admin: masters, requests } = asked();
+test("lists accept hosts and shards in every form, and refuse unknown ones", async (t) => {
+  const { admin: masters, requests } = asked(t);
   await listShards(silent, masters, { host: "e5cebd43" });
   await showOperations(silent, masters, { shard: "orders", all: true });
   assert.deepEqual(requests, [
@@ -128,9 +122,17 @@ test("lists accept hosts and shards in every form, and refuse unknown ones", asy
   assert.equal(requests.length, 2);
 });
 
-test("kv refuses to write into a shard of another app", async () => {
-  const { admin: masters, requests } = asked("queue");
-  const call = { verb: "put", shard: "orders", key: "a", value: "b", flags: {}, timeoutMs: 1 } as const;
+test("kv refuses to write into a shard of another app", async (t) => {
+  const { admin: masters, requests } = asked(t, "queue");
+  const call = {
+    verb: "put",
+    shard: "orders",
+    key: "a",
+    value: "b",
+    flags: {},
+    access: new Access({}),
+    timeoutMs: 1,
+  } as const;
   const expected = refused("DL_ERR_INVALID_ARGUMENT", /shard 2 runs the app queue, expected kv or kv-disk/);
   await assert.rejects(runKv(silent, masters, call), expected);
   assert.deepEqual(requests, [{ shardId: 2 }], "no host was looked for");

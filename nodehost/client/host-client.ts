@@ -485,6 +485,21 @@ export class HostClient {
     for await (const change of changes) yield registryChangeFromWire(change);
   }
 
+  /**
+   * Follows who leads the shards of this host: one item for each replica first, then one for each change. `replicaId`
+   * is the replica on this host, and `leaderId` is 0 while it knows no leader. Throws when the connection is lost.
+   */
+  async *watchLeaders(options?: { readonly signal?: AbortSignal }): AsyncGenerator<{
+    readonly shardId: ShardId;
+    readonly replicaId: ReplicaId;
+    readonly leaderId: ReplicaId;
+    readonly term: Term;
+  }> {
+    this.#check.names(options, { signal: true });
+    const updates = this.#link.follow(NODE_HOST_SERVICE.leaderUpdates, { shardId: 0 }, options?.signal);
+    for await (const { shardId, replicaId, leaderId, term } of updates) yield { shardId, replicaId, leaderId, term };
+  }
+
   /** Closes the connection. Open calls end with outcome `unknown`. */
   close(): void {
     this.#link.close();

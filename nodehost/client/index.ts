@@ -26,25 +26,9 @@ export {
   type ProposeOptions,
 } from "./host-client.js";
 export type { ReadFrom } from "./host-order.js";
-export {
-  type ChangeShardOptions,
-  type ChangeShardsOptions,
-  type CreateKeyspaceOptions,
-  type CreateShardOptions,
-  type HostOrderOptions,
-  MasterClient,
-  type MastersStatus,
-  type MoveReplicaOptions,
-  type OrderOptions,
-  type ReplicaMove,
-  type RestoreShardsOptions,
-  type SettingOptions,
-  type ShardChanges,
-  type ShardDefaults,
-  type ShardRef,
-  type ShardWish,
-  type WorkLimits,
-} from "./master-client.js";
+export { MasterClient } from "./master-client.js";
+export type { DetailedMasterCalls, Planned } from "./master-detailed.js";
+export type * from "./master-types.js";
 export { type Route, ShardClient, type ShardReadOptions } from "./shard-client.js";
 export { type ShardFilter, ShardRegistry, type WatchedChange } from "./shard-registry.js";
 export { ShardSession } from "./shard-session.js";

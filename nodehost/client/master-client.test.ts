@@ -97,12 +97,42 @@ test("an application creates, watches, changes and deletes shards, and drains a 
   await watching;
 });
 
+test("an application holds and scrubs a shard, pauses the scheduler, and takes a backup", async (t) => {
+  const deployment = await Deployment.open(t, 2);
+  const masters = new MasterClient(
+    deployment.members.map(({ apiAddress }) => apiAddress),
+    {},
+    PATIENT,
+  );
+  t.after(() => masters.close());
+  const wish = { app: "kv", name: "orders", voters: 2 };
+  const dry = await masters.detailed.createShards(1, { ...wish, dryRun: true });
+  assert.deepEqual([dry.created, dry.plan.length > 0, await masters.shards()], [false, true, []]);
+  const shardId = await masters.createShard(wish);
+  await masters.waitForShards([shardId], PATIENT);
+
+  const scrubbed = await masters.scrub({ shards: ["orders"], ...PATIENT });
+  assert.deepEqual(scrubbed, { total: 1, checked: 1, equal: 1, whole: true, findings: [] });
+  const { failed, entries } = await masters.backup({ to: deployment.pathOf("backups") });
+  assert.deepEqual([failed, entries.map((entry) => entry.shardId).sort()], [0, [0, shardId]]);
+  assert.deepEqual((await masters.recoverShards({ dryRun: true })).shards, []);
+
+  const { holdUntilMs } = await masters.holdShard("orders", { forMs: 3_600_000 });
+  assert.ok(holdUntilMs > 0 && (await masters.shard(shardId)).holdUntilMs === holdUntilMs);
+  assert.deepEqual(await masters.releaseShard("orders"), { shardId, holdUntilMs: 0 });
+  await masters.pauseScheduler({ reason: "audit", by: "ann" });
+  await eventually("the masters pause", async () => /audit/.test((await masters.status()).reason));
+  await masters.resumeScheduler();
+  await eventually("the masters run", async () => (await masters.status()).mode === "running");
+});
+
 test("invalid addresses are refused at once, and unreachable masters are named", async () => {
   assert.throws(() => new MasterClient([]), fails("DL_ERR_INVALID_ADDRESS", /expected host:port/));
   assert.throws(() => new MasterClient("here"), fails("DL_ERR_INVALID_ADDRESS", /"here"/));
   const masters = new MasterClient("127.0.0.1:1");
   await assert.rejects(masters.status(), fails("DL_ERR_UNREACHABLE", /127\.0\.0\.1:1/));
   await assert.rejects(masters.waitForShards([1], { timeoutMs: 600 }), fails("DL_ERR_TIMEOUT", /no master answered/));
+  await assert.rejects(masters.waitForOperation(1, { failFast: true }), fails("DL_ERR_UNREACHABLE", /no master/));
   masters.close();
   await assert.rejects(masters.status(), fails("DL_ERR_CLOSED", /closed/));
 });

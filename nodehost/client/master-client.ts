@@ -1,18 +1,16 @@
 /**
- * MasterClient: creates, changes, watches and deletes shards, and drains and removes hosts, through the masters of a
- * deployment. Calls, roles and errors are the same as on the command line.
+ * MasterClient: manages the shards, the hosts and the masters of a deployment. The command line is built on it, so
+ * calls, roles and errors are the same there.
  */
 import { Access, type ClientAccess } from "../../shared/access/index.js";
-import { OptionCheck } from "../../shared/access/option-check.js";
 import { parseHostPort, splitList } from "../../shared/codec/host-port.js";
+import { pick } from "../../shared/codec/pick.js";
 import { OpError } from "../../shared/errors.js";
 import {
   type Ask,
   type ChangedShard,
-  callerName,
   changeShards,
   eventFromWire,
-  hostFromWire,
   hostIdsOf,
   keyspaceFromWire,
   type ManagedHost,
@@ -25,195 +23,102 @@ import {
   operationFromWire,
   type ShardSelection,
   shardFromWire,
-  shardIdOf,
 } from "../../shared/masters/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { ClientCallOptions } from "./host-client.js";
+import { DetailedMasterCalls } from "./master-detailed.js";
+import { auditOf, idOfShard, idsOfShards, MasterLink, orderOf, POLL_MS, pollOf, unlessSilent } from "./master-link.js";
 import { checkCount, checkOrder, checkQuery, checkSelection, invalid, NAMES } from "./master-options.js";
+import type {
+  AuditOptions,
+  Backup,
+  BackupOptions,
+  ChangeShardOptions,
+  ChangeShardsOptions,
+  ConfirmRecoveryOptions,
+  CreateKeyspaceOptions,
+  CreateShardOptions,
+  DrainProgress,
+  HostOrderOptions,
+  MasterChange,
+  MastersPlan,
+  MastersRecovery,
+  MastersStatus,
+  MoveReplicaOptions,
+  OrderOptions,
+  RecoverShardsOptions,
+  RecoveryPlan,
+  ReplicaMove,
+  RestoreShardsOptions,
+  ScrubOptions,
+  ScrubResult,
+  SettingOptions,
+  ShardChanges,
+  ShardDefaults,
+  ShardHold,
+  ShardRef,
+  WaitOptions,
+  WorkLimits,
+} from "./master-types.js";
 import { pause } from "./pause.js";
 
-const DEFAULT_TIMEOUT_MS = 10_000;
-const DEFAULT_WAIT_MS = 60_000;
-/** Interval between two polls of the masters. */
-const POLL_MS = 500;
-
-/** Desired members and placement of a shard. `setShardDefaults` changes the defaults. */
-export interface ShardWish {
-  /** Unique name of the shard. Default: none. */
-  readonly name?: string;
-  /** Number of members that vote and store data. Default 3, which survives the loss of one. */
-  readonly voters?: number;
-  /** Number of members that store data and do not vote. Default 0. */
-  readonly nonVoters?: number;
-  /** Number of members that vote and store no data. Default 0. */
-  readonly witnesses?: number;
-  /** Placement rules, in the syntax of `drumline shard create --place`. */
-  readonly place?: readonly string[];
-}
-
-/** Members and placement of new shards whose creator does not give them. */
-export type ShardDefaults = Required<Omit<ShardWish, "name">>;
-
-/** Options of `createShard`. */
-export interface CreateShardOptions extends ShardWish, ClientCallOptions {
-  /** Name of the app, as the hosts define it. */
-  readonly app: string;
-  /** Idempotency key: a second call with the same key returns the shards of the first. Default: a new key. */
-  readonly key?: string;
-}
-
-/** Options of `createKeyspace`. The members are those of each shard. */
-export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCallOptions {
-  /** Name of the app of its shards, as the hosts define it. */
-  readonly app: string;
-  /** Number of shards, which can never be changed. Default 16. */
-  readonly shards?: number;
-  /** Existing shards that already have the objects, in the order of their slots. Default: new shards. */
-  readonly existingShards?: readonly ShardRef[];
-}
-
-/** Author and reason of a change, for the masters' history. */
-export interface OrderOptions extends ClientCallOptions {
-  readonly reason?: string;
-  /** Default: user and machine of this process. */
-  readonly by?: string;
-  /** Returns the plan without changing anything. Default false. */
-  readonly dryRun?: boolean;
-}
-
-/** Options of `setLimits` and `setShardDefaults`. */
-export interface SettingOptions extends OrderOptions {
-  /** Values that are absent return to those of a new deployment. Default false. */
-  readonly reset?: boolean;
-}
-
-/** Options of `changeShard`. Fields that are absent stay as they are. */
-export interface ChangeShardOptions extends ShardWish, OrderOptions {
-  /** Revision of the shard on which the change is based. The change is refused if the shard has changed since. */
-  readonly revision?: number;
-  /** Accepts a change that leaves placement rules violated. Default false. */
-  readonly force?: boolean;
-}
-
-/** Options of `moveReplica`. */
-export interface MoveReplicaOptions extends OrderOptions {
-  /** The host of the replica, and the one that it moves to: an id, the beginning of one, or a Raft address. */
-  readonly from: string;
-  readonly to: string;
-  /** Accepts a host that shares a machine, a zone or a label with more members. Default false. */
-  readonly force?: boolean;
-}
-
-/** Limits on the concurrent work of the masters, and on the rate of snapshot transfers. */
-export interface WorkLimits {
-  /** Copies of replicas in the deployment, for repairs and for balance. Default 64. */
-  readonly copies: number;
-  /** Copies to one host. Default 8. */
-  readonly copiesPerHost: number;
-  /** Restarts of replicas on one host. Default 64. */
-  readonly restartsPerHost: number;
-  /** Requests to one host. Default 256. */
-  readonly requestsPerHost: number;
-  /** Rate at which each host sends, and receives, snapshots; at least 1,000,000. Default 0: the host's own setting. */
-  readonly snapshotBytesPerSecond: number;
-}
-
-/** Options of `restoreShards`. */
-export interface RestoreShardsOptions extends OrderOptions {
-  /** Directory of one backup, as masters and hosts see it. */
-  readonly from: string;
-  /** Default: all shards whose data is lost. */
-  readonly shards?: readonly ShardRef[];
-}
-
-/** A replica that moves to another host. */
-export interface ReplicaMove {
-  /** For `waitForOperation`; 0 in a dry run, and if a replica is on the new host already. */
-  readonly operationId: number;
-  /** Description of what will happen. */
-  readonly plan: readonly string[];
-}
-
-/** Options of `changeShards`. Fields that are absent stay as they are. */
-export type ChangeShardsOptions = Omit<ChangeShardOptions, "name" | "revision">;
-
-/** Options of changes to hosts. */
-export interface HostOrderOptions extends OrderOptions {
-  /** Continues even if shards lose their quorum, or cannot move to other hosts. Default false. */
-  readonly force?: boolean;
-}
-
-/** Status of the masters, with totals for hosts and shards. */
-export interface MastersStatus {
-  readonly deploymentId: number;
-  /** Replica id of the leading master; 0 if there is none. */
-  readonly leaderId: number;
-  /** "running", "warmingUp", "paused", "observeOnly" or "following". */
-  readonly mode: string;
-  /** Why the masters are in this mode; empty in mode "running". */
-  readonly reason: string;
-  /** Number of hosts in each state. */
-  readonly hosts: Readonly<Record<string, number>>;
-  readonly shards: number;
-  readonly shardsDegraded: number;
-  readonly shardsUnavailable: number;
-  readonly operationsOpen: number;
-  readonly featureLevel: number;
-  readonly masters: readonly {
-    readonly replicaId: number;
-    readonly apiAddress: string;
-    readonly isLeader: boolean;
-    readonly reachable: boolean;
-    readonly version: string;
-  }[];
-}
-
-/** Changes since the previous item. The first item has all shards. */
-export interface ShardChanges {
-  readonly shards: readonly ManagedShard[];
-  readonly removedShardIds: readonly ShardId[];
-}
-
-/** Id or name of a shard. */
-export type ShardRef = ShardId | string;
+const DEFAULT_HOLD_MS = 600_000;
 
 /**
  * Calls the masters of a deployment. Rejects with OpErrors. A call that certainly had no effect is retried within its
  * timeout. Callers may repeat every call, too; `createShard` and `createShards` only with the same `key`.
  */
 export class MasterClient {
-  readonly #calls: MasterCalls;
-  readonly #check = new OptionCheck("MasterClient");
+  /** Variants of the calls below that resolve to the masters' whole answer. */
+  readonly detailed: DetailedMasterCalls;
+  readonly #link: MasterLink;
 
   /**
    * `addresses`: host:port of the masters' gRPC API, as an array or a comma-separated string. One master is enough;
-   * with several, the client survives the loss of one. Connects at the first call. Throws DL_ERR_INVALID_ADDRESS or
-   * DL_ERR_INVALID_CONFIG.
+   * with several, the client survives the loss of one. `options.timeoutMs` applies to calls that give none
+   * (default 10,000). Connects at the first call. Throws DL_ERR_INVALID_ADDRESS or DL_ERR_INVALID_CONFIG.
    */
-  constructor(addresses: string | readonly string[], access: ClientAccess | Access = {}) {
+  constructor(
+    addresses: string | readonly string[],
+    access: ClientAccess | Access = {},
+    options?: { readonly timeoutMs?: number },
+  ) {
     const list = typeof addresses === "string" ? splitList(addresses) : addresses;
     const wrong = list.length === 0 ? "" : list.find((address) => parseHostPort(address) === undefined);
     if (wrong !== undefined) {
       throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
     }
-    this.#calls = new MasterCalls(list, Access.of(access));
+    this.#link = new MasterLink(new MasterCalls(list, Access.of(access)), options);
+    this.detailed = new DetailedMasterCalls(this.#link);
   }
 
   /** Which master leads, whether the masters plan changes, and how many hosts and shards are healthy. */
   async status(options?: ClientCallOptions): Promise<MastersStatus> {
-    const s = await this.#ask(options)(MASTER_SERVICE.status, {});
-    const { deploymentId, leaderId, mode, reason, hosts, shards, featureLevel } = s;
-    const { shardsDegraded, shardsUnavailable, operationsOpen } = s;
-    const masters = s.masters.map((m) => ({
-      replicaId: m.replicaId ?? 0,
-      apiAddress: m.apiAddress ?? "",
-      isLeader: m.isLeader ?? false,
-      reachable: m.reachable ?? false,
-      version: m.version ?? "",
-    }));
-    const counts = { shards, shardsDegraded, shardsUnavailable, operationsOpen };
-    return { deploymentId, leaderId, mode, reason, hosts, ...counts, featureLevel, masters };
+    const status = await this.detailed.status(options);
+    return {
+      ...pick(status, "deploymentId", "leaderId", "mode", "reason", "hosts", "shards", "shardsDegraded"),
+      ...pick(status, "shardsUnavailable", "operationsOpen", "featureLevel"),
+      masters: status.masters.map((m) => pick(m, "replicaId", "apiAddress", "isLeader", "reachable", "version")),
+    };
+  }
+
+  /**
+   * Returns what the masters do and do not do about the shards, with the reasons. With `dryRun` they calculate a new
+   * plan, as if the scheduler were not paused. Changes nothing.
+   */
+  async plan(
+    options?: ClientCallOptions & { readonly shard?: ShardRef; readonly dryRun?: boolean },
+  ): Promise<MastersPlan> {
+    const ask = this.#link.ask(options, NAMES.plan);
+    const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
+    const reply = await ask(MASTER_SERVICE.getPlan, { dryRun: options?.dryRun === true, shardId });
+    return {
+      actions: reply.actions.map((action) => pick(action, "shardId", "hostId", "kind", "reason")),
+      notDone: reply.notDone.map((reason) => pick(reason, "shardId", "text")),
+      shards: reply.shards.map((shard) => pick(shard, "shardId", "health", "margin", "doing", "waiting")),
+      healthyShards: reply.healthyShards,
+    };
   }
 
   /** Creates a shard and resolves to its id. Its replicas start within seconds; `waitForShards` waits for them. */
@@ -224,19 +129,19 @@ export class MasterClient {
 
   /** Creates `count` equal shards. If there are several, their names get the suffixes -1, -2, and so on. */
   async createShards(count: number, options: CreateShardOptions): Promise<readonly ShardId[]> {
-    const { app, key = crypto.randomUUID(), name = "" } = options;
-    if (!Number.isSafeInteger(count) || count < 1) {
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", `count is ${count}, expected a number from 1 on`);
-    }
-    const members = membersToWire(options);
-    const reply = await this.#order(options, NAMES.createShard)(MASTER_SERVICE.createShard, {
-      key,
-      app,
-      name,
-      count,
-      ...members,
-    });
-    return reply.shardIds;
+    checkOrder(this.#link.check, options, NAMES.createShard);
+    return (await this.detailed.createShards(count, options)).shardIds;
+  }
+
+  /** Lets the masters manage a shard that was started manually. `adopted` is false if they already do. */
+  async adoptShard(
+    shardId: ShardId,
+    options?: OrderOptions & { readonly name?: string },
+  ): Promise<{ readonly adopted: boolean; readonly plan: readonly string[] }> {
+    const ask = this.#link.order(options, NAMES.adoptShard);
+    checkCount("shardId", shardId, 0);
+    const request = { shardId, name: options?.name ?? "", ...orderOf(options) };
+    return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
   }
 
   /** Returns the members and placement of new shards whose creator does not give them. */
@@ -249,16 +154,21 @@ export class MasterClient {
    * to all defaults.
    */
   async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
-    checkOrder(this.#check, defaults, NAMES.members);
+    checkOrder(this.#link.check, defaults, NAMES.members);
     const request = { ...membersToWire(defaults), reset: options?.reset === true, ...orderOf(options) };
-    const reply = await this.#order(options, NAMES.setting)(MASTER_SERVICE.setShardDefaults, request);
+    const reply = await this.#link.order(options, NAMES.setting)(MASTER_SERVICE.setShardDefaults, request);
     return { voters: reply.voters, nonVoters: reply.nonVotings, witnesses: reply.witnesses, place: reply.placement };
   }
 
   /** Returns one shard. Rejects with DL_ERR_SHARD_NOT_FOUND. */
   async shard(shard: ShardRef, options?: ClientCallOptions): Promise<ManagedShard> {
-    const ask = this.#ask(options);
+    const ask = this.#link.ask(options);
     return shardFromWire(await ask(MASTER_SERVICE.getShard, { shardId: await idOfShard(ask, shard) }));
+  }
+
+  /** Resolves the name of a shard to its id. Rejects with DL_ERR_SHARD_NOT_FOUND; an id is not looked up. */
+  async shardId(shard: ShardRef, options?: ClientCallOptions): Promise<ShardId> {
+    return await idOfShard(this.#link.ask(options), shard);
   }
 
   /** Returns all shards, sorted by id. */
@@ -270,16 +180,7 @@ export class MasterClient {
       readonly host?: string;
     },
   ): Promise<readonly ManagedShard[]> {
-    const ask = this.#ask(options, NAMES.shards);
-    const [hostId = ""] = options?.host === undefined ? [] : await hostIdsOf(ask, [options.host]);
-    const found: ManagedShard[] = [];
-    for (let afterShardId = 0; ; ) {
-      const request = { unhealthyOnly: options?.unhealthy === true, hostId, afterShardId };
-      const page = await ask(MASTER_SERVICE.listShards, request);
-      for (const shard of page.shards) found.push(shardFromWire(shard));
-      if (page.nextShardId === 0) return found;
-      afterShardId = page.nextShardId;
-    }
+    return (await this.detailed.shards(options)).shards;
   }
 
   /**
@@ -290,7 +191,7 @@ export class MasterClient {
     const signal = options?.signal;
     let known: ReadonlyMap<ShardId, string> | undefined;
     while (signal?.aborted !== true) {
-      const shards = await this.#unlessSilent(() => this.shards(options));
+      const shards = await unlessSilent(() => this.shards(options));
       if (shards !== undefined) {
         const current = new Map(shards.map((shard) => [shard.shardId, shownOf(shard)]));
         const changed = shards.filter(({ shardId }) => known?.get(shardId) !== current.get(shardId));
@@ -309,7 +210,7 @@ export class MasterClient {
    * 60,000) rejects with DL_ERR_TIMEOUT, which names the first unhealthy shard and the reason.
    */
   async waitForShards(shards: readonly ShardRef[], options?: ClientCallOptions): Promise<readonly ManagedShard[]> {
-    return await this.#until(options, async () => {
+    return await this.#link.until(options, async () => {
       const found = await Promise.all(shards.map((shard) => this.shard(shard, options)));
       const bad = found.find(({ state }) => state !== "healthy");
       return bad === undefined ? { done: found } : { waits: `shard ${bad.shardId} is ${bad.state}: ${bad.reason}` };
@@ -321,7 +222,7 @@ export class MasterClient {
    * then carry out step by step.
    */
   async changeShard(shard: ShardRef, options: ChangeShardOptions): Promise<readonly string[]> {
-    const ask = this.#order(options, NAMES.changeShard);
+    const ask = this.#link.order(options, NAMES.changeShard);
     const request = { ...changeOf(options), shardId: await idOfShard(ask, shard), revision: options.revision ?? 0 };
     return (await ask(MASTER_SERVICE.updateShard, request)).plan;
   }
@@ -331,9 +232,9 @@ export class MasterClient {
    * would be refused. After an error, repeat the call to change the remaining shards.
    */
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
-    checkSelection(this.#check, selection);
+    checkSelection(this.#link.check, selection);
     if ("revision" in options && options.revision !== undefined) invalid("revision is of one shard: use changeShard");
-    const changed = await changeShards(this.#order(options, NAMES.changeShard), selection, changeOf(options));
+    const changed = await changeShards(this.#link.order(options, NAMES.changeShard), selection, changeOf(options));
     return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
   }
 
@@ -342,11 +243,7 @@ export class MasterClient {
    * or the placement rules forbid it.
    */
   async moveReplica(shard: ShardRef, options: MoveReplicaOptions): Promise<ReplicaMove> {
-    const ask = this.#order(options, NAMES.moveReplica);
-    const [fromHostId = "", toHostId = ""] = await hostIdsOf(ask, [options.from, options.to]);
-    const places = { shardId: await idOfShard(ask, shard), fromHostId, toHostId, force: options.force === true };
-    const { operationId, plan } = await ask(MASTER_SERVICE.moveReplica, { ...places, ...orderOf(options) });
-    return { operationId, plan };
+    return pick(await this.detailed.moveReplica(shard, options), "operationId", "plan");
   }
 
   /**
@@ -355,15 +252,88 @@ export class MasterClient {
    * (default 60,000).
    */
   async moveLeader(shard: ShardRef, host: string, options?: OrderOptions): Promise<void> {
-    const ask = this.#order(options, NAMES.order);
-    const [hostId = ""] = await hostIdsOf(ask, [host]);
-    const shardId = await idOfShard(ask, shard);
-    const { replicaId, leads } = await ask(MASTER_SERVICE.moveLeader, { shardId, hostId, ...orderOf(options) });
-    if (leads || options?.dryRun === true) return;
-    await this.#until(options, async () => {
-      const { leaderReplicaId } = await ask(MASTER_SERVICE.getShard, { shardId });
-      return leaderReplicaId === replicaId ? { done: undefined } : { waits: `replica ${leaderReplicaId} leads` };
+    await this.detailed.moveLeader(shard, host, options);
+  }
+
+  /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */
+  async holdShard(shard: ShardRef, options: AuditOptions & { readonly forMs: number }): Promise<ShardHold> {
+    if (!(options.forMs > 0)) invalid(`forMs is ${options.forMs}, expected a number above 0`);
+    return await this.#hold(this.#link.order(options, NAMES.holdShard), shard, {
+      durationMs: options.forMs,
+      ...auditOf(options),
     });
+  }
+
+  /** Ends the hold of a shard. */
+  async releaseShard(shard: ShardRef, options?: AuditOptions): Promise<ShardHold> {
+    return await this.#hold(this.#link.order(options, NAMES.audit), shard, { durationMs: 0, ...auditOf(options) });
+  }
+
+  /**
+   * Compares the states of the replicas of shards, and resolves when that has ended. A minority that differs is
+   * quarantined and replaced. After `timeoutMs` (default 60,000) rejects with DL_ERR_TIMEOUT; the masters continue.
+   */
+  async scrub(options?: ScrubOptions): Promise<ScrubResult> {
+    checkOrder(this.#link.check, options, NAMES.scrub);
+    const ask = this.#link.ask(pollOf(options));
+    const shardIds = await idsOfShards(ask, options?.shards, "compare all");
+    const { startedAtMs } = await ask(MASTER_SERVICE.scrub, { shardIds, ...auditOf(options) });
+    return await this.#link.until(options, async () => {
+      const now = await ask(MASTER_SERVICE.scrub, { progressOnly: true });
+      const { total, checked, equal } = now;
+      // Otherwise another run has started, or another master leads, so the result of this run is lost.
+      const isOurs = now.startedAtMs === startedAtMs;
+      if (now.running && isOurs) {
+        await options?.onProgress?.({ checked, total });
+        return { waits: `${checked} of ${total} shards are compared` };
+      }
+      const findings = now.findings.map((f) => pick(f, "shardId", "verdict", "index", "replicaIds", "text"));
+      return { done: { total, checked, equal, whole: isOurs && checked === total, findings } };
+    });
+  }
+
+  /** Lets the replicas of a shard that `scrub` has quarantined run again. Resolves to their ids. */
+  async releaseQuarantine(shard: ShardRef, options?: AuditOptions): Promise<readonly number[]> {
+    const ask = this.#link.order(options, NAMES.audit);
+    const request = { shardId: await idOfShard(ask, shard), ...auditOf(options) };
+    return (await ask(MASTER_SERVICE.releaseQuarantine, request)).replicaIds;
+  }
+
+  /**
+   * Recovers shards that have permanently lost their quorum, each from one survivor. Writes may be lost, so call it
+   * with `dryRun` first, read the plan, and then pass its `planHash`. `waitForOperation` waits for each shard.
+   */
+  async recoverShards(options: RecoverShardsOptions): Promise<RecoveryPlan> {
+    const ask = this.#link.order(options, NAMES.recover);
+    const ids = await idsOfShards(
+      ask,
+      options.shards?.map(({ shard }) => shard),
+      "recover all that have lost their quorum",
+    );
+    const shards = ids.map((shardId, i) => ({ shardId, replicaId: options.shards?.[i]?.survivor ?? 0 }));
+    for (const { replicaId } of shards) checkCount("survivor", replicaId, 0);
+    const reply = await ask(MASTER_SERVICE.recoverShards, {
+      shards,
+      planHash: options.planHash ?? "",
+      ...orderOf(options),
+    });
+    return {
+      ...pick(reply, "planHash", "plan", "lostHosts"),
+      notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),
+      shards: reply.shards.map((s) => ({
+        ...pick(s, "shardId", "name", "replicaId", "hostId", "mayLose", "knownLost", "operationId"),
+        survivors: (s.survivors ?? []).map((r) => pick(r, "replicaId", "hostId", "lastIndex", "lastTerm", "applied")),
+        lost: (s.lost ?? []).map((r) => pick(r, "replicaId", "hostId", "why")),
+      })),
+    };
+  }
+
+  /** Backs up the masters' state and all shards, and verifies the backup. Large shards need a longer `timeoutMs`. */
+  async backup(options: BackupOptions): Promise<Backup> {
+    const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
+    const reply = await this.#link.order(options, NAMES.backup)(MASTER_SERVICE.runBackup, request);
+    const entries = reply.entries.map((entry) => pick(entry, "shardId", "index", "hostId", "checked", "error"));
+    return { directory: reply.directory, entries, ...pick(reply, "failed", "pruned", "warnings") };
   }
 
   /**
@@ -371,19 +341,12 @@ export class MasterClient {
    * description of the plan; `waitForShards` waits until all replicas run.
    */
   async restoreShards(options: RestoreShardsOptions): Promise<readonly string[]> {
-    const ask = this.#order(options, NAMES.restore);
-    if (options.shards?.length === 0)
-      invalid("shards is empty: name some, or leave it out to restore all that are lost");
-    const shardIds = await Promise.all((options.shards ?? []).map((shard) => idOfShard(ask, shard)));
-    const request = { directory: options.from, shardIds, ...orderOf(options) };
-    return (await ask(MASTER_SERVICE.restoreShards, request)).plan;
+    return (await this.detailed.restoreShards(options)).plan;
   }
 
   /** Deletes a shard and its data permanently. Returns false if it was already deleted. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<boolean> {
-    const ask = this.#order(options, NAMES.order);
-    const request = { shardId: await idOfShard(ask, shard), ...orderOf(options) };
-    return (await ask(MASTER_SERVICE.deleteShard, request)).deleted;
+    return (await this.detailed.deleteShard(shard, options)).deleted;
   }
 
   /**
@@ -391,25 +354,20 @@ export class MasterClient {
    * nothing; one with other options rejects with DL_ERR_KEYSPACE_EXISTS.
    */
   async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
-    const ask = this.#order(options, NAMES.createKeyspace);
-    checkCount("shards", options.shards, 1);
-    const { app, shards = 0, existingShards = [] } = options;
-    const shardIds = await Promise.all(existingShards.map((shard) => idOfShard(ask, shard)));
-    const members = membersToWire(options);
-    const reply = await ask(MASTER_SERVICE.createKeyspace, { name, app, ...members, shards, shardIds });
-    return keyspaceFromWire(reply.keyspace ?? {});
+    checkOrder(this.#link.check, options, NAMES.createKeyspace);
+    return (await this.detailed.createKeyspace(name, options)).keyspace;
   }
 
   /** Returns one keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
   async keyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
     if (name === "") throw new OpError("DL_ERR_INVALID_ARGUMENT", "the name of the keyspace is empty");
-    const { keyspaces } = await this.#ask(options)(MASTER_SERVICE.listKeyspaces, { name });
+    const { keyspaces } = await this.#link.ask(options)(MASTER_SERVICE.listKeyspaces, { name });
     return keyspaceFromWire(keyspaces[0] ?? {});
   }
 
   /** Returns all keyspaces, sorted by name. */
   async keyspaces(options?: ClientCallOptions): Promise<readonly ManagedKeyspace[]> {
-    return (await this.#ask(options)(MASTER_SERVICE.listKeyspaces, {})).keyspaces.map(keyspaceFromWire);
+    return (await this.#link.ask(options)(MASTER_SERVICE.listKeyspaces, {})).keyspaces.map(keyspaceFromWire);
   }
 
   /**
@@ -417,7 +375,7 @@ export class MasterClient {
    * DL_ERR_TIMEOUT, which names the first unhealthy shard and the reason.
    */
   async waitForKeyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
-    return await this.#until(options, async () => {
+    return await this.#link.until(options, async () => {
       const found = await this.keyspace(name, options);
       const bad = found.shards.find(({ state }) => state !== "healthy");
       if (bad === undefined) return { done: found };
@@ -433,13 +391,17 @@ export class MasterClient {
       readonly deleteShards?: boolean;
     },
   ): Promise<boolean> {
-    const request = { name, deleteShards: options?.deleteShards === true, ...orderOf(options) };
-    return (await this.#order(options, NAMES.deleteKeyspace)(MASTER_SERVICE.deleteKeyspace, request)).deleted;
+    return (await this.detailed.deleteKeyspace(name, options)).deleted;
   }
 
   /** Returns all hosts, also those that are down. */
   async hosts(options?: ClientCallOptions): Promise<readonly ManagedHost[]> {
-    return (await this.#ask(options)(MASTER_SERVICE.listHosts, {})).hosts.map(hostFromWire);
+    return (await this.detailed.hosts(options)).hosts;
+  }
+
+  /** Resolves ids, beginnings of ids, names and Raft addresses of hosts to ids. Rejects with DL_ERR_HOST_NOT_FOUND. */
+  async hostIds(hosts: readonly string[], options?: ClientCallOptions): Promise<readonly string[]> {
+    return await hostIdsOf(this.#link.ask(options), hosts);
   }
 
   /**
@@ -451,14 +413,17 @@ export class MasterClient {
   }
 
   /** Resolves when these hosts have no members. Rejects with DL_ERR_ABORTED if the drain is ended. */
-  async waitForDrain(hosts: readonly string[], options?: ClientCallOptions): Promise<void> {
-    const hostIds = await hostIdsOf(this.#ask(options), hosts);
-    await this.#until(options, async () => {
-      const ours = (await this.hosts(options)).filter(({ hostId }) => hostIds.includes(hostId));
+  async waitForDrain(hosts: readonly string[], options?: WaitOptions<DrainProgress>): Promise<void> {
+    checkQuery(this.#link.check, options, NAMES.wait);
+    const hostIds = await this.hostIds(hosts, pollOf(options));
+    await this.#link.until(options, async () => {
+      const ours = (await this.hosts(pollOf(options))).filter(({ hostId }) => hostIds.includes(hostId));
       if (ours.some(({ wanted }) => wanted !== "draining" && wanted !== "removed")) {
         throw new OpError("DL_ERR_ABORTED", "the drain was ended");
       }
       const left = ours.reduce((sum, { members }) => sum + members, 0);
+      const from = ours.reduce((sum, { drainedFrom }) => sum + drainedFrom, 0);
+      await options?.onProgress?.({ left, from, remainingMs: Math.max(0, ...ours.map((h) => h.drainRemainingMs)) });
       return left === 0 ? { done: undefined } : { waits: `${left} members are left` };
     });
   }
@@ -483,6 +448,40 @@ export class MasterClient {
     return await this.#setHosts(hosts, { wanted: "removed" }, options);
   }
 
+  /** In a large outage, declares silent hosts lost, so that their shards are repaired. `undo` withdraws that. */
+  async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
+    const ask = this.#link.order(options, NAMES.acknowledge);
+    const request = { hostIds: await hostIdsOf(ask, hosts), undo: options?.undo === true, ...auditOf(options) };
+    await ask(MASTER_SERVICE.acknowledgeLoss, request);
+  }
+
+  /** Adds a master by its Raft address. Then start it there on an empty directory; it votes when it has caught up. */
+  async addMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
+    return await this.#changeMasters("add", raftAddress, options);
+  }
+
+  /** Removes the master with this Raft address permanently. */
+  async removeMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
+    return await this.#changeMasters("remove", raftAddress, options);
+  }
+
+  /** Lets the masters plan again after `drumline master recover`. Call it with `dryRun` first, and read the plan. */
+  async confirmRecovery(options: ConfirmRecoveryOptions): Promise<MastersRecovery> {
+    const request = { deploymentId: options.deploymentId ?? 0, lineage: options.lineage ?? 0, ...orderOf(options) };
+    const reply = await this.#link.order(options, NAMES.confirm)(MASTER_SERVICE.confirmRecovery, request);
+    return pick(reply, "deploymentId", "lineage", "confirmed", "plan");
+  }
+
+  /** Stops the masters from starting or continuing operations. They still restart replicas in place. */
+  async pauseScheduler(options?: AuditOptions): Promise<void> {
+    await this.#link.order(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: true, ...auditOf(options) });
+  }
+
+  /** Ends the pause of the scheduler. */
+  async resumeScheduler(options?: AuditOptions): Promise<void> {
+    await this.#link.order(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: false, ...auditOf(options) });
+  }
+
   /** Returns the limits on the concurrent work of the masters. */
   async limits(options?: ClientCallOptions): Promise<WorkLimits> {
     return await this.setLimits({}, options);
@@ -493,8 +492,8 @@ export class MasterClient {
    * at once. Limits that are absent stay as they are. Resolves to all limits.
    */
   async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
-    const ask = this.#order(options, NAMES.setting);
-    checkOrder(this.#check, limits, NAMES.limits);
+    const ask = this.#link.order(options, NAMES.setting);
+    checkOrder(this.#link.check, limits, NAMES.limits);
     let request = { limits, reset: options?.reset === true, ...orderOf(options) };
     if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
       // The protocol takes 0 for "unchanged". A reset that names all other limits removes only the rate.
@@ -508,43 +507,59 @@ export class MasterClient {
   async operations(
     options?: ClientCallOptions & { readonly shard?: ShardRef; readonly finished?: boolean },
   ): Promise<readonly MasterOperation[]> {
-    const ask = this.#ask(options, NAMES.operations);
+    const ask = this.#link.ask(options, NAMES.operations);
     const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
     const request = { includeFinished: options?.finished === true, shardId };
     return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
   }
 
   /** Resolves when the operation has ended; its `state` has the result. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
-  async waitForOperation(operationId: number, options?: ClientCallOptions): Promise<MasterOperation> {
-    return await this.#until(options, async () => {
-      const all = await this.operations({ ...options, finished: true });
+  async waitForOperation(operationId: number, options?: WaitOptions<MasterOperation>): Promise<MasterOperation> {
+    checkQuery(this.#link.check, options, NAMES.wait);
+    return await this.#link.until(options, async () => {
+      const all = await this.operations({ ...pollOf(options), finished: true });
       const found = all.find((operation) => operation.operationId === operationId);
       if (found === undefined) throw new OpError("DL_ERR_OPERATION_NOT_FOUND", `operation ${operationId}`);
+      await options?.onProgress?.(found);
       return found.state === "open" ? { waits: found.detail } : { done: found };
     });
+  }
+
+  /**
+   * Cancels an operation, and holds its shard for `holdMs` (default ten minutes), so that the masters do not start it
+   * again at once. `canceled` is false if it had already ended.
+   */
+  async cancelOperation(
+    operationId: number,
+    options?: AuditOptions & { readonly holdMs?: number },
+  ): Promise<{ readonly canceled: boolean; readonly reason: string }> {
+    const ask = this.#link.order(options, NAMES.cancel);
+    checkCount("operationId", operationId, 0);
+    const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditOf(options) };
+    return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
   }
 
   /** Returns the events of the masters, oldest first. `after` is the id of the last event that the caller has seen. */
   async events(options?: ClientCallOptions & { readonly after?: number }): Promise<readonly MasterEvent[]> {
     const request = { after: options?.after ?? 0, limit: 0 };
-    return (await this.#ask(options, NAMES.events)(MASTER_SERVICE.listEvents, request)).events.map(eventFromWire);
+    return (await this.#link.ask(options, NAMES.events)(MASTER_SERVICE.listEvents, request)).events.map(eventFromWire);
   }
 
   /** Closes the connections. Open calls end with outcome `unknown`. */
   close(): void {
-    this.#calls.close();
+    this.#link.calls.close();
   }
 
-  /** Throws DL_ERR_INVALID_ARGUMENT if the order would do something else than its options say. */
-  #order(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): Ask {
-    checkOrder(this.#check, options, names);
-    return this.#ask(options, names);
+  async #hold(ask: Ask, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
+    const shardId = await idOfShard(ask, shard);
+    const { holdUntilMs } = await ask(MASTER_SERVICE.holdShard, { shardId, ...hold });
+    return { shardId, holdUntilMs };
   }
 
-  #ask(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>> = NAMES.call): Ask {
-    checkQuery(this.#check, options, names);
-    const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options ?? {};
-    return (method, request) => this.#calls.call(method, request, { timeoutMs, signal });
+  async #changeMasters(action: string, raftAddress: string, options: OrderOptions | undefined): Promise<MasterChange> {
+    const request = { action, raftAddress, ...orderOf(options) };
+    const reply = await this.#link.order(options, NAMES.order)(MASTER_SERVICE.changeMasters, request);
+    return pick(reply, "replicaId", "changed", "plan");
   }
 
   async #setHosts(
@@ -552,50 +567,11 @@ export class MasterClient {
     change: { readonly wanted: string; readonly durationMs?: number },
     options: HostOrderOptions | undefined,
   ): Promise<readonly string[]> {
-    const ask = this.#order(options, change.durationMs === undefined ? NAMES.hosts : NAMES.maintenance);
+    const ask = this.#link.order(options, change.durationMs === undefined ? NAMES.hosts : NAMES.maintenance);
     const hostIds = await hostIdsOf(ask, hosts);
     const request = { hostIds, ...change, force: options?.force === true, ...orderOf(options) };
     return (await ask(MASTER_SERVICE.setHostState, request)).plan;
   }
-
-  /** Polls until `look` is done. The masters may have no leader in the meantime. */
-  async #until<T>(
-    options: ClientCallOptions | undefined,
-    look: () => Promise<{ readonly done: T } | { readonly waits: string }>,
-  ): Promise<T> {
-    const { timeoutMs = DEFAULT_WAIT_MS, signal } = options ?? {};
-    const endMs = performance.now() + timeoutMs;
-    let waits = "no master answered";
-    for (;;) {
-      const found = await this.#unlessSilent(look);
-      if (found !== undefined) {
-        if ("done" in found) return found.done;
-        waits = found.waits;
-      }
-      if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
-      if (performance.now() + POLL_MS >= endMs) throw new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms; ${waits}`);
-      await pause(POLL_MS, signal);
-    }
-  }
-
-  /** Returns undefined while no master answers. */
-  async #unlessSilent<T>(look: () => Promise<T>): Promise<T | undefined> {
-    try {
-      return await look();
-    } catch (error) {
-      if (error instanceof OpError && SILENT.includes(error.code)) return undefined;
-      throw error;
-    }
-  }
-}
-
-/** Errors that end when a master is available again. */
-const SILENT: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
-
-async function idOfShard(ask: Ask, shard: ShardRef): Promise<ShardId> {
-  if (typeof shard === "string") return await shardIdOf(ask, shard);
-  if (Number.isSafeInteger(shard) && shard > 0) return shard;
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", `shard is ${shard}, expected an id or a name`);
 }
 
 function workLimitsOf(wire: { readonly [Name in keyof WorkLimits]?: number | null } | null | undefined): WorkLimits {
@@ -606,10 +582,6 @@ function workLimitsOf(wire: { readonly [Name in keyof WorkLimits]?: number | nul
     requestsPerHost: wire?.requestsPerHost ?? 0,
     snapshotBytesPerSecond: wire?.snapshotBytesPerSecond ?? 0,
   };
-}
-
-function orderOf(options: OrderOptions | undefined) {
-  return { reason: options?.reason ?? "", by: options?.by ?? callerName(), dryRun: options?.dryRun === true };
 }
 
 /** The fields of a change that are given. */

@@ -7,18 +7,22 @@ import { type Names, unknownFields } from "../../shared/codec/option-names.js";
 import { OpError } from "../../shared/errors.js";
 import type { ShardSelection } from "../../shared/masters/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";
-import type * as Client from "./master-client.js";
+import type * as Client from "./master-types.js";
 
 type AnyNames = Readonly<Record<string, true>>;
 
 const MEMBERS: Names<Client.ShardDefaults> = { voters: true, nonVoters: true, witnesses: true, place: true };
-const ORDER: Names<Client.OrderOptions> = { ...CALL_OPTIONS, reason: true, by: true, dryRun: true };
+const AUDIT: Names<Client.AuditOptions> = { ...CALL_OPTIONS, reason: true, by: true };
+const ORDER: Names<Client.OrderOptions> = { ...AUDIT, dryRun: true };
+const WAIT: Names<Client.WaitOptions<never>> = { ...CALL_OPTIONS, onProgress: true, failFast: true };
 const FORCED: Names<Client.HostOrderOptions> = { ...ORDER, force: true };
 const CREATE = { ...CALL_OPTIONS, ...MEMBERS, app: true } as const;
 const SELECTION: Names<ShardSelection> = { named: true, app: true, place: true };
 
 export const NAMES = {
   call: CALL_OPTIONS,
+  wait: WAIT,
+  audit: AUDIT,
   order: ORDER,
   members: MEMBERS,
   hosts: FORCED,
@@ -29,6 +33,15 @@ export const NAMES = {
   changeShard: { ...FORCED, ...MEMBERS, name: true, revision: true } satisfies Names<Client.ChangeShardOptions>,
   moveReplica: { ...FORCED, from: true, to: true } satisfies Names<Client.MoveReplicaOptions>,
   restore: { ...ORDER, from: true, shards: true } satisfies Names<Client.RestoreShardsOptions>,
+  recover: { ...ORDER, shards: true, planHash: true } satisfies Names<Client.RecoverShardsOptions>,
+  confirm: { ...ORDER, deploymentId: true, lineage: true } satisfies Names<Client.ConfirmRecoveryOptions>,
+  backup: { ...CALL_OPTIONS, to: true, keep: true, mastersOnly: true } satisfies Names<Client.BackupOptions>,
+  scrub: { ...AUDIT, ...WAIT, shards: true } satisfies Names<Client.ScrubOptions>,
+  adoptShard: { ...ORDER, name: true },
+  holdShard: { ...AUDIT, forMs: true },
+  acknowledge: { ...AUDIT, undo: true },
+  cancel: { ...AUDIT, holdMs: true },
+  plan: { ...CALL_OPTIONS, shard: true, dryRun: true },
   deleteKeyspace: { ...ORDER, deleteShards: true },
   shards: { ...CALL_OPTIONS, unhealthy: true, host: true },
   operations: { ...CALL_OPTIONS, shard: true, finished: true },
@@ -42,11 +55,20 @@ export const NAMES = {
   } satisfies Names<Client.WorkLimits>,
 } as const;
 
-const SWITCHES: ReadonlySet<string> = new Set(["force", "reset", "deleteShards", "unhealthy", "finished"]);
+const SWITCHES: ReadonlySet<string> = new Set([
+  "force",
+  "reset",
+  "deleteShards",
+  "unhealthy",
+  "finished",
+  "undo",
+  "mastersOnly",
+  "failFast",
+]);
 
 /** The lowest value of each count. Where it is 1, the protocol would take 0 for a value that is not given. */
 const COUNTS: ReadonlyMap<string, number> = new Map([
-  ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond"].map((name) => [name, 0] as const),
+  ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond", "keep", "holdMs"].map((name) => [name, 0] as const),
   ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
 ]);
 

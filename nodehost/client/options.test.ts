@@ -31,6 +31,12 @@ test("an order that would do something else than its options say is refused", as
     [() => masters.changeShards(loose({ name: "a*", app: "kv" }), { voters: 5 }), /"name", expected named/],
     [() => masters.changeShards(loose({ ids: [1] }), { voters: 5 }), /"ids", expected named, app or place/],
     [() => masters.restoreShards({ from: "/b", shards: [] }), /shards is empty/],
+    [() => masters.recoverShards({ shards: [] }), /shards is empty/],
+    [() => masters.scrub({ shards: [] }), /shards is empty/],
+    [() => masters.holdShard(1, { forMs: 0 }), /forMs is 0/],
+    [() => masters.backup({ to: "/b", keep: -1 }), /keep is -1/],
+    [() => masters.pauseScheduler(loose({ dryRun: true })), /dryRun is not possible/],
+    [() => masters.cancelOperation(1, loose({ dryRun: true })), /dryRun is not possible/],
   ] as const;
   for (const [order, message] of orders) await assert.rejects(order, { code: "DL_ERR_INVALID_ARGUMENT", message });
 });

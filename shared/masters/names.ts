@@ -14,17 +14,11 @@ function invalid(name: string, word: string, expected: string): never {
   throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${JSON.stringify(word)}, expected ${expected}`);
 }
 
-/** Parses an id in digits, up to 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
-export function idOf(name: string, word: string): number {
-  const value = Number(word);
-  return /^\d+$/.test(word) && Number.isSafeInteger(value) ? value : invalid(name, word, "an id");
-}
-
 /** Resolves the id or name of a shard. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */
 export async function shardIdOf(ask: Ask, word: string): Promise<number> {
   const name = word.trim();
   if (name === "") return invalid("shard", word, "an id or a name; drumline shard list has both");
-  if (/^\d+$/.test(name)) return idOf("shard", name);
+  if (/^\d+$/.test(name)) return Number.isSafeInteger(Number(name)) ? Number(name) : invalid("shard", name, "an id");
   const [found] = (await ask(MASTER_SERVICE.listShards, { name })).shards;
   if (typeof found?.shardId === "number") return found.shardId;
   throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard has the name ${JSON.stringify(name)}, see drumline shard list`);

@@ -6,7 +6,7 @@
 import { Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
-import { ERROR_CODES, type ErrorCode, errorText, isErrorCode, isOpError, OpError, type Outcome } from "../errors.js";
+import { detailOf, type ErrorCode, errorText, isErrorCode, isOpError, OpError, type Outcome } from "../errors.js";
 import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -86,12 +86,6 @@ function toOpError(error: unknown): OpError {
   if (isOpError(error)) return error;
   if (error instanceof MalformedError) return new OpError("DL_ERR_MALFORMED", error.message);
   return new OpError("DL_ERR_INTERNAL");
-}
-
-/** Removes the standard text of the code, which the OpError on the other side adds again. */
-export function detailOf(error: OpError): string {
-  const { text } = ERROR_CODES[error.code];
-  return error.message.startsWith(`${text}: `) ? error.message.slice(text.length + 2) : "";
 }
 
 /** Converts the error of a failed call to an OpError. Never throws. */

@@ -2,17 +2,18 @@
  * A deployment of processes from different builds: three masters, three hosts, and the embedded broker. A process keeps
  * its directory and ports when another build replaces it, as in a rolling upgrade.
  */
+
 import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import { MasterControl } from "../../master/cli/demo/demo-masters.js";
+import { statusAt } from "../../master/cli/demo/demo-cluster.js";
 import { freePortTriples } from "../../master/cli/demo/demo-ports.js";
 import { childEnvironment, DrumlineProcess } from "../../master/cli/demo/demo-process.js";
 import type { Limit } from "../../master/cli/demo/demo-wait.js";
-import { HostClient } from "../../nodehost/client/index.js";
+import { HostClient, MasterClient } from "../../nodehost/client/index.js";
 import { tempDir } from "../kit/temp.js";
 import { writeBankModule } from "./bank-app.js";
 
@@ -32,7 +33,7 @@ export function isHost(name: Name): boolean {
 }
 
 export class MixedDeployment {
-  readonly control: MasterControl;
+  readonly control: MasterClient;
   readonly #dir: string;
   readonly #ports: ReadonlyMap<Name, number>;
   readonly #limit: Limit;
@@ -44,7 +45,11 @@ export class MixedDeployment {
     this.#dir = dir;
     this.#ports = ports;
     this.#limit = limit;
-    this.control = new MasterControl(MASTERS.map((name) => this.apiAddress(name)));
+    this.control = new MasterClient(
+      MASTERS.map((name) => this.apiAddress(name)),
+      {},
+      { timeoutMs: 2_000 },
+    );
   }
 
   /** `program`: the `main` of the build with which all processes start. `withBank`: hosts offer bank-app.ts. */
@@ -139,7 +144,7 @@ export class MixedDeployment {
         ...shards.filter((s) => s.state !== "healthy").map((s) => `shard ${s.shardId} ${s.state}: ${s.reason}`),
       ];
       for (const name of MASTERS) {
-        const status = await this.control.status(this.apiAddress(name));
+        const status = await statusAt(this.apiAddress(name));
         const missing = status.masters.filter((m) => m.reachable !== true).length;
         if (status.leaderId === 0 || missing > 0) problems.push(`${name} misses ${missing} masters`);
       }
@@ -153,7 +158,7 @@ export class MixedDeployment {
   async #startsOf(name: Name): Promise<number> {
     const apiAddress = this.apiAddress(name);
     const host = (await this.control.hosts()).find((row) => row.apiAddress === apiAddress);
-    return host?.incarnation?.counter ?? 0;
+    return host?.incarnation ?? 0;
   }
 
   async #stop(name: Name): Promise<void> {

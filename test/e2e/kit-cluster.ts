@@ -1,8 +1,9 @@
 /** A deployment of real processes with kv shards and clients that write to them, for the end-to-end tests. */
+
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { DemoCluster, type Member } from "../../master/cli/demo/demo-cluster.js";
+import { CREATE_MS, DemoCluster, type Member, statusAt } from "../../master/cli/demo/demo-cluster.js";
 import { Load } from "../../master/cli/demo/demo-load.js";
 import { HostViews } from "../../master/cli/demo/demo-verify.js";
 import type { Limit } from "../../master/cli/demo/demo-wait.js";
@@ -78,7 +79,7 @@ export class LoadedCluster implements Checked {
   async awaitCalm(): Promise<void> {
     const { control, masters, hosts } = this.cluster;
     await this.limit.until("masters plan, all hosts up, all shards healthy", async () => {
-      const answers = await Promise.all(masters.map((master) => control.status(master.apiAddress, 1_000)));
+      const answers = await Promise.all(masters.map((master) => statusAt(master.apiAddress, 1_000)));
       const rows = await control.hosts();
       const shards = await control.shards();
       const problems = [
@@ -100,8 +101,8 @@ export class LoadedCluster implements Checked {
     await this.limit.until("all hosts up", async () => {
       return (await control.hosts()).filter((row) => row.state === "up").length === hosts;
     });
-    const request = { key: "e2e", app, voters: VOTERS, count };
-    this.shardIds = await this.limit.until("the shards are created", () => control.createShards(request));
+    const request = { key: "e2e", app, voters: VOTERS, timeoutMs: CREATE_MS };
+    this.shardIds = await this.limit.until("the shards are created", () => control.createShards(count, request));
     await awaitStrength(this.shardIds, this);
   }
 

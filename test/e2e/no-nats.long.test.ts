@@ -19,9 +19,9 @@ test("writes, elections and restarts continue without broker and masters; no rep
   const loaded = await LoadedCluster.start(t, plan);
   const { cluster, load } = loaded;
   await loaded.awaitCalm();
-  const known = new Set((await cluster.control.operations(true)).map((row) => row.operationId));
+  const known = new Set((await cluster.control.operations({ finished: true })).map((row) => row.operationId));
   const repairs = async (): Promise<unknown[]> =>
-    (await cluster.control.operations(true)).filter((row) => !known.has(row.operationId));
+    (await cluster.control.operations({ finished: true })).filter((row) => !known.has(row.operationId));
 
   // The masters hear no host for longer than downAfter, and must attribute that to the broken link.
   await cluster.killBroker();

@@ -22,7 +22,7 @@ test("a killed host is replaced, on nats-server", { skip: skipWithoutNatsServer(
   loaded.followHosts();
   await awaitWrites(loaded.load, limit, 50);
   await awaitStrength(loaded.shardIds, loaded);
-  const operations = await loaded.cluster.control.operations(true);
+  const operations = await loaded.cluster.control.operations({ finished: true });
   for (const { shardId } of before.clusterInfo) {
     assert.ok(
       operations.some((operation) => operation.kind === "replace" && operation.shardId === shardId),

@@ -1,7 +1,8 @@
 /** Expiry of sessions on a host that the command line has started. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { DemoCluster } from "../../master/cli/demo/demo-cluster.js";
+import { CREATE_MS, DemoCluster } from "../../master/cli/demo/demo-cluster.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
 import { HostClient, ShardClient } from "../../nodehost/client/index.js";
 import { HANG_MS } from "../kit/wait.js";
@@ -15,8 +16,8 @@ test("with --session-timeout an unused session expires, and withSession opens an
   await cluster.startBroker();
   await cluster.startMasters(1);
   await cluster.startHosts(1);
-  const request = { key: "e2e", app: "kv", voters: 1, count: 1 };
-  const [shardId = 0] = await limit.until("a shard is created", () => cluster.control.createShards(request));
+  const request = { key: "e2e", app: "kv", voters: 1, timeoutMs: CREATE_MS };
+  const [shardId = 0] = await limit.until("a shard is created", () => cluster.control.createShards(1, request));
   const [host] = cluster.hosts;
   assert.ok(host !== undefined);
   const client = new ShardClient(async () => [host.apiAddress]);

@@ -5,6 +5,8 @@
 export interface Layer {
   readonly folder: string;
   readonly may: readonly string[];
+  /** Exceptions to `may`. */
+  readonly mayNot?: readonly string[];
   /** Allowed packages and `node:` modules; "node:*" = all of Node. */
   readonly packages: readonly string[];
 }
@@ -154,7 +156,15 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: "master/dashboard/", may: ["shared/", "master/"], packages: NODE },
   {
+    // Commands reach masters and hosts only through the public clients.
     folder: "master/cli/",
+    may: ["shared/", ...NODEHOST_DOORS, "master/"],
+    mayNot: ["shared/wire/", "shared/masters/"],
+    packages: [...NODE, "commander", "cli-progress", "yaml"],
+  },
+  {
+    // Runs the servers.
+    folder: "master/cli/process/",
     may: ["shared/", ...NODEHOST_DOORS, "master/"],
     packages: [...NODE, ...PROTOBUF, ...GRPC, "commander", "cli-progress", "yaml", "prom-client"],
   },

@@ -25,8 +25,9 @@ test("imports stay within their layer", () => {
       return importsOf(path, read(path)).flatMap(({ specifier, target, line }) => {
         const isOurs = specifier.startsWith(".");
         const name = packageOf(specifier);
+        const isIn = (prefix: string): boolean => target.startsWith(prefix);
         const fits = isOurs
-          ? layer.may.some((prefix) => target.startsWith(prefix))
+          ? layer.may.some(isIn) && !layer.mayNot?.some(isIn)
           : layer.packages.includes(name) || (name.startsWith("node:") && layer.packages.includes("node:*"));
         return fits ? [] : [`${path}:${line}: ${layer.folder} may not import ${isOurs ? target : specifier}`];
       });
@@ -85,7 +86,7 @@ test("gRPC channels have the options of shared/wire/channel.ts: no proxy, keepal
   const made = product.flatMap((path) =>
     [...read(path).matchAll(/new Client\(([^;]*)\);/g)].map(([call]) => `${path}: ${call}`),
   );
-  assert.ok(made.length >= 6, `${made.length} channels`);
+  assert.ok(made.length >= 4, `${made.length} channels`);
   none(made.filter((call) => !call.includes("CHANNEL_OPTIONS")));
 });
 
@@ -113,7 +114,7 @@ const REAL_TIME = new Map([
   ["nodehost/client/call-stream.ts", "runs in applications, over real connections"],
   ["nodehost/client/host-link.ts", "runs in applications, over real connections"],
   ["nodehost/client/host-order.ts", "runs in applications, over real connections"],
-  ["nodehost/client/master-client.ts", "runs in applications, over real connections"],
+  ["nodehost/client/master-link.ts", "runs in applications, over real connections"],
   ["nodehost/client/pause.ts", "runs in applications, over real connections"],
   ["nodehost/objects/client/call-ids.ts", "sets until when hosts accept a call"],
   ["shared/masters/calls.ts", "runs in applications, over real connections"],

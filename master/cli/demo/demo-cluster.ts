@@ -7,12 +7,16 @@ import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
-import { HostClient } from "../../../nodehost/client/index.js";
+import { type DetailedStatus, HostClient, MasterClient } from "../../../nodehost/client/index.js";
 import { errorText } from "../../../shared/errors.js";
-import { MasterControl } from "./demo-masters.js";
 import { freePortTriples } from "./demo-ports.js";
 import { childEnvironment, DrumlineProcess } from "./demo-process.js";
 import { DemoFailure } from "./demo-wait.js";
+
+/** Short, because callers poll. */
+const CALL_MS = 2_000;
+/** Long, because shards are created one after another. */
+export const CREATE_MS = 20_000;
 
 export interface ClusterOptions {
   readonly directory: string;
@@ -58,7 +62,7 @@ export class DemoCluster {
   #broker: DrumlineProcess | undefined;
   #brokerPort = 0;
   #nats: string;
-  #control: MasterControl | undefined;
+  #control: MasterClient | undefined;
   #stopping: Promise<boolean> | undefined;
   #starts = 0;
 
@@ -74,7 +78,7 @@ export class DemoCluster {
     return join(this.#options.directory, "drumline.yaml");
   }
   /** Client of the masters, for whichever one leads. */
-  get control(): MasterControl {
+  get control(): MasterClient {
     if (this.#control === undefined) throw new DemoFailure("masters are not started");
     return this.#control;
   }
@@ -109,7 +113,11 @@ export class DemoCluster {
       this.masters.push({ name, dataDir, ports, process, ...UNKNOWN });
     }
     await Promise.all(this.masters.map(awaitMember));
-    this.#control = new MasterControl(this.masters.map((master) => master.apiAddress));
+    this.#control = new MasterClient(
+      this.masters.map((master) => master.apiAddress),
+      {},
+      { timeoutMs: CALL_MS },
+    );
   }
 
   /** Starts `count` hosts. Resolves when all are ready. */
@@ -260,6 +268,16 @@ async function awaitHost(host: Member): Promise<void> {
   const client = new HostClient(host.apiAddress);
   try {
     host.hostId = (await client.info()).hostId;
+  } finally {
+    client.close();
+  }
+}
+
+/** The status as this one master gives it. */
+export async function statusAt(apiAddress: string, timeoutMs = CALL_MS): Promise<DetailedStatus> {
+  const client = new MasterClient(apiAddress);
+  try {
+    return await client.detailed.status({ timeoutMs });
   } finally {
     client.close();
   }

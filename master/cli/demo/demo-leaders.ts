@@ -2,8 +2,7 @@
  * Tracks the leader of every shard through one stream of leader updates per host. A stream that ends is opened again,
  * and until then writers do not use its host.
  */
-import { Client, credentials } from "@grpc/grpc-js";
-import { CHANNEL_OPTIONS, callStream, NODE_HOST_SERVICE } from "../../../shared/wire/index.js";
+import { HostClient } from "../../../nodehost/client/index.js";
 import { pause } from "./demo-wait.js";
 
 /** The leader of a shard as reported by one replica. */
@@ -56,13 +55,10 @@ export class LeaderView {
   }
 
   async #follow(address: string, signal: AbortSignal): Promise<void> {
-    const client = new Client(address, credentials.createInsecure(), CHANNEL_OPTIONS);
+    const client = new HostClient(address);
     while (!signal.aborted) {
       try {
-        for await (const update of callStream(client, NODE_HOST_SERVICE.leaderUpdates, { shardId: 0 }, { signal })) {
-          const { shardId, replicaId, leaderId, term } = update;
-          this.#put(shardId, address, { replicaId, leaderId, term });
-        }
+        for await (const { shardId, ...row } of client.watchLeaders({ signal })) this.#put(shardId, address, row);
       } catch {
         // The host is not available. Try again.
       }

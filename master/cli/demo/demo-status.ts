@@ -1,7 +1,8 @@
 /** Collects the data for the demo's live status from the masters and the writers, twice per second. */
+
+import type { ManagedHost, ManagedShard } from "../../../nodehost/client/index.js";
 import type { DemoCluster } from "./demo-cluster.js";
 import type { Load } from "./demo-load.js";
-import type { HostRow, ShardRow } from "./demo-masters.js";
 import type { HostLine, ShardLine, StatusSnapshot } from "./demo-render.js";
 
 export interface FeedOptions {
@@ -16,8 +17,8 @@ export class StatusFeed {
   readonly #options: FeedOptions;
   #timer: NodeJS.Timeout | undefined;
   #asking = false;
-  #hosts: readonly HostRow[] = [];
-  #shards: readonly ShardRow[] = [];
+  #hosts: readonly ManagedHost[] = [];
+  #shards: readonly ManagedShard[] = [];
   #operationsOpen = 0;
   #lastAcked = 0;
   #lastMs = 0;
@@ -52,7 +53,7 @@ export class StatusFeed {
     const { control } = this.#options.cluster;
     this.#hosts = await control.hosts();
     this.#shards = await control.shards();
-    this.#operationsOpen = (await control.operations(false)).length;
+    this.#operationsOpen = (await control.operations()).length;
   }
 
   #snapshot(): StatusSnapshot {
@@ -66,20 +67,20 @@ export class StatusFeed {
       const seen = row?.state ?? "starting";
       const state = !member.process.running && seen === "up" ? "killed" : seen;
       // The last report of a killed host still contains its old leaderships.
-      const leaders = member.process.running ? (row?.load?.leaders ?? 0) : 0;
+      const leaders = member.process.running ? (row?.leaders ?? 0) : 0;
       return { name: member.name, state, replicas: row?.members ?? 0, leaders };
     });
     const shards = this.#shards.map((row) => this.#shardLine(row));
     return { hosts, shards, operationsOpen: this.#operationsOpen, acked, unknown, writesPerSecond, maxGapMs };
   }
 
-  #shardLine(row: ShardRow): ShardLine {
-    const members = (row.replicas ?? []).map((replica) => {
-      const member = this.#options.cluster.host(replica.hostId ?? "");
+  #shardLine(row: ManagedShard): ShardLine {
+    const members = row.replicas.map((replica) => {
+      const member = this.#options.cluster.host(replica.hostId);
       const host = member?.name.replace("host-", "") ?? "?";
-      const is = replica.isLeader === true ? "leader" : replica.running === true ? "running" : "missing";
+      const is = replica.isLeader ? "leader" : replica.running ? "running" : "missing";
       return { host, is } as const;
     });
-    return { shardId: row.shardId ?? 0, state: row.state ?? "", members };
+    return { shardId: row.shardId, state: row.state, members };
   }
 }

@@ -3,8 +3,10 @@
  * wait for the repair, restart the killed processes, and check every write. Each step is one method. A step that may
  * time out without failing the demo is shown as failed and measured as -1.
  */
+
 import { errorText } from "../../../shared/errors.js";
 import type { DemoCluster, Member } from "./demo-cluster.js";
+import { CREATE_MS, statusAt } from "./demo-cluster.js";
 import { Load } from "./demo-load.js";
 import type { DemoReport } from "./demo-report.js";
 import { StatusFeed } from "./demo-status.js";
@@ -143,8 +145,8 @@ export class DemoStory {
     const seesHosts = async (): Promise<boolean> =>
       (await control.hosts()).filter((h) => h.state === "up").length === hosts;
     await this.#limit.until("the masters see all hosts up", seesHosts, { limitMs: START_LIMIT_MS, everyMs: 100 });
-    const request = { key: "demo", app: "kv", voters, count };
-    const create = async (): Promise<number[]> => await control.createShards(request);
+    const request = { key: "demo", app: "kv", voters, timeoutMs: CREATE_MS };
+    const create = async (): Promise<readonly number[]> => await control.createShards(count, request);
     this.#shardIds = await this.#limit.until("the shards are created", create, {
       limitMs: START_LIMIT_MS,
       everyMs: 200,
@@ -189,8 +191,8 @@ export class DemoStory {
     this.#view.phase("waiting for open operations");
     const leader = await this.#limit.until("a master leads", () => this.#leadingMaster(), { limitMs: START_LIMIT_MS });
     const openOnes = async (): Promise<number[] | undefined> => {
-      const rows = await cluster.control.operations(false);
-      const ids = rows.filter((row) => row.state === "open").map((row) => row.operationId ?? 0);
+      const rows = await cluster.control.operations();
+      const ids = rows.filter((row) => row.state === "open").map((row) => row.operationId);
       return ids.length > 0 ? ids : undefined;
     };
     const what = `operations for the shards of ${kill.victim.name} are open`;
@@ -221,8 +223,8 @@ export class DemoStory {
     this.#view.phase("waiting for the operations that were open when the master was killed");
     let finished = 0;
     const all = async (): Promise<boolean> => {
-      const rows = await this.#cluster.control.operations(true);
-      const isDone = new Set(rows.filter((row) => row.state === "done").map((row) => row.operationId ?? 0));
+      const rows = await this.#cluster.control.operations({ finished: true });
+      const isDone = new Set(rows.filter((row) => row.state === "done").map((row) => row.operationId));
       finished = operations.filter((id) => isDone.has(id)).length;
       return finished === operations.length;
     };
@@ -323,9 +325,8 @@ export class DemoStory {
 
   /** The leading master, if its mode satisfies `isMode`. By default it must be planning. */
   async #leadingMaster(isMode = (mode: string): boolean => mode === "running"): Promise<Member | undefined> {
-    const { masters, control } = this.#cluster;
-    const live = masters.filter((master) => master.process.running);
-    const answers = await Promise.allSettled(live.map((master) => control.status(master.apiAddress, 1_000)));
+    const live = this.#cluster.masters.filter((master) => master.process.running);
+    const answers = await Promise.allSettled(live.map((master) => statusAt(master.apiAddress, 1_000)));
     for (const answer of answers) {
       if (answer.status === "rejected" || !isMode(answer.value.mode)) continue;
       const { leaderId, masters: rows } = answer.value;

@@ -3,8 +3,7 @@
  * files that it imports is seen, and an error stays in the thread.
  */
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
-import { errorText, OpError } from "../../../shared/errors.js";
-import { errorFromWire, errorToWire } from "../../../shared/wire/index.js";
+import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { loadApps } from "../process/apps.js";
 import { type LoadedFile, trackLoadedFiles, versionOf } from "./loaded-files.js";
 
@@ -14,8 +13,8 @@ export interface CheckedModule {
   readonly files: readonly LoadedFile[];
 }
 
-/** Result of the thread. Errors have the same form between threads as between processes. */
-type Found = CheckedModule | { readonly error: ReturnType<typeof errorToWire> };
+/** Result of the thread. An OpError would lose its code on the way. */
+type Found = CheckedModule | { readonly code: ErrorCode; readonly detail: string };
 
 /** Rejects with the reason why hosts could not load the module. */
 export async function checkModule(path: string): Promise<CheckedModule> {
@@ -27,7 +26,7 @@ export async function checkModule(path: string): Promise<CheckedModule> {
       worker.once("error", (error) => fail(`cannot be loaded: ${errorText(error)}`));
       worker.once("exit", () => fail("ends its process"));
     });
-    if ("error" in found) throw errorFromWire(found.error);
+    if ("code" in found) throw new OpError(found.code, found.detail || undefined);
     return found;
   } finally {
     await worker.terminate();
@@ -42,7 +41,7 @@ async function check(path: string): Promise<Found> {
     const [app] = await loadApps([path]);
     return { app: app?.name ?? "", files: [given, ...takeFiles()] };
   } catch (error) {
-    return { error: errorToWire(error) };
+    return isOpError(error) ? { code: error.code, detail: detailOf(error) } : { code: "DL_ERR_INTERNAL", detail: "" };
   }
 }
 

@@ -1,14 +1,11 @@
 /** The process of one of several NodeHosts on this machine; run-instances.ts starts it. */
-import { logVerbosity, setLogVerbosity } from "@grpc/grpc-js";
+import "./quiet-grpc.js";
 import { awaitParent } from "../../../shared/instances/index.js";
 import { EXIT } from "../failure.js";
 import { Output } from "../output.js";
 import { openNodeHost, readyLine } from "./open-nodehost.js";
 import { ProcessLife } from "./process-life.js";
 import { type InstanceInput, settingsOfInstance } from "./run-instances.js";
-
-// grpc-js logs errors that it also throws, so its log is silenced.
-setLogVerbosity(logVerbosity.NONE);
 
 const parent = await awaitParent();
 const { json, values, hasNats } = inputOf(parent.data);

@@ -1,8 +1,8 @@
 /** Export and import of the objects of a keyspace, page by page. */
-import { isOpError, OpError } from "../../../shared/errors.js";
+import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { detailOf, errorWithOutcome } from "../../../shared/wire/grpc-status.js";
+import { errorWithOutcome } from "../../../shared/wire/grpc-status.js";
 import { checkKey, checkState, invalid } from "../define.js";
 import { TIME_MAX_MS } from "../run.js";
 import { type EncodedRecord, type ObjectRecord, type Operations, PAGE } from "../shard-operations.js";

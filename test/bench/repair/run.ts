@@ -2,8 +2,9 @@
  * Sets up real processes: masters, hosts with data, and clients. Measures the repair after the host that leads the most
  * shards is killed.
  */
+
 import type { Histogram } from "hdr-histogram-js";
-import { DemoCluster } from "../../../master/cli/demo/demo-cluster.js";
+import { CREATE_MS, DemoCluster } from "../../../master/cli/demo/demo-cluster.js";
 import { HostViews, type Placed, votersAtStrength } from "../../../master/cli/demo/demo-verify.js";
 import { Limit, pause } from "../../../master/cli/demo/demo-wait.js";
 import { ShardRegistry } from "../../../nodehost/client/index.js";
@@ -101,8 +102,8 @@ async function startShards(bench: RepairBench, { cluster, infos }: Deployment): 
   await until("all hosts are up", async () => {
     return (await control.hosts()).filter((row) => row.state === "up").length === hosts;
   });
-  const request = { key: "bench", app: "kv", voters: VOTERS, count };
-  const shardIds = await until("shards are created", () => control.createShards(request));
+  const request = { key: "bench", app: "kv", voters: VOTERS, timeoutMs: CREATE_MS };
+  const shardIds = await until("shards are created", () => control.createShards(count, request));
   const placed = await until("all at strength", async () => atStrength(shardIds, await infos()));
   return placed.map((voters, i) => ({ shardId: shardIds[i] ?? 0, addresses: leaderFirst(voters) }));
 }
@@ -124,7 +125,7 @@ export async function killOne(
   const victim = cluster.host(most?.hostId ?? "");
   if (most === undefined || victim === undefined) throw new Error("no host leads a shard");
   const led = new Set(most.clusterInfo.filter((replica) => replica.isLeader).map((replica) => replica.shardId));
-  const earlier = new Set((await control.operations(true)).map((row) => row.operationId));
+  const earlier = new Set((await control.operations({ finished: true })).map((row) => row.operationId));
   note(`killing ${victim.name} with ${most.clusterInfo.length} replicas, which leads ${led.size} shards`);
   clients.watchStalls();
   const killedMs = performance.now();
@@ -140,9 +141,9 @@ export async function killOne(
   note(`repaired after ${(repairedMs / 1_000).toFixed(1)} s`);
   const during = clients.takeLatency();
   const stalls = [...clients.stalls()];
-  const begun = (await control.operations(true)).filter((row) => !earlier.has(row.operationId));
+  const begun = (await control.operations({ finished: true })).filter((row) => !earlier.has(row.operationId));
   await pause(quietMs);
-  const operationsAfter = (await control.operations(true)).length - begun.length - earlier.size;
+  const operationsAfter = (await control.operations({ finished: true })).length - begun.length - earlier.size;
 
   failover.add(during);
   const p99 = (latency: Histogram): number => latency.getValueAtPercentile(99) / 1_000;

@@ -1,0 +1,9 @@
+/**
+ * The named fields in the given order. Also for decoded messages: their types allow null, but a number, string, boolean
+ * or list that was not sent has its default value.
+ */
+export function pick<T extends object, K extends keyof T>(value: T, ...keys: readonly K[]): Picked<T, K> {
+  return Object.fromEntries(keys.map((key) => [key, value[key]])) as Picked<T, K>;
+}
+
+type Picked<T, K extends keyof T> = { [Key in K]-?: NonNullable<T[Key]> };
