@@ -48,8 +48,6 @@ export {
   type NodeHostOptions,
   type PortFactories,
   type RegistryFactory,
-  type TransportFactory,
-  type TransportSetup,
 } from "./api/options.js";
 export { type PeerBuild, type PeerRules, withPeerRules } from "./api/peers/peer-rules.js";
 export { noOpSession, Session } from "./api/session.js";
@@ -130,5 +128,6 @@ export {
   shrinkToSurvivors,
 } from "./tools/index.js";
 export type { AddressBook, Transport } from "./transport/index.js";
+export { type TransportFactory, type TransportSetup } from "./transport/index.js";
 export { VERSION } from "./version.js";
 export { type WorkerMachineOptions, workerMachine } from "./workers/index.js";

@@ -2,8 +2,9 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
-import { reportSubject, SimBroker, signedBus } from "../../shared/bus/index.js";
+import { reportSubject, signedBus } from "../../shared/bus/index.js";
 import type { ControlSignatures } from "../../shared/bus/port.js";
+import { SimBroker } from "../../shared/bus/sim-bus.js";
 import { encodeNodeHostInfo } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";

@@ -2,6 +2,7 @@
  * The composition root of a NodeHost: the only place that chooses disk, log, network and environment, and connects them
  * to the engine. If a step fails, everything that was opened is closed.
  */
+
 import { parseHostPort } from "../../shared/codec/host-port.js";
 import { type Env, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
@@ -41,34 +42,12 @@ import { PEERS_FILE, PeerRegister } from "./hostdir/peer-register.js";
 import { RowFile } from "./hostdir/row-file.js";
 import { LeaderHub } from "./leader-hub.js";
 import { CLOSE_PATIENCE_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "./options.js";
+import { type Parts } from "./parts.js";
 import { HostLevel } from "./peers/host-level.js";
 import { PeerContacts } from "./peers/peer-contacts.js";
 import { PeerGate } from "./peers/peer-gate.js";
 import { withPeerLevels } from "./peers/peer-rules.js";
 import { SessionExpiry } from "./session-expiry.js";
-
-export interface Parts {
-  readonly env: Env;
-  /** Collects everything that goes to `env.metrics`, and renders it as text. */
-  readonly metrics: TextMetrics;
-  readonly files: Files;
-  readonly identity: HostIdentity;
-  readonly raftAddress: string;
-  readonly logDb: LogDb;
-  readonly transport: Transport;
-  readonly addressBook: AddressBook;
-  readonly engine: Engine;
-  readonly leaders: LeaderHub;
-  readonly events: EventHub;
-  readonly contacts: PeerContacts;
-  readonly level: HostLevel;
-  /** Set if the host has the default deployment id, which nobody has chosen. Replaces it, durably first. */
-  readonly takeDeployment: ((deploymentId: number) => Promise<void>) | undefined;
-  /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */
-  readonly refuse: (refusal: DirectoryRefusal) => void;
-  /** Rejects with DL_ERR_TIMEOUT if it takes longer; see cleanup-stack.ts. */
-  close(patienceMs: number): Promise<void>;
-}
 
 /** Opens all parts of a host in order: directory, identity, log, snapshots, engine, network. */
 export async function openParts(options: NodeHostOptions): Promise<Parts> {

@@ -7,7 +7,7 @@
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Replica } from "../engine/index.js";
 import { VERSION } from "../version.js";
-import type { Parts } from "./compose.js";
+import type { Parts } from "./parts.js";
 
 export class Health {
   readonly #parts: Parts;

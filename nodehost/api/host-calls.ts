@@ -34,7 +34,6 @@ import type {
 } from "../rsm/index.js";
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { Calls, completed } from "./calls.js";
-import type { Parts } from "./compose.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
 import { Health } from "./health.js";
 import { HostClock } from "./host-clock.js";
@@ -52,6 +51,7 @@ import {
 import { LogReader } from "./log-reader.js";
 import { NodeUser } from "./node-user.js";
 import { type NodeHostOptions, timeoutOf } from "./options.js";
+import type { Parts } from "./parts.js";
 import type { HostLevel } from "./peers/host-level.js";
 import { noOpSession, Session } from "./session.js";
 import {
@@ -72,8 +72,7 @@ import { cancellable, noLongerThan } from "./waiting.js";
 
 /** Everything that a NodeHost can do between `open` and `close`. */
 export abstract class HostCalls {
-  /** Calls of the replicated objects on this host. Set by `objectCalls`. @internal */
-  objects: ObjectCalls | undefined;
+  #objects: ObjectCalls | undefined;
   /** @internal */
   protected readonly parts: Parts;
   readonly #options: NodeHostOptions;
@@ -666,6 +665,16 @@ export abstract class HostCalls {
   /** @internal Applied index of the local replica. DL_ERR_SHARD_NOT_FOUND. */
   appliedIndex(shardId: ShardId): Index {
     return this.calls.found(shardId).rsm.applied;
+  }
+
+  /** Calls of the replicated objects on this host, once they are attached. @internal */
+  get objects(): ObjectCalls | undefined {
+    return this.#objects;
+  }
+
+  /** From now on the host's gRPC service passes calls of objects to these. @internal */
+  attachObjects(objects: ObjectCalls): void {
+    this.#objects = objects;
   }
 
   /** The state machine of the local replica, if there is one. It may be restoring a snapshot. @internal */

@@ -1,4 +1,4 @@
-/** Exports for tools that work on directories of stopped hosts, for several hosts on one machine, and for test kits. */
+/** Exports for tools that work on directories of stopped hosts, and for several hosts on one machine. */
 export { type DataPaths, type DataPlace, dataPaths } from "./hostdir/data-paths.js";
 export { EXPORTED_SNAPSHOT, type ExportDescription, readExport } from "./hostdir/exported.js";
 export { type DirectoryLock, lockDirectory, openIdentity, readIdentity } from "./hostdir/host-dir.js";
@@ -10,7 +10,5 @@ export {
   reportOf,
   usedIds,
 } from "./hostdir/import-replica.js";
-export { kitDirectories } from "./hostdir/kit-directories.js";
 export { demandUsable } from "./hostdir/peer-register.js";
-export { NodeHost } from "./nodehost.js";
 export { checkMembers, checkTarget, type NodeHostOptions } from "./options.js";

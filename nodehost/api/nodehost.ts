@@ -7,9 +7,10 @@
 import { createRealEnv } from "../../shared/env/real-env.js";
 import type { CallOptions } from "./call-options.js";
 import { checkOptions } from "./check-options.js";
-import { openParts, type Parts } from "./compose.js";
+import { openParts } from "./compose.js";
 import { HostCalls } from "./host-calls.js";
 import { CLOSE_PATIENCE_MS, type NodeHostOptions, timeoutOf } from "./options.js";
+import { type Parts } from "./parts.js";
 import { Readiness } from "./readiness.js";
 import { type Services, startServices } from "./services.js";
 import { noLongerThan } from "./waiting.js";

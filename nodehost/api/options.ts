@@ -1,4 +1,5 @@
 /** Options of NodeHost.open and of its calls. check-options.ts validates them. */
+
 import type { Bus, ControlSignatures } from "../../shared/bus/port.js";
 import { parseHostPort } from "../../shared/codec/host-port.js";
 import type { Env, Logger, Metrics } from "../../shared/env/env.js";
@@ -9,7 +10,8 @@ import type { MutualTls } from "../../shared/tls/index.js";
 import { type HostId, isSafeUint, type ReplicaId, type Target } from "../../shared/types/ids.js";
 import type { LogDb } from "../logdb/port.js";
 import type { App } from "../rsm/index.js";
-import type { AddressBook, TcpTransportOptions, Transport } from "../transport/index.js";
+import type { AddressBook } from "../transport/index.js";
+import { type TransportFactory } from "../transport/index.js";
 import type { MasterClientFactory } from "./agent/imaster-client.js";
 import type { CallOptions } from "./call-options.js";
 import type { HostListeners } from "./event-hub.js";
@@ -142,8 +144,6 @@ export type LogDbFactory = (context: {
   readonly dataSetId: string;
   readonly onFatal: (error: unknown) => void;
 }) => Promise<LogDb>;
-/** Creates the network of a host. */
-export type TransportFactory = (setup: TransportSetup) => Transport;
 
 /**
  * Creates a registry of host addresses, for example from a service discovery or a static table. It replaces the host's
@@ -153,11 +153,6 @@ export type RegistryFactory = (context: {
   readonly env: Env;
   readonly hostId: HostId;
 }) => Promise<AddressBook & { close?(): Promise<void> }>;
-
-/** Information about the host for its transport. */
-export interface TransportSetup extends Omit<TcpTransportOptions, "limits"> {
-  readonly hostId: HostId;
-}
 
 export const DEFAULT_TIMEOUT_MS = 10_000;
 export const DEFAULT_RTT_MS = 50;

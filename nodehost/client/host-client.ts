@@ -16,6 +16,7 @@ import {
   type Term,
 } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
+import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { SessionState } from "../../shared/types/session.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import {
@@ -25,7 +26,6 @@ import {
   nodeHostInfoFromWire,
   registryChangeFromWire,
 } from "../../shared/wire/index.js";
-import type { ReplicaConfig } from "../engine/index.js";
 import type { ObjectAnswer, ObjectCall, ObjectListing } from "../objects/port.js";
 import { type ClientCallOptions, checkUint, DEFAULT_TIMEOUT_MS, HostLink, limitOf } from "./host-link.js";
 

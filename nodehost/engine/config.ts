@@ -1,8 +1,10 @@
 /** Settings of one replica, with their defaults and valid ranges. */
+
 import { OpError } from "../../shared/errors.js";
 import { isSafeUint } from "../../shared/types/ids.js";
+import { type AutoPromote, type ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { PromotionPolicy } from "../raft/types.js";
-import { type Compression, isCompression } from "../rsm/index.js";
+import { isCompression } from "../rsm/index.js";
 
 /** With less accurate clocks a lease would be too short to be useful. */
 const CLOCK_DRIFT_RATIO_MAX = 0.3;
@@ -19,118 +21,6 @@ const FLAGS = [
   "managed",
   "assumeNew",
 ] as const;
-
-/**
- * Settings of a replica. They are stored with it: a restart by name uses the values of its first start. Only the ids
- * are required. An invalid value fails with DL_ERR_INVALID_CONFIG, which names the field and the valid values.
- */
-export interface ReplicaConfig {
-  readonly shardId: number;
-  readonly replicaId: number;
-  /**
-   * Election timeout T, in ticks of the host's rttMs: a follower campaigns after T … 2T without a leader. Default 10.
-   */
-  readonly electionTicks?: number;
-  /** Ticks between heartbeats. Members that receive entries get fewer of them. Default 1. */
-  readonly heartbeatTicks?: number;
-  /** Before a campaign, asks the voters whether it could succeed (pre-vote). Members may differ in it. Default true. */
-  readonly preVote?: boolean;
-  /**
-   * A leader without contact to a quorum steps down after an election timeout. If false, it stays leader and only sends
-   * rare heartbeats. Members may differ in it. Default true.
-   */
-  readonly checkQuorum?: boolean;
-  /**
-   * An idle shard quiesces: it needs no heartbeats and no timers until the next request, or until one of its hosts may
-   * have failed. This works only while it is set on all members, so use the same value for all. Default true.
-   */
-  readonly quiesce?: boolean;
-  /**
-   * Ticks without a request after which a shard quiesces. By default it does so before a write needs a heartbeat: after
-   * a third of `electionTicks` less `heartbeatTicks`. With `leaseRead` the first read after it needs a round of
-   * messages, so the default is half of `electionTicks`; use a higher value for rare reads.
-   */
-  readonly quiesceTicks?: number;
-  /** Number of applied entries between automatic snapshots; 0 = off. Default 10,000. */
-  readonly snapshotEntries?: number;
-  /** Number of entries that a snapshot covers and that stay in the log for slow followers. Default 1,000. */
-  readonly compactionOverhead?: number;
-  /**
-   * Compression of the snapshots that this replica creates, when it stores, sends and exports them. It saves disk space
-   * and network traffic, and costs processor time. Default "none".
-   */
-  readonly snapshotCompression?: Compression;
-  /**
-   * Snapshots do not shorten the log; only `requestCompaction` does. The host's own limit for its log
-   * (LIMITS.logSegmentsMax) still applies. Default false.
-   */
-  readonly disableAutoCompaction?: boolean;
-  /**
-   * Membership changes requested through this replica must name the config change index on which they are based; 0 is
-   * refused. Default false: 0 = not checked.
-   */
-  readonly orderedConfigChange?: boolean;
-  /**
-   * Compression of the entries that are proposed through this replica. They stay compressed in memory, on the network
-   * and in every log until they are applied. Members may differ in it. Default "none".
-   */
-  readonly entryCompression?: Compression;
-  /** Start as a non-voting member. Informative: the membership decides. Default false. */
-  readonly isNonVoting?: boolean;
-  /**
-   * Makes this replica a witness: it votes and acknowledges entries, but holds no data, has no state machine and never
-   * leads. This can never change. It joins after `requestAddWitness`. Default false.
-   */
-  readonly isWitness?: boolean;
-  /**
-   * Linearizable reads with a leader lease, without a round of messages (nodehost/raft/lease.ts). Requires
-   * `checkQuorum`, the same `electionTicks` on all members, clocks that keep `clockDriftRatio`, and machines that are
-   * never suspended. Members without it do not count towards a lease. To turn it off, or to lower `electionTicks`, keep
-   * each replica stopped for an election timeout. Default false.
-   */
-  readonly leaseRead?: boolean;
-  /** Maximum relative error of a member's clock rate: 0.01 = 1 %. At most 0.3. Default 0.01. */
-  readonly clockDriftRatio?: number;
-  /**
-   * Limit in bytes for the entries in memory that are not yet both applied and durable. If the leader or a voter
-   * exceeds it, proposals fail with DL_ERR_SYSTEM_BUSY until 70 % of the limit is reached. 0 = only the general limit
-   * of 128 MiB per replica. Default 0.
-   */
-  readonly maxInMemLogBytes?: number;
-  /**
-   * A leader refuses to promote a non-voting member that is silent or lags by more entries than this. Default 1,000.
-   */
-  readonly promotionMaxLagEntries?: number;
-  /**
-   * A leader refuses a membership change if the reachable members would be no quorum afterwards (DL_ERR_UNSAFE). A new
-   * voter on which the quorum would depend joins as a non-voting member and is promoted when it has caught up. Default
-   * true.
-   */
-  readonly strictReconfig?: boolean;
-  /**
-   * While this replica leads, promotes every non-voting member that has caught up. Default: off. Not for managed
-   * shards.
-   */
-  readonly autoPromote?: AutoPromote;
-  /** A master manages the members of the shard. The host sets this for replicas that a master starts. Default false. */
-  readonly managed?: boolean;
-  /**
-   * At the first start of an initial member: take part without asking the other members whether this replica ran
-   * before. Only for a replica that certainly never ran: if it did, on a disk that is lost, it may vote twice. Default
-   * false.
-   */
-  readonly assumeNew?: boolean;
-}
-
-/** Conditions for the automatic promotion of a non-voting member. */
-export interface AutoPromote {
-  /** Highest lag behind the leader at the end of a round, in entries. Default 100. */
-  readonly maxLagEntries?: number;
-  /** Consecutive rounds in which the member must keep up, each within an election timeout. Default 3. */
-  readonly rounds?: number;
-  /** Time after which the leader gives up. The next leader tries again. Default 600,000. */
-  readonly timeoutMs?: number;
-}
 
 export type FullReplicaConfig = Required<Omit<ReplicaConfig, "autoPromote">> & {
   readonly autoPromote: PromotionPolicy | undefined;

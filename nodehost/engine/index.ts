@@ -1,14 +1,7 @@
 /** Public interface of nodehost/engine. */
 
-export {
-  type AutoPromote,
-  checkLag,
-  completeConfig,
-  completePolicy,
-  type FullReplicaConfig,
-  managedError,
-  type ReplicaConfig,
-} from "./config.js";
+export { type AutoPromote, type ReplicaConfig } from "../../shared/types/replica-config.js";
+export { checkLag, completeConfig, completePolicy, type FullReplicaConfig, managedError } from "./config.js";
 export { compactStopped } from "./disk/compaction.js";
 export type { DrainResult } from "./drain.js";
 export { Engine } from "./engine.js";

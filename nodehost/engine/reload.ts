@@ -4,8 +4,9 @@
  * promises that depend on them.
  */
 import { OpError } from "../../shared/errors.js";
+import { type ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { RaftCore } from "../raft/types.js";
-import { completeConfig, type FullReplicaConfig, type ReplicaConfig } from "./config.js";
+import { completeConfig, type FullReplicaConfig } from "./config.js";
 import type { ReplicaPorts } from "./ports.js";
 import { tunableRaftConfig } from "./raft-config.js";
 import type { Snapshotter } from "./snapshots/snapshotter.js";

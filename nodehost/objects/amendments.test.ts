@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { ObjectShards } from "../../test/kit/object-shards.js";
-import type { Amendment } from "./amendments.js";
 import { defineObject } from "./define.js";
+import type { Amendment } from "./operations.js";
 import { encodeValue } from "./value.js";
 
 function open() {

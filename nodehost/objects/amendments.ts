@@ -2,44 +2,14 @@
  * An operator's changes of a shard that need no code of the application: run failing tasks again, drop tasks, remove
  * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
  */
+
 import { amendEntry } from "./entry.js";
+import { type AmendedPage, type Amendment } from "./operations.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { ALARM, type Task } from "./tasks.js";
 
 const PAGE_TASKS = 10_000;
 const PAGE_OBJECTS = 1_000;
-
-/** Names alarms and messages. A field that is left out matches all. */
-export interface TaskSelection {
-  readonly type?: string | undefined;
-  readonly key?: string | undefined;
-  /** Name of a command, or "alarm". */
-  readonly name?: string | undefined;
-}
-
-export interface Amendment extends TaskSelection {
-  /** `drop` takes failing tasks, `dropAll` also messages that have not run yet, `remove` objects with their tasks. */
-  readonly action: "retry" | "drop" | "dropAll" | "remove";
-  readonly dryRun: boolean;
-  /** `next` of the previous page. */
-  readonly from?: Cursor | undefined;
-}
-
-interface Cursor {
-  readonly afterId: number;
-  /** A task that fails again gets a higher id, and is not taken a second time. */
-  readonly lastId: number;
-  readonly afterKey: string | undefined;
-}
-
-/** What an order has changed, or would change. */
-export interface AmendedCounts {
-  /** Alarms and messages. */
-  readonly tasks: number;
-  readonly objects: number;
-}
-
-export type AmendedPage = AmendedCounts & { readonly next: Cursor | undefined };
 
 export async function amend(replica: ReplicaPort, order: Amendment, timeoutMs?: number): Promise<AmendedPage> {
   const { machine } = replica;

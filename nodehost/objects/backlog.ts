@@ -5,21 +5,17 @@
  *
  * Invariant: a task never fails for lack of room. It waits, and the later tasks of its object wait behind it.
  */
+
 import { LIMITS } from "../../shared/limits.js";
-import { ALARM, bytesOf, type Message, objectOf, type Task } from "./tasks.js";
+import { type Message } from "./message.js";
+import { type Closure } from "./operations.js";
+import { ALARM, bytesOf, objectOf, type Task } from "./tasks.js";
 
 /**
  * Kinds of senders, in the order in which they are stopped. A parked message may always send to a closed object, or two
  * objects that failed and send to each other would never drain.
  */
 export const Sender = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3 } as const;
-
-/** An object, or without `key` a whole type, that takes no messages of senders up to `stops`. */
-export interface Closure {
-  readonly type: string;
-  readonly key?: string;
-  readonly stops: number;
-}
 
 /** Single objects are closed if they are among the largest and have at least this much. */
 const CLOSED_OBJECTS_MAX = 16;

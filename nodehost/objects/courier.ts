@@ -7,15 +7,17 @@
  */
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { ShardId } from "../index.js";
-import { type Closure, refusalOf, Sender } from "./backlog.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { refusalOf, Sender } from "./backlog.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "./entry.js";
-import type { Inbox, Receipt } from "./inbox.js";
+import type { Inbox } from "./inbox.js";
+import { type Message } from "./message.js";
+import type { Receipt } from "./operations.js";
+import { type Closure, type Delay, operationCall } from "./operations.js";
 import type { SentMessage } from "./outbox.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import type { RunnerRole } from "./runner-role.js";
-import { type Delay, operationCall } from "./shard-operations.js";
-import { bytesOf, type Message } from "./tasks.js";
+import { bytesOf } from "./tasks.js";
 import { decodeValue } from "./value.js";
 import { WorkerLoop } from "./worker-loop.js";
 

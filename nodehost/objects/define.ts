@@ -276,3 +276,6 @@ export function isRefusal(error: unknown, code?: string): error is Refusal {
   const isMarked = REFUSAL in error || error.message === `refused: ${error.code}`;
   return isMarked && (code === undefined || error.code === code);
 }
+
+/** The last time that a Date can hold. */
+export const TIME_MAX_MS = 8.64e15;

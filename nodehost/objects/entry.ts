@@ -18,8 +18,9 @@
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { FEATURES } from "../../shared/types/features.js";
 import { type Hold, writeHold } from "./holds.js";
+import type { Message } from "./message.js";
 import { type SentMessage, writeSent } from "./outbox.js";
-import type { Message, TaskResult } from "./tasks.js";
+import type { TaskResult } from "./tasks.js";
 import { type ValueReader, ValueWriter } from "./value.js";
 
 const VERSION = 1;

@@ -2,8 +2,8 @@
 
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch, Refusal } from "./define.js";
+import type { Message } from "./message.js";
 import type { ObjectAnswer } from "./port.js";
-import type { Message } from "./tasks.js";
 import { decodeValue, encodeValue, isPlain } from "./value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "./watch-codec.js";
 

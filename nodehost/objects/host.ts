@@ -6,11 +6,14 @@ import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import type { ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
-import type { App, CallOptions, NodeHost, ShardId } from "../index.js";
+import type { CallOptions } from "../api/call-options.js";
+import type { App } from "../rsm/state-machine.js";
 import { HostPeers } from "./client/host-peers.js";
 import type { ObjectDefinition } from "./define.js";
 import { ObjectMachine } from "./machine.js";
+import type { ObjectHost } from "./object-host.js";
 import { ObjectReplica } from "./object-replica.js";
 import type { ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, ObjectWatchOptions } from "./port.js";
 import { HOLDS_OBJECTS } from "./port.js";
@@ -68,13 +71,13 @@ export function isObjectApp(app: App): boolean {
  * Lets the host run the commands and queries of objects whose shards have a replica here, also those that arrive over
  * gRPC. Call it once per host.
  */
-export function objectCalls(host: NodeHost, options: ObjectCallsOptions = {}): ObjectCalls {
+export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}): ObjectCalls {
   const calls = new HostObjects(host, options);
-  host.objects = calls;
+  host.attachObjects(calls);
   return calls;
 }
 
-export function envOf({ options: { env, logger } }: NodeHost): Env {
+export function envOf({ options: { env, logger } }: ObjectHost): Env {
   return env ?? createRealEnv(logger === undefined ? {} : { logger });
 }
 
@@ -85,7 +88,7 @@ function openNote(dataDir: string, { random }: Env): TaskNote {
 }
 
 class HostObjects implements ObjectCalls {
-  readonly #host: NodeHost;
+  readonly #host: ObjectHost;
   readonly #env: Env;
   readonly #application: Application;
   readonly #note: TaskNote | undefined;
@@ -94,7 +97,7 @@ class HostObjects implements ObjectCalls {
   readonly #replicas = new Map<unknown, ObjectReplica>();
   #isClosed = false;
 
-  constructor(host: NodeHost, options: ObjectCallsOptions) {
+  constructor(host: ObjectHost, options: ObjectCallsOptions) {
     const defaultMs = inspectorUrl() === undefined ? LIMITS.objectCommandMs : 0;
     const { showErrors = false, commandLimitMs = defaultMs } = options;
     const { dataDir } = host.options;

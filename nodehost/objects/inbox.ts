@@ -1,11 +1,13 @@
 /** Accepts the messages that couriers bring to a shard, unless it is full or a backup holds it. Any replica can. */
+
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { type Closure, closuresOf, Sender, type WaitList } from "./backlog.js";
+import { closuresOf, Sender, type WaitList } from "./backlog.js";
 import { invalid } from "./define.js";
 import { EntryKind, holdEntry, LEVEL_3, readKind } from "./entry.js";
 import { activeHold, HoldState } from "./holds.js";
 import { HELD } from "./machine.js";
+import { type Closure, type Receipt } from "./operations.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { ALARM } from "./tasks.js";
 import { ValueReader } from "./value.js";
@@ -14,13 +16,6 @@ import { ValueReader } from "./value.js";
 const CLOSURES_MS = 500;
 /** Senders learn of a closed object late, and those of 0.2 never. At this size the shard refuses all deliveries. */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.objectParkedBytesMax;
-
-/** The answer to a delivery. Hosts of 0.2 answer undefined. */
-export interface Receipt {
-  readonly closed: readonly Closure[];
-  /** The highest message number of the sender that the shard has seen; 0 if it cannot rewind. */
-  readonly last: number;
-}
 
 export class Inbox {
   readonly #replica: ReplicaPort;

@@ -3,7 +3,6 @@
  * load the parts of a host.
  */
 
-export type { AmendedCounts, TaskSelection } from "./amendments.js";
 export { type ConnectOptions, connect, type ObjectClient } from "./client/index.js";
 export type { ImportCounts, ImportOptions } from "./client/transfer.js";
 export {
@@ -20,10 +19,17 @@ export {
 export { isObjectApp, type ObjectAppOptions, type ObjectCallsOptions, objectApp, objectCalls } from "./host.js";
 export { type ServeObjectsOptions, serveObjects } from "./http/gateway.js";
 export { valueFromJson, valueToJson } from "./json.js";
+export type {
+  AmendedCounts,
+  Delay,
+  FailingTask,
+  ObjectRecord,
+  ObjectShardStatus,
+  TaskSelection,
+} from "./operations.js";
+/** @internal */
+export { operationCall } from "./operations.js";
 export type { CallId, ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, ObjectWatchOptions } from "./port.js";
 export type { ObjectPeers } from "./replica-port.js";
 export type { ArgumentSchema } from "./schemas.js";
-export type { Delay, FailingTask, ObjectRecord, ObjectShardStatus } from "./shard-operations.js";
-/** @internal */
-export { operationCall } from "./shard-operations.js";
 export { copyValue, decodeValue, encodeValue } from "./value.js";

@@ -6,17 +6,19 @@
  * of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last change,
  * so an object that was removed and made again never has an old one. States are never changed in place.
  */
+
 import { crc32 } from "node:zlib";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { hex32, mix32 } from "../../shared/codec/mix.js";
 import { OpError } from "../../shared/errors.js";
 import { versionOfLevel } from "../../shared/types/features.js";
-import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../index.js";
+import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../rsm/state-machine.js";
 import { Answers } from "./answers.js";
 import type { ObjectDefinition } from "./define.js";
 import { readChanges } from "./draft.js";
 import { EntryKind, FIRST_LEVEL, LEVEL_3, readKind, readLevel, readVersions, type Versions } from "./entry.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
+import { OUTCOMES_MAX } from "./operations.js";
 import { Outbox, readSent, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EffectKind, EntryReader } from "./outcome.js";
 import { HOLDS_OBJECTS } from "./port.js";
@@ -36,8 +38,6 @@ import { readTree, type Tree, ValueReader, ValueWriter } from "./value.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
-/** Maximum number of outcomes in an entry: a position is one byte. */
-export const OUTCOMES_MAX = 255;
 /** The result of a delivery to a shard that holds. */
 export const HELD: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };

@@ -3,10 +3,11 @@ import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition } from "./define.js";
 import { applyChanges } from "./draft.js";
 import type { ObjectMachine } from "./machine.js";
+import type { Message } from "./message.js";
 import { type Answer, AnswerKind, type CallResult, EffectKind, type Outcome } from "./outcome.js";
 import { failure, type Ran, type Subject, stateOf } from "./run.js";
 import type { Stored } from "./snapshot.js";
-import type { Message, Task, TaskResult } from "./tasks.js";
+import type { Task, TaskResult } from "./tasks.js";
 import { EXACT, encodeWith, type Tree } from "./value.js";
 
 /** Approximate size of a call in an entry, besides its answer. */

@@ -4,7 +4,9 @@
  *
  * Invariant: numbers rise. A receiving shard keeps only the last number of each sending shard, and ignores lower ones.
  */
-import { bytesOf, type Message, readMessage, writeMessage } from "./tasks.js";
+
+import { type Message, readMessage, writeMessage } from "./message.js";
+import { bytesOf } from "./tasks.js";
 import type { ValueReader, ValueWriter } from "./value.js";
 
 export interface SentMessage extends Message {

@@ -14,8 +14,9 @@
 import { OpError } from "../../shared/errors.js";
 
 import { beginEntry, EntryKind } from "./entry.js";
+import { type Message, readMessage, writeMessage } from "./message.js";
 import type { CallId, ObjectAnswer } from "./port.js";
-import { type Message, readMessage, readTaskResult, type TaskResult, writeMessage } from "./tasks.js";
+import { readTaskResult, type TaskResult } from "./tasks.js";
 import type { ValueReader } from "./value.js";
 
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;

@@ -2,19 +2,29 @@
  * Runs the application's code: commands, queries, alarms, `authorize` and `migrate`. States stay as they are, because a
  * command works on a draft and returns its changes. No exception of the application leaves this file.
  */
+
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { isError } from "../../shared/codec/kinds.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { checkKey, invalid, isObjectDefinition, isRefusal, type ObjectDefinition, storedForm } from "./define.js";
+import {
+  checkKey,
+  invalid,
+  isObjectDefinition,
+  isRefusal,
+  type ObjectDefinition,
+  storedForm,
+  TIME_MAX_MS,
+} from "./define.js";
 import { Draft } from "./draft.js";
 import { Mistake } from "./draft-part.js";
 import type { ObjectMachine } from "./machine.js";
+import { type Message } from "./message.js";
 import { type Answer, AnswerKind } from "./outcome.js";
 import { type ArgumentSchema, checkArguments, isPromised, WrongArguments } from "./schemas.js";
 import type { Stored } from "./snapshot.js";
-import { ALARM, bytesOf, type Message } from "./tasks.js";
+import { ALARM, bytesOf } from "./tasks.js";
 import { copyValue, decodeValue, type Encoding, isExactAt, type Tree, ValueWriter } from "./value.js";
 import { placeOf } from "./value-kinds.js";
 import type { Watchdog } from "./watchdog.js";
@@ -22,8 +32,6 @@ import type { Watchdog } from "./watchdog.js";
 const NOTHING = new Uint8Array(0);
 /** Length of the text of a failure. */
 const ERROR_CHARS_MAX = 1000;
-/** The last time that a Date can hold. */
-export const TIME_MAX_MS = 8.64e15;
 /** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
 const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 /** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */

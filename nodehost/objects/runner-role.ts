@@ -9,7 +9,7 @@
  * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
  */
 import { isOpError, OpError } from "../../shared/errors.js";
-import type { CallOptions } from "../index.js";
+import type { CallOptions } from "../api/call-options.js";
 import { LEVEL_3, levelEntry, type Versions, versionsEntry } from "./entry.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import { WorkerLoop } from "./worker-loop.js";

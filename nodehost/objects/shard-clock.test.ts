@@ -5,7 +5,7 @@ import { SimObjects, shardOf } from "../../test/hosts/sim-objects.js";
 import { volume } from "../../test/kit/volume.js";
 import { defineObject } from "./define.js";
 import { returnedBy } from "./handle.js";
-import { type ObjectShardStatus, operationCall } from "./shard-operations.js";
+import { type ObjectShardStatus, operationCall } from "./operations.js";
 
 const Clock = defineObject("clock", {
   initial: () => ({ rangMs: 0 }),

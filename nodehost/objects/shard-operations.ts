@@ -3,17 +3,28 @@
  * They travel as calls without a type, and every replica serves them. They bypass `authorize`, so the gRPC service
  * demands role admin for them.
  */
+
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { CallOptions, ShardId } from "../index.js";
-import { type AmendedPage, type Amendment, amend } from "./amendments.js";
+import type { CallOptions } from "../api/call-options.js";
+import { amend } from "./amendments.js";
 import { bindingOf, checkId, storedResult } from "./answers.js";
 import { checkNotTooFar } from "./deadline.js";
 import { checkKey, checkState, invalid } from "./define.js";
 import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
 import { HoldState } from "./holds.js";
-import type { Inbox, Receipt } from "./inbox.js";
-import { type ObjectMachine, OUTCOMES_MAX } from "./machine.js";
+import type { Inbox } from "./inbox.js";
+import { type ObjectMachine } from "./machine.js";
+import {
+  type Amendment,
+  type Delay,
+  type EncodedRecord,
+  type ExportPage,
+  type FailingTask,
+  type ObjectShardStatus,
+  OUTCOMES_MAX,
+  PAGE,
+} from "./operations.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
 import type { ObjectAnswer, ObjectCall } from "./port.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
@@ -22,110 +33,14 @@ import { aheadMs, NOTABLE_AHEAD_MS } from "./shard-clock.js";
 import { isStopped, objectOf, type Task } from "./tasks.js";
 import { decodeValue, EXACT, encodeValue, encodeWith, isExactAt, isPlain, type Plain } from "./value.js";
 
-/** One object, as it is exported and imported. */
-export interface ObjectRecord {
-  readonly type: string;
-  readonly key: string;
-  /** Version of the definition that wrote the state. An import without one takes the version of the hosts. */
-  readonly version?: number;
-  readonly state: unknown;
-  /** Time of its alarm, in milliseconds since 1970. */
-  readonly wakeAt?: number;
-}
-
-/** A record on its way to or from a shard. */
-export type EncodedRecord = ObjectRecord & {
-  readonly state: Uint8Array;
-  /** In an import: the state with its dictionaries and holes, if it has any. Hosts of version 0.2 ignore it. */
-  readonly exact?: Uint8Array;
-};
-
-interface ExportPage {
-  readonly type: string;
-  readonly after: string | undefined;
-  /** The client can read dictionaries and holes. Clients of version 0.2 cannot. */
-  readonly exact?: boolean;
-}
-
-/** An alarm or message whose command has thrown, and runs again. */
-export interface FailingTask {
-  readonly type: string;
-  readonly key: string;
-  /** Name of the command, or "alarm". */
-  readonly name: string;
-  readonly failures: number;
-  readonly error: string;
-  /** Time of the next run, in milliseconds since 1970. */
-  readonly dueMs: number;
-  /** Set if it has ended a host, and runs again only after `retry` or with other code. */
-  readonly isStopped?: true;
-}
-
-/** Messages that wait for something other than their turn. */
-export interface Delay {
-  /** The object that they are for, or the shard. */
-  readonly what: string;
-  readonly messages: number;
-  readonly reason: string;
-}
-
-/** The objects of one shard, and their open work. */
-export interface ObjectShardStatus {
-  readonly shardId: ShardId;
-  /** Number of objects, by type. */
-  readonly objects: Readonly<Record<string, number>>;
-  readonly alarms: number;
-  /** Messages that wait to be delivered or to run. */
-  readonly messages: number;
-  /** The highest version that has written a state, by type. */
-  readonly written: Readonly<Record<string, number>>;
-  /** The versions that the code of each replica has, by replica id and type. */
-  readonly versions: Readonly<Record<string, Readonly<Record<string, number>>>>;
-  readonly failingCount: number;
-  /** The first 100 failing tasks, the stopped ones first. */
-  readonly failing: readonly FailingTask[];
-  /** The first 100 delays that the answering replica knows. Hosts of version 0.2 leave it out. */
-  readonly delays?: readonly Delay[];
-  /** How far the shard's time is ahead of the hosts, in milliseconds. Absent unless that is more than 10 seconds. */
-  readonly aheadMs?: number;
-}
-
-/** The argument and the result of each operation. */
-export interface Operations {
-  readonly deliver: readonly [Uint8Array, Receipt | undefined];
-  readonly status: readonly [undefined, ObjectShardStatus];
-  /** An empty page is the last. */
-  readonly export: readonly [ExportPage, readonly EncodedRecord[]];
-  /** Resolves to the number of objects that were written. */
-  readonly import: readonly [{ readonly records: readonly EncodedRecord[]; readonly replace: boolean }, number];
-  /** Lists keys also if the module lacks the type. An empty page is the last. */
-  readonly keys: readonly [{ readonly type: string; readonly after: string | undefined }, readonly string[]];
-  readonly amend: readonly [Amendment, AmendedPage];
-  /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
-  readonly hold: readonly [{ readonly id: string; readonly forMs: number }, undefined];
-  /** Resolves to true if the hold has lasted unbroken until its release. */
-  readonly release: readonly [{ readonly id: string }, boolean];
-}
-
 /** The parts of a replica that operations use. */
 export interface Operated {
   readonly replica: ReplicaPort;
   readonly inbox: Inbox;
   delays(): Iterable<Delay>;
 }
-
-/** A page of an export or import ends when it reaches one of these. One outcome is left for the answer of an import. */
-export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1 } as const;
 const HOLD_MAX_MS = 3_600_000;
 const FAILING_MAX = 100;
-
-export function operationCall<Name extends keyof Operations>(
-  shardId: ShardId,
-  name: Name,
-  argument: Operations[Name][0],
-): ObjectCall {
-  return { shardId, type: "", key: "", name, args: encodeValue(argument, name) };
-}
 
 export async function runOperation(parts: Operated, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
   const result = await resultOf(parts, call, options);

@@ -11,7 +11,7 @@
  * A shard writes version 2 from feature level 3 on.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
-import type { SnapshotSink, SnapshotSource } from "../index.js";
+import type { SnapshotSink, SnapshotSource } from "../rsm/state-machine.js";
 import { type ClientView, writeClient } from "./answers.js";
 import { FIRST_LEVEL, LEVEL_3, readVersions, type Versions, writeVersions } from "./entry.js";
 import { type Holds, readHold, writeHold } from "./holds.js";

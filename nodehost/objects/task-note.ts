@@ -6,7 +6,7 @@
  *   note   u8 state, 3 bytes unused, u32 checksum of the code, f64 shard, f64 task id, u32 random id of the process
  */
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
-import type { ShardId } from "../index.js";
+import type { ShardId } from "../../shared/types/ids.js";
 
 /** The watchdog's thread sets `Hung`. */
 export const NoteState = { None: 0, Begun: 1, Hung: 2 } as const;

@@ -5,16 +5,8 @@
  * Invariant: an id is never used again. An outcome fits only while its tasks exist, and removes them, so each task
  * counts once however often it runs.
  */
+import { type Message, readMessage, writeMessage } from "./message.js";
 import type { ValueReader, ValueWriter } from "./value.js";
-
-/** A command to run on an object. */
-export interface Message {
-  readonly type: string;
-  readonly key: string;
-  /** Name of the command, or `ALARM`. */
-  readonly name: string;
-  readonly args: Uint8Array;
-}
 
 export interface Task extends Message {
   readonly id: number;
@@ -148,15 +140,6 @@ export function methodOf({ type, name }: Pick<Message, "type" | "name">): string
 /** Approximate size, in memory and in an entry. */
 export function bytesOf({ key, args }: Message): number {
   return MESSAGE_BYTES + 3 * key.length + args.length;
-}
-
-export function writeMessage(w: ValueWriter, { type, key, name, args }: Message): ValueWriter {
-  return w.text(type).text(key).text(name).blob(args);
-}
-
-export function readMessage(r: ValueReader): Message {
-  const [type, key, name, args] = [r.text(), r.text(), r.text(), r.blob()];
-  return { type, key, name, args: args.length === 0 ? NOTHING : new Uint8Array(args) };
 }
 
 export function readTaskResult(r: ValueReader): TaskResult {

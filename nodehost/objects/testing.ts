@@ -13,9 +13,10 @@ import { LEVEL_3, levelEntry } from "./entry.js";
 import { handleOf, returnedBy } from "./handle.js";
 import { ObjectMachine } from "./machine.js";
 import { ObjectReplica } from "./object-replica.js";
+import { type FailingTask, type ObjectRecord, operationCall } from "./operations.js";
 import type { ReplicaPort } from "./replica-port.js";
 import { Application } from "./run.js";
-import { type FailingTask, type ObjectRecord, operationCall, statusOf } from "./shard-operations.js";
+import { statusOf } from "./shard-operations.js";
 
 const SHARD = 1;
 const LATEST_MS = 60_000;

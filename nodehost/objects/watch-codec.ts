@@ -6,8 +6,8 @@
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { invalid } from "./define.js";
+import { readMessage, writeMessage } from "./message.js";
 import type { ObjectAnswer, ObjectCall } from "./port.js";
-import { readMessage, writeMessage } from "./tasks.js";
 import { ValueReader, ValueWriter } from "./value.js";
 
 type Query = Omit<ObjectCall, "shardId" | "id">;

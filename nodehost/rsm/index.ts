@@ -1,11 +1,12 @@
 /** Public API of nodehost/rsm: the state machine manager, state machine types, snapshots and the conformance check. */
+
+export { type Compression } from "../../shared/types/replica-config.js";
 export { createMachine, missingMethods } from "./create-machine.js";
 export type { KitDisk } from "./machine-driver.js";
-export { checkStateMachine, type MachineProblem } from "./machine-kit.js";
 export { applyConfigChange, kindRefusal } from "./members.js";
 export { EntryFailure, FirstResults, failureText, resultsProblem } from "./results.js";
 export { Rsm } from "./rsm.js";
-export { type Compression, compress, isCompression, plainEntriesOf, uncompress } from "./snappy.js";
+export { compress, isCompression, plainEntriesOf, uncompress } from "./snappy.js";
 export { readChunks } from "./snapshot-file.js";
 export { createSnapshotStore, replicaDirectoryName } from "./snapshot-store.js";
 export { STATE_MARK, type StateAt } from "./state-checks.js";

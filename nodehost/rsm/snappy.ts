@@ -2,14 +2,13 @@
  * Snappy (raw format), for blocks of snapshots and entries. Input may come from a peer or a damaged disk, so the
  * announced size is checked before memory is allocated for it.
  */
+
 import { compressSync, uncompressSync } from "snappy";
 import { type Entry, type EntryBlock, EntryCursor, entriesOf } from "../../shared/codec/block.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { expandBlock } from "../../shared/codec/compressed-block.js";
 import { errorText } from "../../shared/errors.js";
-
-/** Compression of a shard's snapshots or entries. */
-export type Compression = "none" | "snappy";
+import { type Compression } from "../../shared/types/replica-config.js";
 
 export function isCompression(value: unknown): value is Compression {
   return value === "none" || value === "snappy";

@@ -26,7 +26,7 @@ import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/codec/membersh
 import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { SnapshotMeta } from "../../shared/types/message.js";
-import type { Compression } from "./snappy.js";
+import type { Compression } from "../../shared/types/replica-config.js";
 
 export const SNAPSHOT_VERSION = 4;
 const VERSION_WITHOUT_SESSIONS = 1;

@@ -10,9 +10,9 @@ import { OpError } from "../../shared/errors.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import type { SnapshotMeta } from "../../shared/types/message.js";
+import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
 import type { SessionAges, SessionLimits } from "./sessions.js";
-import type { Compression } from "./snappy.js";
 import type { DiskSnapshot, SnapshotHeader } from "./snapshot-format.js";
 import type { StateAt } from "./state-checks.js";
 import type {

@@ -8,9 +8,10 @@ import { block, drain, hasCode, key, NEVER, type Rig, rig, SHARD, settle } from 
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
 import { ListMachine } from "../../test/kit/workers/worker-machines.js";
-import { kitDirectories } from "../api/index.js";
+import { kitDirectories } from "../api/hostdir/kit-directories.js";
 import { encodeKvCommand, kvBytes } from "../apps/index.js";
-import { type App, checkStateMachine, type Machine, MachineFailure, STATE_MARK } from "../rsm/index.js";
+import { type App, type Machine, MachineFailure, STATE_MARK } from "../rsm/index.js";
+import { checkStateMachine } from "../rsm/machine-kit.js";
 import { workerMachine } from "./index.js";
 
 const MODULE = new URL("../../test/kit/workers/worker-machines.js", import.meta.url);

@@ -4,7 +4,6 @@ export { createNatsBus, type NatsBusOptions } from "./nats-bus.js";
 export type { Bus } from "./port.js";
 export { publicServer } from "./server-address.js";
 export { signedBus } from "./signed-bus.js";
-export { SimBroker } from "./sim-bus.js";
 export {
   DISCOVER_SUBJECT,
   deltaSubject,

@@ -12,7 +12,7 @@ import { deriveTiming } from "../../master/detect/index.js";
 import * as mastersOfToday from "../../master/loop/index.js";
 import { kvApp } from "../../nodehost/apps/index.js";
 import * as libraryOfToday from "../../nodehost/index.js";
-import { SimBroker } from "../../shared/bus/index.js";
+import { SimBroker } from "../../shared/bus/sim-bus.js";
 import { callUnary, MASTER_SERVICE, type Method } from "../../shared/wire/index.js";
 import { TestCa } from "../kit/certificates.js";
 import { createSteadyEnv } from "../kit/steady.js";

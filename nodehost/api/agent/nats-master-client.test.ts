@@ -9,8 +9,8 @@ import {
   registrySubject,
   reportSubject,
   resultSubject,
-  SimBroker,
 } from "../../../shared/bus/index.js";
+import { SimBroker } from "../../../shared/bus/sim-bus.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import type {

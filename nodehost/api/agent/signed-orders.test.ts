@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
-import { hostSubject, resultSubject, SimBroker, signedBus } from "../../../shared/bus/index.js";
+import { hostSubject, resultSubject, signedBus } from "../../../shared/bus/index.js";
+import { SimBroker } from "../../../shared/bus/sim-bus.js";
 import type { HostRequest } from "../../../shared/types/control.js";
 import { decodeHostResult, encodeHostRequest } from "../../../shared/wire/index.js";
 import { TestCa } from "../../../test/kit/certificates.js";

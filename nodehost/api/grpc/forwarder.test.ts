@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { after, type TestContext, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import * as loader from "@grpc/proto-loader";
-import { SimBroker } from "../../../shared/bus/index.js";
+import { SimBroker } from "../../../shared/bus/sim-bus.js";
 import { OpError } from "../../../shared/errors.js";
 import type { RegistryHost, RegistryView } from "../../../shared/types/control.js";
 import { TestCa } from "../../../test/kit/certificates.js";

@@ -37,12 +37,14 @@ test("a call arrives as it was sent, and so do answer, refusal and error", async
   const seen: ObjectCall[] = [];
   const listings: ObjectListing[] = [];
   const value = Buffer.from("value");
-  host.objects = fake((call) => {
-    seen.push(call);
-    if (call.name === "refused") return { value, refusal: "insufficient", index: 8 };
-    if (call.name === "fails") throw new OpError("DL_ERR_COMMAND_FAILED", "account.fails, 12ab");
-    return { value, index: 7 };
-  }, listings);
+  host.attachObjects(
+    fake((call) => {
+      seen.push(call);
+      if (call.name === "refused") return { value, refusal: "insufficient", index: 8 };
+      if (call.name === "fails") throw new OpError("DL_ERR_COMMAND_FAILED", "account.fails, 12ab");
+      return { value, index: 7 };
+    }, listings),
+  );
   assert.deepEqual(await client.callObject(CALL, PATIENT), { value, index: 7 });
   assert.deepEqual(
     { ...seen[0], args: new Uint8Array(seen[0]?.args ?? []), id: { ...seen[0]?.id } },
@@ -65,7 +67,7 @@ test("a call arrives as it was sent, and so do answer, refusal and error", async
 
 test("calls and answers of any legal size travel, and one that is too big harms no other call", async (t) => {
   const host = (await Hosts.open(t, 1, API)).host(0);
-  host.objects = fake((call) => ({ value: call.args, index: 1 }));
+  host.attachObjects(fake((call) => ({ value: call.args, index: 1 })));
   const client = new HostClient(host.apiAddress);
   t.after(() => client.close());
   const echo = async (bytes: number): Promise<boolean> => {
@@ -83,10 +85,12 @@ test("a call is repeated with its id after an unknown outcome, but silences two 
   const calls: { readonly host: number; readonly number: number | undefined }[] = [];
   let answer: (host: number) => ObjectAnswer;
   const addresses = [0, 1, 2].map((i) => {
-    hosts.host(i).objects = fake((call) => {
-      calls.push({ host: i, number: call.id?.number });
-      return answer(i);
-    });
+    hosts.host(i).attachObjects(
+      fake((call) => {
+        calls.push({ host: i, number: call.id?.number });
+        return answer(i);
+      }),
+    );
     return hosts.host(i).apiAddress;
   });
   const shards = new ShardClient(async () => addresses);
@@ -137,14 +141,16 @@ test("a call goes to a third host only when one of two silent hosts has answered
   const late: (() => void)[] = [];
   const done = { value: Buffer.from("done"), index: 1 };
   const addresses = [0, 1, 2].map((i) => {
-    hosts.host(i).objects = fake(() => {
-      asked.push(i);
-      // The first attempt, which has timed out in the client, is answered during the third.
-      if (asked.length === 3) late[0]?.();
-      if (i === 2) return done;
-      if (asked.length > 2) throw new OpError("DL_ERR_SHARD_NOT_READY");
-      return new Promise((resolve) => late.push(() => resolve(done)));
-    });
+    hosts.host(i).attachObjects(
+      fake(() => {
+        asked.push(i);
+        // The first attempt, which has timed out in the client, is answered during the third.
+        if (asked.length === 3) late[0]?.();
+        if (i === 2) return done;
+        if (asked.length > 2) throw new OpError("DL_ERR_SHARD_NOT_READY");
+        return new Promise((resolve) => late.push(() => resolve(done)));
+      }),
+    );
     return hosts.host(i).apiAddress;
   });
   const shards = new ShardClient(async () => addresses);
@@ -158,10 +164,12 @@ test("objects learn the authenticated name of their caller, who needs the role d
   t.after(() => ca.remove());
   const host = (await Hosts.open(t, 1, { ...API, mutualTls: ca.issue("host") })).host(0);
   const callers: (string | undefined)[] = [];
-  host.objects = fake(({ caller }) => {
-    callers.push(caller);
-    return { value: args, index: 1 };
-  });
+  host.attachObjects(
+    fake(({ caller }) => {
+      callers.push(caller);
+      return { value: args, index: 1 };
+    }),
+  );
   const callAs = async (name: string, subject: string): Promise<void> => {
     const client = new HostClient(host.apiAddress, { tls: ca.issue(name, { usage: "clientAuth", subject }) });
     t.after(() => client.close());

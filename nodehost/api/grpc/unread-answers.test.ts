@@ -4,7 +4,7 @@ import { type ClientHttp2Session, connect } from "node:http2";
 import { type TestContext, test } from "node:test";
 import { setFlagsFromString } from "node:v8";
 import { runInNewContext } from "node:vm";
-import { SimBroker } from "../../../shared/bus/index.js";
+import { SimBroker } from "../../../shared/bus/sim-bus.js";
 import { OpError } from "../../../shared/errors.js";
 import { NODE_HOST_SERVICE } from "../../../shared/wire/index.js";
 import { createSteadyEnv } from "../../../test/kit/steady.js";

@@ -5,7 +5,7 @@ import type { Index } from "../../../shared/types/ids.js";
 import type { Replica } from "../../engine/index.js";
 import type { SnapshotStream } from "../../rsm/types.js";
 import type { Exporter } from "../calls.js";
-import type { Parts } from "../compose.js";
+import type { Parts } from "../parts.js";
 import { writeExport } from "./exported.js";
 
 /** The state of a replica at one index, which stays in memory until it is exported or closed. */

@@ -1,8 +1,7 @@
 /** A transport with peer rules supports all optional functions of the transport that it wraps. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Hello, Transport } from "../../transport/index.js";
-import type { TransportFactory } from "../options.js";
+import type { Hello, Transport, TransportFactory } from "../../transport/index.js";
 import { withPeerRules } from "./peer-rules.js";
 
 test("a host that requires a feature level of its peers still learns which host is at an address", () => {

@@ -5,6 +5,7 @@
 import { OpError } from "../../../shared/errors.js";
 import { type Build, FEATURE_LEVEL, UNTOLD_BUILD, versionOfLevel } from "../../../shared/types/features.js";
 import type { HostId, Target } from "../../../shared/types/ids.js";
+import type { TransportFactory } from "../../transport/index.js";
 import {
   createTcpTransport,
   type HelloBuild,
@@ -13,7 +14,6 @@ import {
   type TransportHandler,
 } from "../../transport/index.js";
 import { VERSION } from "../../version.js";
-import type { TransportFactory } from "../options.js";
 
 /** Rules for the versions of peers. */
 export interface PeerRules {

@@ -2,7 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { checkStateMachine, type SnapshotSink } from "../../rsm/index.js";
+import { type SnapshotSink } from "../../rsm/index.js";
+import { checkStateMachine } from "../../rsm/machine-kit.js";
 import { KvMachine, kvApp } from "./kv.js";
 import {
   decodeKvAnswer,

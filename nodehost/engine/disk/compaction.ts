@@ -4,8 +4,9 @@
  */
 import { OpError } from "../../../shared/errors.js";
 import type { Index } from "../../../shared/types/ids.js";
+import { type ReplicaConfig } from "../../../shared/types/replica-config.js";
 import type { ReplicaKey } from "../../logdb/port.js";
-import { completeConfig, type ReplicaConfig } from "../config.js";
+import { completeConfig } from "../config.js";
 import type { ReplicaPorts } from "../ports.js";
 import { appendDurably } from "../start.js";
 import { returnDiskOnly } from "./return-disk.js";

@@ -10,14 +10,13 @@ import { PULSE_GROUPS } from "../../../shared/types/pulse.js";
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { RaftCore } from "../../raft/types.js";
 import type { Hello } from "../../transport/port.js";
-import type { FullReplicaConfig } from "../config.js";
 import { RestRows } from "./quiesced-shards.js";
 
 export const NO_MEMBERS = emptyMembership();
 
 /** The part of a replica that the host watch needs. */
 export interface WatchedReplica extends ReplicaKey {
-  readonly config: Pick<FullReplicaConfig, "quiesce">;
+  readonly config: { readonly quiesce: boolean };
   readonly raft: RaftCore;
   readonly serving: boolean;
   readonly electionTimeoutMs: TimeMs;

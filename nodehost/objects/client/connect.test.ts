@@ -63,7 +63,7 @@ test("calls of objects reach their shard through any host, and each command is a
   const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
   t.after(() => masters.close());
   const objects = new Objects();
-  for (const [i, host] of deployment.hosts) host.objects = objects.of(i);
+  for (const [i, host] of deployment.hosts) host.attachObjects(objects.of(i));
   const hosts = [...deployment.hosts.values()].map(({ apiAddress }) => apiAddress);
   await assert.rejects(connect(hosts, { timeoutMs: 300 }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /there is none yet/));
   await eventually("the keyspace is accepted", () =>

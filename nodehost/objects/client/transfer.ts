@@ -3,9 +3,8 @@ import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { errorWithOutcome } from "../../../shared/wire/grpc-status.js";
-import { checkKey, checkState, invalid } from "../define.js";
-import { TIME_MAX_MS } from "../run.js";
-import { type EncodedRecord, type ObjectRecord, type Operations, PAGE } from "../shard-operations.js";
+import { checkKey, checkState, invalid, TIME_MAX_MS } from "../define.js";
+import { type EncodedRecord, type ObjectRecord, type Operations, PAGE } from "../operations.js";
 import { decodeValue, EXACT, encodeValue, encodeWith } from "../value.js";
 
 export type Operate = <Name extends keyof Operations>(

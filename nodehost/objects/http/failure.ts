@@ -5,7 +5,7 @@ import { escapeJson } from "../../../shared/codec/json-text.js";
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
 import { invalid, isRefusal } from "../define.js";
 import { valueToJson } from "../json.js";
-import type { Message } from "../tasks.js";
+import type { Message } from "../message.js";
 
 /** Time after which a client should repeat a request that failed for a passing reason. */
 export const RETRY_SECONDS = 1;

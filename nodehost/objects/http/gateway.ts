@@ -10,13 +10,14 @@ import { type Admission, Guard, type HttpServer, listen } from "../../../shared/
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import type { NodeHost, ShardId } from "../../index.js";
+import type { ShardId } from "../../../shared/types/ids.js";
 import { CallIds, type SendCommand } from "../client/call-ids.js";
 import { HostPeers } from "../client/host-peers.js";
 import { isRefusal } from "../define.js";
 import { returnedBy } from "../handle.js";
 import { envOf } from "../host.js";
 import { valueToJson } from "../json.js";
+import type { ObjectHost } from "../object-host.js";
 import type { ObjectAnswer, ObjectCall } from "../port.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../watch-codec.js";
 import { sendAnswer, sendFailure, sendKeepalive } from "./event-stream.js";
@@ -63,7 +64,7 @@ const HEADERS = {
  * Serves the objects of the host's deployment over HTTP, or over HTTPS with the host's certificate and roles. Close it
  * before the host. Rejects with DL_ERR_ADDRESS_IN_USE, DL_ERR_INVALID_ADDRESS or DL_ERR_INVALID_CONFIG.
  */
-export async function serveObjects(host: NodeHost, options: ServeObjectsOptions): Promise<HttpServer> {
+export async function serveObjects(host: ObjectHost, options: ServeObjectsOptions): Promise<HttpServer> {
   const gateway = new Gateway(host, options);
   try {
     return await listen(gateway.createServer(), options.address);
@@ -82,7 +83,7 @@ interface Exchange {
 }
 
 class Gateway {
-  readonly #host: NodeHost;
+  readonly #host: ObjectHost;
   readonly #env: Env;
   readonly #policy: OriginPolicy;
   readonly #guard: Guard | undefined;
@@ -92,7 +93,7 @@ class Gateway {
   readonly #waiting: WaitingConnections;
   #calls = 0;
 
-  constructor(host: NodeHost, options: ServeObjectsOptions) {
+  constructor(host: ObjectHost, options: ServeObjectsOptions) {
     const { mutualTls, tokenFile } = host.options;
     this.#host = host;
     this.#env = envOf(host);

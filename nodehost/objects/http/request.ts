@@ -10,7 +10,7 @@ import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkKey, invalid } from "../define.js";
 import { valueFromJson } from "../json.js";
-import type { Message } from "../tasks.js";
+import type { Message } from "../message.js";
 import { encodeValue } from "../value.js";
 import { HttpError } from "./failure.js";
 

@@ -1,0 +1,35 @@
+/** The parts of an open host, as its calls and services see them. `openParts` creates them. */
+import { type Env } from "../../shared/env/env.js";
+import { TextMetrics } from "../../shared/env/text-metrics.js";
+import type { Files } from "../../shared/files/port.js";
+import { type DirectoryRefusal, Engine } from "../engine/index.js";
+import type { LogDb } from "../logdb/port.js";
+import { type AddressBook, type Transport } from "../transport/index.js";
+import { EventHub } from "./event-hub.js";
+import { type HostIdentity } from "./hostdir/host-dir.js";
+import { LeaderHub } from "./leader-hub.js";
+import { HostLevel } from "./peers/host-level.js";
+import { PeerContacts } from "./peers/peer-contacts.js";
+
+export interface Parts {
+  readonly env: Env;
+  /** Collects everything that goes to `env.metrics`, and renders it as text. */
+  readonly metrics: TextMetrics;
+  readonly files: Files;
+  readonly identity: HostIdentity;
+  readonly raftAddress: string;
+  readonly logDb: LogDb;
+  readonly transport: Transport;
+  readonly addressBook: AddressBook;
+  readonly engine: Engine;
+  readonly leaders: LeaderHub;
+  readonly events: EventHub;
+  readonly contacts: PeerContacts;
+  readonly level: HostLevel;
+  /** Set if the host has the default deployment id, which nobody has chosen. Replaces it, durably first. */
+  readonly takeDeployment: ((deploymentId: number) => Promise<void>) | undefined;
+  /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */
+  readonly refuse: (refusal: DirectoryRefusal) => void;
+  /** Rejects with DL_ERR_TIMEOUT if it takes longer; see cleanup-stack.ts. */
+  close(patienceMs: number): Promise<void>;
+}

@@ -1,0 +1,31 @@
+/** The interface between objects and the host that runs them. A NodeHost has all of it. */
+import type { HostCalls } from "../api/host-calls.js";
+
+/** What objects need of a host. */
+export interface ObjectHost
+  extends Pick<
+    HostCalls,
+    | "attachObjects"
+    | "options"
+    // Events of the host and its replicas
+    | "observe"
+    | "leaderUpdates"
+    // Replicas
+    | "machineOf"
+    | "getShardInfo"
+    | "getLeaderId"
+    // Writes and reads
+    | "getNoOPSession"
+    | "propose"
+    | "syncRead"
+    | "staleRead"
+    | "watch"
+    // The time and the feature level of the deployment
+    | "time"
+    | "clock"
+    | "level"
+    | "featureLevelOf"
+  > {
+  /** Messages and HTTP find the other shards through this address. */
+  readonly apiAddress: string;
+}
