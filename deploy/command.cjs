@@ -19,7 +19,7 @@ const cache = process.env.NODE_COMPILE_CACHE ?? cacheDirectory(tmpdir());
 if (cache !== undefined) enableCompileCache?.(cache);
 
 const root = join(__dirname, "..");
-const main = join(root, "dist", "master", "cli", "main.js");
+const main = join(root, "dist", "deploy", "cli", "main.js");
 if (!existsSync(main)) {
   // In a checkout the user has to build; a package without dist was packed or installed without its build scripts.
   const isCheckout = existsSync(join(root, "tsconfig.json"));

@@ -1,6 +1,5 @@
 /** Public API of the library: `import { NodeHost } from "drumline"`. */
 
-export { type Entry as LogEntry, type EntrySession, EntryType } from "../shared/codec/block.js";
 export type { Env, Logger, Metrics } from "../shared/env/env.js";
 export {
   ERROR_CODES,
@@ -12,6 +11,7 @@ export {
   type Outcome,
 } from "../shared/errors.js";
 export { LIMITS } from "../shared/limits.js";
+export { type Entry as LogEntry, type EntrySession, EntryType } from "../shared/raft/block.js";
 export type { CertificateFiles, MutualTls } from "../shared/tls/index.js";
 export type {
   ClusterInfo,
@@ -26,20 +26,16 @@ export type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../shared/
 export type { ConfigChangeKind, Membership, Role } from "../shared/types/membership.js";
 export type { SessionState } from "../shared/types/session.js";
 export type { WatchedValue } from "../shared/types/watched-value.js";
-export type { IMasterClient, MasterClientFactory, MasterClientHost } from "./api/agent/imaster-client.js";
-export { discoverDeployment } from "./api/agent/nats-master-client.js";
+export { VERSION } from "../shared/version.js";
+export { discoverDeployment } from "./agent/nats-master-client.js";
 export type { CallOptions, ProposalOptions, ReadOptions } from "./api/call-options.js";
 export type { RequestTrace } from "./api/diagnostics.js";
 export type { EventObserver, EventStats, HostListeners, ObserveOptions } from "./api/event-hub.js";
-// For programs that run hosts and masters: start and stop a gRPC server, read a directory's identity, find a
-// deployment.
-export { bindServer, closeServer } from "./api/grpc/grpc-service.js";
-export { type HostIdentity, readIdentity } from "./api/hostdir/host-dir.js";
-export type { ImportedReplica, ImportReport } from "./api/hostdir/import-replica.js";
+export type { IMasterClient, MasterClientFactory, MasterClientHost } from "./api/imaster-client.js";
+export type { ImportedReplica, ImportReport } from "./api/import-replica.js";
 export type { HostInfoOptions, NodeHostState, ShardInfoOptions } from "./api/info.js";
 export type { LogReader, LogState, SnapshotInfo } from "./api/log-reader.js";
 export type { NodeUser } from "./api/node-user.js";
-export { NodeHost } from "./api/nodehost.js";
 export {
   checkAddress,
   type HostLimits,
@@ -49,10 +45,10 @@ export {
   type PortFactories,
   type RegistryFactory,
 } from "./api/options.js";
-export { type PeerBuild, type PeerRules, withPeerRules } from "./api/peers/peer-rules.js";
 export { noOpSession, Session } from "./api/session.js";
 export type { WatchOptions } from "./api/state-watches.js";
 export type { PeerStats, PromotionStats, ShardStats } from "./api/stats.js";
+export { type HostIdentity, readIdentity } from "./datadir/host-dir.js";
 export type {
   AutoPromote,
   ConnectionEvent,
@@ -79,6 +75,10 @@ export type {
   SnapshotSendEvent,
 } from "./engine/index.js";
 export { RequestState } from "./engine/index.js";
+// For programs that run hosts and masters: start and stop a gRPC server, read a directory's identity, find a
+// deployment.
+export { bindServer, closeServer } from "./grpc/grpc-service.js";
+export { NodeHost } from "./host/nodehost.js";
 export {
   type Instance,
   type Instances,
@@ -87,6 +87,7 @@ export {
   startInstances,
 } from "./instances/index.js";
 export type { LogDb } from "./logdb/port.js";
+export { type PeerBuild, type PeerRules, withPeerRules } from "./peers/peer-rules.js";
 export type { Compression, StateAt } from "./rsm/index.js";
 export type {
   App,
@@ -129,5 +130,4 @@ export {
 } from "./tools/index.js";
 export type { AddressBook, Transport } from "./transport/index.js";
 export { type TransportFactory, type TransportSetup } from "./transport/index.js";
-export { VERSION } from "./version.js";
 export { type WorkerMachineOptions, workerMachine } from "./workers/index.js";

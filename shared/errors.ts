@@ -5,7 +5,7 @@
  * `outcome` says what is known about the request. `rejected`: it certainly had no effect. `unknown`: it may have had an
  * effect, or may still have one. `applied`: it had its effect, but its result is lost.
  */
-import { isError } from "./codec/kinds.js";
+import { isError } from "./kinds.js";
 
 export type Outcome = "rejected" | "unknown" | "applied";
 

@@ -3,9 +3,10 @@
  * the earlier ones into account. It is idempotent by key: each shard has its own key, made of the caller's key, its
  * number and the requested count. Repeating an interrupted call creates only the missing shards.
  */
+
+import { INITIAL_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import { INITIAL_DEFAULTS, MEMBER_FIELDS } from "../../shared/masters/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {

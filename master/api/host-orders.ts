@@ -9,9 +9,9 @@ import type { HostId } from "../../shared/types/ids.js";
 import type { Command, HostRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { type DrainForecast, forecastAbsence, forecastDrain, type PlanView } from "../plan/index.js";
+import { inSlices, type Sliced } from "../views/time-slices.js";
+import { hostsShown } from "../views/views.js";
 import { type Audit, auditText, invalid, listed } from "./audit.js";
-import { inSlices, type Sliced } from "./time-slices.js";
-import { hostsShown } from "./views.js";
 
 const HOSTS_MAX = 1_000;
 const MAINTENANCE_MAX_MS = 7 * 24 * 3_600_000;

@@ -1,7 +1,7 @@
 /** Tests keyspaces through the client of the masters, with real masters and hosts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MasterClient, ShardRegistry } from "../../nodehost/client/index.js";
+import { MasterClient, ShardRegistry } from "../../shared/client/index.js";
 import { SLOTS } from "../../shared/codec/slots.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";

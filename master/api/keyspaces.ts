@@ -2,16 +2,17 @@
  * Calls for keyspaces: create, list, delete. Creating one only records it; the planner then creates the shards, so that
  * an interrupted call leaves nothing to clean up.
  */
+
+import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
 import { SLOTS } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
-import { MEMBER_FIELDS } from "../../shared/masters/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type KeyspaceRecord, type MasterView, type ShardSpec, slotsByShard, slotsOf } from "../db/index.js";
+import type { Leading } from "../views/leading.js";
+import { stateOfShard } from "../views/shard-views.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import { checkNewName, checkSpec, placesFor, quorumAdvice, withDefaults } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
-import type { Leading } from "./leading.js";
-import { stateOfShard } from "./shard-views.js";
 
 const SHARDS_DEFAULT = 16;
 const SHARDS_MAX = 1_024;

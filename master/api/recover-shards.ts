@@ -8,11 +8,11 @@ import { createHash } from "node:crypto";
 import { OpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { holdsMore, type NoLoss, type Plan, type PlanView, type Survivor, shardLoss } from "../plan/index.js";
+import { ROLES } from "../views/shard-views.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 import { messageLines } from "./message-lines.js";
 import { type Recovery, recoveryText } from "./recovery-text.js";
-import { ROLES } from "./shard-views.js";
 
 /** Maximum number of shards per plan. Further ones are listed, and recovered by the next plan. */
 const SHARDS_MAX = 1_000;

@@ -1,12 +1,12 @@
 /** Tests the restore of shards of which all hosts are lost, on real hosts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { runCli } from "../../deploy/cli/program.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually } from "../../test/kit/wait.js";
-import { freePortTriples } from "../cli/demo/demo-ports.js";
-import { runCli } from "../cli/program.js";
 
 test("all hosts are lost: one command brings the shards back from a backup, on new hosts", async (t) => {
   const d = await Deployment.open(t, 3);

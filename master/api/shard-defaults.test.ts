@@ -1,7 +1,7 @@
 /** Tests the defaults of new shards, and repeated creations, through the client with real masters. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MasterClient } from "../../nodehost/client/index.js";
+import { MasterClient } from "../../shared/client/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 

@@ -1,5 +1,5 @@
 /** Operator command that changes the members and placement rules of future shards. Existing shards keep theirs. */
-import { INITIAL_DEFAULTS } from "../../shared/masters/index.js";
+import { INITIAL_DEFAULTS } from "../../shared/client/masters/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type ShardDefaults, specProblem } from "../db/index.js";
 import { type Audit, auditText, invalid } from "./audit.js";

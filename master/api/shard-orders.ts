@@ -6,12 +6,12 @@ import { OpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
 import { checkNotHalfReplaced, placeChange } from "../plan/index.js";
+import type { Leading } from "../views/leading.js";
+import { shardDetails } from "../views/shard-views.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import { checkNewName, checkSpec, quorumAdvice } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
 import { checkNotInKeyspace } from "./keyspaces.js";
-import type { Leading } from "./leading.js";
-import { shardDetails } from "./shard-views.js";
 
 const HOLD_MAX_MS = 30 * 24 * 3_600_000;
 

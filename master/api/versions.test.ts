@@ -6,8 +6,8 @@ import { decodeHostDelta, decodeNodeHostInfo, nodeHostInfoToWire } from "../../s
 import { bigDeployment, hostIdOf } from "../../test/kit/big-deployment.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { ObservationImage } from "../detect/index.js";
-import { shardDetails } from "./shard-views.js";
-import { hostList } from "./views.js";
+import { shardDetails } from "../views/shard-views.js";
+import { hostList } from "../views/views.js";
 
 const incarnation = { counter: 1, nonce: "0011223344556677" };
 const SUMS = new Array<number>(64).fill(0);

@@ -1,6 +1,6 @@
 /**
  * The dashboard of a master: the files in master/dashboard/page, and under `api/` the queries to the leading master
- * (master/api/dashboard-queries). `api/masters` lists the dashboards of all masters, so that a page can switch if its
+ * (master/api/dashboard). `api/masters` lists the dashboards of all masters, so that a page can switch if its
  * master fails.
  *
  * Invariants: the dashboard is read-only. It returns only files from a fixed list and results of `ask`. It calls `ask`

@@ -7,7 +7,7 @@
  * former leader may be committed after those of its successor.
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
-import { readMembership, writeMembership } from "../../shared/codec/membership.js";
+import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./keyspaces.js";

@@ -3,7 +3,7 @@
  * Writers sort everything that has no defined order, so that equal states have equal bytes.
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
-import { readMembership, writeMembership } from "../../shared/codec/membership.js";
+import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type {
   EventRecord,

@@ -4,7 +4,7 @@
  * again. Applied by update-recovery.ts.
  */
 import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
-import { readMembership, writeMembership } from "../../shared/codec/membership.js";
+import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { readList, readSpec, writeList, writeSpec } from "./records.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { DeltaMaker } from "../../nodehost/api/agent/report-delta.js";
+import { DeltaMaker } from "../../nodehost/agent/report-delta.js";
 import type { ClusterInfo, LogInfo } from "../../shared/types/control.js";
 import { bucketOf } from "../../shared/types/report-sums.js";
 import { info, replica } from "../../test/kit/detect/detect-fixtures.js";

@@ -1,6 +1,7 @@
 /** The calls of one backup to the hosts: chooses a replica for each, and keeps one connection to each host. */
-import { type ClientAccess, HostClient } from "../../nodehost/client/index.js";
-import { decodeValue, type ObjectCall, operationCall } from "../../nodehost/objects/index.js";
+
+import { decodeValue, type ObjectCall, operationCall } from "../../nodehost/objects.js";
+import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { OpError } from "../../shared/errors.js";
 import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
 import type { PlanView } from "../plan/index.js";

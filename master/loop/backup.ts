@@ -4,13 +4,13 @@
  * the same path, so it must be on storage that masters and hosts share. The shards of a keyspace of objects are
  * exported from states that fit together (keyspace-cut.ts).
  *
- *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/api/hostdir/exported.ts)
+ *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/datadir/exported.ts)
  *                                     /backup.json           written last: contents and failures
  *
  * Invariant: only a run without a failure removes older ones (backup-runs.ts).
  */
 import * as path from "node:path";
-import type { ClientAccess } from "../../nodehost/client/index.js";
+import type { ClientAccess } from "../../shared/client/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SimBroker } from "../../shared/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { DISCOVER_SUBJECT } from "../../shared/bus/subjects.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { decodeDiscoverRequest, encodeDiscoverReply } from "../../shared/wire/index.js";

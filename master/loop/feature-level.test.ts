@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { NodeHostOptions } from "../../nodehost/index.js";
-import { SimBroker } from "../../shared/bus/sim-bus.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { isOpError } from "../../shared/errors.js";
 import { SimCluster } from "../../test/hosts/sim-cluster.js";
 import { MasterState } from "../db/index.js";

@@ -1,8 +1,8 @@
 /** Tests how a master processes full reports and deltas, and when it requests missing data. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { DISCOVER_SUBJECT, deltaSubject, reportSubject } from "../../shared/bus/index.js";
-import { SimBroker } from "../../shared/bus/sim-bus.js";
 import { silentLogger } from "../../shared/env/env.js";
 import type { HostDelta, NodeHostInfo, ReportReply } from "../../shared/types/control.js";
 import { logSumOf, ReportSums } from "../../shared/types/report-sums.js";

@@ -1,6 +1,7 @@
 /** Reads state hashes from hosts over gRPC. Each call uses its own connection, because there are few of them. */
-import { HostClient } from "../../nodehost/client/index.js";
+
 import type { ClientAccess } from "../../shared/access/index.js";
+import { HostClient } from "../../shared/client/index.js";
 import type { StateSource } from "./scrub.js";
 
 const CALL_MS = 5_000;

@@ -2,16 +2,16 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
+import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { reportSubject, signedBus } from "../../shared/bus/index.js";
 import type { ControlSignatures } from "../../shared/bus/port.js";
-import { SimBroker } from "../../shared/bus/sim-bus.js";
 import { encodeNodeHostInfo } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { info } from "../../test/kit/detect/detect-fixtures.js";
 import { createSteadyEnv } from "../../test/kit/steady.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
-import { freePortTriples } from "../cli/demo/demo-ports.js";
 import { deriveTiming } from "../detect/index.js";
 import { Master } from "./master.js";
 

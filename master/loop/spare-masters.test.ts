@@ -1,11 +1,11 @@
 /** Tests the replacement of dead masters: the decision for every state, and with real masters. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { Deployment } from "../../test/kit/deployment.js";
 import { newlyFatal } from "../../test/kit/survival.js";
 import { eventually } from "../../test/kit/wait.js";
-import { freePortTriples } from "../cli/demo/demo-ports.js";
 import { isPromotionEarly, nextSpareStep } from "./spare-masters.js";
 
 const DEAD_MS = 60_000;

@@ -2,11 +2,12 @@
  * Turns calls of a NodeHost into requests with a deadline and cancellation. A request that cannot be served is refused
  * before anything is queued.
  */
-import { EntryType } from "../../shared/codec/block.js";
+
 import { type BytesInput, inputBytes, inputList } from "../../shared/codec/input-bytes.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
+import { EntryType } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import {
   type Index,
   isSafeUint,

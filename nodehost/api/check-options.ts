@@ -7,7 +7,7 @@ import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";
-import { isHostId } from "./hostdir/host-dir.js";
+import { isHostId } from "../datadir/host-dir.js";
 import {
   checkAddress,
   type HostLimits,

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import { APPS, KV, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
 import type { HostListeners } from "../index.js";
 

@@ -5,8 +5,8 @@
  * Metrics that Dragonboat also has use its names, with another prefix.
  */
 import { setBuildInfo } from "../../shared/env/build-info.js";
+import { VERSION } from "../../shared/version.js";
 import type { Replica } from "../engine/index.js";
-import { VERSION } from "../version.js";
 import type { Parts } from "./parts.js";
 
 export class Health {

@@ -4,10 +4,12 @@
  */
 import type { BytesInput } from "../../shared/codec/input-bytes.js";
 import { OpError } from "../../shared/errors.js";
+import type { ObjectCalls } from "../../shared/objects/port.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
+import type { HostIdentity } from "../datadir/host-dir.js";
 import {
   type AutoPromote,
   type DrainResult,
@@ -23,7 +25,7 @@ import {
   type RequestState,
   type SnapshotOptions,
 } from "../engine/index.js";
-import type { ObjectCalls } from "../objects/port.js";
+import type { HostLevel } from "../peers/host-level.js";
 import type {
   App,
   ConcurrentStateMachineFactory,
@@ -35,11 +37,10 @@ import type {
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { Calls, completed } from "./calls.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
+import { exporterOf, type PinnedState, pinState } from "./exporter.js";
 import { Health } from "./health.js";
 import { HostClock } from "./host-clock.js";
-import { exporterOf, type PinnedState, pinState } from "./hostdir/exporter.js";
-import type { HostIdentity } from "./hostdir/host-dir.js";
-import { type ImportedReplica, type ImportReport, importInto, planImport } from "./hostdir/import-replica.js";
+import { type ImportedReplica, type ImportReport, importInto, planImport } from "./import-replica.js";
 import {
   type HostInfoOptions,
   type NodeHostState,
@@ -52,7 +53,6 @@ import { LogReader } from "./log-reader.js";
 import { NodeUser } from "./node-user.js";
 import { type NodeHostOptions, timeoutOf } from "./options.js";
 import type { Parts } from "./parts.js";
-import type { HostLevel } from "./peers/host-level.js";
 import { noOpSession, Session } from "./session.js";
 import {
   appMachine,

@@ -2,11 +2,11 @@
 import { type ClusterInfo, type LogInfo, type MemberProgress } from "../../shared/types/control.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import { roleOf, targetOf } from "../../shared/types/membership.js";
+import type { HostIdentity } from "../datadir/host-dir.js";
 import type { BrokenReplica, Engine, Replica } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
 import type { PeerStatus } from "../raft/types.js";
 import type { Transport } from "../transport/index.js";
-import type { HostIdentity } from "./hostdir/host-dir.js";
 import type { Parts } from "./parts.js";
 
 /** Result of `getNodeHostInfo`. */

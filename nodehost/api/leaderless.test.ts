@@ -1,11 +1,11 @@
 /** How a shard without a leader is reported: in `waiting`, in errors, and in one line of the log. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ShardClient } from "../../shared/client/index.js";
 import { type Logger, silentLogger } from "../../shared/env/env.js";
 import { KV, kvPut, SHARD, SimCluster, type SimClusterOptions } from "../../test/hosts/sim-cluster.js";
 import { Hosts } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
-import { ShardClient } from "../client/index.js";
 import { type NodeHost, noOpSession, type OpError } from "../index.js";
 
 interface Line {

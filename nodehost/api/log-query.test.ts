@@ -1,9 +1,9 @@
 /** Log queries: ranges, size limits, and entries that are compacted or not committed yet. The same over gRPC. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { HostClient } from "../../shared/client/index.js";
 import { Hosts, kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
-import { HostClient } from "../client/index.js";
 import { EntryType, LIMITS, type NodeHost, OpError } from "../index.js";
 
 const MAX = LIMITS.logQueryBytesMax;

@@ -4,9 +4,10 @@
  * Invariants: it only returns committed and durable entries; it belongs to one start of the replica. It does not keep
  * entries from being compacted: a reader that falls behind gets DL_ERR_OUT_OF_RANGE.
  */
-import type { Entry } from "../../shared/codec/block.js";
+
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import type { Entry } from "../../shared/raft/block.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
 import { heldBy, type LogQueryResult } from "../engine/index.js";

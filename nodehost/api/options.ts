@@ -8,14 +8,14 @@ import type { Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { type HostId, isSafeUint, type ReplicaId, type Target } from "../../shared/types/ids.js";
+import { type DirectoryLock, isHostId } from "../datadir/host-dir.js";
 import type { LogDb } from "../logdb/port.js";
 import type { App } from "../rsm/index.js";
 import type { AddressBook } from "../transport/index.js";
 import { type TransportFactory } from "../transport/index.js";
-import type { MasterClientFactory } from "./agent/imaster-client.js";
 import type { CallOptions } from "./call-options.js";
 import type { HostListeners } from "./event-hub.js";
-import { type DirectoryLock, isHostId } from "./hostdir/host-dir.js";
+import type { MasterClientFactory } from "./imaster-client.js";
 
 /**
  * Options of a host. Only `raftAddress` and `dataDir` are required. An invalid value fails with DL_ERR_INVALID_CONFIG

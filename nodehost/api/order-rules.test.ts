@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import { KV, kvPut, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
 import { decodeKvNumber, encodeKvCommand, kvBytes } from "../apps/index.js";
 import { noOpSession, type RequestState, type StateMachine } from "../index.js";

@@ -2,14 +2,14 @@
 import { type Env } from "../../shared/env/env.js";
 import { TextMetrics } from "../../shared/env/text-metrics.js";
 import type { Files } from "../../shared/files/port.js";
+import { type HostIdentity } from "../datadir/host-dir.js";
 import { type DirectoryRefusal, Engine } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
+import { HostLevel } from "../peers/host-level.js";
+import { PeerContacts } from "../peers/peer-contacts.js";
 import { type AddressBook, type Transport } from "../transport/index.js";
 import { EventHub } from "./event-hub.js";
-import { type HostIdentity } from "./hostdir/host-dir.js";
 import { LeaderHub } from "./leader-hub.js";
-import { HostLevel } from "./peers/host-level.js";
-import { PeerContacts } from "./peers/peer-contacts.js";
 
 export interface Parts {
   readonly env: Env;

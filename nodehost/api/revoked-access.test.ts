@@ -5,14 +5,14 @@ import { connect } from "node:http2";
 import { after, type TestContext, test } from "node:test";
 import { Server } from "@grpc/grpc-js";
 import { Guard } from "../../shared/access/index.js";
+import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { type Env, silentLogger } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError } from "../../shared/errors.js";
 import { NODE_HOST_SERVICE, serve } from "../../shared/wire/index.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { eventually } from "../../test/kit/wait.js";
-import { type ClientAccess, HostClient } from "../client/index.js";
-import { bindServer, closeServer } from "./grpc/grpc-service.js";
+import { bindServer, closeServer } from "../grpc/grpc-service.js";
 
 const ca = new TestCa();
 after(() => ca.remove());

@@ -7,6 +7,7 @@ import { existsSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { connect } from "node:tls";
+import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError } from "../../shared/errors.js";
@@ -14,7 +15,6 @@ import { TestCa } from "../../test/kit/certificates.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, insist } from "../../test/kit/wait.js";
 import { kvApp } from "../apps/index.js";
-import { type ClientAccess, HostClient } from "../client/index.js";
 import { NodeHost, type NodeHostOptions } from "../index.js";
 
 const ca = new TestCa();

@@ -6,8 +6,9 @@
  * Invariant: a session is closed only after a whole timeout without an applied use. Ages count periods of a timer, so
  * a stall of the process adds one period at most.
  */
-import { EntryType } from "../../shared/codec/block.js";
+
 import type { Env, TimerHandle } from "../../shared/env/env.js";
+import { EntryType } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 import { SERIES_UNREGISTER } from "../../shared/types/session.js";
 import { type Engine, type Replica, RequestState } from "../engine/index.js";

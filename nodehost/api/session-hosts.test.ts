@@ -3,10 +3,10 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { HostClient, ShardClient, type ShardSession } from "../../shared/client/index.js";
 import { APPS, Hosts, KV, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
 import { decodeKvNumber, encodeKvCommand, kvBytes } from "../apps/index.js";
-import { HostClient, ShardClient, type ShardSession } from "../client/index.js";
 import { type CallOptions, type NodeHost, noOpSession, OpError, type Result, Session } from "../index.js";
 
 function append(key: string, value: string): Uint8Array {

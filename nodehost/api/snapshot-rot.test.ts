@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { KV, SHARD, SimCluster, type SimMachine } from "../../test/hosts/sim-cluster.js";
+import { dataPaths } from "../datadir/data-paths.js";
 import type { NodeHostOptions } from "../index.js";
-import { dataPaths } from "./hostdir/data-paths.js";
 
 /** Path of the only snapshot file of replica `id` on the machine. */
 function snapshotFile({ disk }: SimMachine, id: number): string {

@@ -12,14 +12,14 @@
  */
 
 import { createHash } from "node:crypto";
-import { isBytes } from "../../shared/codec/kinds.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { isBytes } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
+import type { LookUp } from "../../shared/objects/port.js";
 import type { Index, ShardId, TimeMs } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { Replica } from "../engine/index.js";
-import type { LookUp } from "../objects/port.js";
 import type { CallOptions } from "./call-options.js";
 import { type Calls, completed } from "./calls.js";
 

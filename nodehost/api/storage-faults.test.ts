@@ -4,8 +4,8 @@ import { test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
 import { APPS, KV, kvPut, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
 import { type NodeHost, noOpSession, OpError, type RequestResult } from "../index.js";
-import { createMemoryLogDb } from "../logdb/memory-logdb.js";
 import type { LogDb, Recovery } from "../logdb/port.js";
+import { createMemoryLogDb } from "../testkit/logdb/memory-logdb.js";
 import type { PortFactories } from "./options.js";
 
 type Fault = "full" | "broken" | "stuck" | undefined;

@@ -11,9 +11,9 @@ import { SimCluster } from "../../test/hosts/sim-cluster.js";
 import { Hosts, KV, SHARD } from "../../test/kit/hosts.js";
 import { tempDir } from "../../test/kit/temp.js";
 import type { ReplicaConfig } from "../engine/index.js";
+import { NodeHost } from "../host/nodehost.js";
 import { lmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
 import { openWalLogDb } from "../logdb/wal-open.js";
-import { NodeHost } from "./nodehost.js";
 import type { LogDbFactory } from "./options.js";
 
 test("no space for a snapshot: reads, writes and compaction continue, snapshots resume with space", async () => {

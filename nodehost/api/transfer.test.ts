@@ -3,9 +3,9 @@
  */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { HostClient } from "../../shared/client/index.js";
 import { Hosts, kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually } from "../../test/kit/wait.js";
-import { HostClient } from "../client/index.js";
 import { type NodeHostOptions, noOpSession, OpError, type ReplicaConfig, type RequestResult } from "../index.js";
 
 /** Long enough that a busy machine causes no elections. */

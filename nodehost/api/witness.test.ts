@@ -1,7 +1,7 @@
 /** Witnesses in whole hosts on virtual time: their votes, the calls that they refuse, first starts and restarts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryType, entriesOf } from "../../shared/codec/block.js";
+import { EntryType, entriesOf } from "../../shared/raft/block.js";
 import { KV, kvPut, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
 import { noOpSession, OpError, type ReplicaConfig } from "../index.js";
 

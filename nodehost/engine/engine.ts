@@ -2,43 +2,44 @@
  * Runs all replicas of one host: starts and stops them, drives them in turns, and connects them to the log, the
  * transport and the snapshot store. The engine knows these only by their ports, and time only by its Env.
  */
-import { BlockBuilder } from "../../shared/codec/block.js";
+
 import { pause, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { BlockBuilder } from "../../shared/raft/block.js";
+import type { WireMessage } from "../../shared/raft/message.js";
+import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
-import type { WireMessage } from "../../shared/types/message.js";
-import type { HostPulse } from "../../shared/types/pulse.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
+import { ClientDelay } from "./common/client-delay.js";
+import { LeaderlessShards } from "./common/leaderless.js";
+import { type DirectoryRefusal, refusedFault } from "./common/peer-memory.js";
+import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShard } from "./common/ports.js";
+import { RateLimit } from "./common/rate-limit.js";
+import { latencyMeters } from "./common/request-latency.js";
+import { Sequences } from "./common/request-sequences.js";
+import { WalQueue } from "./common/wal-queue.js";
 import { FullDisk } from "./disk/full-disk.js";
-import { LogPressure } from "./disk/log-pressure.js";
-import { SlowDisk } from "./disk/slow-disk.js";
 import { Drain } from "./drain.js";
 import type { HostProbe } from "./identity/host-probes.js";
-import { type DirectoryRefusal, refusedFault } from "./identity/peer-memory.js";
-import { Peers } from "./identity/peers.js";
 import { JobQueue } from "./job-queue.js";
-import { LeaderlessShards } from "./leaderless.js";
-import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShard } from "./ports.js";
+import { LogPressure } from "./log-pressure.js";
+import { Packing } from "./packing.js";
+import { Peers } from "./peers.js";
 import { HostWatch } from "./quiesce/host-watch.js";
-import { Packing } from "./quiesce/packing.js";
 import { type ReloadableConfig, reload } from "./reload.js";
 import type { Replica, TurnPorts } from "./replica.js";
 import { LogQueries } from "./requests/log-query.js";
-import { latencyMeters } from "./requests/request-latency.js";
-import { Sequences } from "./requests/request-sequences.js";
 import { expire, type RequestState } from "./requests/requests.js";
 import { ShardLocks } from "./shard-locks.js";
-import { ClientDelay } from "./snapshots/client-delay.js";
-import { RateLimit } from "./snapshots/rate-limit.js";
-import { takeSnapshot } from "./snapshots/snapshot-intake.js";
+import { SlowDisk } from "./slow-disk.js";
+import { takeSnapshot } from "./snapshot-intake.js";
 import { StallWatch } from "./stall.js";
 import { appendDurably, damageText, type StartSpec, startReplica } from "./start.js";
 import type { TurnContext } from "./turn.js";
 import { TurnLoop } from "./turn-loop.js";
-import { WalQueue } from "./wal-queue.js";
 
 const TURN_BUDGET_MS = 10;
 const RELEASE_AFTER_FATAL_MS = 1_000;

@@ -4,8 +4,8 @@
  * replica already waits for a turn, its heartbeats wait for it, too, so that no message overtakes an earlier one.
  */
 import { errorText } from "../../shared/errors.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { type Message, MessageType } from "../../shared/types/message.js";
 import type { HostWatch } from "./quiesce/host-watch.js";
 import type { Replica } from "./replica.js";
 import type { StallWatch } from "./stall.js";

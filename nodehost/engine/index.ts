@@ -1,10 +1,7 @@
 /** Public interface of nodehost/engine. */
 
 export { type AutoPromote, type ReplicaConfig } from "../../shared/types/replica-config.js";
-export { checkLag, completeConfig, completePolicy, type FullReplicaConfig, managedError } from "./config.js";
-export { compactStopped } from "./disk/compaction.js";
-export type { DrainResult } from "./drain.js";
-export { Engine } from "./engine.js";
+export { checkLag, completeConfig, completePolicy, type FullReplicaConfig, managedError } from "./common/config.js";
 export type {
   ConnectionEvent,
   DirectoryRefusedEvent,
@@ -20,9 +17,12 @@ export type {
   ShuttingDownEvent,
   SnapshotEvent,
   SnapshotSendEvent,
-} from "./events.js";
-export type { DirectoryRefusal, PeerMemory, ReplicaOrigin } from "./identity/peer-memory.js";
-export type { BrokenReplica, EngineOptions, EngineStats, StoppedShard } from "./ports.js";
+} from "./common/events.js";
+export type { DirectoryRefusal, PeerMemory, ReplicaOrigin } from "./common/peer-memory.js";
+export type { BrokenReplica, EngineOptions, EngineStats, StoppedShard } from "./common/ports.js";
+export { compactStopped } from "./compaction.js";
+export type { DrainResult } from "./drain.js";
+export { Engine } from "./engine.js";
 export type { ReloadableConfig } from "./reload.js";
 export { Replica } from "./replica.js";
 export { notLeaderError } from "./requests/leader-transfer.js";

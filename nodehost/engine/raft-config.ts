@@ -1,7 +1,7 @@
 /** Converts the settings of a replica into those of its Raft core: times in milliseconds instead of ticks. */
 import { LIMITS } from "../../shared/limits.js";
 import type { RaftConfig, TunableRaftConfig } from "../raft/types.js";
-import type { FullReplicaConfig } from "./config.js";
+import type { FullReplicaConfig } from "./common/config.js";
 
 /** Written out field by field: with a spread, V8 would keep a separate object shape for each of these objects. */
 export function raftConfig(config: FullReplicaConfig, rttMs: number): RaftConfig {

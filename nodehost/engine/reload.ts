@@ -6,8 +6,8 @@
 import { OpError } from "../../shared/errors.js";
 import { type ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { RaftCore } from "../raft/types.js";
-import { completeConfig, type FullReplicaConfig } from "./config.js";
-import type { ReplicaPorts } from "./ports.js";
+import { completeConfig, type FullReplicaConfig } from "./common/config.js";
+import type { ReplicaPorts } from "./common/ports.js";
 import { tunableRaftConfig } from "./raft-config.js";
 import type { Snapshotter } from "./snapshots/snapshotter.js";
 

@@ -4,23 +4,23 @@
  * An error inside a replica fences that replica, and the host keeps running.
  */
 
-import type { EntrySession, EntryType } from "../../shared/codec/block.js";
 import type { TimerHandle } from "../../shared/env/env.js";
 import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import type { EntrySession, EntryType } from "../../shared/raft/block.js";
+import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, type Role, roleOf, targetOf } from "../../shared/types/membership.js";
-import type { Message, SnapshotMeta } from "../../shared/types/message.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
 import type { Output, RaftCore, RaftStatus, RaftUpdate } from "../raft/types.js";
 import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } from "../rsm/types.js";
-import type { FullReplicaConfig } from "./config.js";
-import { type Timed, UNARMED } from "./deadlines.js";
-import type { ReplicaEvent } from "./events.js";
-import { refusedFault } from "./identity/peer-memory.js";
+import type { FullReplicaConfig } from "./common/config.js";
+import { type Timed, UNARMED } from "./common/deadlines.js";
+import type { ReplicaEvent } from "./common/events.js";
+import { refusedFault } from "./common/peer-memory.js";
+import type { ReplicaPorts } from "./common/ports.js";
 import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
-import type { ReplicaPorts } from "./ports.js";
 import { Watched, type WatchedReplica } from "./quiesce/host-table.js";
 import type { LeaderRequests } from "./requests/leader-requests.js";
 import { witnessRefusal } from "./requests/proposal-queue.js";

@@ -3,16 +3,17 @@
  * Invariant: at the request of a master nothing is written unless the log still ends where the master saw it end. If it
  * has grown, there was a quorum again.
  */
-import { BlockBuilder, EntryType, sealBlock } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
+
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { LogEnd } from "../../shared/types/control.js";
 import type { Target } from "../../shared/types/ids.js";
 import { type Membership, quorumSize, roleOf } from "../../shared/types/membership.js";
 import type { LogDb, LogUpdate, RecoveredReplica, ReplicaKey } from "../logdb/port.js";
 import { applyConfigChange } from "../rsm/index.js";
-import type { ReplicaPorts } from "./ports.js";
+import type { ReplicaPorts } from "./common/ports.js";
 import { appendDurably } from "./start.js";
 import { membershipAtLast } from "./stopped-membership.js";
 

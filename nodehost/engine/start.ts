@@ -5,9 +5,9 @@
  * state machine is closed again.
  */
 
-import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
 import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";
+import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { Index, ReplicaId, Target } from "../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
@@ -23,10 +23,10 @@ import {
   WitnessRsm,
 } from "../rsm/index.js";
 import type { Result } from "../rsm/state-machine.js";
-import type { FullReplicaConfig } from "./config.js";
+import type { FullReplicaConfig } from "./common/config.js";
+import type { MachinePlaces, ReplicaPorts } from "./common/ports.js";
 import { AsyncLogReader, type ReaderOwner } from "./disk/entry-reader.js";
 import { FENCE_CODES } from "./identity/removal-grace.js";
-import type { MachinePlaces, ReplicaPorts } from "./ports.js";
 import { raftConfig } from "./raft-config.js";
 import { Replica, type TurnPorts } from "./replica.js";
 

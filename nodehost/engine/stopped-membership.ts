@@ -2,8 +2,8 @@
  * The membership of a stopped replica at the end of its log: the one in its snapshot, or its initial members, with all
  * later membership changes, committed or not.
  */
-import { EntryType, entriesOf } from "../../shared/codec/block.js";
-import { decodeConfigChange } from "../../shared/codec/membership.js";
+import { EntryType, entriesOf } from "../../shared/raft/block.js";
+import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { Membership } from "../../shared/types/membership.js";
 import type { LogDb, RecoveredReplica } from "../logdb/port.js";
 import { applyConfigChange } from "../rsm/index.js";

@@ -4,7 +4,7 @@
  */
 import type { Env } from "../../shared/env/env.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { DeadlineWheel } from "./deadlines.js";
+import { DeadlineWheel } from "./common/deadlines.js";
 import { Beats } from "./heartbeats.js";
 import type { HostWatch } from "./quiesce/host-watch.js";
 import type { Replica } from "./replica.js";

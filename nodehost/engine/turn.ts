@@ -4,8 +4,8 @@
  */
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { Transport } from "../transport/port.js";
+import type { WalQueue } from "./common/wal-queue.js";
 import type { Replica } from "./replica.js";
-import type { WalQueue } from "./wal-queue.js";
 
 /** The state of this many replicas stays in the processor's caches from their first phase to their last. */
 const GROUP_REPLICAS = 128;

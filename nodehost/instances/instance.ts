@@ -4,7 +4,7 @@ import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { instanceAddress, instanceDirectory, instanceLabels, refuseFewer } from "../../shared/instances/index.js";
 import { type NodeHostOptions, readIdentity } from "../api/index.js";
-import { NodeHost } from "../api/nodehost.js";
+import { NodeHost } from "../host/nodehost.js";
 
 /** The instance that a process runs, as `start` of the module gets it; see `startInstances`. */
 export interface Instance {

@@ -4,12 +4,12 @@ import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { SimDisk } from "../../shared/files/sim-files.js";
 import { SimCheckpointDisk } from "../../test/kit/logdb/sim-checkpoint.js";
+import { ManualEnv } from "../../test/kit/logdb/support.js";
+import { SimDisk } from "../testkit/files/sim-files.js";
+import { createMemoryLogDb, MemoryLogStore } from "../testkit/logdb/memory-logdb.js";
+import { logDbSuite } from "../testkit/logdb/suite.js";
 import { lmdbCheckpointFactory } from "./lmdb-checkpoint.js";
-import { createMemoryLogDb, MemoryLogStore } from "./memory-logdb.js";
-import { logDbSuite } from "./suite.js";
-import { ManualEnv } from "./test-support.js";
 import { openWalLogDb } from "./wal-open.js";
 
 const DATA_SET = "0a1b2c3d-0000-4000-8000-000000000001";

@@ -9,10 +9,10 @@
  *
  * Every implementation must pass `suite.ts`.
  */
-import type { EntryBlock } from "../../shared/codec/block.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
+import type { HardState, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import type { HardState, SnapshotMeta } from "../../shared/types/message.js";
 
 /** "witness": the replica has no state machine. */
 export type MachineKind = "memory" | "concurrent" | "onDisk" | "witness";

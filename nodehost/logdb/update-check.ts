@@ -5,8 +5,9 @@
  *
  * A replica may occur several times in one append, so `Plan` tracks the effect of the updates checked so far.
  */
-import type { EntryBlock } from "../../shared/codec/block.js";
+
 import { OpError } from "../../shared/errors.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { LogUpdate, ReplicaKey } from "./port.js";
 

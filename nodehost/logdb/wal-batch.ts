@@ -2,7 +2,7 @@
  * One append in three steps: `prepareBatch` checks and encodes the updates, `write` puts them into a frame, `apply`
  * changes the replicas in memory after the frame is durable. Also writes checkpoint frames.
  */
-import type { EntryBlock } from "../../shared/codec/block.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 import type { LogUpdate, ReplicaKey } from "./port.js";
 import { checkUpdate, type Plan } from "./update-check.js";
 import { type FrameBuilder, frameLayout } from "./wal-format.js";

@@ -6,9 +6,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Machine } from "../../test/kit/logdb/log-machine.js";
+import { BOOTSTRAP, generator, hard, LogModel, logText, makeBlock, Workload } from "../../test/kit/logdb/support.js";
 import { volume } from "../../test/kit/volume.js";
 import type { LogUpdate } from "./port.js";
-import { BOOTSTRAP, generator, hard, LogModel, logText, makeBlock, Workload } from "./test-support.js";
 import type { WalLogDb } from "./wal-logdb.js";
 
 interface Run {

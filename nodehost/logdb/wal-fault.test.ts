@@ -6,9 +6,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FatalStorageError } from "../../shared/errors.js";
 import { readWhole } from "../../shared/files/port.js";
-import { SimDisk } from "../../shared/files/sim-files.js";
 import { A, B, C, create, entry, Host, SEGMENT_BYTES, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { generator, hard, logText, makeBlock, makeSnapshot, settle } from "./test-support.js";
+import { generator, hard, logText, makeBlock, makeSnapshot, settle } from "../../test/kit/logdb/support.js";
+import { SimDisk } from "../testkit/files/sim-files.js";
 
 test("P45: a write error stops the log permanently; acknowledged entries are found again", async () => {
   const host = new Host();

@@ -6,9 +6,10 @@
  * (`#fail`), because a successful retry would prove nothing. A full disk is detected when a new segment is created,
  * before anything of the append is written.
  */
-import type { EntryBlock } from "../../shared/codec/block.js";
+
 import type { Env } from "../../shared/env/env.js";
 import { errorText, FatalStorageError, isOpError, OpError } from "../../shared/errors.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { CheckpointStore } from "./checkpoint-store.js";
 import type { LogDb, LogDbMetrics, LogUpdate, RecoveredReplica, Recovery, ReplicaKey } from "./port.js";

@@ -3,11 +3,11 @@
  * block's form, checksum, shard, term and range are verified before it is returned.
  */
 
-import { type EntryBlock, openBlock } from "../../shared/codec/block.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { isError } from "../../shared/codec/kinds.js";
 import { OpError } from "../../shared/errors.js";
+import { isError } from "../../shared/kinds.js";
+import { type EntryBlock, openBlock } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 import { nameOf } from "./update-check.js";
 import type { WalRange, WalReplica } from "./wal-replica.js";

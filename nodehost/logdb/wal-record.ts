@@ -2,11 +2,17 @@
  * Encoding of the records in frames: the changes of one replica (data frames), or its whole state without entries
  * (checkpoint frames). docs/internals/storage.md has the tables.
  */
-import { BLOCK_HEADER_BYTES, type EntryBlock } from "../../shared/codec/block.js";
+
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
-import { readMembership, readSnapshotMeta, writeMembership, writeSnapshotMeta } from "../../shared/codec/membership.js";
+import { BLOCK_HEADER_BYTES, type EntryBlock } from "../../shared/raft/block.js";
+import {
+  readMembership,
+  readSnapshotMeta,
+  writeMembership,
+  writeSnapshotMeta,
+} from "../../shared/raft/membership-codec.js";
+import type { HardState, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
-import type { HardState, SnapshotMeta } from "../../shared/types/message.js";
 import type { BootstrapRecord, FenceReason, LogUpdate, MachineKind } from "./port.js";
 import type { FrameBuilder } from "./wal-format.js";
 

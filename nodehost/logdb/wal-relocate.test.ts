@@ -3,10 +3,10 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { SimDisk } from "../../shared/files/sim-files.js";
 import { A, B, create, entry, Host } from "../../test/kit/logdb/log-host.js";
+import { hard, LogModel, logText, makeBlock, makeSnapshot, settle } from "../../test/kit/logdb/support.js";
+import { SimDisk } from "../testkit/files/sim-files.js";
 import type { ReplicaKey } from "./port.js";
-import { hard, LogModel, logText, makeBlock, makeSnapshot, settle } from "./test-support.js";
 import type { WalLogDb } from "./wal-logdb.js";
 
 const FAST = { relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs: 0 } };

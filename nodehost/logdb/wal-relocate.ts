@@ -12,10 +12,11 @@
  * valid until the new one is durable. One record is in flight at a time. A block with a wrong checksum stays where it
  * is, and reads report it.
  */
-import { openBlock } from "../../shared/codec/block.js";
+
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { errorText, isOpError } from "../../shared/errors.js";
+import { openBlock } from "../../shared/raft/block.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import type { ReplicaKey } from "./port.js";
 import { nameOf } from "./update-check.js";

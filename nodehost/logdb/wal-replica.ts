@@ -5,9 +5,9 @@
  * Invariant: it changes only after the frame with the change is durable.
  */
 import type { FileHandle } from "../../shared/files/port.js";
+import type { HardState, SnapshotMeta } from "../../shared/raft/message.js";
 import type { ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { emptyMembership } from "../../shared/types/membership.js";
-import type { HardState, SnapshotMeta } from "../../shared/types/message.js";
 import type { BootstrapRecord, FenceReason, RecoveredReplica, ReplicaKey } from "./port.js";
 import { type LogRange, ReplicaLog } from "./replica-log.js";
 import type { Plan } from "./update-check.js";

@@ -5,10 +5,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../shared/errors.js";
-import { SimDisk } from "../../shared/files/sim-files.js";
 import { A, B, C, create, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
+import { hard, logText, makeSnapshot, settle } from "../../test/kit/logdb/support.js";
+import { SimDisk } from "../testkit/files/sim-files.js";
 import type { ReplicaKey } from "./port.js";
-import { hard, logText, makeSnapshot, settle } from "./test-support.js";
 import type { WalLogDb } from "./wal-logdb.js";
 import { stepBytes } from "./wal-zeros.js";
 

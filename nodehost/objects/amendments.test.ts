@@ -1,10 +1,10 @@
 /** What an operator can do about objects whose code is broken or gone. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { defineObject } from "../../shared/objects/define.js";
+import type { Amendment } from "../../shared/objects/operations.js";
+import { encodeValue } from "../../shared/objects/value.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
-import { defineObject } from "./define.js";
-import type { Amendment } from "./operations.js";
-import { encodeValue } from "./value.js";
 
 function open() {
   const code = { isBroken: true };

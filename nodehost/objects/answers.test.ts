@@ -2,9 +2,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
+import { defineObject } from "../../shared/objects/define.js";
+import { encodeValue } from "../../shared/objects/value.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
-import { defineObject } from "./define.js";
-import { encodeValue } from "./value.js";
 
 const Account = defineObject("account", {
   initial: () => ({ balance: 0 }),

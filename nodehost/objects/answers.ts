@@ -9,13 +9,13 @@
 import { crc32 } from "node:zlib";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { tooLate } from "../../shared/objects/deadline.js";
+import { invalid } from "../../shared/objects/define.js";
+import type { CallId, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
+import type { ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { isSafeUint } from "../../shared/types/ids.js";
-import { tooLate } from "./deadline.js";
-import { invalid } from "./define.js";
 import type { AnsweredCall } from "./outcome.js";
 import { answerOfCall, type Binding, resultOf } from "./outcome.js";
-import type { CallId, ObjectAnswer, ObjectCall } from "./port.js";
-import type { ValueReader, ValueWriter } from "./value.js";
 
 /** Answers whose time has passed are removed at these intervals of the shard's time. */
 export const SWEEP_MS = 10_000;

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { LIMITS } from "../../shared/limits.js";
+import { defineObject } from "../../shared/objects/define.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
-import { defineObject } from "./define.js";
 
 const MIB = 1024 * 1024;
 const LARGE = new Uint8Array(60_000);

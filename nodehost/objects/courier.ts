@@ -7,18 +7,18 @@
  */
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { type Message } from "../../shared/objects/message.js";
+import type { Receipt } from "../../shared/objects/operations.js";
+import { type Closure, type Delay, operationCall } from "../../shared/objects/operations.js";
+import { decodeValue } from "../../shared/objects/value.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { refusalOf, Sender } from "./backlog.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "./entry.js";
 import type { Inbox } from "./inbox.js";
-import { type Message } from "./message.js";
-import type { Receipt } from "./operations.js";
-import { type Closure, type Delay, operationCall } from "./operations.js";
 import type { SentMessage } from "./outbox.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import type { RunnerRole } from "./runner-role.js";
 import { bytesOf } from "./tasks.js";
-import { decodeValue } from "./value.js";
 import { WorkerLoop } from "./worker-loop.js";
 
 /** A batch never has more. One message is always smaller. */

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
+import { defineObject } from "../../shared/objects/define.js";
 import { runProgram } from "../../test/kit/child.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { HANG_MS } from "../../test/kit/wait.js";
-import { defineObject } from "./define.js";
 import { type Note, TaskNote } from "./task-note.js";
 
-const SCRIPT = fileURLToPath(new URL("./testing/endless.js", import.meta.url));
+const SCRIPT = fileURLToPath(new URL("../../test/kit/endless-host.js", import.meta.url));
 
 function run(...args: string[]) {
   return runProgram(["--max-old-space-size=100", SCRIPT, ...args], { cwd: process.cwd(), stallMs: HANG_MS });

@@ -9,7 +9,7 @@
  */
 import { crc32 } from "node:zlib";
 import { hex32 } from "../../shared/codec/mix.js";
-import type { ObjectDefinition } from "./define.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { amendEntry, LEVEL_3, suspectEntry } from "./entry.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import type { Note, TaskNote } from "./task-note.js";

@@ -4,7 +4,7 @@
  */
 import { inspect } from "node:util";
 import { LIMITS } from "../../shared/limits.js";
-import { isDictionary, isIndex, type Plain, placeOf, type Tree } from "./value-kinds.js";
+import { isDictionary, isIndex, type Plain, placeOf, type Tree } from "../../shared/objects/value-kinds.js";
 
 /** An error of a call whose text may be shown to the caller, because the application did not write it. */
 export class Mistake extends TypeError {}

@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
+import { type Tree, ValueWriter } from "../../shared/objects/value.js";
 import { volume } from "../../test/kit/volume.js";
 import { applyChanges, Draft } from "./draft.js";
-import { type Tree, ValueWriter } from "./value.js";
 
 interface Item {
   id: number;

@@ -15,8 +15,17 @@
  * objects, only proxies and copies.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
+import {
+  decodeValue,
+  EXACT,
+  encodeWith,
+  isPlain,
+  type Plain,
+  type Tree,
+  ValueReader,
+  ValueWriter,
+} from "../../shared/objects/value.js";
 import { Mistake, Part, type PartOwner, shallowCopy } from "./draft-part.js";
-import { decodeValue, EXACT, encodeWith, isPlain, type Plain, type Tree, ValueReader, ValueWriter } from "./value.js";
 
 const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
 const Run = { End: 0, Copy: 1, Value: 2 } as const;

@@ -16,12 +16,12 @@
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
+import type { Message } from "../../shared/objects/message.js";
+import { type ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { FEATURES } from "../../shared/types/features.js";
 import { type Hold, writeHold } from "./holds.js";
-import type { Message } from "./message.js";
 import { type SentMessage, writeSent } from "./outbox.js";
 import type { TaskResult } from "./tasks.js";
-import { type ValueReader, ValueWriter } from "./value.js";
 
 const VERSION = 1;
 

@@ -9,20 +9,20 @@
 
 import { type ErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { checkNotTooFar } from "../../shared/objects/deadline.js";
+import { invalid } from "../../shared/objects/define.js";
+import { type Message } from "../../shared/objects/message.js";
+import { OUTCOMES_MAX } from "../../shared/objects/operations.js";
+import type { CallId, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { RequestResult } from "../engine/index.js";
 import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "./answers.js";
 import { type Obstacle, Sender, senderOf } from "./backlog.js";
 import type { Courier } from "./courier.js";
 import type { Crashes } from "./crashes.js";
-import { checkNotTooFar } from "./deadline.js";
-import { invalid } from "./define.js";
 import { LEVEL_3 } from "./entry.js";
-import { type Message } from "./message.js";
 import { ObjectRun } from "./object-run.js";
-import { OUTCOMES_MAX } from "./operations.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "./outcome.js";
-import type { CallId, ObjectAnswer, ObjectCall } from "./port.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import { type Application, failure, type Method, tooNew } from "./run.js";
 import type { RunnerRole } from "./runner-role.js";

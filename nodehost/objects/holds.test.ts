@@ -1,10 +1,10 @@
 /** Tests the hold in the state machine. master/loop/keyspace-cut.test.ts tests whole backups. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { encodeValue } from "../../shared/objects/value.js";
 import { holdEntry, LEVEL_3, levelEntry, messagesEntry } from "./entry.js";
 import { HoldState } from "./holds.js";
 import { HELD, ObjectMachine } from "./machine.js";
-import { encodeValue } from "./value.js";
 
 test("a delivery from a replica that did not know the hold yet is refused when it is applied", () => {
   const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });

@@ -6,7 +6,7 @@
  * Invariant: a hold is `Released` only if the shard refused every delivery from its beginning to its release. Ended
  * holds are remembered, so that a repeated request neither begins one again nor gets another answer.
  */
-import type { ValueReader, ValueWriter } from "./value.js";
+import type { ValueReader, ValueWriter } from "../../shared/objects/value.js";
 
 export const HoldState = { Active: 0, Released: 1, Broken: 2 } as const;
 const REMEMBERED = 16;

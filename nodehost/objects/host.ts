@@ -6,17 +6,23 @@ import type { Env } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
+import type {
+  ObjectAnswer,
+  ObjectCall,
+  ObjectCalls,
+  ObjectListing,
+  ObjectWatchOptions,
+} from "../../shared/objects/port.js";
+import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { App } from "../rsm/state-machine.js";
-import { HostPeers } from "./client/host-peers.js";
-import type { ObjectDefinition } from "./define.js";
+import { HostPeers } from "./host-peers.js";
 import { ObjectMachine } from "./machine.js";
 import type { ObjectHost } from "./object-host.js";
 import { ObjectReplica } from "./object-replica.js";
-import type { ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing, ObjectWatchOptions } from "./port.js";
-import { HOLDS_OBJECTS } from "./port.js";
 import type { ObjectPeers, ReplicaPort } from "./replica-port.js";
 import { Application } from "./run.js";
 import { TaskNote } from "./task-note.js";

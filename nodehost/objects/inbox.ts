@@ -2,15 +2,15 @@
 
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { invalid } from "../../shared/objects/define.js";
+import { type Closure, type Receipt } from "../../shared/objects/operations.js";
+import { ValueReader } from "../../shared/objects/value.js";
 import { closuresOf, Sender, type WaitList } from "./backlog.js";
-import { invalid } from "./define.js";
 import { EntryKind, holdEntry, LEVEL_3, readKind } from "./entry.js";
 import { activeHold, HoldState } from "./holds.js";
 import { HELD } from "./machine.js";
-import { type Closure, type Receipt } from "./operations.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { ALARM } from "./tasks.js";
-import { ValueReader } from "./value.js";
 
 /** Finding the closed objects reads all tasks, so the result is used for this long. */
 const CLOSURES_MS = 500;

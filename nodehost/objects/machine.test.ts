@@ -1,8 +1,10 @@
 /** The rules by which replicas accept outcomes, and the snapshots of object shards. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
+import type { CallId } from "../../shared/objects/port.js";
+import { encodeValue, type Tree, ValueWriter } from "../../shared/objects/value.js";
 import { checkStateMachine } from "../testing.js";
+import { seededRandom } from "../testkit/seeded-random.js";
 import { Draft } from "./draft.js";
 import {
   amendEntry,
@@ -19,8 +21,6 @@ import { HoldState } from "./holds.js";
 import { objectApp } from "./host.js";
 import { ObjectMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
-import type { CallId } from "./port.js";
-import { encodeValue, type Tree, ValueWriter } from "./value.js";
 
 const LATEST_MS = 10_000;
 /** Entries of each kind, and a snapshot. What is stored must stay readable: change these only with a new version. */

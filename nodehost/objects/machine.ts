@@ -11,17 +11,18 @@ import { crc32 } from "node:zlib";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { hex32, mix32 } from "../../shared/codec/mix.js";
 import { OpError } from "../../shared/errors.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
+import { OUTCOMES_MAX } from "../../shared/objects/operations.js";
+import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
+import { readTree, type Tree, ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { versionOfLevel } from "../../shared/types/features.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../rsm/state-machine.js";
 import { Answers } from "./answers.js";
-import type { ObjectDefinition } from "./define.js";
 import { readChanges } from "./draft.js";
 import { EntryKind, FIRST_LEVEL, LEVEL_3, readKind, readLevel, readVersions, type Versions } from "./entry.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
-import { OUTCOMES_MAX } from "./operations.js";
 import { Outbox, readSent, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EffectKind, EntryReader } from "./outcome.js";
-import { HOLDS_OBJECTS } from "./port.js";
 import {
   type Announcement,
   type MachineOptions,
@@ -34,7 +35,6 @@ import {
   writeSnapshot,
 } from "./snapshot.js";
 import { readTaskResult, type Task, Tasks, writeTask } from "./tasks.js";
-import { readTree, type Tree, ValueReader, ValueWriter } from "./value.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };

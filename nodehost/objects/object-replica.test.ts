@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { z } from "zod";
-import { defineObject, isRefusal, Refusal } from "./define.js";
-import { TestObjects } from "./testing.js";
+import { defineObject, isRefusal, Refusal } from "../../shared/objects/define.js";
+import { TestObjects } from "../testkit/test-objects.js";
 
 const Cart = defineObject("cart", {
   version: 2,

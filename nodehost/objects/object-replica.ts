@@ -4,18 +4,26 @@
  */
 import { type ErrorCode, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
+import { type Delay } from "../../shared/objects/operations.js";
+import type {
+  ObjectAnswer,
+  ObjectCall,
+  ObjectCallOptions,
+  ObjectListing,
+  ObjectWatchOptions,
+} from "../../shared/objects/port.js";
+import { encodeValue } from "../../shared/objects/value.js";
+import { decodeWatchQuery, encodeWatchAnswer } from "../../shared/objects/watch-codec.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { WaitList } from "./backlog.js";
 import { Courier } from "./courier.js";
 import { Crashes } from "./crashes.js";
-import { checkKey, invalid, type ObjectDefinition } from "./define.js";
 import { Executor } from "./executor.js";
 import { Inbox } from "./inbox.js";
 import type { ObjectMachine } from "./machine.js";
-import { type Delay } from "./operations.js";
 import { resultOf } from "./outcome.js";
-import type { ObjectAnswer, ObjectCall, ObjectCallOptions, ObjectListing, ObjectWatchOptions } from "./port.js";
 import { type ReplicaPort, shardTime } from "./replica-port.js";
 import { type Application, type Method, stateOf, tooNew } from "./run.js";
 import { RunnerRole } from "./runner-role.js";
@@ -24,8 +32,6 @@ import { ShardClock } from "./shard-clock.js";
 import { type Operated, runOperation } from "./shard-operations.js";
 import type { TaskNote } from "./task-note.js";
 import { ALARM } from "./tasks.js";
-import { encodeValue } from "./value.js";
-import { decodeWatchQuery, encodeWatchAnswer } from "./watch-codec.js";
 
 const NO_ARGUMENTS = encodeValue([], "arguments");
 

@@ -1,14 +1,14 @@
 /** Collects consecutive commands of one object into one outcome. Each runs on the state that the one before it left. */
 import { LIMITS } from "../../shared/limits.js";
-import type { ObjectDefinition } from "./define.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
+import type { Message } from "../../shared/objects/message.js";
+import { EXACT, encodeWith, type Tree } from "../../shared/objects/value.js";
 import { applyChanges } from "./draft.js";
 import type { ObjectMachine } from "./machine.js";
-import type { Message } from "./message.js";
 import { type Answer, AnswerKind, type CallResult, EffectKind, type Outcome } from "./outcome.js";
 import { failure, type Ran, type Subject, stateOf } from "./run.js";
 import type { Stored } from "./snapshot.js";
 import type { Task, TaskResult } from "./tasks.js";
-import { EXACT, encodeWith, type Tree } from "./value.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
 const CALL_BYTES = 100;

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type ErrorCode, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { defineObject, isRefusal, Refusal } from "./define.js";
-import { TestObjects } from "./testing.js";
+import { defineObject, isRefusal, Refusal } from "../../shared/objects/define.js";
+import { TestObjects } from "../testkit/test-objects.js";
 
 const Job = defineObject("job", {
   initial: () => ({ state: "open", until: 0, notes: [] as string[], blob: new Uint8Array(2) }),

@@ -5,9 +5,9 @@
  * Invariant: numbers rise. A receiving shard keeps only the last number of each sending shard, and ignores lower ones.
  */
 
-import { type Message, readMessage, writeMessage } from "./message.js";
+import { type Message, readMessage, writeMessage } from "../../shared/objects/message.js";
+import type { ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { bytesOf } from "./tasks.js";
-import type { ValueReader, ValueWriter } from "./value.js";
 
 export interface SentMessage extends Message {
   readonly number: number;

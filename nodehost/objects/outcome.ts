@@ -12,12 +12,11 @@
  *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
  */
 import { OpError } from "../../shared/errors.js";
-
+import { type Message, readMessage, writeMessage } from "../../shared/objects/message.js";
+import type { CallId, ObjectAnswer } from "../../shared/objects/port.js";
+import type { ValueReader } from "../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type Message, readMessage, writeMessage } from "./message.js";
-import type { CallId, ObjectAnswer } from "./port.js";
 import { readTaskResult, type TaskResult } from "./tasks.js";
-import type { ValueReader } from "./value.js";
 
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
 export const EffectKind = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;

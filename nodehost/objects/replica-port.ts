@@ -1,14 +1,14 @@
 /** The functions that objects need of their host. host.ts provides them from a NodeHost, testing.ts without one. */
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { OUTCOMES_MAX } from "../../shared/objects/operations.js";
+import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { RequestResult } from "../engine/index.js";
 import type { Result } from "../rsm/state-machine.js";
 import { type ObjectMachine } from "./machine.js";
-import { OUTCOMES_MAX } from "./operations.js";
-import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "./port.js";
 
 /** Time limit of the requests that a replica makes by itself, and repeats. */
 export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };

@@ -4,9 +4,9 @@
  */
 
 import { MalformedError } from "../../shared/codec/bytes.js";
-import { isError } from "../../shared/codec/kinds.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { isError } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
 import {
   checkKey,
@@ -16,17 +16,24 @@ import {
   type ObjectDefinition,
   storedForm,
   TIME_MAX_MS,
-} from "./define.js";
+} from "../../shared/objects/define.js";
+import { type Message } from "../../shared/objects/message.js";
+import { type ArgumentSchema, checkArguments, isPromised, WrongArguments } from "../../shared/objects/schemas.js";
+import {
+  copyValue,
+  decodeValue,
+  type Encoding,
+  isExactAt,
+  type Tree,
+  ValueWriter,
+} from "../../shared/objects/value.js";
+import { placeOf } from "../../shared/objects/value-kinds.js";
 import { Draft } from "./draft.js";
 import { Mistake } from "./draft-part.js";
 import type { ObjectMachine } from "./machine.js";
-import { type Message } from "./message.js";
 import { type Answer, AnswerKind } from "./outcome.js";
-import { type ArgumentSchema, checkArguments, isPromised, WrongArguments } from "./schemas.js";
 import type { Stored } from "./snapshot.js";
 import { ALARM, bytesOf } from "./tasks.js";
-import { copyValue, decodeValue, type Encoding, isExactAt, type Tree, ValueWriter } from "./value.js";
-import { placeOf } from "./value-kinds.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);

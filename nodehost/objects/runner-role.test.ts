@@ -1,9 +1,9 @@
 /** Upgrades of objects and their rollback, on virtual time. Older code must never run on a newer state. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { defineObject, type ObjectDefinition } from "../../shared/objects/define.js";
+import { returnedBy } from "../../shared/objects/handle.js";
 import { SimObjects, shardOf } from "../../test/hosts/sim-objects.js";
-import { defineObject, type ObjectDefinition } from "./define.js";
-import { returnedBy } from "./handle.js";
 
 const Old = defineObject("counter", {
   initial: () => ({ n: 0 }),

@@ -1,11 +1,11 @@
 /** The time of a shard on simulated hosts whose clocks were ahead and are right again. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { defineObject } from "../../shared/objects/define.js";
+import { returnedBy } from "../../shared/objects/handle.js";
+import { type ObjectShardStatus, operationCall } from "../../shared/objects/operations.js";
 import { SimObjects, shardOf } from "../../test/hosts/sim-objects.js";
 import { volume } from "../../test/kit/volume.js";
-import { defineObject } from "./define.js";
-import { returnedBy } from "./handle.js";
-import { type ObjectShardStatus, operationCall } from "./operations.js";
 
 const Clock = defineObject("clock", {
   initial: () => ({ rangMs: 0 }),

@@ -6,15 +6,8 @@
 
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { CallOptions } from "../api/call-options.js";
-import { amend } from "./amendments.js";
-import { bindingOf, checkId, storedResult } from "./answers.js";
-import { checkNotTooFar } from "./deadline.js";
-import { checkKey, checkState, invalid } from "./define.js";
-import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
-import { HoldState } from "./holds.js";
-import type { Inbox } from "./inbox.js";
-import { type ObjectMachine } from "./machine.js";
+import { checkNotTooFar } from "../../shared/objects/deadline.js";
+import { checkKey, checkState, invalid } from "../../shared/objects/define.js";
 import {
   type Amendment,
   type Delay,
@@ -24,14 +17,29 @@ import {
   type ObjectShardStatus,
   OUTCOMES_MAX,
   PAGE,
-} from "./operations.js";
+} from "../../shared/objects/operations.js";
+import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
+import {
+  decodeValue,
+  EXACT,
+  encodeValue,
+  encodeWith,
+  isExactAt,
+  isPlain,
+  type Plain,
+} from "../../shared/objects/value.js";
+import type { CallOptions } from "../api/call-options.js";
+import { amend } from "./amendments.js";
+import { bindingOf, checkId, storedResult } from "./answers.js";
+import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
+import { HoldState } from "./holds.js";
+import type { Inbox } from "./inbox.js";
+import { type ObjectMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
-import type { ObjectAnswer, ObjectCall } from "./port.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { alarmOf } from "./run.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "./shard-clock.js";
 import { isStopped, objectOf, type Task } from "./tasks.js";
-import { decodeValue, EXACT, encodeValue, encodeWith, isExactAt, isPlain, type Plain } from "./value.js";
 
 /** The parts of a replica that operations use. */
 export interface Operated {

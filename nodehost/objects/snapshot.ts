@@ -11,13 +11,13 @@
  * A shard writes version 2 from feature level 3 on.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
+import { readTree, type Tree, ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../rsm/state-machine.js";
 import { type ClientView, writeClient } from "./answers.js";
 import { FIRST_LEVEL, LEVEL_3, readVersions, type Versions, writeVersions } from "./entry.js";
 import { type Holds, readHold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
 import { type Task, writeTask } from "./tasks.js";
-import { readTree, type Tree, ValueReader, ValueWriter } from "./value.js";
 
 const HEAD_BYTES = 4;
 const CHUNK_BYTES = 64 * 1024;

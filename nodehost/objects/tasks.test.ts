@@ -1,8 +1,8 @@
 /** Alarms and messages, as applications see them. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { defineObject, Refusal } from "./define.js";
-import { TestObjects } from "./testing.js";
+import { defineObject, Refusal } from "../../shared/objects/define.js";
+import { TestObjects } from "../testkit/test-objects.js";
 
 function open() {
   const code = { isBroken: false, rung: [] as [string, number][] };

@@ -5,8 +5,8 @@
  * Invariant: an id is never used again. An outcome fits only while its tasks exist, and removes them, so each task
  * counts once however often it runs.
  */
-import { type Message, readMessage, writeMessage } from "./message.js";
-import type { ValueReader, ValueWriter } from "./value.js";
+import { type Message, readMessage, writeMessage } from "../../shared/objects/message.js";
+import type { ValueReader, ValueWriter } from "../../shared/objects/value.js";
 
 export interface Task extends Message {
   readonly id: number;

@@ -9,12 +9,12 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { isOpError } from "../../shared/errors.js";
+import { defineObject, Refusal } from "../../shared/objects/define.js";
+import { returnedBy } from "../../shared/objects/handle.js";
+import { decodeValue, encodeValue } from "../../shared/objects/value.js";
+import { decodeWatchAnswer, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import { SimObjects, shardOf } from "../../test/hosts/sim-objects.js";
 import { volume } from "../../test/kit/volume.js";
-import { defineObject, Refusal } from "./define.js";
-import { returnedBy } from "./handle.js";
-import { decodeValue, encodeValue } from "./value.js";
-import { decodeWatchAnswer, encodeWatchQuery } from "./watch-codec.js";
 
 const START = 100;
 const ACCOUNTS = Array.from({ length: 100 }, (_, i) => `${i}`);

@@ -4,18 +4,18 @@ import { test } from "node:test";
 import { format, inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { z } from "zod";
+import { exportShard, importRecords, type Operate } from "../../shared/client/objects/transfer.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import { type CommandContext, defineObject, isRefusal, Refusal } from "../../shared/objects/define.js";
+import { valueToJson } from "../../shared/objects/json.js";
+import { copyValue, decodeValue, encodeValue } from "../../shared/objects/value.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
-import { exportShard, importRecords, type Operate } from "./client/transfer.js";
-import { type CommandContext, defineObject, isRefusal, Refusal } from "./define.js";
-import { valueToJson } from "./json.js";
+import { seededRandom } from "../testkit/seeded-random.js";
+import { TestObjects } from "../testkit/test-objects.js";
 import { ObjectMachine } from "./machine.js";
 import { ObjectRun } from "./object-run.js";
 import { Application } from "./run.js";
-import { TestObjects } from "./testing.js";
-import { copyValue, decodeValue, encodeValue } from "./value.js";
 
 interface State {
   n: number;

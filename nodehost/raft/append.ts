@@ -1,5 +1,5 @@
 /** Appends entries to the leader's log. No other code extends that log (R11). */
-import { type BlockBody, type EntryBlock, sealBlock } from "../../shared/codec/block.js";
+import { type BlockBody, type EntryBlock, sealBlock } from "../../shared/raft/block.js";
 import type { RaftState } from "./state.js";
 
 /** Seals `body` as the next block of the log, without appending it. */

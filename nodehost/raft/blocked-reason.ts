@@ -1,9 +1,10 @@
 /**
  * Records why this replica cannot lead or follow, as reported by other members. For diagnosis only: no rule depends on
- * it. nodehost/engine/leaderless.ts adds what the host knows about the members' hosts.
+ * it. nodehost/engine/common/leaderless.ts adds what the host knows about the members' hosts.
  */
+
+import { isWitnessSnapshot, type LogAheadMessage, type Message, MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
-import { isWitnessSnapshot, type LogAheadMessage, type Message, MessageType } from "../../shared/types/message.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 import type { Leaderless, RaftStatus } from "./types.js";

@@ -4,9 +4,9 @@
  * does the same with extra fields in its vote messages.
  */
 import { defined } from "../../shared/assert.js";
+import { type CommitNewsMessage, MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
-import { type CommitNewsMessage, MessageType } from "../../shared/types/message.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 

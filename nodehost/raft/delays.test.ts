@@ -1,7 +1,7 @@
 /** Delays of a slow member: after a lost message it waits for one heartbeat, after a read from disk for none. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { HEARTBEAT, Net, T } from "../../test/kit/raft/raft-net.js";
 import type { PeerStatus, RaftConfig } from "./types.js";
 

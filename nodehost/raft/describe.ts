@@ -1,5 +1,5 @@
 /** One-line descriptions of messages and replicas, for simulator traces and test failures. */
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { RaftStatus } from "./types.js";
 
 const NAMES: ReadonlyMap<number, string> = new Map(Object.entries(MessageType).map(([name, type]) => [type, name]));

@@ -29,7 +29,7 @@ import {
   type TimeoutNowMessage,
   type VoteMessage,
   type VoteRespMessage,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
 import { handleLogAhead, noteAnswer, noteWrongKind } from "./blocked-reason.js";
 import { handleCommitNews } from "./commit-exchange.js";
 import {

@@ -2,7 +2,7 @@
  * Decides what must be written, and what can be sent once it is durable. Votes and acknowledgements are never stored as
  * messages: they are derived from the durable state after `persisted` (P07–P10, R9, R10).
  */
-import type { EntryBlock } from "../../shared/codec/block.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 import { decide, payVote, voteIsDurable } from "./election.js";
 import { ackIndex, payAck } from "./follower.js";
 import { maybeCommit } from "./replication.js";

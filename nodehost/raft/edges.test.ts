@@ -1,9 +1,9 @@
 /** Limits and rare cases of the core: full queues, unusual log readers, late and repeated calls. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BlockBuilder, EntryBlock, EntryType } from "../../shared/codec/block.js";
 import { LIMITS } from "../../shared/limits.js";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { BlockBuilder, EntryBlock, EntryType } from "../../shared/raft/block.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { heartbeatOf, netOfDisks, replicateOf, voteRespOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 import { BUSY_BYTES_MAX, NOTICES_MAX, SNAPSHOT_PATIENCE_TIMEOUTS, WAITING_MESSAGES_MAX } from "./constants.js";

@@ -3,7 +3,7 @@
  * is at least as complete as its own, and the vote counts only when it is durable (P07, R3, R10). Campaigns do not
  * disturb a live leader, unless it asked for them with TimeoutNow (P15, P18).
  */
-import type { ReplicaId } from "../../shared/types/ids.js";
+
 import {
   MessageType,
   type PreVoteMessage,
@@ -11,7 +11,8 @@ import {
   type TimeoutNowMessage,
   type VoteMessage,
   type VoteRespMessage,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
+import type { ReplicaId } from "../../shared/types/ids.js";
 import { sendLogAhead } from "./blocked-reason.js";
 import { askForCommit } from "./commit-exchange.js";
 import { hasPromised } from "./lease.js";

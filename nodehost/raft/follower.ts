@@ -4,13 +4,13 @@
  * entries are never removed (P28). Contradictory messages are counted and ignored.
  */
 import { defined } from "../../shared/assert.js";
-import type { Index, ReplicaId } from "../../shared/types/ids.js";
 import {
   type HeartbeatMessage,
   type InstallSnapshotMessage,
   MessageType,
   type ReplicateMessage,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
+import type { Index, ReplicaId } from "../../shared/types/ids.js";
 import { reportMemory } from "./memory-limit.js";
 import { commonIndex } from "./replication.js";
 import { armElection, becomeFollower } from "./roles.js";

@@ -10,9 +10,9 @@ import {
   openBody,
   sealBlock,
   singleBody,
-} from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
-import { type Message, MessageType, REFUSAL_REASONS } from "../../shared/types/message.js";
+} from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
+import { type Message, MessageType, REFUSAL_REASONS } from "../../shared/raft/message.js";
 import { membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 import { checkInvariants } from "./invariants.js";
 

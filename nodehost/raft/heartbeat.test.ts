@@ -1,7 +1,7 @@
 /** Heartbeats keep their interval even if `tick` is called late. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import { HEARTBEAT, Net, T } from "../../test/kit/raft/raft-net.js";
 
 /** Number of heartbeats from node 1 to node 2 in `ticks` ticks, if each tick is handled `lateMs` late. */

@@ -1,7 +1,7 @@
 /** Lease reads: when a leader can answer without a round, and why no other member can be elected in that time. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type LeaseGrantMessage, type Message, MessageType, type VoteMessage } from "../../shared/types/message.js";
+import { type LeaseGrantMessage, type Message, MessageType, type VoteMessage } from "../../shared/raft/message.js";
 import {
   HEARTBEAT,
   membershipOf,

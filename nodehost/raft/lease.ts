@@ -11,8 +11,8 @@
  *   a process with a shorter election timeout, violates this.
  */
 import { defined } from "../../shared/assert.js";
+import { type LeaseAskMessage, type LeaseGrantMessage, MessageType } from "../../shared/raft/message.js";
 import type { TimeMs } from "../../shared/types/ids.js";
-import { type LeaseAskMessage, type LeaseGrantMessage, MessageType } from "../../shared/types/message.js";
 import { quorumValue } from "./quorum.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";

@@ -3,8 +3,8 @@
  * commit the removal then holds the whole log, and can take over at once when it gets TimeoutNow. Otherwise the shard
  * would have no leader until an election timeout expires.
  */
-import { type EntryBlock, entriesOf } from "../../shared/codec/block.js";
-import { decodeConfigChange } from "../../shared/codec/membership.js";
+import { type EntryBlock, entriesOf } from "../../shared/raft/block.js";
+import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Progress } from "./progress.js";
 import type { RaftState } from "./state.js";

@@ -1,7 +1,7 @@
 /** Membership changes: one at a time, effective when applied. Also removed replicas and lineages. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { bootstrapBlock } from "../../test/kit/raft/raft-disk.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 

@@ -3,15 +3,16 @@
  * outdated lineages. The two notices that answer them, RemovedNotice and Superseded, tell a replica that it is no
  * longer a member. Membership changes take effect when they are applied.
  */
-import type { Index, ReplicaId } from "../../shared/types/ids.js";
-import { type ConfigChange, type Membership, roleOf } from "../../shared/types/membership.js";
+
 import {
   type Message,
   MessageType,
   type RemovedNoticeMessage,
   type SnapshotMeta,
   type SupersededMessage,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
+import type { Index, ReplicaId } from "../../shared/types/ids.js";
+import { type ConfigChange, type Membership, roleOf } from "../../shared/types/membership.js";
 import { NOTICES_MAX } from "./constants.js";
 import { campaignIfAsked, decide } from "./election.js";
 import { handOver } from "./leaving.js";

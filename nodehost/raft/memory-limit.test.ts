@@ -1,7 +1,7 @@
 /** The limit on unapplied entries in memory: refusals, hysteresis, and the reports of voters. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import { HEARTBEAT, membershipOf, Net, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 
 const MAX = 2_000;

@@ -4,7 +4,7 @@
  * entry while its memory or that of a voter is above the limit. Membership changes are always accepted, because a
  * repair must not wait for the load to decrease.
  */
-import { type MemoryReportMessage, MessageType } from "../../shared/types/message.js";
+import { type MemoryReportMessage, MessageType } from "../../shared/raft/message.js";
 import { send } from "./send.js";
 import type { RaftState } from "./state.js";
 

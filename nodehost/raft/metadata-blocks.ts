@@ -1,7 +1,7 @@
 /** The blocks that a leader sends to witnesses: index and term of every entry, without its data. */
 
-import { type EntryBlock, metadataBody, sealBlock } from "../../shared/codec/block.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
+import { type EntryBlock, metadataBody, sealBlock } from "../../shared/raft/block.js";
 import type { ShardId } from "../../shared/types/ids.js";
 
 interface Sealing {

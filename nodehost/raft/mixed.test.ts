@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import {
   HEARTBEAT,
   membershipOf,

@@ -3,7 +3,7 @@
  * acknowledgements are created from durable state only, and messages of a new term have waited in send.ts.
  */
 import { NONE } from "../../shared/lazy-list.js";
-import type { Message } from "../../shared/types/message.js";
+import type { Message } from "../../shared/raft/message.js";
 import { COMMITTED_BYTES_MAX } from "./constants.js";
 import { claimDue, payClaims, takeUpdate, updateDue } from "./durability.js";
 import { readRoundDue, startReadRound } from "./readindex.js";

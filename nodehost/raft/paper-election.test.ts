@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { ackOf, heartbeatOf, netOfDisks, replicateOf, voteOf, voteRespOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, Net, T } from "../../test/kit/raft/raft-net.js";
 import type { RaftRole } from "./types.js";

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import { heartbeatOf, replicateOf, voteOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, T } from "../../test/kit/raft/raft-net.js";
 import { quorumOf } from "./quorum.js";

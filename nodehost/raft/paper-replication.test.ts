@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType, type ReplicateMessage } from "../../shared/types/message.js";
+import { type Message, MessageType, type ReplicateMessage } from "../../shared/raft/message.js";
 import { ackOf, heartbeatOf, netOfDisks, replicateOf, termsOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 

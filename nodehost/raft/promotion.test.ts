@@ -1,7 +1,7 @@
 /** Promotion of non-voting members, by policy or by request: only after they have caught up (P21). */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import {
   HEARTBEAT,
   membershipOf,

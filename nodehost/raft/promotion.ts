@@ -5,9 +5,9 @@
  */
 
 import { defined } from "../../shared/assert.js";
-import { EntryType, singleBody } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
 import { pushed } from "../../shared/lazy-list.js";
+import { EntryType, singleBody } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange } from "../../shared/types/membership.js";
 import { appendOwn } from "./append.js";

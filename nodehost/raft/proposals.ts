@@ -3,16 +3,16 @@
  * dropped. A proposal is reported as dropped only if it was not appended and never will be. A leader appends a
  * forwarded proposal at most once, and none while it transfers its leadership (P19).
  */
-import { type BlockBody, EntryType, singleBody } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
-import { roleOf } from "../../shared/types/membership.js";
+import { type BlockBody, EntryType, singleBody } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import {
   MessageType,
   type ProposeDroppedMessage,
   type ProposeMessage,
   type ProposeRefusedMessage,
   type RefusalReason,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
+import { roleOf } from "../../shared/types/membership.js";
 import { appendOwn, appendSealed, sealNext } from "./append.js";
 import { isLeaving } from "./leaving.js";
 import { isMemoryLimited } from "./memory-limit.js";

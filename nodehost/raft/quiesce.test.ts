@@ -1,7 +1,7 @@
 /** Quiescence of idle shards: when a leader may start it, which members join, and what ends it. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType, type QuiesceMessage } from "../../shared/types/message.js";
+import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 import type { MemberHost, RaftConfig } from "./types.js";
 

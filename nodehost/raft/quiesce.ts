@@ -8,8 +8,9 @@
  * - A leader that wakes contacts its members within a heartbeat interval; any other member starts a whole election
  *   timeout.
  */
+
+import { type Message, MessageType, type QuiesceMessage } from "../../shared/raft/message.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
-import { type Message, MessageType, type QuiesceMessage } from "../../shared/types/message.js";
 import { startElection } from "./election.js";
 import { follow } from "./follower.js";
 import type { Progress } from "./progress.js";

@@ -2,10 +2,10 @@
  * The Raft core of one replica; see `RaftCore` in types.ts for its contract. This class only delegates: the rules are
  * functions over RaftState, one file per concern.
  */
-import type { BlockBody } from "../../shared/codec/block.js";
+import type { BlockBody } from "../../shared/raft/block.js";
+import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
-import type { Message, SnapshotMeta } from "../../shared/types/message.js";
 import { leaderless } from "./blocked-reason.js";
 import { receive } from "./dispatch.js";
 import { persisted } from "./durability.js";

@@ -5,8 +5,8 @@
  * the read index and answer from their own state.
  */
 import { NONE, pushed } from "../../shared/lazy-list.js";
+import { MessageType, type ReadIndexMessage, type ReadIndexRespMessage } from "../../shared/raft/message.js";
 import type { Index, RequestKey } from "../../shared/types/ids.js";
-import { MessageType, type ReadIndexMessage, type ReadIndexRespMessage } from "../../shared/types/message.js";
 import { READ_REQUESTS_MAX, READ_ROUNDS_MAX } from "./constants.js";
 import { holdsLease } from "./lease.js";
 import type { Progress } from "./progress.js";

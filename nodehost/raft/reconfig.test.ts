@@ -1,7 +1,7 @@
 /** `strictReconfig`: after every membership change the reachable members are a quorum. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Message } from "../../shared/types/message.js";
+import type { Message } from "../../shared/raft/message.js";
 import { HEARTBEAT, membershipOf, Net, type NetOptions, T } from "../../test/kit/raft/raft-net.js";
 
 function withSilent(voters: readonly number[], silent: number, config: NetOptions["config"] = {}): Net {

@@ -1,7 +1,7 @@
 /** A removed replica does not raise the term of others, learns of its removal, and remembers it after a restart. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { HEARTBEAT, membershipOf, Net, type NetOptions, T } from "../../test/kit/raft/raft-net.js";
 
 const PLAIN = { preVote: false, checkQuorum: false };

@@ -1,8 +1,8 @@
 /** Replication: commit rules, conflicting logs, flow control, and the outcome of proposals. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type EntryBlock, EntryType, sealBlock, singleBody } from "../../shared/codec/block.js";
-import { type Message, MessageType, type ReplicateMessage } from "../../shared/types/message.js";
+import { type EntryBlock, EntryType, sealBlock, singleBody } from "../../shared/raft/block.js";
+import { type Message, MessageType, type ReplicateMessage } from "../../shared/raft/message.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 
 const three = { voters: [1, 2, 3] };

@@ -5,15 +5,15 @@
  */
 
 import { defined } from "../../shared/assert.js";
-import type { EntryBlock } from "../../shared/codec/block.js";
 import { pushed } from "../../shared/lazy-list.js";
-import type { Index, Term } from "../../shared/types/ids.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 import {
   type HeartbeatRespMessage,
   type Message,
   MessageType,
   type ReplicateRespMessage,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
+import type { Index, Term } from "../../shared/types/ids.js";
 import { SNAPSHOT_PATIENCE_TIMEOUTS } from "./constants.js";
 import type { Progress } from "./progress.js";
 import { countRound, isPromoting } from "./promotion.js";

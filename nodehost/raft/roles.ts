@@ -2,8 +2,9 @@
  * Changes of term, vote and role; no other file writes these fields. Terms never decrease (R6), a replica votes at most
  * once per term (R10), and a new term cancels the pending votes and acknowledgements of the old one.
  */
-import { EntryType, singleBody } from "../../shared/codec/block.js";
+
 import { LazyMap } from "../../shared/lazy-map.js";
+import { EntryType, singleBody } from "../../shared/raft/block.js";
 import type { ReplicaId, Term } from "../../shared/types/ids.js";
 import { appendOwn } from "./append.js";
 import { AVOID_LEADERSHIP_TIMEOUTS, COUNTER_MAX } from "./constants.js";

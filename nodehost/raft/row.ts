@@ -7,8 +7,8 @@
 import { NONE } from "../../shared/lazy-list.js";
 import type { LazyMap } from "../../shared/lazy-map.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
-import { RaftLog } from "../log/index.js";
 import { leaseUntilMs } from "./lease.js";
+import { RaftLog } from "./log/index.js";
 import { deriveFromMembership } from "./membership.js";
 import { isMemoryLimited } from "./memory-limit.js";
 import { hasOutput } from "./output.js";

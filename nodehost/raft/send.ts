@@ -4,8 +4,8 @@
  * removal notices state nothing about the sender's term and do not wait.
  */
 import { NONE, pushed } from "../../shared/lazy-list.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId, RequestKey } from "../../shared/types/ids.js";
-import { type Message, MessageType } from "../../shared/types/message.js";
 import { WAITING_MESSAGES_MAX } from "./constants.js";
 import type { RaftState } from "./state.js";
 import type { DropReason } from "./types.js";

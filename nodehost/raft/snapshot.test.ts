@@ -1,7 +1,7 @@
 /** Snapshots: when a peer needs one, how a replica installs it, and what it must not undo. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType, type SnapshotMeta } from "../../shared/types/message.js";
+import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 
 const three = { voters: [1, 2, 3] };

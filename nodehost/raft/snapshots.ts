@@ -2,8 +2,9 @@
  * Handles the snapshots that this replica created: their transfer to slow peers, and log compaction. follower.ts
  * receives snapshots of a leader, membership.ts takes over their membership after the restore.
  */
+
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../shared/types/ids.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import type { RaftState } from "./state.js";
 
 /**

@@ -5,8 +5,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { sealBlock } from "../../shared/codec/block.js";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { sealBlock } from "../../shared/raft/block.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { before, changes, messageText, updateText } from "../../test/golden/view.js";
 import { membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 import { ROLE_TABLE } from "./dispatch.js";

@@ -1,7 +1,7 @@
 /** Leadership transfer: valid targets, proposals in the meantime, and how a transfer ends. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T, type TestNode } from "../../test/kit/raft/raft-net.js";
 
 const three = { voters: [1, 2, 3] };

@@ -8,8 +8,9 @@
  * - The leader's log does not grow during a transfer.
  * - Every transfer is reported exactly once.
  */
+
+import { MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
-import { MessageType } from "../../shared/types/message.js";
 import { send } from "./send.js";
 import type { RaftState, Transfer } from "./state.js";
 import type { TransferRefusal, TransferResult } from "./types.js";

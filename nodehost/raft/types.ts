@@ -2,11 +2,12 @@
  * Interface of the Raft core: `RaftCore` has its inputs, `Output` is its single output. R1, R2, … in comments are
  * invariants (test/sim/invariants/), and P01, P02, … are known pitfalls (docs/internals/pitfalls.md).
  */
-import type { BlockBody, EntryBlock } from "../../shared/codec/block.js";
+
 import type { Crc32 } from "../../shared/codec/crc32.js";
+import type { BlockBody, EntryBlock } from "../../shared/raft/block.js";
+import type { HardState, Message, RefusalReason, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
-import type { HardState, Message, RefusalReason, SnapshotMeta } from "../../shared/types/message.js";
 
 export type RaftRole = "follower" | "preCandidate" | "candidate" | "leader";
 

@@ -2,17 +2,17 @@
  * Checks the range of every field of a peer's message before any rule uses it. Invalid messages are counted and
  * dropped: no message content can make the core throw.
  */
-import { type EntryBlock, EntryType, entriesOf } from "../../shared/codec/block.js";
-import { decodeConfigChange } from "../../shared/codec/membership.js";
-import { isSafeUint } from "../../shared/types/ids.js";
-import type { ConfigChange } from "../../shared/types/membership.js";
+import { type EntryBlock, EntryType, entriesOf } from "../../shared/raft/block.js";
+import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
 import {
   isWitnessSnapshot,
   type Message,
   MessageType,
   type ReplicateMessage,
   type SnapshotMeta,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
+import { isSafeUint } from "../../shared/types/ids.js";
+import type { ConfigChange } from "../../shared/types/membership.js";
 import { COUNTER_MAX } from "./constants.js";
 import type { RaftState } from "./state.js";
 

@@ -1,10 +1,10 @@
 /** Witnesses: their part in quorums, the data they hold, and the special rules for their leader. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryType, entriesOf } from "../../shared/codec/block.js";
-import { decodeConfigChange } from "../../shared/codec/membership.js";
+import { EntryType, entriesOf } from "../../shared/raft/block.js";
+import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { emptyMembership, quorumSize } from "../../shared/types/membership.js";
-import { type Message, MessageType } from "../../shared/types/message.js";
 import { members } from "../../test/kit/raft/raft-disk.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
 import { blockedReasonText } from "./blocked-reason.js";

@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { EntryBlock, openBody, sealBlock } from "../../shared/codec/block.js";
-import { compressBody } from "../../shared/codec/compressed-block.js";
 import { crc32 } from "../../shared/codec/crc32.js";
+import { EntryBlock, openBody, sealBlock } from "../../shared/raft/block.js";
+import { compressBody } from "../../shared/raft/compressed-block.js";
 import { block, commands, SHARD } from "../../test/kit/rsm/rsm-kit.js";
 import { ApplyQueue } from "./apply-queue.js";
 import { compress } from "./snappy.js";

@@ -6,9 +6,9 @@
  * contiguous: entries that are already queued are skipped, a gap is a bug of the caller.
  */
 import { AssertionError, assert } from "../../shared/assert.js";
-import type { Entry, EntryBlock, EntryCursor } from "../../shared/codec/block.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
+import type { Entry, EntryBlock, EntryCursor } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 import { plainCursor } from "./snappy.js";
 

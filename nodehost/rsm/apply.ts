@@ -11,10 +11,10 @@
  * - An on-disk machine with a full disk is lost, not failed: its memory may hold part of the batch, its disk is intact.
  */
 import { defined } from "../../shared/assert.js";
-import { type Entry, type EntryBlock, EntryType } from "../../shared/codec/block.js";
+import { type Entry, type EntryBlock, EntryType } from "../../shared/raft/block.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import { ApplyQueue } from "./apply-queue.js";
 import { DiskProgress } from "./disk-progress.js";
 import { hashText } from "./hash.js";

@@ -7,7 +7,7 @@
  */
 import { isOpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 
 export interface BrokenTransfer {
   /** The snapshot as its sender announced it. */

@@ -5,12 +5,12 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
-import { SimDisk } from "../../shared/files/sim-files.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { block, commands, drain, NEVER, type Rig } from "../../test/kit/rsm/rsm-kit.js";
 import { type DiskLogMachine, diskRig } from "../../test/kit/rsm/simulated-disk-machine.js";
 import { volume } from "../../test/kit/volume.js";
+import { SimDisk } from "../testkit/files/sim-files.js";
+import { seededRandom } from "../testkit/seeded-random.js";
 import type { SnapshotStream } from "./types.js";
 
 const SEEDS = volume(3, 10);

@@ -4,10 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { EntryBlock } from "../../shared/codec/block.js";
 import { OpError } from "../../shared/errors.js";
-import type { SimDisk } from "../../shared/files/sim-files.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { SERIES_REGISTER } from "../../shared/types/session.js";
 import {
   block,
@@ -23,6 +22,7 @@ import {
   textOf,
 } from "../../test/kit/rsm/rsm-kit.js";
 import { type DiskLogMachine, diskRig } from "../../test/kit/rsm/simulated-disk-machine.js";
+import type { SimDisk } from "../testkit/files/sim-files.js";
 import { MachineFailure } from "./types.js";
 
 const CLIENT = "00112233445566aa";

@@ -5,8 +5,8 @@
  * holds its state durably: until then the machine is recovered from that file after a crash (P30).
  */
 import { OpError } from "../../shared/errors.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import { checkOpened, type DiskProgress } from "./disk-progress.js";
 import type { GuardedSource } from "./guarded-source.js";
 import type { DiskSnapshot } from "./snapshot-format.js";

@@ -12,9 +12,9 @@
  */
 
 import { assertNever, defined } from "../../shared/assert.js";
-import type { Entry } from "../../shared/codec/block.js";
-import { decodeConfigChange } from "../../shared/codec/membership.js";
 import { errorText } from "../../shared/errors.js";
+import type { Entry } from "../../shared/raft/block.js";
+import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { Index, ReplicaId, Target } from "../../shared/types/ids.js";
 import {
   type ConfigChange,

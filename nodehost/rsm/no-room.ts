@@ -2,8 +2,9 @@
  * Detects that a machine's error means a full disk. A full disk does not fence the replica of an on-disk machine: the
  * replica is restarted and continues from the index that the machine's `open` returns.
  */
-import { isError } from "../../shared/codec/kinds.js";
+
 import { isDiskFull } from "../../shared/errors.js";
+import { isError } from "../../shared/kinds.js";
 import { EntryFailure } from "./results.js";
 
 export async function saysNoRoom(error: unknown): Promise<boolean> {

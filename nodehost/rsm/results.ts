@@ -2,7 +2,7 @@
  * Checks the results of machines and formats their errors. Failure texts must be equal on all replicas, also when one
  * of them runs its machine in a worker thread.
  */
-import { isBytes, isError } from "../../shared/codec/kinds.js";
+import { isBytes, isError } from "../../shared/kinds.js";
 import type { Index } from "../../shared/types/ids.js";
 import type { Result } from "./state-machine.js";
 

@@ -1,7 +1,7 @@
 /** Rsm where it differs by kind of machine: time budget, batches, and which operations exclude each other. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BLOCK_HEADER_BYTES, type EntryBlock } from "../../shared/codec/block.js";
+import { BLOCK_HEADER_BYTES, type EntryBlock } from "../../shared/raft/block.js";
 import {
   block,
   commands,

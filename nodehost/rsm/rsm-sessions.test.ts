@@ -1,7 +1,7 @@
 /** Client sessions in Rsm, with memory and concurrent machines: apply, snapshot and restore. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { EntryBlock } from "../../shared/codec/block.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 import { SERIES_REGISTER, SERIES_UNREGISTER } from "../../shared/types/session.js";
 import {
   block,

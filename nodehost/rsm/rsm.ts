@@ -11,11 +11,11 @@
  * - Nothing runs after a MachineFailure.
  */
 import { assert } from "../../shared/assert.js";
-import type { EntryBlock } from "../../shared/codec/block.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import { Applier } from "./apply.js";
 import { DiskMachine } from "./disk-machine.js";
 import { GuardedSource } from "./guarded-source.js";

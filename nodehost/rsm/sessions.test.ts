@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import * as fc from "fast-check";
-import type { EntrySession } from "../../shared/codec/block.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
+import type { EntrySession } from "../../shared/raft/block.js";
 import { SERIES_MAX, SERIES_REGISTER, SERIES_UNREGISTER } from "../../shared/types/session.js";
 import { type SessionLimits, SessionTable } from "./sessions.js";
 import type { Result } from "./state-machine.js";

@@ -17,10 +17,11 @@
  * For these machines only the set of applied series is replicated state; results affect neither the hash nor evictions,
  * and when they exceed the byte limit, the oldest are dropped.
  */
-import type { EntrySession } from "../../shared/codec/block.js";
+
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { LazyMap } from "../../shared/lazy-map.js";
 import { LIMITS } from "../../shared/limits.js";
+import type { EntrySession } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 import { isClientId, SERIES_REGISTER, SERIES_UNREGISTER, type SessionRefusal } from "../../shared/types/session.js";
 import { hash64 } from "./hash.js";

@@ -4,10 +4,10 @@
  */
 
 import { compressSync, uncompressSync } from "snappy";
-import { type Entry, type EntryBlock, EntryCursor, entriesOf } from "../../shared/codec/block.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
-import { expandBlock } from "../../shared/codec/compressed-block.js";
 import { errorText } from "../../shared/errors.js";
+import { type Entry, type EntryBlock, EntryCursor, entriesOf } from "../../shared/raft/block.js";
+import { expandBlock } from "../../shared/raft/compressed-block.js";
 import { type Compression } from "../../shared/types/replica-config.js";
 
 export function isCompression(value: unknown): value is Compression {

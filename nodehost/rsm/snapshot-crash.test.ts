@@ -7,11 +7,11 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { readWhole } from "../../shared/files/port.js";
-import { SimDisk } from "../../shared/files/sim-files.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { emptyMembership } from "../../shared/types/membership.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import { NEVER, textOf } from "../../test/kit/rsm/rsm-kit.js";
 import { volume } from "../../test/kit/volume.js";
+import { SimDisk } from "../testkit/files/sim-files.js";
 import { createSnapshotStore } from "./snapshot-store.js";
 import type { SnapshotStore } from "./types.js";
 

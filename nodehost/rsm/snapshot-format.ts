@@ -22,10 +22,10 @@
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/codec/membership.js";
 import { OpError } from "../../shared/errors.js";
+import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/raft/membership-codec.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 
 export const SNAPSHOT_VERSION = 4;

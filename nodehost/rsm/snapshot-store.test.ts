@@ -7,11 +7,11 @@ import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { type Files, readWhole } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { SimDisk } from "../../shared/files/sim-files.js";
 import { LIMITS } from "../../shared/limits.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { emptyMembership } from "../../shared/types/membership.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import { hasCode, NEVER, textOf } from "../../test/kit/rsm/rsm-kit.js";
+import { SimDisk } from "../testkit/files/sim-files.js";
 import { createSnapshotStore, replicaDirectoryName, snapshotDirectoryName } from "./snapshot-store.js";
 import type { SnapshotStore } from "./types.js";
 

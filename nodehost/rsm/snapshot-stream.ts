@@ -8,7 +8,7 @@
  */
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { SnapshotHeader } from "./snapshot-format.js";
 import { SnapshotWriter } from "./snapshot-writer.js";
 import type { OnDiskStateMachine } from "./state-machine.js";

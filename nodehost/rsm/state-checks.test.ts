@@ -3,7 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/codec/block.js";
+import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { block, commands, concurrentRig, drain, key, memoryRig, SHARD } from "../../test/kit/rsm/rsm-kit.js";
 import { isStateMark, STATE_MARK } from "./state-checks.js";
 

@@ -5,8 +5,9 @@
  *
  * Invariant: a stored hash belongs to the state exactly at its mark.
  */
-import { type Entry, EntryType } from "../../shared/codec/block.js";
+
 import { LazyMap } from "../../shared/lazy-map.js";
+import { type Entry, EntryType } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 
 /** Command of a mark entry. */

@@ -8,7 +8,7 @@ import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError, systemCode, typedDiskError } from "../../shared/errors.js";
 import type { FileHandle, Files } from "../../shared/files/port.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { readChunks } from "./snapshot-file.js";
 import { checkExternalFiles, type ExternalFile, externalFileName, readFilesBlock } from "./snapshot-files.js";
 import {

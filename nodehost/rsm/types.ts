@@ -4,12 +4,13 @@
  * The manager owns the machine, the applied membership, and the order of apply, save and restore. It knows nothing of
  * Raft, logs or networks; storage comes through `SnapshotStore`.
  */
-import type { EntryBlock } from "../../shared/codec/block.js";
+
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import type { Compression } from "../../shared/types/replica-config.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
 import type { SessionAges, SessionLimits } from "./sessions.js";

@@ -1,11 +1,11 @@
 /** WitnessRsm, which takes the place of a state machine in a witness. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type EntryBlock, metadataBody, sealBlock } from "../../shared/codec/block.js";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
+import { type EntryBlock, metadataBody, sealBlock } from "../../shared/raft/block.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { type ConfigChange, emptyMembership, type Membership } from "../../shared/types/membership.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import { block, key, SHARD } from "../../test/kit/rsm/rsm-kit.js";
 import { MachineFailure } from "./types.js";
 import { WitnessRsm } from "./witness.js";

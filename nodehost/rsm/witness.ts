@@ -6,11 +6,11 @@
  * none for a witness, so one would be a bug (R20).
  */
 import { assert } from "../../shared/assert.js";
-import { type EntryBlock, EntryType } from "../../shared/codec/block.js";
 import { OpError } from "../../shared/errors.js";
+import { type EntryBlock, EntryType } from "../../shared/raft/block.js";
+import { isWitnessSnapshot, type SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { isWitnessSnapshot, type SnapshotMeta } from "../../shared/types/message.js";
 import { ApplyQueue } from "./apply-queue.js";
 import { hashText } from "./hash.js";
 import { applyConfigEntry } from "./members.js";

@@ -1,7 +1,7 @@
 /**
  * Creates a replica from an exported snapshot in the directory of a stopped host, after a shard was lost, or lost its
  * quorum and too much of its log. Run it for each host of the new membership, always with the same members, then start
- * the hosts. nodehost/api/hostdir/import-replica.ts explains the steps, and why the replica ids must be new.
+ * the hosts. nodehost/api/import-replica.ts explains the steps, and why the replica ids must be new.
  */
 import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";

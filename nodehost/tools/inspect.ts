@@ -6,9 +6,9 @@
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { isWitnessSnapshot, type SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, ShardId, Term } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import { isWitnessSnapshot, type SnapshotMeta } from "../../shared/types/message.js";
 import { dataPaths, lockDirectory, readIdentity } from "../api/index.js";
 import { type InspectedLog, inspectWal, lmdbCheckpointFactory } from "../logdb/index.js";
 import type { MachineKind, RecoveredReplica } from "../logdb/port.js";

@@ -7,10 +7,10 @@
  * only for a readable log and snapshot, because other hosts delete their data on the strength of it.
  */
 import { defined } from "../../shared/assert.js";
-import { BlockBuilder, EntryType, sealBlock } from "../../shared/codec/block.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
 import { OpError } from "../../shared/errors.js";
+import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import { isUuid, MASTER_SHARD, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import { type ConfigChange, emptyMembership, membersOf, roleOf } from "../../shared/types/membership.js";
 import { demandUsable, usedIds } from "../api/index.js";

@@ -6,8 +6,8 @@
 import type { ByteWriter as Writer } from "../../shared/codec/bytes.js";
 import { ByteWriter } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import type { WireMessage } from "../../shared/types/message.js";
-import type { HostPulse } from "../../shared/types/pulse.js";
+import type { WireMessage } from "../../shared/raft/message.js";
+import type { HostPulse } from "../../shared/raft/pulse.js";
 import { beginFrame, FrameKind, sealParts } from "./frame.js";
 import type { BlockSink, MessageEncoder } from "./message-codec.js";
 import { writePulse } from "./pulse-codec.js";

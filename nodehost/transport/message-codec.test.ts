@@ -5,9 +5,10 @@ import fc from "fast-check";
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
-import { HostMessageType, MessageType, type WireMessage } from "../../shared/types/message.js";
-import type { HostPulse } from "../../shared/types/pulse.js";
+import { HostMessageType, MessageType, type WireMessage } from "../../shared/raft/message.js";
+import type { HostPulse } from "../../shared/raft/pulse.js";
 import { GOLDEN_BYTES } from "../../test/kit/transport/wire-golden-bytes.js";
+import { numbered, sampleBlock, sampleHeader, sampleMessages, samplePulses } from "../testkit/transport/suite-kit.js";
 import { beginFrame, FRAME_HEADER_BYTES, FrameKind, FrameReader, JoinBuffer, sealFrame } from "./frame.js";
 import { Lane, readError, readHello, writeAccept, writeHello, writeRefuse } from "./hello.js";
 import { MessageBatch } from "./message-batch.js";
@@ -23,7 +24,6 @@ import {
   encodeSnapshotHeader,
   encodeSnapshotStatus,
 } from "./snapshot-codec.js";
-import { numbered, sampleBlock, sampleHeader, sampleMessages, samplePulses } from "./suite-kit.js";
 
 function encode(message: WireMessage): Uint8Array {
   const w = new ByteWriter();

@@ -13,7 +13,7 @@
  *   ReplicateResp       index, hintIndex, hintTerm                flag 1: rejected
  *   Heartbeat           commit, round
  *   HeartbeatResp       round
- *   InstallSnapshot     then the snapshot record (shared/codec/membership.ts)
+ *   InstallSnapshot     then the snapshot record (shared/raft/membership-codec.ts)
  *   ReadIndex           key replicaId, key incarnation, key sequence
  *   ReadIndexResp       the same; then u64 index
  *   Propose             then u32 length, body
@@ -32,18 +32,18 @@
  * block does not keep a whole socket chunk in memory. The decoder throws only MalformedError.
  */
 import { assertNever } from "../../shared/assert.js";
-import { BLOCK_BYTES_MAX, type BlockBody, type EntryBlock, openBlock, openBody } from "../../shared/codec/block.js";
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/codec/membership.js";
 import { Slab } from "../../shared/codec/slab.js";
+import { BLOCK_BYTES_MAX, type BlockBody, type EntryBlock, openBlock, openBody } from "../../shared/raft/block.js";
+import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/raft/membership-codec.js";
 import {
   HostMessageType,
   MessageType,
   RECALL_VERDICTS,
   REFUSAL_REASONS,
   type WireMessage,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
 
 const FLAG = 1;
 /** Maximum number of blocks in a Replicate message. */

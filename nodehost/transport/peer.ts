@@ -10,9 +10,9 @@
  */
 import { TLSSocket } from "node:tls";
 import { OpError } from "../../shared/errors.js";
+import type { WireMessage } from "../../shared/raft/message.js";
+import type { HostPulse } from "../../shared/raft/pulse.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
-import type { WireMessage } from "../../shared/types/message.js";
-import type { HostPulse } from "../../shared/types/pulse.js";
 import { parseAddress } from "./address.js";
 import { Connection, type ConnectionOwner, type Ending } from "./connection.js";
 import type { TransportCore } from "./core.js";

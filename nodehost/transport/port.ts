@@ -7,6 +7,8 @@
  * `suite.ts`.
  */
 import type { OpError } from "../../shared/errors.js";
+import type { SnapshotMeta, WireMessage } from "../../shared/raft/message.js";
+import type { HostPulse } from "../../shared/raft/pulse.js";
 import type {
   DataSetId,
   HostId,
@@ -17,8 +19,6 @@ import type {
   Term,
   TimeMs,
 } from "../../shared/types/ids.js";
-import type { SnapshotMeta, WireMessage } from "../../shared/types/message.js";
-import type { HostPulse } from "../../shared/types/pulse.js";
 
 /** Identity of a host. The first frame on every connection. */
 export interface Hello {

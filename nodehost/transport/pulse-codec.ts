@@ -5,10 +5,10 @@
  *   2 held     u64 sequence, u16 groups, rows
  *   3 stale    rows
  *
- * rows: u32 count, each u64 shardId, u64 term, u64 leaderId, u64 memberId. See shared/types/pulse.ts for their meaning.
+ * rows: u32 count, each u64 shardId, u64 term, u64 leaderId, u64 memberId. See shared/raft/pulse.ts for their meaning.
  */
 import { type ByteReader, type ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
-import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../shared/types/pulse.js";
+import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../shared/raft/pulse.js";
 
 const FORMS = ["digest", "held", "stale"] as const;
 const ROW_BYTES = 32;

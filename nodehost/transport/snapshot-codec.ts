@@ -11,8 +11,8 @@
  */
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/codec/membership.js";
 import type { OpError } from "../../shared/errors.js";
+import { readSnapshotMeta, writeSnapshotMeta } from "../../shared/raft/membership-codec.js";
 import { beginFrame, FRAME_HEADER_BYTES, FrameKind, sealFrame } from "./frame.js";
 import { readError, writeError } from "./hello.js";
 import type { SnapshotHeader } from "./port.js";

@@ -21,14 +21,14 @@ import {
   withCluster,
 } from "../../test/kit/transport/tcp-kit.js";
 import { eventually } from "../../test/kit/wait.js";
+import { transportSuite } from "../testkit/transport/suite.js";
+import { numbered, sampleHeader } from "../testkit/transport/suite-kit.js";
+import type { Cluster } from "../testkit/transport/test-cluster.js";
 import { parseAddress } from "./address.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader } from "./frame.js";
 import { Lane, readError, writeAccept, writeHello } from "./hello.js";
 import type { Hello } from "./port.js";
-import { transportSuite } from "./suite.js";
-import { numbered, sampleHeader } from "./suite-kit.js";
 import { TcpTransport } from "./tcp-transport.js";
-import type { Cluster } from "./test-cluster.js";
 
 transportSuite("tcp", () => new TcpHarness());
 

@@ -10,10 +10,10 @@ import { type CertificateFiles, openCertificates } from "../../shared/tls/index.
 import { TestCa } from "../../test/kit/certificates.js";
 import { closeOf, HandClock, TcpHarness } from "../../test/kit/transport/tcp-kit.js";
 import { eventually } from "../../test/kit/wait.js";
+import { transportSuite } from "../testkit/transport/suite.js";
+import { numbered, sampleHeader } from "../testkit/transport/suite-kit.js";
+import { Cluster, type TestHost } from "../testkit/transport/test-cluster.js";
 import { parseAddress } from "./address.js";
-import { transportSuite } from "./suite.js";
-import { numbered, sampleHeader } from "./suite-kit.js";
-import { Cluster, type TestHost } from "./test-cluster.js";
 import type { TransportTls } from "./tls-link.js";
 
 const ca = new TestCa();

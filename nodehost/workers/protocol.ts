@@ -5,8 +5,9 @@
  * Invariant: `bytes` of a request or an answer has a buffer of its own, which is transferred and so unusable
  * afterwards.
  */
-import { isBytes, isError } from "../../shared/codec/kinds.js";
+
 import { type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
+import { isBytes, isError } from "../../shared/kinds.js";
 import type { Machine, MachinePlace, SnapshotFileInfo } from "../rsm/index.js";
 
 /** Parameters of a new thread. */

@@ -2,16 +2,16 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { BlockBuilder, EntryType, sealBlock } from "../../shared/codec/block.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import { BlockBuilder, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { block, drain, hasCode, key, NEVER, type Rig, rig, SHARD, settle } from "../../test/kit/rsm/rsm-kit.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually } from "../../test/kit/wait.js";
 import { ListMachine } from "../../test/kit/workers/worker-machines.js";
-import { kitDirectories } from "../api/hostdir/kit-directories.js";
 import { encodeKvCommand, kvBytes } from "../apps/index.js";
 import { type App, type Machine, MachineFailure, STATE_MARK } from "../rsm/index.js";
-import { checkStateMachine } from "../rsm/machine-kit.js";
+import { kitDirectories } from "../testkit/kit-directories.js";
+import { checkStateMachine } from "../testkit/machine-kit.js";
 import { workerMachine } from "./index.js";
 
 const MODULE = new URL("../../test/kit/workers/worker-machines.js", import.meta.url);

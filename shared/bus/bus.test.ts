@@ -3,6 +3,8 @@
  * it is installed.
  */
 
+import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
+import { type BusSetup, busSuite } from "../../nodehost/testkit/bus/suite.js";
 import { skipWithoutNatsServer, startNatsServer } from "../../test/kit/bus/nats-server.js";
 import { TcpRelay } from "../../test/kit/bus/tcp-relay.js";
 import { TestCa } from "../../test/kit/certificates.js";
@@ -10,8 +12,6 @@ import { createRealEnv } from "../env/real-env.js";
 import { startEmbeddedBroker } from "./embedded-broker.js";
 import { createNatsBus } from "./nats-bus.js";
 import { signedBus } from "./signed-bus.js";
-import { SimBroker } from "./sim-bus.js";
-import { type BusSetup, busSuite } from "./suite.js";
 
 const FAST = { reconnectMinMs: 10, reconnectMaxMs: 50 };
 

@@ -1,13 +1,13 @@
 /** Signed control messages with real keys, and the possibilities of a NATS user without a certificate in each mode. */
 import assert from "node:assert/strict";
 import { after, test } from "node:test";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { VirtualWorld } from "../../test/hosts/virtual-world.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { type Env, type Logger, silentLogger } from "../env/env.js";
 import type { CertificateFiles } from "../tls/index.js";
 import type { Bus, BusMessage, ControlSignatures } from "./port.js";
 import { signedBus } from "./signed-bus.js";
-import { SimBroker } from "./sim-bus.js";
 
 const SUBJECT = "drumline.7.host.h1";
 const LIMIT = { timeoutMs: 1_000 };

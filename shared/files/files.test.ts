@@ -4,10 +4,10 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
+import { SimDisk } from "../../nodehost/testkit/files/sim-files.js";
+import { filesSuite } from "../../nodehost/testkit/files/suite.js";
 import { readWhole } from "./port.js";
 import { createRealFiles } from "./real-files.js";
-import { SimDisk } from "./sim-files.js";
-import { filesSuite } from "./suite.js";
 
 filesSuite("real files", async () => {
   const root = await mkdtemp(join(tmpdir(), "drumline-files-"));

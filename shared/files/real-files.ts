@@ -8,7 +8,7 @@
 
 import * as fs from "node:fs";
 import { resolve as absolute, dirname, join } from "node:path";
-import { isError } from "../codec/kinds.js";
+import { isError } from "../kinds.js";
 import type { DiskSpace, FileHandle, Files, OpenOptions } from "./port.js";
 
 /** Only the user of the process may read or list the data. */

@@ -9,8 +9,8 @@
 import { open, rm } from "node:fs/promises";
 import { constants } from "node:os";
 import { join } from "node:path";
-import { isError } from "../codec/kinds.js";
 import { isDiskFull, OpError } from "../errors.js";
+import { isError } from "../kinds.js";
 
 /**
  * A commit that a full disk interrupts fails with EIO. If a file of this size cannot be written either, the disk is

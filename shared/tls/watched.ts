@@ -7,10 +7,10 @@
 
 import { readFileSync, statSync } from "node:fs";
 import { readFile, stat } from "node:fs/promises";
-import { isError } from "../codec/kinds.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { LogRateLimit } from "../env/log-rate-limit.js";
 import { errorText, OpError } from "../errors.js";
+import { isError } from "../kinds.js";
 
 const LOOK_MS = 10_000;
 

@@ -4,8 +4,9 @@
  * A connection may use as much memory as is still free. So if some clients do not read their answers, only their calls
  * are refused, and part of the memory stays free for others. Each connection may always use a small minimum.
  */
-import { isBytes } from "../codec/kinds.js";
+
 import { OpError } from "../errors.js";
+import { isBytes } from "../kinds.js";
 import { LIMITS } from "../limits.js";
 
 /** Size of the answers that are looked up in one turn of the event loop. Larger turns would delay Raft messages. */

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { checkOptions } from "../../nodehost/api/check-options.js";
-import { completeConfig } from "../../nodehost/engine/config.js";
+import { completeConfig } from "../../nodehost/engine/common/config.js";
 import { isOpError } from "../../shared/errors.js";
 import { read } from "../tidy/scan.js";
 
@@ -129,7 +129,7 @@ interface Table {
 const TABLES: readonly Table[] = [
   {
     owner: "ReplicaConfig",
-    file: "nodehost/engine/config.ts",
+    file: "nodehost/engine/common/config.ts",
     fields: REPLICA,
     check: (field, value) => completeConfig(Object.assign({ shardId: 1, replicaId: 1 }, { [field]: value })),
   },

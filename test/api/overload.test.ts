@@ -4,11 +4,11 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CallTurns, SLICE_CALLS, TURN_MS } from "../../nodehost/api/grpc/call-turns.js";
-import { CallWindow } from "../../nodehost/api/grpc/call-window.js";
-import { CallQueue, type QueuedCall } from "../../nodehost/client/call-queue.js";
+import { CallTurns, SLICE_CALLS, TURN_MS } from "../../nodehost/grpc/call-turns.js";
+import { CallWindow } from "../../nodehost/grpc/call-window.js";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
+import { CallQueue, type QueuedCall } from "../../shared/client/call-queue.js";
 import type { Random } from "../../shared/env/env.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { volume } from "../kit/volume.js";
 
 const TIMEOUT_MS = 500;

@@ -11,11 +11,13 @@ import { ROOT, read } from "../tidy/scan.js";
 const COMPILED = fileURLToPath(new URL("../../", import.meta.url));
 
 async function report(flag: string): Promise<string> {
-  const { stdout } = await promisify(execFile)(process.execPath, ["deploy/gen-api.mjs", flag, COMPILED], { cwd: ROOT });
+  const { stdout } = await promisify(execFile)(process.execPath, ["deploy/build/gen-api.mjs", flag, COMPILED], {
+    cwd: ROOT,
+  });
   return stdout;
 }
 
-test("docs/api.txt is up to date (run: npm run build && node deploy/gen-api.mjs)", async () => {
+test("docs/api.txt is up to date (run: npm run build && node deploy/build/gen-api.mjs)", async () => {
   assert.equal(read("docs/api.txt"), await report("--print"));
 });
 

@@ -9,10 +9,10 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { DemoCluster } from "../../master/cli/demo/demo-cluster.js";
+import { DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
-import { MasterClient, ShardClient, ShardRegistry } from "../../nodehost/client/index.js";
-import { connect, type ObjectClient, type ObjectRecord } from "../../nodehost/objects/index.js";
+import { connect, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
+import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { eventually } from "../kit/wait.js";
 import type { Note } from "./objects-note.js";
 

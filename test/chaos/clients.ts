@@ -7,7 +7,7 @@
  * history of its key for ever. Written values are unique.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import type { HostClient } from "../../nodehost/client/index.js";
+import type { HostClient } from "../../shared/client/index.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import type { Operation } from "../linear/history.js";
 import type { KvInput, KvOutput } from "../linear/models.js";

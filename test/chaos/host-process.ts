@@ -6,7 +6,7 @@
  *   node host-process.js '<HostSettings as JSON>'
  */
 
-import { EXIT, fatalText } from "../../master/cli/failure.js";
+import { EXIT, fatalText } from "../../deploy/cli/common/failure.js";
 import { kvApp } from "../../nodehost/apps/index.js";
 import { FatalStorageError, NodeHost } from "../../nodehost/index.js";
 

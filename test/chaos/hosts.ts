@@ -5,7 +5,7 @@
 import { type ChildProcess, spawn } from "node:child_process";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { HostClient } from "../../nodehost/client/index.js";
+import { HostClient } from "../../shared/client/index.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import { eventually } from "../kit/wait.js";
 import type { Cleanup } from "./cleanup.js";

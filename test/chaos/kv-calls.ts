@@ -8,7 +8,7 @@ import {
   KvStatus,
   kvBytes,
 } from "../../nodehost/apps/index.js";
-import type { ProposeAnswer } from "../../nodehost/client/index.js";
+import type { ProposeAnswer } from "../../shared/client/index.js";
 import type { KvInput, KvOutput } from "../linear/models.js";
 
 export interface Asked {

@@ -7,7 +7,7 @@ import assert from "node:assert/strict";
 import { type ChildProcess, spawn } from "node:child_process";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import { HostClient } from "../../nodehost/client/index.js";
+import { HostClient } from "../../shared/client/index.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually } from "../kit/wait.js";
 import { Cleanup } from "./cleanup.js";

@@ -7,7 +7,7 @@
  * the history of its key for ever, so a set of keys also ends after a few of them.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import { type ReadFrom, ShardClient, type ShardSession } from "../../nodehost/client/index.js";
+import { type ReadFrom, ShardClient, type ShardSession } from "../../shared/client/index.js";
 import { errorText, isOpError, type OpError } from "../../shared/errors.js";
 import { checkLinearizable, type KeyVerdict } from "../linear/checker.js";
 import { generator } from "../linear/generate.js";

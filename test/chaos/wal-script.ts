@@ -8,11 +8,11 @@
 import { writeSync } from "node:fs";
 import { lmdbCheckpointFactory } from "../../nodehost/logdb/lmdb-checkpoint.js";
 import type { LogUpdate } from "../../nodehost/logdb/port.js";
-import { generator, LogModel, Workload } from "../../nodehost/logdb/test-support.js";
 import type { WalLogDb } from "../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../nodehost/logdb/wal-open.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { generator, LogModel, Workload } from "../kit/logdb/support.js";
 
 const COMMAND_BYTES_MAX = 3000;
 /** After this many appends the log is idle long enough to seal its last frame. */

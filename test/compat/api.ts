@@ -1,5 +1,5 @@
 /**
- * Compares two reports of `deploy/gen-api.mjs --whole`: would a program written for the old interface compile and run
+ * Compares two reports of `deploy/build/gen-api.mjs --whole`: would a program written for the old interface compile and run
  * with the new one? Types that programs pass in may accept more values than before; types that programs receive may
  * have more members, kinds and codes. Everything else is a difference.
  */

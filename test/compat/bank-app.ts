@@ -5,7 +5,7 @@
 import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 
-export type Objects = typeof import("../../nodehost/objects/index.js");
+export type Objects = typeof import("../../nodehost/objects.js");
 
 export const BANK = "bank";
 /** The balance of a new wallet. */

@@ -8,12 +8,12 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import { childEnvironment, DrumlineProcess } from "../../master/cli/demo/demo-process.js";
+import { childEnvironment, DrumlineProcess } from "../../deploy/cli/demo/demo-process.js";
 import type { RecordedAnswers } from "./recording.js";
 
 /** Uses the types of the present source, because the exports of a release must remain. */
 export type Library = typeof import("../../nodehost/index.js");
-export type Client = typeof import("../../nodehost/client/index.js");
+export type Client = typeof import("../../shared/client/index.js");
 
 /** URL of an export of the package in `home`, such as `drumline/client`. Throws if it has no such export. */
 export function exportUrl(home: string, name: string): string {

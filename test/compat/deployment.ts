@@ -9,11 +9,11 @@ import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
-import { statusAt } from "../../master/cli/demo/demo-cluster.js";
-import { freePortTriples } from "../../master/cli/demo/demo-ports.js";
-import { childEnvironment, DrumlineProcess } from "../../master/cli/demo/demo-process.js";
-import type { Limit } from "../../master/cli/demo/demo-wait.js";
-import { HostClient, MasterClient } from "../../nodehost/client/index.js";
+import { statusAt } from "../../deploy/cli/demo/demo-cluster.js";
+import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { childEnvironment, DrumlineProcess } from "../../deploy/cli/demo/demo-process.js";
+import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
+import { HostClient, MasterClient } from "../../shared/client/index.js";
 import { tempDir } from "../kit/temp.js";
 import { writeBankModule } from "./bank-app.js";
 
@@ -171,7 +171,7 @@ export class MixedDeployment {
     const ports = String(this.#ports.get(name));
     const args = [program, verb, "--data", name, "--ports", ports, "--json"];
     if (this.#withBank && isHost(name)) {
-      const objectsUrl = new URL("../../nodehost/objects/index.js", pathToFileURL(program)).href;
+      const objectsUrl = new URL("../../nodehost/objects.js", pathToFileURL(program)).href;
       args.push("--app-module", writeBankModule(join(this.#dir, `${name}-app`), objectsUrl));
     }
     return this.#spawn(name, args);

@@ -7,11 +7,11 @@ import { basename, dirname, join } from "node:path";
 import { open } from "lmdb";
 import { decodeCommand } from "../../master/db/index.js";
 import { lmdbCheckpointFactory, openWalLogDb } from "../../nodehost/logdb/index.js";
-import { type EntryBlock, EntryType, entriesOf } from "../../shared/codec/block.js";
-import { FLAG_BLOCK_METADATA, FLAGS_OFFSET, VERSION_OFFSET } from "../../shared/codec/block-check.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { lmdbOptions } from "../../shared/lmdb/index.js";
+import { type EntryBlock, EntryType, entriesOf } from "../../shared/raft/block.js";
+import { FLAG_BLOCK_METADATA, FLAGS_OFFSET, VERSION_OFFSET } from "../../shared/raft/block-check.js";
 
 const env = createRealEnv();
 const files = createRealFiles();

@@ -22,9 +22,9 @@ export interface OldBuild {
   readonly main: string;
   /** The exports of its package, with the types of the present source. */
   library(): Promise<typeof import("../../nodehost/index.js")>;
-  client(): Promise<typeof import("../../nodehost/client/index.js")>;
+  client(): Promise<typeof import("../../shared/client/index.js")>;
   /** From 0.2 on. */
-  objects(): Promise<typeof import("../../nodehost/objects/index.js")>;
+  objects(): Promise<typeof import("../../nodehost/objects.js")>;
   /** Its masters and their gRPC API. */
   masters(): Promise<typeof import("../../master/loop/index.js")>;
   admin(): Promise<typeof import("../../master/api/index.js")>;

@@ -2,8 +2,8 @@
 import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
-import type { HostClient } from "../../nodehost/client/index.js";
-import type { ObjectClient, ObjectRecord } from "../../nodehost/objects/index.js";
+import type { ObjectClient, ObjectRecord } from "../../nodehost/objects.js";
+import type { HostClient } from "../../shared/client/index.js";
 import { SLOTS, slotOf } from "../../shared/codec/slots.js";
 import { eventually } from "../kit/wait.js";
 import { BANK, type Bank, everyValue, type Objects } from "./bank-app.js";

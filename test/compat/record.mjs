@@ -23,7 +23,7 @@ const load = (path) => import(pathToFileURL(join(root, "dist", path)).href);
 
 /** Types of the exports in the format of docs/api.txt, as lines. */
 async function api() {
-  const script = fileURLToPath(new URL("../../deploy/gen-api.mjs", import.meta.url));
+  const script = fileURLToPath(new URL("../../deploy/build/gen-api.mjs", import.meta.url));
   const args = [script, "--whole", join(root, "dist")];
   const { stdout } = await promisify(execFile)(process.execPath, args, { maxBuffer: 2 ** 26 });
   return stdout.trimEnd().split("\n");
@@ -73,8 +73,8 @@ function proto() {
  */
 async function commands() {
   const [{ buildProgram }, { addSettings }] = [
-    await load("master/cli/program.js"),
-    await load("master/cli/settings.js"),
+    await load("deploy/cli/program.js"),
+    await load("deploy/cli/common/settings.js"),
   ];
   const found = {};
   const visit = (command, path) => {

@@ -15,7 +15,7 @@ import {
   type ObjectClient,
   type ObjectRecord,
   serveObjects,
-} from "../../nodehost/objects/index.js";
+} from "../../nodehost/objects.js";
 import { SLOTS, slotOf } from "../../shared/codec/slots.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { eventually, HANG_MS } from "../kit/wait.js";

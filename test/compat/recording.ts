@@ -3,7 +3,7 @@
  * build. Tests compare the present build with it.
  */
 import type { SessionState } from "../../nodehost/index.js";
-import type { ObjectCall } from "../../nodehost/objects/index.js";
+import type { ObjectCall } from "../../nodehost/objects.js";
 
 /** Texts are encoded as latin1, so that they can contain any byte. */
 export type Pair = readonly [key: string, value: string];

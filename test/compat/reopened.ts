@@ -6,11 +6,11 @@ import { type AdminService, startAdminService } from "../../master/api/index.js"
 import { deriveTiming } from "../../master/detect/index.js";
 import { Master, type MasterMember } from "../../master/loop/index.js";
 import { builtinApps } from "../../nodehost/apps/index.js";
-import { HostClient } from "../../nodehost/client/index.js";
 import { type App, exportedIds, importSnapshot, NodeHost } from "../../nodehost/index.js";
-import * as objects from "../../nodehost/objects/index.js";
+import * as objects from "../../nodehost/objects.js";
+import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { type Bus } from "../../shared/bus/index.js";
-import { SimBroker } from "../../shared/bus/sim-bus.js";
+import { HostClient } from "../../shared/client/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { createSteadyEnv, steadyNow } from "../kit/steady.js";
 import { tempDir } from "../kit/temp.js";

@@ -3,7 +3,7 @@
  * linearizability checker, which detects an append that is lost, applied twice or read too late.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../master/cli/demo/demo-wait.js";
+import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
 import {
   decodeKvAnswer,
   decodeKvNumber,
@@ -12,7 +12,7 @@ import {
   KvStatus,
   kvBytes,
 } from "../../nodehost/apps/index.js";
-import type { ProposeAnswer, ShardClient } from "../../nodehost/client/index.js";
+import type { ProposeAnswer, ShardClient } from "../../shared/client/index.js";
 import type { Operation } from "../linear/history.js";
 import type { KvInput, KvOutput } from "../linear/models.js";
 

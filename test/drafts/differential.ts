@@ -4,16 +4,16 @@
  * snapshots, alone and in batches. Every fourth program runs at feature level 2.
  */
 import assert from "node:assert/strict";
-import { type CommandContext, defineObject } from "../../nodehost/objects/define.js";
 import { LEVEL_3, levelEntry } from "../../nodehost/objects/entry.js";
 import { ObjectMachine } from "../../nodehost/objects/machine.js";
 import { ObjectRun } from "../../nodehost/objects/object-run.js";
 import { AnswerKind, encodeEntry } from "../../nodehost/objects/outcome.js";
 import { Application } from "../../nodehost/objects/run.js";
 import { readObject, writeObject } from "../../nodehost/objects/snapshot.js";
-import { encodeValue, ValueReader, ValueWriter } from "../../nodehost/objects/value.js";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
+import { type CommandContext, defineObject } from "../../shared/objects/define.js";
+import { encodeValue, ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { describe, isSame, stored, UNSTORABLE } from "./model.js";
 import { Command } from "./program.js";
 

@@ -4,8 +4,8 @@
  */
 import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import type { Random } from "../../shared/env/env.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 import { describe, isMap, isSet, type Loose, partsOf } from "./model.js";
 
 export interface Context {

@@ -8,12 +8,12 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath, pathToFileURL } from "node:url";
+import { DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
+import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { DrumlineProcess } from "../../deploy/cli/demo/demo-process.js";
 import type { Lock } from "../../examples/lock.js";
-import { DemoCluster } from "../../master/cli/demo/demo-cluster.js";
-import { freePortTriples } from "../../master/cli/demo/demo-ports.js";
-import { DrumlineProcess } from "../../master/cli/demo/demo-process.js";
-import { MasterClient } from "../../nodehost/client/index.js";
-import { connect, isRefusal, type ObjectClient } from "../../nodehost/objects/index.js";
+import { connect, isRefusal, type ObjectClient } from "../../nodehost/objects.js";
+import { MasterClient } from "../../shared/client/index.js";
 import { Cleanup } from "../chaos/cleanup.js";
 import { Links } from "../chaos/links.js";
 import { HANG_MS } from "../kit/wait.js";
@@ -27,7 +27,7 @@ const ACCOUNTS = 100;
 const PATIENT = { timeoutMs: HANG_MS };
 
 async function open(t: TestContext) {
-  const { otherNode } = await import(pathToFileURL(join(ROOT, "deploy", "test-run.mjs")).href);
+  const { otherNode } = await import(pathToFileURL(join(ROOT, "test", "run", "run.mjs")).href);
   const node: string = await otherNode(process.versions.node.startsWith("24.") ? "20" : "24");
   const limit = limitOf(t);
   const directory = await tempDir();

@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import type { Browser, Page } from "playwright-core";
-import { look } from "../../master/api/dashboard-queries/dashboard-queries.js";
-import { startHttpServer } from "../../master/cli/process/http-server.js";
+import { startHttpServer } from "../../deploy/cli/process/http-server.js";
+import { look } from "../../master/api/dashboard/dashboard-queries.js";
 import { createDashboard, type MasterPage } from "../../master/dashboard/index.js";
 import type { ObservationImage } from "../../master/detect/index.js";
 import type { HttpServer } from "../../shared/access/index.js";

@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { DemoCluster } from "../../master/cli/demo/demo-cluster.js";
-import { DrumlineProcess } from "../../master/cli/demo/demo-process.js";
+import { DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
+import { DrumlineProcess } from "../../deploy/cli/demo/demo-process.js";
 import { oldBuild } from "../compat/old-build.js";
 import { limitOf, MAIN, tempDir } from "./kit.js";
 

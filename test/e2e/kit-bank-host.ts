@@ -5,7 +5,7 @@
  */
 import { Lock } from "../../examples/lock.js";
 import { NodeHost } from "../../nodehost/index.js";
-import { defineObject, objectApp, objectCalls, Refusal } from "../../nodehost/objects/index.js";
+import { defineObject, objectApp, objectCalls, Refusal } from "../../nodehost/objects.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 
 export interface BankHost {

@@ -3,10 +3,10 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { CREATE_MS, DemoCluster, type Member, statusAt } from "../../master/cli/demo/demo-cluster.js";
-import { Load } from "../../master/cli/demo/demo-load.js";
-import { HostViews } from "../../master/cli/demo/demo-verify.js";
-import type { Limit } from "../../master/cli/demo/demo-wait.js";
+import { CREATE_MS, DemoCluster, type Member, statusAt } from "../../deploy/cli/demo/demo-cluster.js";
+import { Load } from "../../deploy/cli/demo/demo-load.js";
+import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
+import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
 import { awaitStrength, type Checked, MAIN, tempDir } from "./kit.js";
 
 export interface ClusterPlan {

@@ -1,5 +1,5 @@
 /** The objects of object-limits.long.test.ts. They make values of any size and depth on the host. */
-import { defineObject, Refusal } from "../../nodehost/objects/index.js";
+import { defineObject, Refusal } from "../../nodehost/objects.js";
 
 /** A value without its content: `chars` characters within `levels` arrays. */
 export interface Shape {

@@ -3,8 +3,8 @@
  * no IPC channel, and --json only if given, so that the commands behave as documented.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { childEnvironment } from "../../master/cli/demo/demo-process.js";
-import { DemoFailure, type Limit } from "../../master/cli/demo/demo-wait.js";
+import { childEnvironment } from "../../deploy/cli/demo/demo-process.js";
+import { DemoFailure, type Limit } from "../../deploy/cli/demo/demo-wait.js";
 import { HANG_MS } from "../kit/wait.js";
 import { DRUMLINE } from "./kit.js";
 

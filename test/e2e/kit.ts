@@ -7,9 +7,9 @@ import { createRequire } from "node:module";
 import { dirname } from "node:path";
 import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
-import type { Load } from "../../master/cli/demo/demo-load.js";
-import { checkWrites, type HostViews, replicasEqual, votersAtStrength } from "../../master/cli/demo/demo-verify.js";
-import { Limit } from "../../master/cli/demo/demo-wait.js";
+import type { Load } from "../../deploy/cli/demo/demo-load.js";
+import { checkWrites, type HostViews, replicasEqual, votersAtStrength } from "../../deploy/cli/demo/demo-verify.js";
+import { Limit } from "../../deploy/cli/demo/demo-wait.js";
 
 export { tempDir } from "../kit/temp.js";
 
@@ -18,7 +18,7 @@ export const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/pac
 /** The command as users run it. */
 export const DRUMLINE = fileURLToPath(new URL("../../../deploy/drumline.cjs", import.meta.url));
 /** The same program without the wrapper script. */
-export const MAIN = fileURLToPath(new URL("../../master/cli/main.js", import.meta.url));
+export const MAIN = fileURLToPath(new URL("../../deploy/cli/main.js", import.meta.url));
 
 /** Far longer than the slowest machine needs. */
 const LIMIT_MS = 15 * 60_000;

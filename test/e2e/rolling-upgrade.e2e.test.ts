@@ -5,10 +5,10 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HostViews, replicasEqual } from "../../master/cli/demo/demo-verify.js";
+import { HostViews, replicasEqual } from "../../deploy/cli/demo/demo-verify.js";
 import { encodeKvCommand, KvStatus, kvBytes } from "../../nodehost/apps/index.js";
-import { HostClient, ShardClient, ShardRegistry } from "../../nodehost/client/index.js";
 import { VERSION } from "../../nodehost/index.js";
+import { HostClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { HOSTS, isHost, MixedDeployment, type Name } from "../compat/deployment.js";
 import { oldBuild } from "../compat/old-build.js";

@@ -2,9 +2,9 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CREATE_MS, DemoCluster } from "../../master/cli/demo/demo-cluster.js";
+import { CREATE_MS, DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
-import { HostClient, ShardClient } from "../../nodehost/client/index.js";
+import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { HANG_MS } from "../kit/wait.js";
 import { limitOf, MAIN, tempDir } from "./kit.js";
 

@@ -4,9 +4,9 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { HostViews } from "../../master/cli/demo/demo-verify.js";
+import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
-import { ShardClient } from "../../nodehost/client/index.js";
+import { ShardClient } from "../../shared/client/index.js";
 import { awaitStrength, limitOf } from "./kit.js";
 import { ThreeHosts } from "./kit-three.js";
 

@@ -5,8 +5,8 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { Load } from "../../master/cli/demo/demo-load.js";
-import { HostViews } from "../../master/cli/demo/demo-verify.js";
+import { Load } from "../../deploy/cli/demo/demo-load.js";
+import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
 import { ThreeHosts } from "./kit-three.js";
 

@@ -6,8 +6,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../master/cli/demo/demo-wait.js";
-import * as objectsOfToday from "../../nodehost/objects/index.js";
+import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
+import * as objectsOfToday from "../../nodehost/objects.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { BANK, type Bank, everyValue, FUNDS } from "../compat/bank-app.js";
 import { MixedDeployment, type Name } from "../compat/deployment.js";

@@ -23,9 +23,9 @@
  *   status [1] · log 1       show the state, or the terms of the log
  */
 import { describeStatus, type RaftConfig } from "../../nodehost/raft/index.js";
+import { MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId, Term } from "../../shared/types/ids.js";
 import type { ConfigChangeKind } from "../../shared/types/membership.js";
-import { MessageType } from "../../shared/types/message.js";
 import type { InitialDisk } from "../kit/raft/raft-logs.js";
 import { wordsOf } from "./format.js";
 import { GoldenWorld, type MessageFilter } from "./world.js";

@@ -4,8 +4,8 @@
  */
 import { describeMessage, type Inspection } from "../../nodehost/raft/index.js";
 import type { RaftUpdate } from "../../nodehost/raft/types.js";
+import type { Message } from "../../shared/raft/message.js";
 import type { Membership } from "../../shared/types/membership.js";
-import type { Message } from "../../shared/types/message.js";
 import type { TestNode } from "../kit/raft/raft-net.js";
 
 /** State of a replica before a command. */

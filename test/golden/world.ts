@@ -5,8 +5,8 @@
  */
 import { describeMessage } from "../../nodehost/raft/index.js";
 import type { RaftConfig } from "../../nodehost/raft/types.js";
+import type { Message } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
-import type { Message } from "../../shared/types/message.js";
 import { fillDisk, type InitialDisk } from "../kit/raft/raft-logs.js";
 import { type Disk, membershipOf, Net, type TestNode } from "../kit/raft/raft-net.js";
 import { type Before, before, changes, type Happened, messageText, updateText } from "./view.js";

@@ -5,7 +5,7 @@
  */
 import { decodeKvAnswer, decodeKvNumber, encodeKvCommand, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
 import { type NodeHost, noOpSession, type RequestResult, type RequestState } from "../../nodehost/index.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { History, type Operation, VALUE_END } from "./history.js";
 import { SessionClients } from "./session-clients.js";
 import { SHARD, type SimCluster } from "./sim-cluster.js";

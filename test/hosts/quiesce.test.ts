@@ -8,7 +8,7 @@ import { test } from "node:test";
 import { noOpSession, type ReplicaConfig } from "../../nodehost/index.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader } from "../../nodehost/transport/frame.js";
 import { MessageDecoder } from "../../nodehost/transport/message-codec.js";
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import { APPS, KV, kvPut, SHARD, SimCluster, type SimClusterOptions } from "./sim-cluster.js";
 
 const RTT_MS = 20;

@@ -4,7 +4,7 @@
  * no fault explains (nemesis.ts).
  */
 import type { ClusterInfo } from "../../nodehost/index.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { Clients, KEYS } from "./clients.js";
 import { type DiskKv, diskKvApp } from "./disk-kv.js";
 import { FAULTS, type Fault, Nemesis } from "./nemesis.js";

@@ -13,17 +13,21 @@ import {
   noOpSession,
   type ReplicaConfig,
 } from "../../nodehost/index.js";
-import { createMemoryLogDb, type MemoryLogDbOptions, MemoryLogStore } from "../../nodehost/logdb/memory-logdb.js";
 import type { LogDb } from "../../nodehost/logdb/port.js";
 import { openWalLogDb } from "../../nodehost/logdb/wal-open.js";
 import type { SegmentSizes } from "../../nodehost/logdb/wal-segments.js";
 import type { App } from "../../nodehost/rsm/index.js";
-import { SimNetwork } from "../../nodehost/transport/sim-network.js";
-import { type SimTransport } from "../../nodehost/transport/sim-transport.js";
-import { type SimKnobs } from "../../nodehost/transport/sim-world.js";
+import { SimDisk, type SimOperation } from "../../nodehost/testkit/files/sim-files.js";
+import { SimDirectory } from "../../nodehost/testkit/files/sim-node.js";
+import {
+  createMemoryLogDb,
+  type MemoryLogDbOptions,
+  MemoryLogStore,
+} from "../../nodehost/testkit/logdb/memory-logdb.js";
+import { SimNetwork } from "../../nodehost/testkit/transport/sim-network.js";
+import { type SimTransport } from "../../nodehost/testkit/transport/sim-transport.js";
+import { type SimKnobs } from "../../nodehost/testkit/transport/sim-world.js";
 import { type Env, type Logger, silentLogger } from "../../shared/env/env.js";
-import { SimDisk, type SimOperation } from "../../shared/files/sim-files.js";
-import { SimDirectory } from "../../shared/files/sim-node.js";
 import { SimCheckpointDisk } from "../kit/logdb/sim-checkpoint.js";
 import { VirtualWorld } from "./virtual-world.js";
 

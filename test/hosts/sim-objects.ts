@@ -1,6 +1,7 @@
 /** Replicated objects on three simulated hosts: a keyspace of two shards, a client, and faults. */
 import assert from "node:assert/strict";
 import { isOpError, OpError } from "../../nodehost/index.js";
+import { ObjectMachine } from "../../nodehost/objects/machine.js";
 import {
   encodeValue,
   type ObjectAnswer,
@@ -8,8 +9,7 @@ import {
   type ObjectDefinition,
   objectApp,
   objectCalls,
-} from "../../nodehost/objects/index.js";
-import { ObjectMachine } from "../../nodehost/objects/machine.js";
+} from "../../nodehost/objects.js";
 import { slotOf } from "../../shared/codec/slots.js";
 import { SimCluster } from "./sim-cluster.js";
 

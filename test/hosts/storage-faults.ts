@@ -9,7 +9,7 @@ import type { Membership, NodeHost } from "../../nodehost/index.js";
 import { FRAME_HEADER_BYTES, FrameKind, FrameReader } from "../../nodehost/transport/frame.js";
 import { MessageDecoder } from "../../nodehost/transport/message-codec.js";
 import { LIMITS } from "../../shared/limits.js";
-import { HostMessageType } from "../../shared/types/message.js";
+import { HostMessageType } from "../../shared/raft/message.js";
 import type { Members } from "./members.js";
 import { type MachineImage, SHARD, type SimCluster, type SimMachine } from "./sim-cluster.js";
 

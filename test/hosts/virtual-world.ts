@@ -5,8 +5,8 @@
  * An Env can be killed: the timers of a crashed host never fire again.
  */
 import * as zlib from "node:zlib";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { type Env, type Logger, noMetrics, type Random, type TimerHandle } from "../../shared/env/env.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
 
 /**
  * Shortest delay of a timer. Code that waits for a remaining time would loop for ever if rounding swallowed a tiny

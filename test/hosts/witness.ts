@@ -3,8 +3,8 @@
  * to the end, and its host stores nothing that a client wrote, anywhere on its disk.
  */
 import { type ClusterInfo, isOpError } from "../../nodehost/index.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
-import { SimDirectory } from "../../shared/files/sim-node.js";
+import { SimDirectory } from "../../nodehost/testkit/files/sim-node.js";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { SHARD, type SimCluster, type SimMachine } from "./sim-cluster.js";
 
 /** Voters run on the first hosts, the witness on the next one, and one more host is free. */

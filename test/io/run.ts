@@ -5,8 +5,8 @@
  */
 import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
 import { type App, type DataOptions, type NodeHost, noOpSession } from "../../nodehost/index.js";
+import type { SimFault } from "../../nodehost/testkit/files/sim-files.js";
 import { errorText, FatalStorageError, isOpError } from "../../shared/errors.js";
-import type { SimFault } from "../../shared/files/sim-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import { diskKvApp } from "../hosts/disk-kv.js";
 import { kvPut, type MachineImage, SHARD, SimCluster } from "../hosts/sim-cluster.js";

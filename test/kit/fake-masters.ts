@@ -1,7 +1,7 @@
 /** A real MasterClient whose calls a function answers, for tests that need no masters. */
 import type { TestContext } from "node:test";
-import { MasterClient } from "../../nodehost/client/index.js";
-import { MasterCalls } from "../../shared/masters/index.js";
+import { MasterClient } from "../../shared/client/index.js";
+import { MasterCalls } from "../../shared/client/masters/index.js";
 
 /** A test has one fake at a time: the newest one answers the calls of all clients. */
 export function fakeMasters(t: TestContext, answer: (method: unknown, request: object) => object): MasterClient {

@@ -4,7 +4,7 @@
  */
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
-import type { NodeHost } from "../../nodehost/api/nodehost.js";
+import type { NodeHost } from "../../nodehost/host/nodehost.js";
 import type { Instance } from "../../nodehost/instances/instance.js";
 
 export async function start(instance: Instance): Promise<NodeHost> {

@@ -2,18 +2,19 @@
  * Shards of objects with one replica each and no Raft, on virtual time: for tests of what happens between shards and
  * within their budgets. A key that begins with a digit belongs to that shard, every other key to shard 1.
  */
-import type { ObjectDefinition } from "../../nodehost/objects/define.js";
-import { returnedBy } from "../../nodehost/objects/handle.js";
+
 import { ObjectMachine } from "../../nodehost/objects/machine.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
-import { type Operations, operationCall } from "../../nodehost/objects/operations.js";
-import type { ObjectAnswer, ObjectCall } from "../../nodehost/objects/port.js";
 import type { ReplicaPort } from "../../nodehost/objects/replica-port.js";
 import { Application } from "../../nodehost/objects/run.js";
 import type { TaskNote } from "../../nodehost/objects/task-note.js";
-import { decodeValue, encodeValue } from "../../nodehost/objects/value.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
+import { returnedBy } from "../../shared/objects/handle.js";
+import { type Operations, operationCall } from "../../shared/objects/operations.js";
+import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
+import { decodeValue, encodeValue } from "../../shared/objects/value.js";
 import { VirtualWorld } from "../hosts/virtual-world.js";
 
 export const EPOCH_MS = Date.UTC(2030, 0, 1);

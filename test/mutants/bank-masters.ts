@@ -188,7 +188,7 @@ export const MASTERS: readonly Mutant[] = [
   },
   {
     id: "other-start-obeyed",
-    file: "nodehost/api/agent/request-executor.ts",
+    file: "nodehost/agent/request-executor.ts",
     find: "if (fence.incarnation !== identity.incarnation.counter) refuse(",
     replace: "if (fence.incarnation > identity.incarnation.counter) refuse(",
     invariant: "a host executes a request for an earlier start (M5)",

@@ -27,7 +27,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "sequences-begin-again",
-    file: "nodehost/engine/requests/request-sequences.ts",
+    file: "nodehost/engine/common/request-sequences.ts",
     find: "return this.#next.get(nameOf(key)) ?? 1;",
     replace: "return 1;",
     invariant: "a restarted replica reuses request keys, and results are mixed up (P57)",
@@ -161,19 +161,19 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "unknown-write-sent-again",
-    file: "nodehost/client/shard-client.ts",
+    file: "shared/client/shard-client.ts",
     find: "      again: isElsewhere,\n",
     replace: "      again: (error) => error.retryable || isElsewhere(error),\n",
     invariant: "a write without a session that may have been proposed is proposed again (P38)",
-    tests: ["nodehost/client/client.test.ts"],
+    tests: ["shared/client/client.test.ts"],
   },
   {
     id: "forwarded-write-repeated",
-    file: "nodehost/api/grpc/forwarder.ts",
+    file: "nodehost/grpc/forwarder.ts",
     find: "if (!isElsewhere(error)) throw",
     replace: "if (!error.retryable) throw",
     invariant: "a forwarded write with an unknown outcome is proposed again through the next host (P38)",
-    tests: ["nodehost/api/grpc/forwarder.test.ts"],
+    tests: ["nodehost/grpc/forwarder.test.ts"],
     unseen: "simulated hosts serve no gRPC",
   },
   {

@@ -471,11 +471,11 @@ export const RAFT: readonly Mutant[] = [
   },
   {
     id: "peer-sequence-not-compared",
-    file: "nodehost/api/hostdir/peer-register.ts",
+    file: "nodehost/datadir/peer-register.ts",
     find: "if (recoveredWalSequence < known.sequence) {",
     replace: "if (recoveredWalSequence < 0) {",
     invariant: "an outdated image of a directory is accepted as the newest (P49)",
-    tests: ["nodehost/api/hostdir/peer-register.test.ts"],
+    tests: ["nodehost/datadir/peer-register.test.ts"],
   },
   {
     id: "origin-not-compared",
@@ -488,7 +488,7 @@ export const RAFT: readonly Mutant[] = [
   },
   {
     id: "probation-skipped",
-    file: "nodehost/engine/identity/peers.ts",
+    file: "nodehost/engine/peers.ts",
     find: "if (this.#options.ports.peers.isUnproven(shardId, replicaId)) {",
     replace: "if (shardId < 0) {",
     invariant: "a replica with an empty directory takes part before any member has confirmed that it is new (P49)",

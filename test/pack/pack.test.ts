@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
-import { freePortTriples } from "../../master/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
 import { tempDir } from "../kit/temp.js";
 import { ROOT, read } from "../tidy/scan.js";
 import { copyCheckout, installPacked, npmPack, pack, run } from "./pack.js";

@@ -5,10 +5,10 @@
 import type { ReadState } from "../../nodehost/raft/types.js";
 import { applyConfigChange } from "../../nodehost/rsm/members.js";
 import { SessionTable } from "../../nodehost/rsm/sessions.js";
-import { type EntryBlock, EntryType } from "../../shared/codec/block.js";
+import { type EntryBlock, EntryType } from "../../shared/raft/block.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import { SERIES_REGISTER } from "../../shared/types/session.js";
 import { DiskSide } from "./disk-side.js";
 import { type DecodedEntry, type MachineState, type SessionOutcome, witnessState } from "./machine.js";

@@ -5,8 +5,8 @@
  */
 import type { RequestState } from "../../nodehost/engine/requests/requests.js";
 import type { Dropped, RaftUpdate, ReadState, TransferResult } from "../../nodehost/raft/types.js";
+import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
-import type { Message, SnapshotMeta } from "../../shared/types/message.js";
 import type { DecodedEntry, MachineState, SessionOutcome } from "./machine.js";
 import type { ChecksPort, Invariant, SimNode, World } from "./model.js";
 

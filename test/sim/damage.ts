@@ -6,8 +6,8 @@
 
 import { FrameParser, FramePart, segmentSeed, WAL_BLOCK_BYTES } from "../../nodehost/logdb/wal-format.js";
 import { decodeSegmentList, SEGMENTS_ROW, segmentFileName } from "../../nodehost/logdb/wal-segments.js";
+import type { SimDisk } from "../../nodehost/testkit/files/sim-files.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import type { SimDisk } from "../../shared/files/sim-files.js";
 import type { SimCheckpointDisk } from "../kit/logdb/sim-checkpoint.js";
 import type { Prng } from "./prng.js";
 

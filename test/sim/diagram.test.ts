@@ -1,7 +1,7 @@
 /** Compares a generated diagram with one drawn by hand. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { drawDiagram } from "./diagram.js";
 import { EventKind } from "./queue.js";
 import type { Life, Recorded } from "./recorder.js";

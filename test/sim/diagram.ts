@@ -5,7 +5,7 @@
  *
  *   up │   frozen ┆   down ·      ──Rep 12..15 t4 c11──▶   entries 12 to 15 from the leader of term 4, commit index 11
  */
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import { isTelling, type Life, type Recorded } from "./recorder.js";
 import { shortMessage } from "./trace.js";
 

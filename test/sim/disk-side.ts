@@ -6,8 +6,8 @@
  */
 import { checkOpened, DiskProgress } from "../../nodehost/rsm/disk-progress.js";
 import { errorText } from "../../shared/errors.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index } from "../../shared/types/ids.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import type { MachineContent, ModelMachine } from "./disk-machine.js";
 import type { MachineState } from "./machine.js";
 import { type SimNode, Violation } from "./model.js";

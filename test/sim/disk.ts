@@ -3,9 +3,9 @@
  * wal-disk.ts (the real log and snapshot store on simulated files). Invariants read `DurableState` with either disk.
  */
 import type { LogReader, RaftUpdate } from "../../nodehost/raft/types.js";
-import type { EntryBlock } from "../../shared/codec/block.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
+import type { HardState, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
-import type { HardState, SnapshotMeta } from "../../shared/types/message.js";
 import type { Damage } from "./damage.js";
 import { SimLog } from "./log.js";
 import type { MachineState } from "./machine.js";

@@ -4,8 +4,8 @@
  * leadership and receives nothing more, or is cut off for good: nobody may be elected before its lease has expired.
  */
 
-import { EntryType } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
+import { EntryType } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { SimNode, World } from "./model.js";
 import { leaseOf } from "./options-protocol.js";
 import type { Prng } from "./prng.js";

@@ -2,7 +2,7 @@
  * The simulator's model of a log. Each node has two: the durable one and the one handed to the disk. Blocks are held by
  * reference, one slot per index, so appends, truncations and comparisons cost only what changed.
  */
-import type { EntryBlock } from "../../shared/codec/block.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 
 export class SimLog {
   first = 1;

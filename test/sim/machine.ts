@@ -6,11 +6,11 @@
 
 import { plainEntriesOf } from "../../nodehost/rsm/index.js";
 import type { Result } from "../../nodehost/rsm/state-machine.js";
-import { EntryBlock, type EntrySession, EntryType } from "../../shared/codec/block.js";
-import { decodeConfigChange } from "../../shared/codec/membership.js";
+import { EntryBlock, type EntrySession, EntryType } from "../../shared/raft/block.js";
+import { decodeConfigChange } from "../../shared/raft/membership-codec.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
 import type { MachineContent } from "./disk-machine.js";
 import { mix } from "./prng.js";

@@ -5,9 +5,9 @@
  * later writes join the next one, as in the engine. Snapshots are references to the state they hold.
  */
 import type { LogReader, RaftUpdate } from "../../nodehost/raft/types.js";
-import type { EntryBlock } from "../../shared/codec/block.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Term } from "../../shared/types/ids.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
 import { type DiskWrite, DurableState, type NodeDisk, type NodeSnapshots } from "./disk.js";
 import type { MachineState } from "./machine.js";
 import { SHARD_ID, type SimNode, Violation } from "./model.js";

@@ -14,10 +14,10 @@ import type {
   TransferResult,
 } from "../../nodehost/raft/types.js";
 import type { SessionTable } from "../../nodehost/rsm/sessions.js";
-import type { BlockBody, EntryBlock, EntrySession, EntryType } from "../../shared/codec/block.js";
+import type { BlockBody, EntryBlock, EntrySession, EntryType } from "../../shared/raft/block.js";
+import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, Term, TimeMs } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
-import type { Message, SnapshotMeta } from "../../shared/types/message.js";
 import type { NodeDisk, NodeSnapshots } from "./disk.js";
 import type { ModelMachine } from "./disk-machine.js";
 import type { Ledger } from "./ledger.js";

@@ -4,7 +4,7 @@
  * rarely hit these moments.
  */
 import type { Output } from "../../nodehost/raft/types.js";
-import { MessageType } from "../../shared/types/message.js";
+import { MessageType } from "../../shared/raft/message.js";
 import type { Fault } from "./fault-counts.js";
 import type { CrashPoint, NemesisPort, SimNode, World } from "./model.js";
 import type { Prng } from "./prng.js";

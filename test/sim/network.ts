@@ -4,14 +4,14 @@
  */
 
 import type { SnapshotRequest } from "../../nodehost/raft/types.js";
-import type { ReplicaId } from "../../shared/types/ids.js";
 import {
   type InstallSnapshotMessage,
   type Message,
   MessageType,
   type SnapshotMeta,
   witnessSnapshot,
-} from "../../shared/types/message.js";
+} from "../../shared/raft/message.js";
+import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Fault } from "./fault-counts.js";
 import { Links } from "./links.js";
 import { type NetworkPort, SHARD_ID, type SimNode, type World } from "./model.js";

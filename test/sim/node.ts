@@ -3,11 +3,11 @@
  * applies and restores in the order that the core requires. Disk, clock and crash points belong to the simulator.
  */
 import type { Output, RaftCore, RaftStart } from "../../nodehost/raft/types.js";
-import type { BlockBody, EntryBlock } from "../../shared/codec/block.js";
 import { crc32 } from "../../shared/codec/crc32.js";
+import type { BlockBody, EntryBlock } from "../../shared/raft/block.js";
+import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, TimeMs } from "../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
-import type { Message, SnapshotMeta } from "../../shared/types/message.js";
 import { Applier } from "./applier.js";
 import { NodeClock } from "./clock.js";
 import type { NodeDisk, NodeSnapshots } from "./disk.js";

@@ -1,7 +1,7 @@
 /** Tests the parts of the simulator against simple models, because a simulator with bugs proves nothing. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/codec/block.js";
+import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/raft/block.js";
 import { SimLog } from "./log.js";
 import { type DiskPort, ModelDisk } from "./model-disk.js";
 import { drawOptions } from "./options.js";

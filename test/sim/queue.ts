@@ -2,7 +2,7 @@
  * The event queue of the simulator: a binary heap ordered by (time, sequence). No two events compare equal, so the
  * order of a run depends on the seed alone.
  */
-import type { Message } from "../../shared/types/message.js";
+import type { Message } from "../../shared/raft/message.js";
 
 export const EventKind = {
   Message: 1,

@@ -1,6 +1,6 @@
 /** The log reader of a simulated core: returns durable entries, sometimes only after a fetch. */
 import type { LogReader } from "../../nodehost/raft/types.js";
-import type { EntryBlock } from "../../shared/codec/block.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { SimNode } from "./model.js";
 import { EventKind } from "./queue.js";

@@ -1,6 +1,6 @@
 /** Invariant W1: compares the recovered log and hard state with the state that must be durable. */
 import type { RecoveredReplica } from "../../nodehost/logdb/port.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { DurableState } from "./disk.js";
 import type { SimLog } from "./log.js";
 import { membershipText } from "./machine.js";

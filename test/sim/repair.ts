@@ -3,8 +3,8 @@
  * membership change and adds a new one, as the master does with real hosts. Until then there are no other membership
  * changes and no other damage: the fault budget is a minority at a time (storage-nemesis.ts).
  */
-import { EntryType } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
+import { EntryType } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import type { ConfigChange, Membership } from "../../shared/types/membership.js";
 import { NODES_MAX, type RepairPort, type SimNode, type World } from "./model.js";

@@ -12,9 +12,9 @@ import { ProposalQueue } from "../../nodehost/engine/requests/proposal-queue.js"
 import { dropError, type RequestKind, RequestState, timeoutError } from "../../nodehost/engine/requests/requests.js";
 import type { Dropped, ReadState, TransferResult } from "../../nodehost/raft/types.js";
 import { compress } from "../../nodehost/rsm/index.js";
-import { BlockBuilder, type EntrySession, EntryType } from "../../shared/codec/block.js";
-import { compressBody } from "../../shared/codec/compressed-block.js";
 import { OpError } from "../../shared/errors.js";
+import { BlockBuilder, type EntrySession, EntryType } from "../../shared/raft/block.js";
+import { compressBody } from "../../shared/raft/compressed-block.js";
 import type { Index, ReplicaId, RequestKey } from "../../shared/types/ids.js";
 import { keyNumber, type SessionOutcome } from "./machine.js";
 import { DESK_TICK_MS, type RequestDriverPort, SHARD_ID, type SimNode } from "./model.js";

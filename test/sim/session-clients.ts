@@ -3,7 +3,7 @@
  * it is answered. Sometimes a client gives a proposal up, sends an old one again, or closes its session and opens
  * another. With more clients than the shard keeps sessions, live sessions are evicted. R15 checks the answers.
  */
-import { EntryType } from "../../shared/codec/block.js";
+import { EntryType } from "../../shared/raft/block.js";
 import { SERIES_MAX, SERIES_REGISTER, SERIES_UNREGISTER } from "../../shared/types/session.js";
 import { keyNumber, type SessionOutcome } from "./machine.js";
 import type { SimNode, World } from "./model.js";

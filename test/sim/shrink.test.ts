@@ -6,7 +6,7 @@ import { basename, join } from "node:path";
 import { test } from "node:test";
 import { Raft } from "../../nodehost/raft/raft.js";
 import type { Output, RaftCore } from "../../nodehost/raft/types.js";
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { activeOptions, calmOptions, checkOverrides } from "./calm.js";
 import type { CoreFactory } from "./model.js";
 import { drawOptions } from "./options.js";

@@ -4,7 +4,7 @@
  * rules out (an altered byte; a chunk lost, duplicated or moved) also happen: the store must refuse such a file.
  */
 import type { SnapshotRequest } from "../../nodehost/raft/types.js";
-import { type InstallSnapshotMessage, MessageType, type SnapshotMeta } from "../../shared/types/message.js";
+import { type InstallSnapshotMessage, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import { SHARD_ID, type SimNode, Violation, type World } from "./model.js";
 import type { Prng } from "./prng.js";
 import { EventKind } from "./queue.js";

@@ -4,8 +4,8 @@
  */
 
 import { decodeSegmentList, SEGMENTS_ROW } from "../../nodehost/logdb/wal-segments.js";
+import { SimDisk, type SimFault, type SimOperation } from "../../nodehost/testkit/files/sim-files.js";
 import type { Env } from "../../shared/env/env.js";
-import { SimDisk, type SimFault, type SimOperation } from "../../shared/files/sim-files.js";
 import { SimCheckpointDisk, type SimCheckpointFault } from "../kit/logdb/sim-checkpoint.js";
 import type { SimNode } from "./model.js";
 import type { Prng } from "./prng.js";

@@ -3,7 +3,7 @@
  * --trace prints and recorder.ts keeps. Runs over many seeds have no sink and keep nothing; a failed seed is run again
  * with one (report.ts).
  */
-import { type Message, MessageType } from "../../shared/types/message.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import { mix } from "./prng.js";
 import { EVENT_NAMES, EventKind } from "./queue.js";
 

@@ -4,16 +4,17 @@
  * each start W1 compares the recovered log with the oracle. Nothing that settled may be missing, and the only addition
  * may be the append that was in flight, complete. The node continues with the recovered state.
  */
+
+import { WalQueue } from "../../nodehost/engine/common/wal-queue.js";
 import { AsyncLogReader } from "../../nodehost/engine/disk/entry-reader.js";
-import { WalQueue } from "../../nodehost/engine/wal-queue.js";
 import type { LogUpdate, RecoveredReplica, ReplicaKey } from "../../nodehost/logdb/port.js";
 import type { WalLogDb } from "../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../nodehost/logdb/wal-open.js";
 import { FLOOR_ROW, readNumberRow } from "../../nodehost/logdb/wal-rows.js";
 import type { LogReader } from "../../nodehost/raft/types.js";
-import type { EntryBlock } from "../../shared/codec/block.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, FatalStorageError, isOpError } from "../../shared/errors.js";
+import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index } from "../../shared/types/ids.js";
 import { emptyMembership } from "../../shared/types/membership.js";
 import { type Damage, inflict, needsStop } from "./damage.js";

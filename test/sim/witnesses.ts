@@ -3,11 +3,11 @@
  * voter, transferring leadership to it, or turning a replica with data into a witness. A request that is not allowed
  * must be refused without any effect.
  */
-import { EntryType } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
+import { EntryType } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
+import { MessageType } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { type ConfigChange, roleOf } from "../../shared/types/membership.js";
-import { MessageType } from "../../shared/types/message.js";
 import { NODES_MAX, SHARD_ID, type SimNode, type World } from "./model.js";
 import type { Prng } from "./prng.js";
 

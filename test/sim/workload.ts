@@ -2,10 +2,10 @@
  * The clients of a run: proposals and linearizable reads at any replica, membership changes, and operators who force
  * elections and transfer leadership at bad moments.
  */
-import { EntryType } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
+import { EntryType } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
+import { MessageType } from "../../shared/raft/message.js";
 import type { ConfigChange } from "../../shared/types/membership.js";
-import { MessageType } from "../../shared/types/message.js";
 import { LeaseTroubles } from "./lease-troubles.js";
 import type { SessionOutcome } from "./machine.js";
 import { SHARD_ID, type SimNode, type WorkloadPort, type World } from "./model.js";

@@ -2,8 +2,8 @@
  * One simulated world: virtual time, the event queue, the nodes and their surroundings. All randomness comes from the
  * seed.
  */
-import { type BlockBody, BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/codec/block.js";
-import { encodeConfigChange } from "../../shared/codec/membership.js";
+import { type BlockBody, BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../shared/raft/block.js";
+import { encodeConfigChange } from "../../shared/raft/membership-codec.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../shared/types/membership.js";
 import { Ambush } from "./ambush.js";

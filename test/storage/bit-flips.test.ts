@@ -9,7 +9,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/kv/kv-codec.js";
 import { KvDisk } from "../../nodehost/apps/kv-disk/kv-disk.js";
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { Hosts, KV, SHARD } from "../kit/hosts.js";
 import { tempDir } from "../kit/temp.js";
 import { volume } from "../kit/volume.js";

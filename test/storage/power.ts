@@ -6,7 +6,6 @@
  * An image is one such disk; its seed determines it.
  */
 import type { LogUpdate } from "../../nodehost/logdb/port.js";
-import { generator, LogModel, logText, settle, Workload } from "../../nodehost/logdb/test-support.js";
 import {
   FrameKind,
   FrameParser,
@@ -20,8 +19,9 @@ import { createSnapshotStore, type SnapshotStore } from "../../nodehost/rsm/inde
 import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { readWhole } from "../../shared/files/port.js";
-import type { SnapshotMeta } from "../../shared/types/message.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { Machine } from "../kit/logdb/log-machine.js";
+import { generator, LogModel, logText, settle, Workload } from "../kit/logdb/support.js";
 
 const STEPS = 40;
 const COMMAND_BYTES_MAX = 3000;

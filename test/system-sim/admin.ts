@@ -2,9 +2,9 @@
 import { setLimits } from "../../master/api/limits.js";
 import { setShardDefaults } from "../../master/api/shard-defaults.js";
 import { updateShard } from "../../master/api/shard-orders.js";
-import { shardList } from "../../master/api/shard-views.js";
+import { shardList } from "../../master/views/shard-views.js";
+import type { Ask } from "../../shared/client/masters/index.js";
 import { OpError } from "../../shared/errors.js";
-import type { Ask } from "../../shared/masters/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import type { SimSystem } from "./system.js";
 

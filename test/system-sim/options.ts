@@ -2,7 +2,7 @@
  * Draws the options of a simulated system from its seed: size, timing, and the faults that it may meet. About half of
  * the fault classes are off in a run (swarm testing), so that frequent faults do not hide rare combinations.
  */
-import { seededRandom } from "../../shared/env/testing/seeded-random.js";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 
 export const FAULTS = [
   // Hosts.

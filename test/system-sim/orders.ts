@@ -6,8 +6,8 @@
 import type { Command, ShardSpec } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
 import { orderLeader, orderMove, placeNewShard } from "../../master/plan/index.js";
+import { changeShards } from "../../shared/client/masters/index.js";
 import { isOpError } from "../../shared/errors.js";
-import { changeShards } from "../../shared/masters/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { adminOf } from "./admin.js";

@@ -11,8 +11,8 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
-import { buildProgram } from "../../master/cli/program.js";
-import { addSettings } from "../../master/cli/settings.js";
+import { addSettings } from "../../deploy/cli/common/settings.js";
+import { buildProgram } from "../../deploy/cli/program.js";
 import { type ConfigFile, initFileText, loadConfig, settingsOf } from "../../shared/config/index.js";
 import { ROOT, read } from "./scan.js";
 

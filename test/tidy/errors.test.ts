@@ -7,9 +7,9 @@ import { promisify } from "node:util";
 import { ERROR_CODES } from "../../shared/errors.js";
 import { codeFiles, ROOT, read } from "./scan.js";
 
-test("docs/errors.md is up to date (run: npm run build && node deploy/gen-errors.mjs)", async () => {
+test("docs/errors.md is up to date (run: npm run build && node deploy/build/gen-errors.mjs)", async () => {
   const compiled = fileURLToPath(new URL("../../shared/errors.js", import.meta.url));
-  const args = ["deploy/gen-errors.mjs", "--print", compiled];
+  const args = ["deploy/build/gen-errors.mjs", "--print", compiled];
   const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: ROOT });
   assert.equal(read("docs/errors.md"), stdout);
 });

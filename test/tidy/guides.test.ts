@@ -61,10 +61,10 @@ test("the code of the guides compiles", () => {
       typeRoots: [join(ROOT, "node_modules/@types")],
       paths: {
         drumline: [entryPoint("index")],
-        "drumline/client": [entryPoint("client/index")],
+        "drumline/client": [entryPoint("../shared/client/index")],
         "drumline/kv": [entryPoint("kv")],
-        "drumline/objects": [entryPoint("objects/index")],
-        "drumline/objects/testing": [entryPoint("objects/testing")],
+        "drumline/objects": [entryPoint("objects")],
+        "drumline/objects/testing": [entryPoint("testkit/test-objects")],
         "drumline/testing": [entryPoint("testing")],
       },
       skipLibCheck: true,

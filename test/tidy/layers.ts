@@ -1,6 +1,7 @@
 /**
- * The complete table of allowed imports; biome.json covers a part of it in the editor. The longest matching `folder`
- * applies; `may` lists path prefixes from the root. Test files may import anything.
+ * The table of allowed imports. The longest matching `folder` applies; `may` lists path prefixes from the root. A folder
+ * may always import itself, and tests may import anything. tidy.test.ts also demands that no two folders import each
+ * other.
  */
 export interface Layer {
   readonly folder: string;
@@ -14,7 +15,9 @@ export interface Layer {
 const PURE = [
   "shared/types/",
   "shared/codec/",
+  "shared/raft/",
   "shared/errors.ts",
+  "shared/kinds.ts",
   "shared/limits.ts",
   "shared/assert.ts",
   "shared/lazy-list.ts",
@@ -25,13 +28,11 @@ const PURE = [
 const PORTS = ["shared/env/env.ts", "shared/files/port.ts", "shared/bus/port.ts"];
 const ENGINE_PORTS = ["nodehost/logdb/port.ts", "nodehost/logdb/types.ts", "nodehost/transport/port.ts"];
 const RSM_TYPES = ["nodehost/rsm/index.ts", "nodehost/rsm/state-machine.ts", "nodehost/rsm/types.ts"];
-const NODEHOST_DOORS = [
-  "nodehost/index.ts",
-  "nodehost/client/index.ts",
-  "nodehost/apps/index.ts",
-  "nodehost/objects/index.ts",
-  "nodehost/testing.ts",
-];
+const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost/logdb/", "nodehost/transport/"];
+/** A host without its services. */
+const API = ["shared/", ...ENGINE, "nodehost/datadir/", "nodehost/peers/", "nodehost/api/"];
+const NODEHOST_EXPORTS = ["nodehost/index.ts", "nodehost/apps/index.ts", "nodehost/objects.ts"];
+const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
 const NODE = ["node:*"];
 const PROTOBUF = ["protobufjs", "#gen"];
 const GRPC = ["@grpc/grpc-js"];
@@ -39,17 +40,9 @@ const GRPC = ["@grpc/grpc-js"];
 export const LAYERS: readonly Layer[] = [
   { folder: "shared/", may: PURE, packages: [] },
   { folder: "shared/config/timing.ts", may: [], packages: [] },
-  {
-    folder: "shared/env/",
-    may: [...PURE, "shared/env/"],
-    packages: [...NODE, "@node-rs/crc32", "pino", "prom-client"],
-  },
-  { folder: "shared/files/", may: [...PURE, ...PORTS, "shared/files/"], packages: NODE },
-  {
-    folder: "shared/bus/",
-    may: [...PURE, ...PORTS, "shared/env/real-env.ts", "shared/bus/"],
-    packages: [...NODE, "nats"],
-  },
+  { folder: "shared/env/", may: PURE, packages: [...NODE, "@node-rs/crc32", "pino", "prom-client"] },
+  { folder: "shared/files/", may: [...PURE, ...PORTS], packages: NODE },
+  { folder: "shared/bus/", may: [...PURE, ...PORTS, "shared/env/real-env.ts"], packages: [...NODE, "nats"] },
   {
     folder: "shared/bus/signed-bus.ts",
     may: [
@@ -62,111 +55,90 @@ export const LAYERS: readonly Layer[] = [
     ],
     packages: NODE,
   },
-  { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/log-rate-limit.ts", "shared/tls/"], packages: NODE },
+  { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/log-rate-limit.ts"], packages: NODE },
   {
     folder: "shared/access/",
-    may: [
-      ...PURE,
-      ...PORTS,
-      "shared/env/",
-      "shared/wire/grpc-status.ts",
-      "shared/wire/call-memory.ts",
-      "shared/tls/",
-      "shared/access/",
-    ],
+    may: [...PURE, ...PORTS, "shared/env/", "shared/wire/grpc-status.ts", "shared/wire/call-memory.ts", "shared/tls/"],
     packages: [...NODE, ...GRPC],
   },
-  {
-    folder: "shared/masters/",
-    may: [...PURE, "shared/access/", "shared/wire/", "shared/masters/"],
-    packages: ["node:os", ...GRPC, ...PROTOBUF],
-  },
-  { folder: "shared/registry/", may: [...PURE, "shared/waiting-iterator.ts", "shared/registry/"], packages: [] },
-  { folder: "shared/wire/", may: [...PURE, "shared/wire/"], packages: [...PROTOBUF, ...GRPC] },
-  { folder: "shared/lmdb/", may: [...PURE, "shared/lmdb/"], packages: [...NODE, "lmdb"] },
-  { folder: "shared/instances/", may: [...PURE, ...PORTS, "shared/instances/"], packages: NODE },
-  { folder: "shared/config/", may: [...PURE, ...PORTS, "shared/config/"], packages: [...NODE, "zod", "yaml"] },
+  { folder: "shared/registry/", may: [...PURE, "shared/waiting-iterator.ts"], packages: [] },
+  { folder: "shared/wire/", may: PURE, packages: [...PROTOBUF, ...GRPC] },
+  { folder: "shared/lmdb/", may: PURE, packages: [...NODE, "lmdb"] },
+  { folder: "shared/instances/", may: [...PURE, ...PORTS], packages: NODE },
+  { folder: "shared/config/", may: [...PURE, ...PORTS], packages: [...NODE, "zod", "yaml"] },
+  { folder: "shared/objects/", may: PURE, packages: ["node:util"] },
+  { folder: "shared/client/", may: ["shared/"], packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks"] },
   { folder: "nodehost/", may: ["shared/", "nodehost/"], packages: [] },
-  { folder: "nodehost/log/", may: [...PURE, "nodehost/log/"], packages: [] },
-  { folder: "nodehost/raft/", may: [...PURE, "nodehost/raft/", "nodehost/log/"], packages: [] },
-  { folder: "nodehost/rsm/", may: [...PURE, ...PORTS, "nodehost/rsm/"], packages: ["snappy"] },
+  { folder: "nodehost/instances/", may: [...API, "nodehost/host/"], packages: [] },
+  { folder: "nodehost/raft/", may: PURE, packages: [] },
+  { folder: "nodehost/raft/log/", may: PURE, packages: [] },
+  { folder: "nodehost/rsm/", may: [...PURE, ...PORTS], packages: ["snappy"] },
   {
     folder: "nodehost/workers/",
-    may: [...PURE, "nodehost/rsm/", "nodehost/workers/", "shared/env/real-env.ts"],
+    may: [...PURE, "nodehost/rsm/", "shared/env/real-env.ts"],
     packages: ["node:worker_threads", "node:os"],
   },
-  { folder: "nodehost/logdb/", may: ["shared/", "nodehost/logdb/"], packages: [...NODE, "lmdb"] },
-  { folder: "nodehost/transport/", may: ["shared/", "nodehost/transport/"], packages: [...NODE, ...PROTOBUF] },
+  { folder: "nodehost/logdb/", may: ["shared/"], packages: [...NODE, "lmdb"] },
+  { folder: "nodehost/transport/", may: ["shared/"], packages: [...NODE, ...PROTOBUF] },
   {
     folder: "nodehost/engine/",
-    may: [...PURE, ...PORTS, ...ENGINE_PORTS, "nodehost/engine/", "nodehost/raft/", "nodehost/log/", "nodehost/rsm/"],
+    may: [...PURE, ...PORTS, ...ENGINE_PORTS, "nodehost/raft/", "nodehost/rsm/"],
     packages: [],
   },
-  {
-    folder: "nodehost/api/",
-    may: ["shared/", "nodehost/"],
-    packages: [...NODE, ...GRPC, ...PROTOBUF, "fs-native-extensions"],
-  },
-  { folder: "nodehost/tools/", may: ["shared/", "nodehost/"], packages: NODE },
-  { folder: "nodehost/apps/", may: [...PURE, ...RSM_TYPES, "nodehost/apps/"], packages: ["node:url", "node:path"] },
+  { folder: "nodehost/datadir/", may: ["shared/", ...ENGINE], packages: [...NODE, "fs-native-extensions"] },
+  { folder: "nodehost/peers/", may: ["shared/", ...ENGINE, "nodehost/datadir/"], packages: [] },
+  { folder: "nodehost/api/", may: API, packages: NODE },
+  { folder: "nodehost/agent/", may: API, packages: NODE },
+  { folder: "nodehost/grpc/", may: API, packages: [...GRPC, ...PROTOBUF] },
+  { folder: "nodehost/host/", may: [...API, "nodehost/agent/", "nodehost/grpc/"], packages: [] },
+  { folder: "nodehost/tools/", may: API, packages: NODE },
+  { folder: "nodehost/apps/", may: [...PURE, ...RSM_TYPES], packages: ["node:url", "node:path"] },
   {
     folder: "nodehost/apps/kv-disk/",
     may: [...PURE, ...RSM_TYPES, "nodehost/apps/", "shared/lmdb/"],
     packages: [...NODE, "lmdb"],
   },
   {
+    // Objects know their host only by the interface in object-host.ts.
     folder: "nodehost/objects/",
-    may: [...PURE, ...PORTS, "shared/env/real-env.ts", "nodehost/index.ts", "nodehost/objects/"],
-    packages: [
-      "node:zlib",
-      "node:worker_threads",
-      "node:inspector",
-      "node:fs",
-      "node:path",
-      "node:events",
-      "node:timers",
-      "node:util",
+    may: [
+      "shared/",
+      ...RSM_TYPES,
+      "nodehost/engine/index.ts",
+      "nodehost/api/call-options.ts",
+      "nodehost/api/host-calls.ts",
     ],
+    packages: NODE,
   },
-  { folder: "nodehost/objects/http/", may: ["shared/", "nodehost/index.ts", "nodehost/objects/"], packages: NODE },
-  {
-    folder: "nodehost/client/",
-    // The engine is allowed only for the type of a replica's settings.
-    may: ["shared/", "nodehost/objects/port.ts", "nodehost/client/", "nodehost/engine/index.ts"],
-    packages: [...GRPC, ...PROTOBUF, "node:perf_hooks"],
-  },
-  {
-    folder: "nodehost/objects/client/",
-    may: ["shared/", "nodehost/client/index.ts", "nodehost/objects/"],
-    packages: [],
-  },
+  { folder: "nodehost/testkit/", may: ["shared/", "nodehost/"], packages: NODE },
   { folder: "master/", may: [], packages: [] },
-  { folder: "master/db/", may: [...PURE, "master/db/"], packages: [] },
-  { folder: "master/detect/", may: [...PURE, "master/detect/", "master/db/"], packages: [] },
-  { folder: "master/plan/", may: [...PURE, "master/plan/", "master/detect/", "master/db/"], packages: [] },
+  { folder: "master/db/", may: PURE, packages: [] },
+  { folder: "master/detect/", may: [...PURE, "master/db/"], packages: [] },
+  { folder: "master/plan/", may: [...PURE, ...PLANNER], packages: [] },
   {
     folder: "master/loop/",
-    may: ["shared/", ...NODEHOST_DOORS, "master/loop/", "master/plan/", "master/detect/", "master/db/"],
+    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER],
     packages: [...NODE, ...PROTOBUF, "node-cron"],
   },
+  { folder: "master/views/", may: ["shared/", ...PLANNER, "master/loop/"], packages: [] },
   {
     folder: "master/api/",
-    may: ["shared/", ...NODEHOST_DOORS, "master/api/", "master/loop/", "master/plan/", "master/detect/", "master/db/"],
+    may: ["shared/", ...NODEHOST_EXPORTS, ...PLANNER, "master/loop/", "master/views/"],
     packages: [...NODE, ...PROTOBUF, ...GRPC],
   },
   { folder: "master/dashboard/", may: ["shared/", "master/"], packages: NODE },
   {
-    // Commands reach masters and hosts only through the public clients.
-    folder: "master/cli/",
-    may: ["shared/", ...NODEHOST_DOORS, "master/"],
-    mayNot: ["shared/wire/", "shared/masters/"],
+    // Commands and the demo reach masters and hosts only through the public clients.
+    folder: "deploy/cli/",
+    may: ["shared/", ...NODEHOST_EXPORTS, "master/"],
+    mayNot: ["shared/wire/", "shared/client/masters/"],
     packages: [...NODE, "commander", "cli-progress", "yaml"],
   },
   {
     // Runs the servers.
-    folder: "master/cli/process/",
-    may: ["shared/", ...NODEHOST_DOORS, "master/"],
-    packages: [...NODE, ...PROTOBUF, ...GRPC, "commander", "cli-progress", "yaml", "prom-client"],
+    folder: "deploy/cli/process/",
+    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/cli/common/"],
+    packages: [...NODE, ...PROTOBUF, ...GRPC, "prom-client"],
   },
 ];
 
@@ -175,12 +147,14 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk)\/[\w-]+\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
-  "prom-client": /^(shared\/env\/prom-metrics|master\/cli\/.+)\.ts$/,
-  "fs-native-extensions": /^nodehost\/api\/hostdir\/host-dir\.ts$/,
+  "prom-client": /^(shared\/env\/prom-metrics|deploy\/cli\/.+)\.ts$/,
+  "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,
 };
 
-/** Files that other folders may import in addition to index.ts: ports and types. */
-export const SIDE_DOORS = /\/(index|port|ports|types|state-machine|testing|suite)\.ts$/;
+/** Other folders import these only through their index.ts, ports and types. */
+export const CLOSED_FOLDERS =
+  /^(nodehost\/(raft|rsm|logdb|transport|engine|apps|workers|tools|instances)|master\/(db|detect|plan|loop|api))\//;
+export const SIDE_DOORS = /\/(index|port|ports|types|state-machine)\.ts$/;
 
 export function layerOf(path: string): Layer | undefined {
   const fitting = LAYERS.filter((layer) => path.startsWith(layer.folder));

@@ -107,14 +107,14 @@ test("a too old Node is named, by the command and by the bootstrap", async () =>
   const stderr = "drumline: Node 18.20.8 is not supported, expected ^20.19.0 or >=22.12.0\n";
   for (const args of [
     ["deploy/drumline.cjs", "--version"],
-    ["deploy/bootstrap.mjs", "build"],
+    ["deploy/build/bootstrap.mjs", "build"],
   ]) {
     assert.deepEqual(await run([...preload, ...args]), { code: 1, stdout: "", stderr });
   }
 });
 
 test("an unknown verb of the bootstrap is a usage error that names the verbs", async () => {
-  const { code, stdout, stderr } = await run(["deploy/bootstrap.mjs", "dance"]);
+  const { code, stdout, stderr } = await run(["deploy/build/bootstrap.mjs", "dance"]);
   assert.equal(code, 2);
   assert.equal(stdout, "");
   assert.match(stderr, /^drumline: unknown verb dance, expected one of: build lint fix test .*demo/);

@@ -6,9 +6,9 @@ import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { ROOT, read } from "./scan.js";
 
-test("the generated pages are up to date (run: npm run build && node deploy/gen-reference.mjs)", async () => {
+test("the generated pages are up to date (run: npm run build && node deploy/build/gen-reference.mjs)", async () => {
   const dist = fileURLToPath(new URL("../../", import.meta.url));
-  const args = ["deploy/gen-reference.mjs", "--print", dist];
+  const args = ["deploy/build/gen-reference.mjs", "--print", dist];
   const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: ROOT });
   const pages: Record<string, string> = JSON.parse(stdout);
   assert.equal(Object.keys(pages).length, 3);

@@ -11,8 +11,8 @@ import { fileURLToPath } from "node:url";
 const DIST = fileURLToPath(new URL("../..", import.meta.url));
 const NOT_NEEDED = {
   "nodehost/index.js": ["nats", "prom-client", "yaml", "zod", "master/"],
-  "master/cli/main.js": ["lmdb", "nats", "prom-client", "yaml", "zod", "master/loop/", "master/plan/"],
-  "master/cli/process/run-nodehost.js": ["nats", "master/db/", "master/loop/", "master/plan/"],
+  "deploy/cli/main.js": ["lmdb", "nats", "prom-client", "yaml", "zod", "master/loop/", "master/plan/"],
+  "deploy/cli/process/run-nodehost.js": ["nats", "master/db/", "master/loop/", "master/plan/"],
 };
 
 /** All modules and packages that are loaded with this one, each with the module that imports it first. */

@@ -1,7 +1,8 @@
 /** Rules of this repository that the linter cannot check. Every failure names file and line. */
 import assert from "node:assert/strict";
+import { posix } from "node:path";
 import { test } from "node:test";
-import { LAYERS, layerOf, ONE_DOOR, packageOf, SIDE_DOORS } from "./layers.js";
+import { CLOSED_FOLDERS, LAYERS, layerOf, ONE_DOOR, packageOf, SIDE_DOORS } from "./layers.js";
 import { codeFiles, codeOnly, findLines, importsOf, isTest, read, textFiles } from "./scan.js";
 
 const ts = codeFiles().filter((path) => path.endsWith(".ts"));
@@ -27,7 +28,8 @@ test("imports stay within their layer", () => {
         const name = packageOf(specifier);
         const isIn = (prefix: string): boolean => target.startsWith(prefix);
         const fits = isOurs
-          ? layer.may.some(isIn) && !layer.mayNot?.some(isIn)
+          ? (layer.may.some(isIn) || (isIn(layer.folder) && layer.folder.split("/").length > 2)) &&
+            !layer.mayNot?.some(isIn)
           : layer.packages.includes(name) || (name.startsWith("node:") && layer.packages.includes("node:*"));
         return fits ? [] : [`${path}:${line}: ${layer.folder} may not import ${isOurs ? target : specifier}`];
       });
@@ -35,17 +37,36 @@ test("imports stay within their layer", () => {
   );
 });
 
-/** The only file that creates the real implementations of the ports. */
-const COMPOSITION_ROOT = "nodehost/api/compose.ts";
+test("no two folders import each other", () => {
+  // The planner's folders are one algorithm.
+  const folderOf = (path: string): string => posix.dirname(path).replace(/^master\/plan\/.*/, "master/plan");
+  const examplesByPair = new Map<string, string>();
+  for (const path of ts.filter((one) => !/\.test\.ts$|^(test|examples)\//.test(one))) {
+    for (const { specifier, target, line } of importsOf(path, read(path))) {
+      if (!specifier.startsWith(".") || folderOf(target) === folderOf(path)) continue;
+      examplesByPair.set(`${folderOf(path)} ${folderOf(target)}`, `${path}:${line}: imports ${target}`);
+    }
+  }
+  assert.ok(examplesByPair.has("nodehost/engine nodehost/raft"));
+  none(
+    [...examplesByPair].flatMap(([pair, one]) =>
+      examplesByPair.has(pair.split(" ").reverse().join(" ")) ? [one] : [],
+    ),
+  );
+});
 
-test("folders of nodehost and master are imported through their index.ts, ports and types", () => {
+/** The only file that creates the real implementations of the ports. */
+const COMPOSITION_ROOT = "nodehost/host/compose.ts";
+
+test("the engine's parts and the masters' folders are imported through their index.ts, ports and types", () => {
   const folderOf = (path: string) => path.split("/").slice(0, 2).join("/");
-  // nodehost/index.ts and nodehost/testing.ts are public entry points themselves.
-  const isInside = (path: string) => path.split("/").length > 2 && path !== COMPOSITION_ROOT;
+  // The files at the top of nodehost are the package's entry points, and the test kit simulates the parts.
+  const isInside = (path: string) =>
+    path.split("/").length > 2 && path !== COMPOSITION_ROOT && !path.startsWith("nodehost/testkit/");
   none(
     product.filter(isInside).flatMap((path) =>
       importsOf(path, read(path))
-        .filter(({ target }) => /^(nodehost|master)\/[\w-]+\//.test(target) && folderOf(target) !== folderOf(path))
+        .filter(({ target }) => CLOSED_FOLDERS.test(target) && folderOf(target) !== folderOf(path))
         .filter(({ target }) => !SIDE_DOORS.test(target))
         .map(({ target, line }) => `${path}:${line}: imports ${target}, not the index.ts of its folder`),
     ),
@@ -74,8 +95,8 @@ test("replaceable packages are imported in one place", () => {
   );
 });
 
-const PURE_FOLDERS = /^(shared\/(types|codec)|nodehost\/(log|raft)|master\/(db|detect|plan))\//;
-const PURE_FILES = /^shared\/(errors|limits|assert|config\/timing)\.ts$/;
+const PURE_FOLDERS = /^(shared\/(types|codec|raft)|nodehost\/raft|master\/(db|detect|plan))\//;
+const PURE_FILES = /^shared\/(errors|kinds|limits|assert|config\/timing)\.ts$/;
 
 /** Files in pure folders that may be asynchronous, with the reason. All other rules for pure folders apply to them. */
 const ASYNC_IN_PURE = new Map([
@@ -110,25 +131,25 @@ const REAL_TIME = new Map([
   ["shared/env/real-env.ts", "is the real environment"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
-  ["nodehost/client/attempts.ts", "runs in applications, over real connections"],
-  ["nodehost/client/call-stream.ts", "runs in applications, over real connections"],
-  ["nodehost/client/host-link.ts", "runs in applications, over real connections"],
-  ["nodehost/client/host-order.ts", "runs in applications, over real connections"],
-  ["nodehost/client/master-link.ts", "runs in applications, over real connections"],
-  ["nodehost/client/pause.ts", "runs in applications, over real connections"],
-  ["nodehost/objects/client/call-ids.ts", "sets until when hosts accept a call"],
-  ["shared/masters/calls.ts", "runs in applications, over real connections"],
-  ["shared/masters/views.ts", "writes the time for people"],
-  ["nodehost/client/shard-registry.ts", "runs in applications, over real connections"],
-  ["nodehost/api/grpc/grpc-service.ts", "closes real connections"],
-  ["nodehost/api/hostdir/host-dir.ts", "writes the time for people"],
+  ["shared/client/attempts.ts", "runs in applications, over real connections"],
+  ["shared/client/call-stream.ts", "runs in applications, over real connections"],
+  ["shared/client/host-link.ts", "runs in applications, over real connections"],
+  ["shared/client/host-order.ts", "runs in applications, over real connections"],
+  ["shared/client/master-link.ts", "runs in applications, over real connections"],
+  ["shared/client/pause.ts", "runs in applications, over real connections"],
+  ["shared/client/objects/call-ids.ts", "sets until when hosts accept a call"],
+  ["shared/client/masters/calls.ts", "runs in applications, over real connections"],
+  ["shared/client/masters/views.ts", "writes the time for people"],
+  ["shared/client/shard-registry.ts", "runs in applications, over real connections"],
+  ["nodehost/grpc/grpc-service.ts", "closes real connections"],
+  ["nodehost/datadir/host-dir.ts", "writes the time for people"],
   ["nodehost/instances/start-instances.ts", "keeps the process alive between restarts"],
   ["nodehost/rsm/machine-driver.ts", "catches machines that use clock or chance"],
 ]);
 
 test("only the Env uses time, timers and randomness", () => {
   const banned = /\bDate\.now\b|\bnew Date\b|\bperformance\.now\b|\bset(Timeout|Interval)\b|\bMath\.random\b/;
-  const free = (path: string) => REAL_TIME.has(path) || path.startsWith("master/cli/");
+  const free = (path: string) => REAL_TIME.has(path) || path.startsWith("deploy/cli/");
   none(
     product.filter((path) => !free(path)).flatMap((path) => findLines(path, codeOnly(read(path)), banned, "use Env")),
   );
@@ -139,7 +160,8 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
   const places = product.filter((path) => asks.test(codeOnly(read(path))));
   assert.ok(places.length > 0);
   // An export contains its date, certificates expire, and hosts agree on a time (host-clock.ts).
-  const may = /^(shared\/(env|tls|masters)\/|master\/|nodehost\/.*\/(exporter|host-clock)\.ts$|.*suite-kit\.ts$)/;
+  const may =
+    /^(shared\/(env|tls|client\/masters)\/|master\/|nodehost\/.*\/(exporter|host-clock)\.ts$|.*suite-kit\.ts$)/;
   none(places.filter((path) => !may.test(path)).map((path) => `${path}: asks for the wall clock`));
 });
 

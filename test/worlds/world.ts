@@ -13,9 +13,9 @@
 import { describeMessage, quorumOf } from "../../nodehost/raft/index.js";
 import type { RaftConfig, RaftRole } from "../../nodehost/raft/types.js";
 import { assert } from "../../shared/assert.js";
+import { type Message, MessageType } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../shared/types/ids.js";
 import type { ConfigChangeKind, Membership } from "../../shared/types/membership.js";
-import { type Message, MessageType } from "../../shared/types/message.js";
 import { type InitialDisk, netOfDisks } from "../kit/raft/raft-logs.js";
 import { membershipOf, type Net, T, type TestNode } from "../kit/raft/raft-net.js";
 

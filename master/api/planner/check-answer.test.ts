@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { hostFromWire, shardFromWire } from "../../../shared/masters/index.js";
+import { hostFromWire, shardFromWire } from "../../../shared/client/masters/index.js";
 import { checkAnswer } from "./check-answer.js";
 
 const INPUT = {

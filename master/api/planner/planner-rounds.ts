@@ -5,17 +5,23 @@
  * Invariants: the loop never waits for the module. An answer counts only under the leadership that asked for it, and
  * only until the module fails. A series of failures is one event.
  */
+
+import {
+  hostFromWire,
+  type ManagedShard,
+  type PlannerInput,
+  shardFromWire,
+} from "../../../shared/client/masters/index.js";
 import { durationText } from "../../../shared/codec/duration.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
-import { hostFromWire, type ManagedShard, type PlannerInput, shardFromWire } from "../../../shared/masters/index.js";
 import type { ShardRecord } from "../../db/index.js";
 import type { Master } from "../../loop/index.js";
 import { hasPlanner, type PlannerAnswer, type PlanView } from "../../plan/index.js";
-import type { Leading } from "../leading.js";
-import { shardOf, stateOfShard } from "../shard-views.js";
-import { inSlices, type Sliced } from "../time-slices.js";
-import { hostList } from "../views.js";
+import type { Leading } from "../../views/leading.js";
+import { shardOf, stateOfShard } from "../../views/shard-views.js";
+import { inSlices, type Sliced } from "../../views/time-slices.js";
+import { hostList } from "../../views/views.js";
 import { checkAnswer } from "./check-answer.js";
 
 export interface PlannerRunner {

@@ -1,6 +1,6 @@
 /**
  * The dashboard: shows the page given in the URL after `#`, and refreshes it every two seconds while it is visible. It
- * is read-only. master/api/dashboard-queries/dashboard-queries.ts defines the queries. If this page's master becomes
+ * is read-only. master/api/dashboard/dashboard-queries.ts defines the queries. If this page's master becomes
  * unreachable, the same page of another master is opened.
  */
 import { readCurve } from "./curves.js";

@@ -1,7 +1,7 @@
 /** Keys stay sorted during random changes, compared with a sorted array. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { seededRandom } from "../../../shared/env/testing/seeded-random.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
 import { KeyOrder } from "./key-order.js";
 
 test("keys are returned in order from any key on, across chunks", () => {

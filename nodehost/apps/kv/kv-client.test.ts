@@ -1,10 +1,10 @@
 /** KvClient on real hosts, over gRPC and in memory, with both apps: pages of keys are complete and in order. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
-import { seededRandom } from "../../../shared/env/testing/seeded-random.js";
 import { isOpError } from "../../../shared/errors.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import type { SmEntry } from "../../rsm/index.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
 import { KvDisk } from "../kv-disk/kv-disk.js";
 import { KvMachine } from "./kv.js";
 import { KvClient, type KvShards } from "./kv-client.js";

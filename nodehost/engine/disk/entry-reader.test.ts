@@ -1,11 +1,11 @@
 /** AsyncLogReader: entries are "pending", then read, then returned. They may be rewritten or compacted in between. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { EntryBlock } from "../../../shared/codec/block.js";
 import { OpError } from "../../../shared/errors.js";
-import { createMemoryLogDb } from "../../logdb/memory-logdb.js";
+import type { EntryBlock } from "../../../shared/raft/block.js";
+import { BOOTSTRAP, hard, makeBlock, settle } from "../../../test/kit/logdb/support.js";
 import type { LogDb } from "../../logdb/port.js";
-import { BOOTSTRAP, hard, makeBlock, settle } from "../../logdb/test-support.js";
+import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
 import { AsyncLogReader } from "./entry-reader.js";
 
 const KEY = { shardId: 7, replicaId: 3 };

@@ -2,9 +2,10 @@
  * Reads entries for the Raft core that are no longer in memory. The first call of `slice` returns "pending" and starts
  * a read; when it has finished, the core is notified and calls again. A few results are kept for this second call.
  */
-import type { EntryBlock } from "../../../shared/codec/block.js";
+
 import { isOpError } from "../../../shared/errors.js";
 import { LazyMap } from "../../../shared/lazy-map.js";
+import type { EntryBlock } from "../../../shared/raft/block.js";
 import type { Index, Term } from "../../../shared/types/ids.js";
 import type { LogDb, ReplicaKey } from "../../logdb/port.js";
 import type { LogReader } from "../../raft/types.js";

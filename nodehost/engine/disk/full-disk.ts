@@ -3,8 +3,8 @@
  * entries from leaders on other hosts if they would use up the space reserved for terms and votes.
  */
 import type { Gauge, Logger, Metrics } from "../../../shared/env/env.js";
-import { MessageType, type WireMessage } from "../../../shared/types/message.js";
-import type { WalQueue } from "../wal-queue.js";
+import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
+import type { WalQueue } from "../common/wal-queue.js";
 
 /** The first entry of a leader's term is always accepted, because nothing can be committed or read without it. */
 const FIRST_ENTRY_BYTES_MAX = 4096;

@@ -2,7 +2,7 @@
 import { OpError } from "../../../shared/errors.js";
 import type { Index } from "../../../shared/types/ids.js";
 import type { ReplicaKey } from "../../logdb/port.js";
-import type { ReplicaPorts } from "../ports.js";
+import type { ReplicaPorts } from "../common/ports.js";
 
 export interface CompactionRequest extends ReplicaKey {
   /** Index of the first entry in the log. */

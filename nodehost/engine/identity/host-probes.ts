@@ -2,9 +2,10 @@
  * Finds out whether the host of a future member runs. Every host answers an IdentityQuery, also without a replica of
  * the shard. An open connection would prove less, because a frozen host keeps its connections.
  */
+
+import { HostMessageType, type RecallMessage, type RecallRespMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
-import { HostMessageType, type RecallMessage, type RecallRespMessage } from "../../../shared/types/message.js";
-import type { ReplicaPorts } from "../ports.js";
+import type { ReplicaPorts } from "../common/ports.js";
 import type { Newcomer } from "./identity-check.js";
 
 const RETRY_MS = 200;

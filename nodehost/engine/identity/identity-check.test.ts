@@ -3,13 +3,13 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { emptyMembership } from "../../../shared/types/membership.js";
 import {
   HostMessageType,
   type RecallMessage,
   type RecallVerdict,
   type WireMessage,
-} from "../../../shared/types/message.js";
+} from "../../../shared/raft/message.js";
+import { emptyMembership } from "../../../shared/types/membership.js";
 import type { Hello } from "../../transport/port.js";
 import { IdentityCheck, type IntroductionKind, type Newcomer } from "./identity-check.js";
 

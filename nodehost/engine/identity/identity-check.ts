@@ -5,11 +5,11 @@
  * it arrives.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
+import { HostMessageType, type RecallRespMessage, type WireMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
 import type { Membership } from "../../../shared/types/membership.js";
-import { HostMessageType, type RecallRespMessage, type WireMessage } from "../../../shared/types/message.js";
 import type { Hello } from "../../transport/port.js";
-import type { ReplicaPorts } from "../ports.js";
+import type { ReplicaPorts } from "../common/ports.js";
 
 const RETRY_MS = 200;
 const RETRY_MAX_MS = 10_000;

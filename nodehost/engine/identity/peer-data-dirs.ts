@@ -5,18 +5,18 @@
  */
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
-import type { Membership } from "../../../shared/types/membership.js";
 import {
   HostMessageType,
   type Message,
   type RecallMessage,
   type RecallVerdict,
   type WireMessage,
-} from "../../../shared/types/message.js";
+} from "../../../shared/raft/message.js";
+import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
+import type { Membership } from "../../../shared/types/membership.js";
 import type { LogDb, RecoveredReplica } from "../../logdb/port.js";
 import type { Hello, SnapshotHeader } from "../../transport/port.js";
-import type { ReplicaPorts } from "../ports.js";
+import type { ReplicaPorts } from "../common/ports.js";
 
 /** Minimum time between two notices to the same replica. */
 const NOTICE_INTERVAL_MS = 1_000;

@@ -7,7 +7,7 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { FenceReason, ReplicaKey } from "../../logdb/port.js";
-import type { ReplicaPorts } from "../ports.js";
+import type { ReplicaPorts } from "../common/ports.js";
 
 const LINGER_ELECTION_TIMEOUTS = 10;
 

@@ -4,9 +4,9 @@
  * memory.
  */
 import { NONE } from "../../../shared/lazy-list.js";
+import { PULSE_GROUPS } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { emptyMembership, type Membership } from "../../../shared/types/membership.js";
-import { PULSE_GROUPS } from "../../../shared/types/pulse.js";
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { RaftCore } from "../../raft/types.js";
 import type { Hello } from "../../transport/port.js";

@@ -10,9 +10,9 @@
  */
 import { appended, NONE } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
+import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../../shared/raft/pulse.js";
 import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
 import { type Membership, membersOf, targetOf } from "../../../shared/types/membership.js";
-import { type HostPulse, PULSE_GROUPS, type RestRow } from "../../../shared/types/pulse.js";
 import type { MemberHost, PeerStatus, RaftStatus } from "../../raft/types.js";
 import type { Hello, Transport } from "../../transport/port.js";
 import { HostTable, type KnownHost, type Link, NO_MEMBERS, type Rest, type WatchedReplica } from "./host-table.js";

@@ -1,8 +1,8 @@
 /** RestRows: incremental sums equal recalculated ones, and differences between two hosts are found. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { seededRandom } from "../../../shared/env/testing/seeded-random.js";
-import { PULSE_GROUPS, type RestRow } from "../../../shared/types/pulse.js";
+import { PULSE_GROUPS, type RestRow } from "../../../shared/raft/pulse.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
 import { groupOf, RestRows } from "./quiesced-shards.js";
 
 const ALL_GROUPS = (1 << PULSE_GROUPS) - 1;

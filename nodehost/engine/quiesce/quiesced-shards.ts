@@ -4,8 +4,8 @@
  * probability of 2^-64 per group. The hashes are part of the wire protocol (docs/internals/formats.md).
  */
 import { mix32 } from "../../../shared/codec/mix.js";
+import { PULSE_GROUPS, type RestRow } from "../../../shared/raft/pulse.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { PULSE_GROUPS, type RestRow } from "../../../shared/types/pulse.js";
 
 const FIRST_SEED = 0x9e3779b1;
 const SECOND_SEED = 0x7feb352d;

@@ -5,7 +5,7 @@
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { TimeMs } from "../../../shared/types/ids.js";
-import type { WalQueue } from "../wal-queue.js";
+import type { WalQueue } from "../common/wal-queue.js";
 import type { PendingProposals } from "./pending.js";
 
 const WINDOW_MS = 125;

@@ -5,7 +5,7 @@ import type { Logger } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
 import type { PeerStatus, RaftStatus, TransferRefusal } from "../../raft/types.js";
-import { type LedReplica, SlowDisk } from "../disk/slow-disk.js";
+import { type LedReplica, SlowDisk } from "../slow-disk.js";
 import { bestTarget, PendingTransfers } from "./leader-transfer.js";
 import { RequestState } from "./requests.js";
 

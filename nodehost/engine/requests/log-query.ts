@@ -3,9 +3,10 @@
  * entries that are committed and durable on this replica, unchanged. Entries are not kept for readers: after a
  * compaction the result says where the log begins.
  */
-import type { Entry, EntryBlock } from "../../../shared/codec/block.js";
+
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
+import type { Entry, EntryBlock } from "../../../shared/raft/block.js";
 import { type Index, isSafeUint } from "../../../shared/types/ids.js";
 import type { LogDb } from "../../logdb/port.js";
 import type { RaftCore } from "../../raft/types.js";

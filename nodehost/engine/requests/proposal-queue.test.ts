@@ -5,6 +5,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
+import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
 import {
   type BlockBody,
   BlockBuilder,
@@ -12,9 +14,7 @@ import {
   EntryType,
   entriesOf,
   sealBlock,
-} from "../../../shared/codec/block.js";
-import { OpError } from "../../../shared/errors.js";
-import { LIMITS } from "../../../shared/limits.js";
+} from "../../../shared/raft/block.js";
 import { ProposalQueue } from "./proposal-queue.js";
 import { RequestState } from "./requests.js";
 

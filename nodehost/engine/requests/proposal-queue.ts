@@ -5,14 +5,14 @@
  * Invariant: the sequences of a block have no gaps, because a dropped block is reported as (first sequence, count).
  */
 
-import { type BlockBody, type BlockBuilder, type EntrySession, EntryType } from "../../../shared/codec/block.js";
-import { compressBody } from "../../../shared/codec/compressed-block.js";
 import type { OpError } from "../../../shared/errors.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
+import { type BlockBody, type BlockBuilder, type EntrySession, EntryType } from "../../../shared/raft/block.js";
+import { compressBody } from "../../../shared/raft/compressed-block.js";
 import type { RequestKey } from "../../../shared/types/ids.js";
 import { compress, witnessError } from "../../rsm/index.js";
-import type { FullReplicaConfig } from "../config.js";
+import type { FullReplicaConfig } from "../common/config.js";
 import type { RequestState } from "./requests.js";
 
 export interface QueuedProposal {

@@ -1,10 +1,10 @@
 /** RequestTracker passes reads to the Raft core with the current time, so that an expired lease answers none. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { BlockBuilder } from "../../../shared/codec/block.js";
 import { noMetrics, silentLogger } from "../../../shared/env/env.js";
+import { BlockBuilder } from "../../../shared/raft/block.js";
 import { Net, SHARD, T } from "../../../test/kit/raft/raft-net.js";
-import { latencyMeters } from "./request-latency.js";
+import { latencyMeters } from "../common/request-latency.js";
 import { NO_REQUESTS, RequestTracker } from "./request-tracker.js";
 import { RequestState } from "./requests.js";
 

@@ -4,22 +4,23 @@
  *
  * Invariant: only request keys with this replica id and this incarnation count as the replica's own.
  */
-import type { BlockBody, EntryBlock } from "../../../shared/codec/block.js";
+
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
+import type { BlockBody, EntryBlock } from "../../../shared/raft/block.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import type { Dropped, RaftCore, ReadState } from "../../raft/types.js";
 import { plainEntriesOf } from "../../rsm/index.js";
-import type { FullReplicaConfig } from "../config.js";
-import type { ReplicaPorts } from "../ports.js";
+import type { FullReplicaConfig } from "../common/config.js";
+import type { ReplicaPorts } from "../common/ports.js";
+import { LatencyProbe } from "../common/request-latency.js";
 import type { Snapshotter } from "../snapshots/snapshotter.js";
 import { Admission } from "./admission.js";
 import { LeaderRequests } from "./leader-requests.js";
 import { PendingProposals, PendingReads } from "./pending.js";
 import { formOf, ProposalQueue } from "./proposal-queue.js";
 import { ProposalTerms } from "./proposal-terms.js";
-import { LatencyProbe } from "./request-latency.js";
 import { dropError } from "./requests.js";
 
 export interface RequestOwner {

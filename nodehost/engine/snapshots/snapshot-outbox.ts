@@ -5,16 +5,16 @@
  * another snapshot at once.
  */
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
 import type { CopyProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { targetOf } from "../../../shared/types/membership.js";
-import { type SnapshotMeta, witnessSnapshot } from "../../../shared/types/message.js";
 import type { ReplicaKey } from "../../logdb/port.js";
 import type { RaftCore, SnapshotRequest } from "../../raft/types.js";
 import type { ReplicaStateMachine, SnapshotStream } from "../../rsm/types.js";
 import type { SnapshotRange } from "../../transport/port.js";
-import type { FullReplicaConfig } from "../config.js";
-import type { ReplicaPorts } from "../ports.js";
+import type { FullReplicaConfig } from "../common/config.js";
+import type { ReplicaPorts } from "../common/ports.js";
 import { CopyMeter } from "./copy-meter.js";
 
 const PIN_ELECTION_TIMEOUTS = 20;

@@ -2,7 +2,7 @@
  * Restores snapshots of a leader into the state machine, one at a time. If several arrive during a restore, only the
  * newest one is restored.
  */
-import type { SnapshotMeta } from "../../../shared/types/message.js";
+import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { ReplicaStateMachine } from "../../rsm/types.js";
 
 export interface RestoreOwner {

@@ -5,14 +5,14 @@
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
+import type { SnapshotMeta } from "../../../shared/raft/message.js";
 import type { CopyProgress } from "../../../shared/types/control.js";
 import type { Index, ReplicaId } from "../../../shared/types/ids.js";
-import type { SnapshotMeta } from "../../../shared/types/message.js";
 import type { LogUpdate } from "../../logdb/port.js";
 import type { SnapshotRequest } from "../../raft/types.js";
 import type { SnapshotStream } from "../../rsm/types.js";
+import type { ReplicaPorts } from "../common/ports.js";
 import { returnDiskOnly } from "../disk/return-disk.js";
-import type { ReplicaPorts } from "../ports.js";
 import { SnapshotOutbox, type SnapshotOwner } from "./snapshot-outbox.js";
 
 /** Overrides the log compaction for one requested snapshot, or exports that snapshot. */

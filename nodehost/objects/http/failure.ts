@@ -3,9 +3,9 @@ import type { OutgoingHttpHeaders } from "node:http";
 import { UnknownCaller } from "../../../shared/access/index.js";
 import { escapeJson } from "../../../shared/codec/json-text.js";
 import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
-import { invalid, isRefusal } from "../define.js";
-import { valueToJson } from "../json.js";
-import type { Message } from "../message.js";
+import { invalid, isRefusal } from "../../../shared/objects/define.js";
+import { valueToJson } from "../../../shared/objects/json.js";
+import type { Message } from "../../../shared/objects/message.js";
 
 /** Time after which a client should repeat a request that failed for a passing reason. */
 export const RETRY_SECONDS = 1;

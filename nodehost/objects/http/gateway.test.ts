@@ -8,12 +8,12 @@ import { createInterface } from "node:readline";
 import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
+import { HostClient, MasterClient } from "../../../shared/client/index.js";
+import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { HostClient, MasterClient } from "../../client/index.js";
-import { connect, defineObject, encodeValue, objectApp, objectCalls, Refusal, serveObjects } from "../index.js";
-import { encodeWatchQuery } from "../watch-codec.js";
+import { connect, defineObject, encodeValue, objectApp, objectCalls, Refusal, serveObjects } from "../../objects.js";
 import { namesOf } from "./idempotency-key.js";
 
 const PATIENT = { timeoutMs: HANG_MS };

@@ -7,19 +7,19 @@
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type Admission, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
+import { CallIds, type SendCommand } from "../../../shared/client/objects/call-ids.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { isRefusal } from "../../../shared/objects/define.js";
+import { returnedBy } from "../../../shared/objects/handle.js";
+import { valueToJson } from "../../../shared/objects/json.js";
+import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import { decodeWatchAnswer, encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../../shared/types/ids.js";
-import { CallIds, type SendCommand } from "../client/call-ids.js";
-import { HostPeers } from "../client/host-peers.js";
-import { isRefusal } from "../define.js";
-import { returnedBy } from "../handle.js";
 import { envOf } from "../host.js";
-import { valueToJson } from "../json.js";
+import { HostPeers } from "../host-peers.js";
 import type { ObjectHost } from "../object-host.js";
-import type { ObjectAnswer, ObjectCall } from "../port.js";
-import { decodeWatchAnswer, encodeWatchQuery } from "../watch-codec.js";
 import { sendAnswer, sendFailure, sendKeepalive } from "./event-stream.js";
 import { type Failure, failureOf, HttpError } from "./failure.js";
 import { namesOf } from "./idempotency-key.js";

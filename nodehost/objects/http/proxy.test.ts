@@ -7,11 +7,11 @@ import { createInterface } from "node:readline";
 import { text } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import fc from "fast-check";
+import { MasterClient } from "../../../shared/client/index.js";
 import { silentLogger } from "../../../shared/env/env.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { MasterClient } from "../../client/index.js";
-import { defineObject, objectApp, objectCalls, type ServeObjectsOptions, serveObjects } from "../index.js";
+import { defineObject, objectApp, objectCalls, type ServeObjectsOptions, serveObjects } from "../../objects.js";
 import { targetOf } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
 

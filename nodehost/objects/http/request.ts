@@ -8,10 +8,10 @@ import type { IncomingMessage } from "node:http";
 import { decodeText, encodingProblem } from "../../../shared/codec/input-text.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { checkKey, invalid } from "../define.js";
-import { valueFromJson } from "../json.js";
-import type { Message } from "../message.js";
-import { encodeValue } from "../value.js";
+import { checkKey, invalid } from "../../../shared/objects/define.js";
+import { valueFromJson } from "../../../shared/objects/json.js";
+import type { Message } from "../../../shared/objects/message.js";
+import { encodeValue } from "../../../shared/objects/value.js";
 import { HttpError } from "./failure.js";
 
 /** JSON needs up to six characters for a byte of the arguments. */

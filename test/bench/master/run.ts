@@ -4,8 +4,8 @@
  */
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { freePortTriples } from "../../../master/cli/demo/demo-ports.js";
-import { DrumlineProcess } from "../../../master/cli/demo/demo-process.js";
+import { freePortTriples } from "../../../deploy/cli/demo/demo-ports.js";
+import { DrumlineProcess } from "../../../deploy/cli/demo/demo-process.js";
 import { findNatsServer, startNatsServer } from "../../kit/bus/nats-server.js";
 import { eventually } from "../../kit/wait.js";
 import { Feeders } from "./feeders.js";
@@ -48,7 +48,7 @@ export interface MasterFigures {
   readonly planAllSeconds: number;
 }
 
-const CLI = fileURLToPath(new URL("../../../master/cli/main.js", import.meta.url));
+const CLI = fileURLToPath(new URL("../../../deploy/cli/main.js", import.meta.url));
 const WATCH = new URL("./watch.js", import.meta.url).href;
 const LIMIT_MS = 600_000;
 const SETTLE_MS = 3_000;

@@ -2,15 +2,15 @@
  * A simulated host: reports through the real master client what a host with that many replicas would report. Its
  * replicas are only rows. When another host dies, they report it as missing, and followers take over from its leaders.
  */
-import { MasterAgent } from "../../../nodehost/api/agent/agent.js";
-import type { IMasterClient } from "../../../nodehost/api/agent/imaster-client.js";
-import { NatsMasterClient } from "../../../nodehost/api/agent/nats-master-client.js";
-import { VERSION } from "../../../nodehost/version.js";
+import { MasterAgent } from "../../../nodehost/agent/agent.js";
+import { NatsMasterClient } from "../../../nodehost/agent/nats-master-client.js";
+import type { IMasterClient } from "../../../nodehost/api/imaster-client.js";
 import type { Bus } from "../../../shared/bus/port.js";
 import type { Env } from "../../../shared/env/env.js";
 import { type ClusterInfo, CONTROL_LEVEL, type HostRequest, type NodeHostInfo } from "../../../shared/types/control.js";
 import { FEATURE_LEVEL } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import { VERSION } from "../../../shared/version.js";
 import {
   APP,
   DEPLOYMENT,

@@ -3,7 +3,7 @@
  * own thread would take time from its event loop, the more the more requests they send.
  */
 import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
-import { ShardClient } from "../../../nodehost/client/index.js";
+import { ShardClient } from "../../../shared/client/index.js";
 import { Load, type Loaded } from "../load/load.js";
 import type { Counts } from "../load/meter.js";
 import type { Ended } from "../load/system.js";

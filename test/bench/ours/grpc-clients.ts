@@ -3,7 +3,7 @@
  * `GatewayClients`, commands that arrive while calls are open are sent together in the next `ProposeBatch`, as a
  * gateway in front of many clients would do.
  */
-import { HostClient, ShardClient } from "../../../nodehost/client/index.js";
+import { HostClient, ShardClient } from "../../../shared/client/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import type { Ended } from "../load/system.js";
 

@@ -1,8 +1,8 @@
 /** Fills each shard with data in values of 4 KiB, then takes a snapshot on every replica and compacts the log. */
 
-import type { HostViews } from "../../../master/cli/demo/demo-verify.js";
+import type { HostViews } from "../../../deploy/cli/demo/demo-verify.js";
 import { encodeKvCommand, kvBytes } from "../../../nodehost/apps/index.js";
-import type { HostClient } from "../../../nodehost/client/index.js";
+import type { HostClient } from "../../../shared/client/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import { insist } from "../../kit/wait.js";
 

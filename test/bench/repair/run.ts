@@ -4,10 +4,10 @@
  */
 
 import type { Histogram } from "hdr-histogram-js";
-import { CREATE_MS, DemoCluster } from "../../../master/cli/demo/demo-cluster.js";
-import { HostViews, type Placed, votersAtStrength } from "../../../master/cli/demo/demo-verify.js";
-import { Limit, pause } from "../../../master/cli/demo/demo-wait.js";
-import { ShardRegistry } from "../../../nodehost/client/index.js";
+import { CREATE_MS, DemoCluster } from "../../../deploy/cli/demo/demo-cluster.js";
+import { HostViews, type Placed, votersAtStrength } from "../../../deploy/cli/demo/demo-verify.js";
+import { Limit, pause } from "../../../deploy/cli/demo/demo-wait.js";
+import { ShardRegistry } from "../../../shared/client/index.js";
 import type { NodeHostInfo } from "../../../shared/types/control.js";
 import { Clients } from "./clients.js";
 import { type Filled, fill } from "./fill.js";

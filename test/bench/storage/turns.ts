@@ -4,8 +4,8 @@
  */
 
 import type { LogUpdate } from "../../../nodehost/logdb/port.js";
-import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/codec/block.js";
 import type { Crc32 } from "../../../shared/codec/crc32.js";
+import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
 
 export const GROUPS = 48;
 export const ENTRIES = 64;

@@ -2,7 +2,7 @@
  * The application of the chaos run: accounts that count what they send and get, in a state of bounded size. The objects
  * with bugs have the same type as the healthy ones, so that stopping a whole type or command does not pass for isolation.
  */
-import { defineObject } from "../../../nodehost/objects/index.js";
+import { defineObject } from "../../../nodehost/objects.js";
 
 export type Bug = "throw" | "leak" | "hang" | "exhaust";
 

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
-import type { ObjectClient } from "../../../nodehost/objects/index.js";
+import type { ObjectClient } from "../../../nodehost/objects.js";
 import { firstSlotOf, slotOf } from "../../../shared/codec/slots.js";
 import { isOpError } from "../../../shared/errors.js";
 import { generator } from "../../linear/generate.js";

@@ -9,7 +9,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { setTimeout as pause } from "node:timers/promises";
-import type { ObjectClient } from "../../../nodehost/objects/index.js";
+import type { ObjectClient } from "../../../nodehost/objects.js";
 import { errorText } from "../../../shared/errors.js";
 import { generator } from "../../linear/generate.js";
 import type { Account, Bug } from "./accounts.js";

@@ -1,7 +1,7 @@
 /** Deterministic time and randomness for tests of the simulated bus. Time only passes in `run`. */
 import * as zlib from "node:zlib";
+import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import type { Env, Random, Timers } from "../../../shared/env/env.js";
-import { seededRandom } from "../../../shared/env/testing/seeded-random.js";
 
 interface Due {
   readonly atMs: number;

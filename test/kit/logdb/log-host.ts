@@ -4,7 +4,6 @@
  */
 import assert from "node:assert/strict";
 import type { LogUpdate, ReplicaKey } from "../../../nodehost/logdb/port.js";
-import { BOOTSTRAP, generator, hard, ManualEnv, makeBlock } from "../../../nodehost/logdb/test-support.js";
 import {
   type FrameHeader,
   FrameParser,
@@ -16,10 +15,11 @@ import {
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb, type WalLogDbOptions } from "../../../nodehost/logdb/wal-open.js";
 import { decodeSegmentList, segmentFileName } from "../../../nodehost/logdb/wal-segments.js";
+import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import type { FatalStorageError } from "../../../shared/errors.js";
 import { readWhole } from "../../../shared/files/port.js";
-import { SimDisk } from "../../../shared/files/sim-files.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
+import { BOOTSTRAP, generator, hard, ManualEnv, makeBlock } from "./support.js";
 
 /** Space for about a dozen small frames. */
 export const SEGMENT_BYTES = 128 * 1024;

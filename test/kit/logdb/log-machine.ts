@@ -4,11 +4,11 @@
  * phase of a log.
  */
 
-import { ManualEnv } from "../../../nodehost/logdb/test-support.js";
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
-import { SimDisk } from "../../../shared/files/sim-files.js";
+import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
+import { ManualEnv } from "./support.js";
 
 export class Machine {
   readonly disk = new SimDisk();

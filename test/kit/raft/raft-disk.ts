@@ -1,13 +1,13 @@
 /** The disk of a test replica, and the memberships, blocks and random numbers that tests of the Raft core share. */
 
 import type { LogReader, RaftUpdate } from "../../../nodehost/raft/types.js";
+import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { assert } from "../../../shared/assert.js";
-import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/codec/block.js";
-import { encodeConfigChange } from "../../../shared/codec/membership.js";
-import { seededRandom } from "../../../shared/env/testing/seeded-random.js";
+import { BlockBuilder, type EntryBlock, EntryType, sealBlock } from "../../../shared/raft/block.js";
+import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
+import type { HardState, SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import { type ConfigChange, emptyMembership, type Membership } from "../../../shared/types/membership.js";
-import type { HardState, SnapshotMeta } from "../../../shared/types/message.js";
 
 export const SHARD = 7;
 export const T = 1000;

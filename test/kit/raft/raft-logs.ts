@@ -4,10 +4,10 @@
  */
 
 import type { RaftConfig } from "../../../nodehost/raft/types.js";
-import { type EntryBlock, EntryType, sealBlock, singleBody } from "../../../shared/codec/block.js";
+import { type EntryBlock, EntryType, sealBlock, singleBody } from "../../../shared/raft/block.js";
+import type { ReplicateRespMessage, VoteMessage, VoteRespMessage } from "../../../shared/raft/message.js";
+import { type HeartbeatMessage, MessageType, type ReplicateMessage } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
-import type { ReplicateRespMessage, VoteMessage, VoteRespMessage } from "../../../shared/types/message.js";
-import { type HeartbeatMessage, MessageType, type ReplicateMessage } from "../../../shared/types/message.js";
 import { type Disk, Net, SHARD } from "./raft-net.js";
 
 /** Initial content of a disk. */

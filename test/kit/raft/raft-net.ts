@@ -18,12 +18,12 @@ import type {
   TransferResult,
 } from "../../../nodehost/raft/types.js";
 import { assert } from "../../../shared/assert.js";
-import { BlockBuilder, type EntryBlock, EntryType, entriesOf, singleBody } from "../../../shared/codec/block.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
-import { decodeConfigChange, encodeConfigChange } from "../../../shared/codec/membership.js";
+import { BlockBuilder, type EntryBlock, EntryType, entriesOf, singleBody } from "../../../shared/raft/block.js";
+import { decodeConfigChange, encodeConfigChange } from "../../../shared/raft/membership-codec.js";
+import { type Message, MessageType, type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term } from "../../../shared/types/ids.js";
 import type { ConfigChangeKind, Membership } from "../../../shared/types/membership.js";
-import { type Message, MessageType, type SnapshotMeta, witnessSnapshot } from "../../../shared/types/message.js";
 import { bootstrapBlock, Disk, HEARTBEAT, membershipOf, randomOf, SHARD, T, withChange } from "./raft-disk.js";
 
 export { type Disk, HEARTBEAT, membershipOf, randomOf, SHARD, T };

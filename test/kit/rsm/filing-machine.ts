@@ -7,8 +7,8 @@ import type {
   SnapshotSource,
   StateMachine,
 } from "../../../nodehost/rsm/state-machine.js";
+import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import { readWhole } from "../../../shared/files/port.js";
-import type { SimDisk } from "../../../shared/files/sim-files.js";
 import { textOf } from "./rsm-kit.js";
 
 export async function put(disk: SimDisk, path: string, bytes: Uint8Array): Promise<void> {

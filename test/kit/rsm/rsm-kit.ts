@@ -11,11 +11,11 @@ import type {
   StateMachine,
 } from "../../../nodehost/rsm/state-machine.js";
 import type { Machine, RsmSink, SnapshotStore } from "../../../nodehost/rsm/types.js";
-import { BlockBuilder, type EntryBlock, type EntrySession, EntryType, sealBlock } from "../../../shared/codec/block.js";
+import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import { crc32 } from "../../../shared/codec/crc32.js";
-import { encodeConfigChange } from "../../../shared/codec/membership.js";
 import { isOpError, type OpError } from "../../../shared/errors.js";
-import { SimDisk } from "../../../shared/files/sim-files.js";
+import { BlockBuilder, type EntryBlock, type EntrySession, EntryType, sealBlock } from "../../../shared/raft/block.js";
+import { encodeConfigChange } from "../../../shared/raft/membership-codec.js";
 import type { RequestKey } from "../../../shared/types/ids.js";
 import { type ConfigChange, emptyMembership, type Membership } from "../../../shared/types/membership.js";
 

@@ -10,8 +10,8 @@ import type {
   SnapshotSink,
   SnapshotSource,
 } from "../../../nodehost/rsm/state-machine.js";
+import type { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
 import { readWhole } from "../../../shared/files/port.js";
-import type { SimDisk } from "../../../shared/files/sim-files.js";
 import { type Rig, rig, textOf } from "./rsm-kit.js";
 
 interface Content {

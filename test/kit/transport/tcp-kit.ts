@@ -2,12 +2,12 @@
 import assert from "node:assert/strict";
 import { once } from "node:events";
 import { createServer, type Server, type Socket } from "node:net";
+import { Cluster, type TransportHarness } from "../../../nodehost/testkit/transport/test-cluster.js";
 import { parseAddress } from "../../../nodehost/transport/address.js";
 import { FrameKind, FrameReader } from "../../../nodehost/transport/frame.js";
 import { Lane, writeAccept, writeHello } from "../../../nodehost/transport/hello.js";
 import type { Hello } from "../../../nodehost/transport/port.js";
 import { createTcpTransport, type TcpTransport } from "../../../nodehost/transport/tcp-transport.js";
-import { Cluster, type TransportHarness } from "../../../nodehost/transport/test-cluster.js";
 import { connectTo, type TransportTls } from "../../../nodehost/transport/tls-link.js";
 import { ByteWriter } from "../../../shared/codec/bytes.js";
 import { crc32 } from "../../../shared/codec/crc32.js";

@@ -2,7 +2,7 @@
  * R2: the same (index, term) names the same entry with the same predecessor, in every log that ever existed. A witness
  * holds the entry as metadata only.
  */
-import { type EntryBlock, EntryType } from "../../../shared/codec/block.js";
+import { type EntryBlock, EntryType } from "../../../shared/raft/block.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 /** An entry as first seen. `next` links entries of other terms at the same index. */

@@ -3,7 +3,7 @@
  * this leader since its start. An entry is verified by a Replicate whose predecessor matched, by an installed snapshot,
  * or by a CommitNews that names the term of the follower's own entry.
  */
-import { isWitnessSnapshot, MessageType } from "../../../shared/types/message.js";
+import { isWitnessSnapshot, MessageType } from "../../../shared/raft/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function verifiedPrefix(_world: World): Invariant {

@@ -2,7 +2,7 @@
  * R9: what a message claims is durable when it is sent: the sender's own vote, a granted vote, acknowledged entries,
  * the term of a leader.
  */
-import { MessageType, type ReplicateRespMessage } from "../../../shared/types/message.js";
+import { MessageType, type ReplicateRespMessage } from "../../../shared/raft/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function claimsAreDurable(world: World): Invariant {

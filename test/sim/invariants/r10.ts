@@ -2,7 +2,7 @@
  * R10: a replica votes at most once per term, both on disk and in all messages ever sent. This includes a candidate's
  * vote for itself: nobody leads before that vote is durable.
  */
-import { MessageType } from "../../../shared/types/message.js";
+import { MessageType } from "../../../shared/raft/message.js";
 import { type Invariant, Violation, type World } from "../model.js";
 
 export function oneVotePerTerm(_world: World): Invariant {

@@ -5,8 +5,8 @@
  * which a removed leader names its successor.
  */
 
+import { MessageType } from "../../../shared/raft/message.js";
 import { quorumSize } from "../../../shared/types/membership.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function onlyVotersCount(world: World): Invariant {

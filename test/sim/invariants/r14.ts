@@ -2,7 +2,7 @@
  * R14: a leader's match index of a follower is durable there, never goes back, and is below next. Checked on every 8th
  * opportunity.
  */
-import { MessageType } from "../../../shared/types/message.js";
+import { MessageType } from "../../../shared/raft/message.js";
 import { type Invariant, Violation, type World } from "../model.js";
 
 const EVERY = 8;

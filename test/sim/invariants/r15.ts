@@ -7,7 +7,7 @@
  */
 import type { SessionTable } from "../../../nodehost/rsm/sessions.js";
 import type { Result } from "../../../nodehost/rsm/state-machine.js";
-import type { EntrySession } from "../../../shared/codec/block.js";
+import type { EntrySession } from "../../../shared/raft/block.js";
 import { SERIES_REGISTER, SERIES_UNREGISTER } from "../../../shared/types/session.js";
 import { outcomeText, type SessionOutcome } from "../machine.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";

@@ -2,9 +2,10 @@
  * R16: the index of a linearizable read is at least the commit index when the read began. Unless the leader reads by
  * lease, a quorum has confirmed it by answering a heartbeat round that began after the leader received the read.
  */
+
+import { MessageType } from "../../../shared/raft/message.js";
 import type { RequestKey } from "../../../shared/types/ids.js";
 import { quorumSize } from "../../../shared/types/membership.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { keyNumber } from "../machine.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import { leaseOf } from "../options-protocol.js";

@@ -5,8 +5,8 @@
  * the real leader.
  */
 import type { TransferResult } from "../../../nodehost/raft/types.js";
+import { MessageType, type TimeoutNowMessage } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term, TimeMs } from "../../../shared/types/ids.js";
-import { MessageType, type TimeoutNowMessage } from "../../../shared/types/message.js";
 import { unappliedChange } from "../changes.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 

@@ -4,16 +4,16 @@
  * gets metadata in place of data. Whatever a witness holds was on a leader's disk. A replica never changes between
  * witness and another role. In a shard with witnesses a leader whose own removal is in its log appends nothing more.
  */
-import { type EntryBlock, EntryType } from "../../../shared/codec/block.js";
-import type { Index, ReplicaId } from "../../../shared/types/ids.js";
-import { roleOf } from "../../../shared/types/membership.js";
+import { type EntryBlock, EntryType } from "../../../shared/raft/block.js";
 import {
   isWitnessSnapshot,
   type Message,
   MessageType,
   type ReplicateMessage,
   type SnapshotMeta,
-} from "../../../shared/types/message.js";
+} from "../../../shared/raft/message.js";
+import type { Index, ReplicaId } from "../../../shared/types/ids.js";
+import { roleOf } from "../../../shared/types/membership.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function witnessesHoldNothing(world: World): Invariant {

@@ -8,9 +8,9 @@
  * gone.
  */
 
+import { MessageType } from "../../../shared/raft/message.js";
 import type { ReplicaId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { unappliedChange } from "../changes.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 

@@ -4,8 +4,8 @@
  * a promotion on request uses the general limit. The member is not restoring a snapshot that it has acknowledged.
  */
 import { JOINING } from "../../../nodehost/raft/promotion.js";
+import { MessageType } from "../../../shared/raft/message.js";
 import type { ReplicaId, Term } from "../../../shared/types/ids.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import { policyOf } from "../options-protocol.js";
 

@@ -3,10 +3,10 @@
  * or those that a voter reported within the last election timeout. While they are far below the limit, the leader
  * refuses no request of its own clients because of memory.
  */
-import { EntryType } from "../../../shared/codec/block.js";
+import { EntryType } from "../../../shared/raft/block.js";
+import { MessageType } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId, Term, TimeMs } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 /** After reaching the limit a leader accepts proposals again only below this fraction of it. */

@@ -4,8 +4,9 @@
  * except in a transfer; while a lease runs, the leader and the voters bound by their promise are a quorum. So a read by
  * lease is as fresh as one confirmed by a heartbeat round; R16 compares both with the commit index.
  */
+
+import { MessageType } from "../../../shared/raft/message.js";
 import { quorumSize } from "../../../shared/types/membership.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function leasesExclude(world: World): Invariant {

@@ -3,7 +3,7 @@
  * could stay behind for ever (P16). Checked only if the receiver has already sent a message in its term: that term is
  * then durable, and the answer can leave at once. Removed replicas get a different answer.
  */
-import { type Message, MessageType } from "../../../shared/types/message.js";
+import { type Message, MessageType } from "../../../shared/raft/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 /** Messages whose answer contains the receiver's term. */

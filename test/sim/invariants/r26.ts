@@ -3,7 +3,7 @@
  * heartbeat intervals on its clock, unless it hears from a leader first. Otherwise a member with an incomplete log that
  * does not use pre-vote could keep raising the term faster than the only possible winner campaigns (P17).
  */
-import { type Message, MessageType } from "../../../shared/types/message.js";
+import { type Message, MessageType } from "../../../shared/raft/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import { protocolConfig } from "../options-protocol.js";
 

@@ -2,7 +2,7 @@
  * R27: a node that learns that its forwarded proposals were refused reports this to their owner, whatever its role and
  * term are by then. A refusal is final, and without the report the clients would wait for a timeout (P19).
  */
-import { type Message, MessageType } from "../../../shared/types/message.js";
+import { type Message, MessageType } from "../../../shared/raft/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function refusalsReachOwners(_world: World): Invariant {

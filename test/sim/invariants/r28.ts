@@ -3,8 +3,9 @@
  * all other members, so that one that knows more can answer. Otherwise it counts votes by the old membership and may
  * wait for ever. Checked when a campaign begins with a pre-vote and `view` is up to date.
  */
+
+import { MessageType } from "../../../shared/raft/message.js";
 import { membersOf } from "../../../shared/types/membership.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { unappliedChange } from "../changes.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 

@@ -4,9 +4,10 @@
  * intervals without a quorum; after waking from quiescence the time starts anew. Messages prepared before that tick may
  * still go out, because a frozen leader learns the time before it collects its output.
  */
+
+import { MessageType } from "../../../shared/raft/message.js";
 import type { ReplicaId, TimeMs } from "../../../shared/types/ids.js";
 import { quorumSize } from "../../../shared/types/membership.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 import { protocolConfig } from "../options-protocol.js";
 

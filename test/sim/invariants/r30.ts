@@ -3,8 +3,9 @@
  * uncommitted ones it holds. Only further entries can commit or remove those, so a refusal would stop the shard for
  * ever.
  */
+
+import { type Message, MessageType } from "../../../shared/raft/message.js";
 import type { Index, ReplicaId } from "../../../shared/types/ids.js";
-import { type Message, MessageType } from "../../../shared/types/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function idleFollowersTakeEntries(world: World): Invariant {

@@ -2,8 +2,9 @@
  * R32: a leader that applies its own removal tells a voter with its whole log to campaign, so that the shard does not
  * wait for an election timeout.
  */
+
+import { MessageType } from "../../../shared/raft/message.js";
 import type { ReplicaId } from "../../../shared/types/ids.js";
-import { MessageType } from "../../../shared/types/message.js";
 import { type Invariant, type SimNode, Violation, type World } from "../model.js";
 
 export function removedLeadersHandOver(world: World): Invariant {

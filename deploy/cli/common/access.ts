@@ -1,0 +1,50 @@
+/**
+ * Credentials of a command for masters and hosts: the certificate given by tlsCa, tlsCert and tlsKey (in DRUMLINE_TLS_…
+ * or the configuration file), or the token in DRUMLINE_TOKEN. There is no option for the token, because other users can
+ * see command lines.
+ */
+import { Access, type ClientAccess } from "../../../shared/access/index.js";
+import type { MasterConfig, NodeHostConfig } from "../../../shared/config/index.js";
+import type { MutualTls } from "../../../shared/tls/index.js";
+import { configFileKeys } from "./config-file.js";
+
+/** Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
+export function accessOf(configPath: string | undefined, warn?: (text: string) => void): Access {
+  return new Access(credentialsOf(configPath, warn));
+}
+
+export function credentialsOf(configPath: string | undefined, warn?: (text: string) => void): ClientAccess {
+  const settings = configFileKeys(configPath);
+  const text = (key: string, env: string): string | undefined => {
+    const value = process.env[env]?.trim() ?? settings.get(key)?.value;
+    return value === undefined || value === "" ? undefined : String(value);
+  };
+  const caFile = text("tlsCa", "DRUMLINE_TLS_CA");
+  const certFile = text("tlsCert", "DRUMLINE_TLS_CERT");
+  const keyFile = text("tlsKey", "DRUMLINE_TLS_KEY");
+  const checksNames = text("tlsCheckNames", "DRUMLINE_TLS_CHECK_NAMES") ?? "true";
+  const checkHostName = !/^(false|no|off|0)$/i.test(checksNames);
+  if (checkHostName && !/^(true|yes|on|1)$/i.test(checksNames)) {
+    warn?.(`tlsCheckNames is ${JSON.stringify(checksNames)}, expected true or false: names are checked`);
+  }
+  if (caFile === undefined && (certFile ?? keyFile) !== undefined) {
+    warn?.("tlsCert and tlsKey have no effect without tlsCa: the connection is not encrypted");
+  }
+  const own = { ...(certFile === undefined ? {} : { certFile }), ...(keyFile === undefined ? {} : { keyFile }) };
+  const tls = caFile === undefined ? undefined : { caFile, ...own, checkHostName };
+  const token = process.env["DRUMLINE_TOKEN"]?.trim();
+  return { tls, token: token === "" ? undefined : token };
+}
+
+/** Security settings of a master or host process. */
+export function securityOf(settings: MasterConfig | NodeHostConfig): SecurityOptions {
+  const { tlsCa: caFile, tlsCert: certFile, tlsKey: keyFile, tlsCheckNames: checkHostName, tokenFile } = settings;
+  if (caFile === undefined || certFile === undefined || keyFile === undefined) return {};
+  const mutualTls = { caFile, certFile, keyFile, checkHostName };
+  return { mutualTls, ...(tokenFile === undefined ? {} : { tokenFile }) };
+}
+
+export interface SecurityOptions {
+  readonly mutualTls?: MutualTls;
+  readonly tokenFile?: string;
+}

@@ -1,0 +1,118 @@
+/** Tests how commands that only ask masters read the configuration file. */
+import assert from "node:assert/strict";
+import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { test } from "node:test";
+import { masterAddresses } from "../masters.js";
+import { credentialsOf } from "./access.js";
+import { configFileKeys } from "./config-file.js";
+import { type Flags, loadSettings } from "./settings.js";
+
+const ignore = (): void => {};
+
+test("a file yields its settings; a missing file and invalid YAML are named", (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "drumline-config-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const write = (name: string, text: string): string => {
+    const path = join(folder, name);
+    writeFileSync(path, text);
+    return path;
+  };
+  const good = write("good.yaml", "masters: [7400, b:7500]\ntlsCa: ca.pem\n");
+  const keys = new Map([...configFileKeys(good)].map(([key, { value }]) => [key, value]));
+  assert.deepEqual(Object.fromEntries(keys), { masters: ["7400", "b:7500"], tlsCa: "ca.pem" });
+  assert.deepEqual(masterAddresses(undefined, good, ignore), ["127.0.0.1:7401", "b:7501"]);
+  assert.deepEqual(masterAddresses("c:1, d:2", good, ignore), ["c:1", "d:2"]);
+  for (const text of ["", "# nothing\n", "null\n"]) assert.equal(configFileKeys(write("x.yaml", text)).size, 0);
+  const warnings: string[] = [];
+  credentialsOf(write("half.yaml", "tlsCert: c.pem\ntlsCheckNames: flase\n"), (text) => warnings.push(text));
+  assert.match(warnings.join("\n"), /^tlsCheckNames is "flase".*\n.*no effect without tlsCa/);
+  const missing = join(folder, "missing.yaml");
+  assert.throws(() => configFileKeys(missing), { code: "DL_ERR_INVALID_CONFIG", message: /missing\.yaml/ });
+  const broken = write("broken.yaml", "masters: [7400\n");
+  assert.throws(() => configFileKeys(broken), {
+    code: "DL_ERR_INVALID_CONFIG",
+    message: /broken\.yaml, line 2, column 1/,
+  });
+});
+
+test("drumline.yml is found, and drumline.yaml takes precedence", (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "drumline-config-"));
+  const before = process.cwd();
+  process.chdir(folder);
+  t.after(() => {
+    process.chdir(before);
+    rmSync(folder, { recursive: true });
+  });
+  const region = () => configFileKeys(undefined).get("region")?.value;
+  assert.equal(region(), undefined);
+  writeFileSync("drumline.yml", "region: short\n");
+  assert.equal(region(), "short");
+  writeFileSync("drumline.yaml", "region: long\n");
+  assert.equal(region(), "long");
+});
+
+test("file names in a configuration are relative to the working directory or to the file", (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "drumline-config-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, "drumline.yaml");
+  // package.json exists in the working directory of the tests.
+  writeFileSync(
+    path,
+    "tlsCa: ca.crt\ntlsCert: package.json\ntlsKey: /etc/host.key\nnatsCa: missing.crt\ndata: ca.crt\n",
+  );
+  for (const name of ["ca.crt", "package.json"]) writeFileSync(join(folder, name), "");
+  const expected = {
+    tlsCa: join(folder, "ca.crt"),
+    tlsCert: "package.json",
+    tlsKey: "/etc/host.key",
+    natsCa: "missing.crt",
+    data: "ca.crt",
+  };
+  const keys = new Map([...configFileKeys(path)].map(([key, { value }]) => [key, value]));
+  assert.deepEqual(Object.fromEntries(keys), expected);
+  const { values } = loadSettings("nodehost", { ports: "0" }, path);
+  assert.deepEqual([values.tlsCa, values.tlsCert], [expected.tlsCa, expected.tlsCert]);
+});
+
+test("the command line reads the masters as the processes do, and refuses invalid ones", (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "drumline-config-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, "drumline.yaml");
+  const asked = (text: string | Buffer, notes: string[] = []): readonly string[] => {
+    writeFileSync(path, text);
+    return masterAddresses(undefined, path, (note) => notes.push(note));
+  };
+  const three = ["db1:7401", "db2:7401", "127.0.0.1:7411"];
+  assert.deepEqual(asked("masters: db1:7400,db2:7400,7410\n"), three);
+  assert.deepEqual(asked("\uFEFFmasters: [ 'db1:7400 ', db2:7400, 7410 ]\r\n"), three);
+  assert.deepEqual(asked(Buffer.from("\uFEFFmasters: db1:7400,db2:7400,7410\n", "utf16le")), three);
+  assert.deepEqual(asked("masters: db1:7400\rdata: x\r"), ["db1:7401"], "line ends of an old Mac");
+  for (const text of ["masters: nowhere\n", "masters: []\n", "Masters: [a:1]\n", "masters: [a:99999]\n"]) {
+    assert.throws(() => asked(text), { code: "DL_ERR_INVALID_CONFIG", message: /masters/ });
+  }
+  const latin1 = Buffer.from("data: /var/lib/Z\u00fcrich\n", "latin1");
+  assert.throws(() => asked(latin1), { code: "DL_ERR_INVALID_CONFIG", message: /drumline\.yaml is not UTF-8/ });
+  const notes: string[] = [];
+  assert.deepEqual(asked("data: x\n", notes), ["127.0.0.1:7401"]);
+  assert.match(notes.join(), /no masters in the configuration file: asking 127\.0\.0\.1:7401/);
+});
+
+test("--label and --app-module extend the lists of the file; --labels and --apps replace them", (t) => {
+  const folder = mkdtempSync(join(tmpdir(), "drumline-config-"));
+  t.after(() => rmSync(folder, { recursive: true }));
+  const path = join(folder, "drumline.yaml");
+  writeFileSync(path, "data: d\nports: 0\nlabels: { zone: a, machine: m0 }\napps: [kv, orders.js]\n");
+  const of = (flags: Flags) => loadSettings("nodehost", flags, path);
+  const added = of({ label: ["machine=m1", "disk=ssd"], appModule: ["votes.js", "orders.js"] });
+  assert.deepEqual(added.values.labels, { zone: "a", machine: "m1", disk: "ssd" });
+  assert.deepEqual(added.values.apps, ["kv", "orders.js", "kv-disk", "votes.js"]);
+  assert.equal(added.origins["labels"], `--labels, ${path}`);
+  assert.deepEqual(of({ label: ["machine=m1"] }).values.apps, ["kv", "orders.js"]);
+  const replaced = of({ labels: "zone=b", label: ["disk=ssd"], apps: "kv", appModule: ["votes.js"] });
+  assert.deepEqual(replaced.values.labels, { zone: "b", disk: "ssd" });
+  assert.deepEqual(replaced.values.apps, ["kv", "votes.js"]);
+  assert.equal(replaced.origins["labels"], "--labels");
+  assert.throws(() => of({ label: ["disk=ssd", "disk=hdd"] }), { message: /disk occurs twice/ });
+});

@@ -1,0 +1,44 @@
+/**
+ * Finds and reads the configuration file. Every command loads this file, so it must stay small: the settings themselves
+ * are validated in settings.ts.
+ */
+import { existsSync, readFileSync } from "node:fs";
+import { createRequire } from "node:module";
+import { dirname, isAbsolute, join } from "node:path";
+import type * as Yaml from "yaml";
+import { decodeText } from "../../../shared/codec/input-text.js";
+import { type ConfigFile, type FileEntry, readEntries } from "../../../shared/config/file.js";
+import { errorText, OpError } from "../../../shared/errors.js";
+
+export const DEFAULT_CONFIG_FILE = "drumline.yaml";
+const DEFAULTS = [DEFAULT_CONFIG_FILE, "drumline.yml"];
+
+/** An explicit path must exist; the default file may be missing. Throws DL_ERR_INVALID_CONFIG. */
+export function readConfigFile(path: string | undefined): ConfigFile | undefined {
+  const chosen = path ?? DEFAULTS.find((name) => existsSync(name));
+  if (chosen === undefined) return undefined;
+  let bytes: Uint8Array;
+  try {
+    bytes = readFileSync(chosen);
+  } catch (error) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", `cannot read ${chosen}: ${errorText(error)}`);
+  }
+  return { path: chosen, text: decodeText(bytes, chosen), locate: (path) => locate(dirname(chosen), path) };
+}
+
+/**
+ * Resolves a relative path against the working directory, or if the file is not there, against the configuration file.
+ */
+function locate(folder: string, path: string): string {
+  if (isAbsolute(path) || existsSync(path)) return path;
+  const beside = join(folder, path);
+  return existsSync(beside) ? beside : path;
+}
+
+/** All keys with their values; empty without a file. Throws DL_ERR_INVALID_CONFIG. */
+export function configFileKeys(path: string | undefined): ReadonlyMap<string, FileEntry> {
+  const file = readConfigFile(path);
+  if (file === undefined) return new Map();
+  // Loaded here because the parser takes a tenth of the start time, and is needed only if there is a file.
+  return readEntries(createRequire(import.meta.url)("yaml") as typeof Yaml, file);
+}

@@ -1,0 +1,96 @@
+/**
+ * Writes failures to stderr: a line with the code and a line with advice, or one JSON object with `--json`. Exit codes:
+ * 0 done · 1 failed · 2 usage · 3 unreachable · 4 no answer in time, outcome unknown · 70 fatal.
+ */
+import { type Command, CommanderError } from "commander";
+import { escapeJson } from "../../../shared/codec/json-text.js";
+import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { escaped } from "./escape.js";
+
+export const EXIT = { ok: 0, failed: 1, usage: 2, unreachable: 3, unknown: 4, fatal: 70 } as const;
+
+/** The parts of an OpError that are shown. */
+type Failure = Pick<OpError, "code" | "message" | "hint" | "outcome" | "retryable">;
+
+export interface FailureReport {
+  readonly text: string;
+  readonly exitCode: number;
+}
+
+interface Asked {
+  readonly json: boolean;
+  /** Help of the command that was typed, and the command line that prints it. */
+  readonly help: string;
+  readonly helpCommand: string;
+}
+
+export function askedOf(program: Command, args: readonly string[]): Asked {
+  const end = args.indexOf("--");
+  const words = end < 0 ? args : args.slice(0, end);
+  const path = [program.name()];
+  let command = program;
+  for (const word of words) {
+    const verb = command.commands.find((one) => one.name() === word);
+    if (verb === undefined) continue;
+    command = verb;
+    path.push(word);
+  }
+  const help = command.helpInformation();
+  return { json: words.includes("--json"), help, helpCommand: `${path.join(" ")} --help` };
+}
+
+/** Undefined for an unexpected error, which is a bug. */
+export function failureReportOf(error: unknown, { json, helpCommand, help }: Asked): FailureReport | undefined {
+  if (isOpError(error)) return { text: failureText(error, json), exitCode: exitCodeOf(error) };
+  if (!(error instanceof CommanderError)) return undefined;
+  if (error.exitCode === 0) return { text: "", exitCode: EXIT.ok };
+  const isVerbMissing = error.code === "commander.help";
+  if (isVerbMissing && !json) return { text: help, exitCode: EXIT.usage };
+  const message = isVerbMissing ? "a verb is missing" : error.message.replace(/^error: /, "");
+  const { code, outcome, retryable } = new OpError("DL_ERR_INVALID_ARGUMENT");
+  const text = failureText({ code, message, hint: helpCommand, outcome, retryable }, json);
+  return { text, exitCode: EXIT.usage };
+}
+
+/** Text for errors after which the process cannot continue. */
+export function fatalText(error: unknown, json = false): string {
+  if (isOpError(error)) return failureText(error, json);
+  const { code, outcome, retryable } = new OpError("DL_ERR_STORAGE_FAILED");
+  const hint = "check the disk, then start it again";
+  return failureText({ code, message: errorText(error), hint, outcome, retryable }, json);
+}
+
+export function failureText({ code, message, hint, outcome, retryable }: Failure, json: boolean): string {
+  if (json) return `${escapeJson(JSON.stringify({ error: { code, message, hint, outcome, retryable } }))}\n`;
+  return `drumline: ${code}: ${oneLine(message)}\ntry: ${hint}\n`;
+}
+
+function oneLine(text: string): string {
+  return escaped(text.replace(/\s*\n\s*/g, "; ").trim());
+}
+
+/**
+ * True if a name or network interface does not exist yet, for example while the machine boots. Another start may
+ * succeed.
+ */
+function isMissing(cause: unknown): boolean {
+  return cause instanceof Error && /\b(ENOTFOUND|EAI_AGAIN|EADDRNOTAVAIL)\b/.test(cause.message);
+}
+
+function exitCodeOf(error: OpError): number {
+  switch (error.code) {
+    case "DL_ERR_INVALID_ARGUMENT":
+    case "DL_ERR_INVALID_CONFIG":
+      return EXIT.usage;
+    case "DL_ERR_INVALID_ADDRESS":
+      return isMissing(error.cause) ? EXIT.failed : EXIT.usage;
+    case "DL_ERR_UNREACHABLE":
+    case "DL_ERR_BUS_LOST":
+    case "DL_ERR_NOT_LEADER":
+      return EXIT.unreachable;
+    case "DL_ERR_STORAGE_FAILED":
+      return EXIT.fatal;
+    default:
+      return error.outcome === "unknown" ? EXIT.unknown : EXIT.failed;
+  }
+}

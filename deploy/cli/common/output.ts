@@ -1,0 +1,117 @@
+/**
+ * Output of commands: results on stdout (tables, or one JSON object per line with --json), everything else on stderr.
+ * Colours are used only on a terminal.
+ */
+import { styleText } from "node:util";
+import { escapeJson } from "../../../shared/codec/json-text.js";
+import { escaped } from "./escape.js";
+
+export type Colour = "red" | "green" | "yellow" | "gray" | "bold";
+
+/** Interval at which a waiting command asks the masters. */
+export const POLL_MS = 1_000;
+
+/** Options for a wait without a time limit. It fails like every other command when no master answers. */
+export const UNTIL_DONE = { timeoutMs: Number.POSITIVE_INFINITY, failFast: true } as const;
+
+export class Output {
+  readonly json: boolean;
+  /** Replaces host ids by names in a text of the masters, after `learnNames`. */
+  named = (text: string): string => text;
+  /** Looks up the names for `named` if this answer of the masters mentions a host. Never fails. */
+  learnNames = async (_answer: unknown): Promise<void> => {};
+  readonly #colours: boolean;
+
+  constructor(json: boolean) {
+    this.json = json;
+    this.#colours = process.stdout.isTTY === true && process.env["NO_COLOR"] === undefined;
+  }
+
+  /** Writes one JSON line. Use it only with --json. */
+  object(value: object): void {
+    process.stdout.write(`${escapeJson(JSON.stringify(value))}\n`);
+  }
+
+  line(text: string): void {
+    process.stdout.write(`${text}\n`);
+  }
+
+  /** Writes the bytes unchanged. */
+  bytes(value: Uint8Array, end: string): void {
+    process.stdout.write(value);
+    process.stdout.write(end);
+  }
+
+  /** Writes a remark for people to stderr. */
+  note(text: string): void {
+    process.stderr.write(`${text}\n`);
+  }
+
+  paint(colour: Colour, text: string): string {
+    return this.#colours ? styleText(colour, text) : text;
+  }
+
+  /** Columns are as wide as their content. The last one is not padded. Cells may hold the text of users. */
+  table(headers: readonly string[], rows: readonly (readonly Cell[])[]): void {
+    const cells = rows.map((row) => row.map(escapedCell));
+    const widths = headers.map((h, at) => Math.max(h.length, ...cells.map((row) => row[at]?.text.length ?? 0)));
+    const last = headers.length - 1;
+    const pad = (text: string, at: number): string => (at === last ? text : text.padEnd(widths[at] ?? 0));
+    this.line(this.paint("bold", headers.map(pad).join("  ").trimEnd()));
+    for (const row of cells) {
+      const line = row.map(({ text, colour }, at) => {
+        const padded = pad(text, at);
+        return colour === undefined ? padded : this.paint(colour, padded);
+      });
+      this.line(line.join("  ").trimEnd());
+    }
+  }
+}
+
+/** A table cell, optionally with a colour. */
+export type Cell = string | number | { readonly text: string; readonly colour?: Colour };
+
+function escapedCell(cell: Cell): Exclude<Cell, string | number> {
+  return typeof cell === "object" ? { ...cell, text: escaped(cell.text) } : { text: escaped(String(cell)) };
+}
+
+const COLOURS: Readonly<Record<string, Colour>> = {
+  healthy: "green",
+  up: "green",
+  running: "green",
+  creating: "yellow",
+  degraded: "yellow",
+  suspect: "yellow",
+  restarted: "yellow",
+  stopping: "yellow",
+  warmingUp: "yellow",
+  paused: "yellow",
+  maintenance: "yellow",
+  noLeader: "red",
+  quorumLost: "red",
+  unplaceable: "red",
+  inconsistent: "red",
+  observeOnly: "yellow",
+  disconnected: "red",
+  down: "red",
+  wiped: "red",
+  refused: "red",
+  cloned: "yellow",
+  isolated: "red",
+  failing: "yellow",
+  unavailable: "red",
+  failed: "red",
+};
+
+/** A table cell with the state, in the colour of that state. */
+export function stateCell(state: string): Cell {
+  const colour = COLOURS[state];
+  return colour === undefined ? state : { text: state, colour };
+}
+
+/** For example 1500 → "1.5 s". */
+export function ageText(ms: number): string {
+  if (ms < 1_000) return `${Math.round(ms)} ms`;
+  if (ms < 60_000) return `${(ms / 1_000).toFixed(1)} s`;
+  return ms < 3_600_000 ? `${Math.round(ms / 60_000)} min` : `${(ms / 3_600_000).toFixed(1)} h`;
+}

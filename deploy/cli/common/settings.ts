@@ -1,0 +1,86 @@
+/**
+ * Generates the options of `master` and `nodehost` from the settings in shared/config, and loads the settings of a
+ * process.
+ */
+import { type Command, Option } from "commander";
+import {
+  DEFAULT_APPS,
+  type LoadedConfig,
+  loadConfig,
+  type NodeHostConfig,
+  type ProcessKind,
+  settingsOf,
+} from "../../../shared/config/index.js";
+import { readConfigFile } from "./config-file.js";
+
+export type Flags = Readonly<Record<string, unknown>>;
+
+export type AddSettings = (command: Command, kind: ProcessKind) => Command;
+
+/** Adds one option per setting, and shorter forms of some. */
+export function addSettings(command: Command, kind: ProcessKind): Command {
+  for (const { flag, help, defaultText } of settingsOf(kind)) {
+    // The default appears only in the help text: a default of the option would override variables and the file.
+    const shown = defaultText === "" ? help : `${help} (default ${defaultText})`;
+    command.addOption(new Option(`${flag} <value>`, shown));
+  }
+  command.option("--http <address>", "same as --http-address");
+  if (kind === "nodehost") {
+    command.option(
+      "--label <key=value>",
+      "adds one label to `labels`, or replaces it there; may be given several times",
+      gathered,
+    );
+    command.option(
+      "--app-module <path>",
+      "adds one app module to kv, kv-disk and `apps`; may be given several times",
+      gathered,
+    );
+  }
+  return command;
+}
+
+function gathered(value: string, before: readonly string[] = []): readonly string[] {
+  return [...before, value];
+}
+
+/**
+ * Priority: command line, DRUMLINE_* variables, configuration file, defaults. `--label` and `--app-module` add to the
+ * value of the others. Throws DL_ERR_INVALID_CONFIG, which lists all problems.
+ */
+export function loadSettings<Kind extends ProcessKind>(
+  kind: Kind,
+  flags: Flags,
+  configPath: string | undefined,
+): LoadedConfig<Kind> {
+  const { label, appModule, http, ...rest } = flags;
+  const long: Record<string, unknown> = { ...rest };
+  if (http !== undefined) long["httpAddress"] ??= http;
+  const sources = { env: process.env, file: readConfigFile(configPath) };
+  const added: Record<string, unknown> = {};
+  if (Array.isArray(label)) added["labels"] = label.join(",");
+  // Hosts started with --app-module always have the built-in apps, even if the file lists only others.
+  if (Array.isArray(appModule)) added["apps"] = [long["apps"] ?? DEFAULT_APPS.join(","), ...appModule].join(",");
+  const loaded = loadConfig(kind, { ...sources, flags: { ...long, ...added } });
+  if (kind === "master" || Object.keys(added).length === 0) return loaded;
+  return addedTo(loadConfig("nodehost", { ...sources, flags: long }), loaded);
+}
+
+/** Merges labels by key, where the flag wins, and the lists of apps. */
+function addedTo<Kind extends ProcessKind>(
+  below: LoadedConfig<"nodehost">,
+  loaded: LoadedConfig<Kind>,
+): LoadedConfig<Kind> {
+  const { labels, apps = [] }: Partial<NodeHostConfig> = loaded.values;
+  const merged = {
+    labels: { ...below.values.labels, ...labels },
+    apps: [...new Set([...below.values.apps, ...apps])],
+  };
+  const origins = { ...loaded.origins };
+  for (const key of ["labels", "apps"]) {
+    const [flag, under = "default"] = [origins[key], below.origins[key]];
+    if (flag !== under && under !== "default") origins[key] = `${flag}, ${under}`;
+  }
+  const warnings = [...new Set([...below.warnings, ...loaded.warnings])];
+  return { ...loaded, values: { ...loaded.values, ...merged }, origins, warnings };
+}

@@ -1,0 +1,79 @@
+/**
+ * Tracks the leader of every shard through one stream of leader updates per host. A stream that ends is opened again,
+ * and until then writers do not use its host.
+ */
+import { HostClient } from "../../../shared/client/index.js";
+import { pause } from "./demo-wait.js";
+
+/** The leader of a shard as reported by one replica. */
+export interface LeaderRow {
+  readonly replicaId: number;
+  readonly leaderId: number;
+  readonly term: number;
+}
+
+const RECONNECT_MS = 100;
+
+/** Addresses in the order in which to try them, the leader's first. */
+export function leaderFirst(rows: ReadonlyMap<string, LeaderRow>): string[] {
+  let newest: LeaderRow | undefined;
+  for (const row of rows.values()) {
+    if (row.leaderId !== 0 && (newest === undefined || row.term > newest.term)) newest = row;
+  }
+  const leaderId = newest?.leaderId ?? 0;
+  const isLeader = (address: string): boolean => rows.get(address)?.replicaId === leaderId;
+  const all = [...rows.keys()];
+  return [...all.filter(isLeader), ...all.filter((address) => !isLeader(address))];
+}
+
+export class LeaderView {
+  readonly #rows = new Map<number, Map<string, LeaderRow>>();
+  readonly #streams = new Map<string, AbortController>();
+
+  /** Sets the hosts to follow. Stops following all others. */
+  setHosts(addresses: readonly string[]): void {
+    for (const [address, stream] of this.#streams) {
+      if (addresses.includes(address)) continue;
+      stream.abort();
+      this.#streams.delete(address);
+    }
+    for (const address of addresses) {
+      if (this.#streams.has(address)) continue;
+      const stream = new AbortController();
+      this.#streams.set(address, stream);
+      void this.#follow(address, stream.signal);
+    }
+  }
+
+  /** Addresses of the hosts with a replica of the shard, the leader's first. */
+  route(shardId: number): string[] {
+    return leaderFirst(this.#rows.get(shardId) ?? new Map());
+  }
+
+  close(): void {
+    this.setHosts([]);
+  }
+
+  async #follow(address: string, signal: AbortSignal): Promise<void> {
+    const client = new HostClient(address);
+    while (!signal.aborted) {
+      try {
+        for await (const { shardId, ...row } of client.watchLeaders({ signal })) this.#put(shardId, address, row);
+      } catch {
+        // The host is not available. Try again.
+      }
+      for (const rows of this.#rows.values()) rows.delete(address);
+      if (!signal.aborted) await pause(RECONNECT_MS);
+    }
+    client.close();
+  }
+
+  #put(shardId: number, address: string, row: LeaderRow): void {
+    let rows = this.#rows.get(shardId);
+    if (rows === undefined) {
+      rows = new Map();
+      this.#rows.set(shardId, rows);
+    }
+    rows.set(address, row);
+  }
+}

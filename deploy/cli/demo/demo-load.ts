@@ -1,0 +1,120 @@
+/** Writes to all shards concurrently, over real connections. */
+
+import { encodeKvCommand, KvStatus, kvBytes } from "../../../nodehost/apps/index.js";
+import { HostClient } from "../../../shared/client/index.js";
+import { OpError } from "../../../shared/errors.js";
+import { LeaderView } from "./demo-leaders.js";
+import { pause } from "./demo-wait.js";
+import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./demo-writer.js";
+
+/** Long, so that a slow answer still counts. Gaps are measured independently of it (see HEDGE_MS). */
+const WRITE_TIMEOUT_MS = 3_000;
+/**
+ * Minimum interval between the writes of a shard. It grows with the number of shards, because the hosts need CPU time
+ * for repairs, too.
+ */
+const PACE_MS = 20;
+const PACE_MS_PER_SHARD = 4;
+/** With a longer interval the gap between two writes would measure the interval and not the shard. */
+const PACE_MAX_MS = 200;
+
+export interface LoadTotals {
+  readonly acked: number;
+  readonly unknown: number;
+  readonly refusals: number;
+  /** The largest gap of all shards. */
+  readonly maxGapMs: number;
+  /** The shard with this gap, and the time at which it ended (performance.now). */
+  readonly maxGapShardId: number;
+  readonly maxGapEndedMs: number;
+}
+
+export class Load implements WriterPort {
+  readonly #leaders = new LeaderView();
+  readonly #clients = new Map<string, HostClient>();
+  readonly #writers: ShardWriter[] = [];
+  #timer: NodeJS.Timeout | undefined;
+  #isChecked = true;
+
+  /** Sets the hosts to write through. Must be called again when a host's address changes. */
+  setHosts(addresses: readonly string[]): void {
+    this.#leaders.setHosts(addresses);
+  }
+
+  /** With `isChecked` false, writes replace values instead of appending to them, so that the state does not grow. */
+  start(shardIds: readonly number[], { isChecked = true } = {}): void {
+    this.#isChecked = isChecked;
+    for (const shardId of shardIds) this.#writers.push(new ShardWriter(shardId, this, isChecked));
+    const nudge = (): void => {
+      for (const writer of this.#writers) writer.nudge();
+    };
+    nudge();
+    this.#timer = setInterval(nudge, Math.min(PACE_MAX_MS, Math.max(PACE_MS, PACE_MS_PER_SHARD * shardIds.length)));
+  }
+
+  /** Resolves when the outcome of every write is settled. */
+  async stop(): Promise<readonly ShardLedger[]> {
+    clearInterval(this.#timer);
+    await Promise.all(this.#writers.map((writer) => writer.stop()));
+    return this.ledgers;
+  }
+
+  get ledgers(): readonly ShardLedger[] {
+    return this.#writers.map((writer) => writer.ledger);
+  }
+
+  totals(): LoadTotals {
+    const ledgers = this.ledgers;
+    const sum = (key: "acked" | "unknown" | "refusals"): number => ledgers.reduce((n, ledger) => n + ledger[key], 0);
+    const widest = ledgers.reduce<ShardLedger | undefined>(
+      (best, ledger) => (best === undefined || ledger.maxGapMs > best.maxGapMs ? ledger : best),
+      undefined,
+    );
+    return {
+      acked: sum("acked"),
+      unknown: sum("unknown"),
+      refusals: sum("refusals"),
+      maxGapMs: Math.round(widest?.maxGapMs ?? 0),
+      maxGapShardId: widest?.shardId ?? 0,
+      maxGapEndedMs: widest?.maxGapEndedMs ?? 0,
+    };
+  }
+
+  close(): void {
+    clearInterval(this.#timer);
+    for (const writer of this.#writers) void writer.stop();
+    this.#leaders.close();
+    for (const client of this.#clients.values()) client.close();
+    this.#clients.clear();
+  }
+
+  // Implementation of WriterPort.
+
+  route(shardId: number): readonly string[] {
+    return this.#leaders.route(shardId);
+  }
+
+  async append(address: string, shardId: number, { key, value }: Write): Promise<void> {
+    const op = this.#isChecked ? "append" : "put";
+    const command = encodeKvCommand({ op, key: kvBytes(key), value: kvBytes(`${value},`) });
+    const answer = await this.#client(address).propose(shardId, command, { timeoutMs: WRITE_TIMEOUT_MS });
+    if (answer.value !== KvStatus.Ok) throw new OpError("DL_ERR_REJECTED", `kv status ${answer.value}`);
+  }
+
+  now(): number {
+    return performance.now();
+  }
+
+  pause(ms: number): Promise<void> {
+    return pause(ms);
+  }
+
+  #client(address: string): HostClient {
+    let client = this.#clients.get(address);
+    if (client === undefined) {
+      client = new HostClient(address);
+      this.#clients.set(address, client);
+    }
+    return client;
+  }
+}

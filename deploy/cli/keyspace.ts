@@ -1,0 +1,172 @@
+/** `keyspace create`, `keyspace list`, `keyspace show` and `keyspace delete`; the verbs of `object`. */
+import type { Command } from "commander";
+import type { MasterClient } from "../../shared/client/index.js";
+import type { Call, Run } from "./call.js";
+import { type Output, stateCell } from "./common/output.js";
+import type { RepairFlags } from "./object-repair.js";
+import type { TransferFlags } from "./object-transfer.js";
+import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./orders.js";
+import { withMemberFlags } from "./shard-defaults.js";
+import { countIfGiven, given, type MemberFlags, membersOfFlags } from "./words.js";
+
+interface CreateFlags extends MemberFlags {
+  readonly app: string;
+  readonly shards?: string;
+  readonly existing?: readonly string[];
+  readonly dryRun?: boolean;
+}
+
+interface DeleteFlags extends OrderFlags {
+  readonly shards?: boolean;
+}
+
+export function addKeyspaceVerbs(program: Command, run: Run): void {
+  const keyspace = program
+    .command("keyspace")
+    .description("create, show and delete keyspaces, which spread objects over shards");
+  withMemberFlags(keyspace.command("create <name>"))
+    .description("create a keyspace with its shards; the masters choose the hosts")
+    .requiredOption("--app <name>", "app that defines the objects")
+    .option("--shards <number>", "number of shards, which can never be changed (default: 16)")
+    .option("--existing <shard...>", "existing shards that already have the objects, in the order of their slots")
+    .option("--dry-run", "only show the effect")
+    .action((name: string, flags: CreateFlags) => run((call) => createKeyspace(call, name, flags))());
+  keyspace
+    .command("list")
+    .description("list all keyspaces and the state of their shards")
+    .action(run(({ output, admin }) => listKeyspaces(output, admin)));
+  keyspace
+    .command("show <name>")
+    .description("show the shards of a keyspace with their slots, states and problems")
+    .action((name: string) => run(({ output, admin }) => showKeyspace(output, admin, name))());
+  keyspace
+    .command("delete <name>")
+    .description("delete a keyspace; without --shards, its shards and their objects stay")
+    .option("--shards", "also delete its shards with all objects, permanently")
+    .option("--reason <text>", "reason, which is recorded and shown to other operators")
+    .option("--dry-run", "only show the effect (the default without --yes)")
+    .option("--yes", "confirm the change")
+    .action((name: string, flags: DeleteFlags) => run((call) => deleteKeyspace(call, name, flags))());
+  addObjectVerbs(program, run);
+}
+
+function addObjectVerbs(program: Command, run: Run): void {
+  const object = program.command("object").description("inspect, export, import and repair the objects of a keyspace");
+  const load = (): Promise<typeof import("./objects.js")> => import("./objects.js");
+  const loadTransfer = (): Promise<typeof import("./object-transfer.js")> => import("./object-transfer.js");
+  object
+    .command("status <keyspace>")
+    .description("show each shard's objects, alarms, messages and versions, and what is failing")
+    .action((name: string) => run(async (call) => (await load()).showObjects(call, name))());
+  object
+    .command("export <keyspace> [file]")
+    .description("write all objects with their alarms as lines of JSON, to a new file or to stdout")
+    .option("--type <name>", "only the objects of this type")
+    .option("--force", "export even if messages between objects are pending; they are left out")
+    .action((name: string, file: string | undefined, flags: TransferFlags) =>
+      run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
+    );
+  object
+    .command("import <keyspace> <file>")
+    .description("create the objects of an export; existing ones stay as they are, so it can be repeated")
+    .option("--replace", "overwrite objects that exist")
+    .option("--type <names>", "only the objects of these types, separated by commas")
+    .option("--dry-run", "check every line, and write nothing")
+    .action((name: string, file: string, flags: TransferFlags) =>
+      run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
+    );
+  addRepairVerbs(object, run);
+}
+
+function addRepairVerbs(object: Command, run: Run): void {
+  const load = (): Promise<typeof import("./object-repair.js")> => import("./object-repair.js");
+  const command = ["--command <name>", 'only messages for this command, or "alarm"'] as const;
+  object
+    .command("list <keyspace> <type>")
+    .description("list the keys of a type, even if the module no longer defines it")
+    .action((name: string, type: string) => run(async (call) => (await load()).listObjects(call, name, type))());
+  object
+    .command("retry <keyspace> [type] [key]")
+    .description("retry failing alarms and messages now, including those stopped for crashing a host")
+    .option(...command)
+    .option("--dry-run", "only count them")
+    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).retryTasks(call, { keyspace, type, key }, flags))(),
+    );
+  object
+    .command("drop <keyspace> <type> [key]")
+    .description("discard failing alarms and messages permanently")
+    .option(...command)
+    .option("--waiting", "also discard messages that have arrived and not run yet")
+    .option("--dry-run", "only count them (the default without --yes)")
+    .option("--yes", "confirm the change")
+    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).dropTasks(call, { keyspace, type, key }, flags))(),
+    );
+  object
+    .command("remove <keyspace> <type> [key]")
+    .description("remove objects with their alarms and messages permanently, without running their code")
+    .option("--all", "all objects of the type, instead of one key")
+    .option("--dry-run", "only count them (the default without --yes)")
+    .option("--yes", "confirm the change")
+    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).removeObjects(call, { keyspace, type, key }, flags))(),
+    );
+}
+
+async function createKeyspace({ output, admin }: Call, name: string, flags: CreateFlags): Promise<void> {
+  const dryRun = flags.dryRun === true;
+  const shards = given({ shards: countIfGiven("shards", flags.shards), existingShards: flags.existing });
+  const options = { app: flags.app, ...shards, ...membersOfFlags(flags), dryRun };
+  const { created, plan } = await admin.detailed.createKeyspace(name, options);
+  if (output.json) {
+    output.object({ name, created, dryRun, plan });
+    return;
+  }
+  if (!dryRun) output.line(`${created ? "created" : "known already:"} keyspace ${name}`);
+  for (const line of plan) output.line(dryRun ? `would: ${line}` : line);
+}
+
+async function listKeyspaces(output: Output, admin: MasterClient): Promise<void> {
+  const keyspaces = await admin.keyspaces();
+  if (output.json) {
+    output.object({ keyspaces });
+    return;
+  }
+  output.table(
+    ["KEYSPACE", "APP", "SHARDS", "HEALTHY", "VOTERS", "WHY"],
+    keyspaces.map(({ name, app, shards, voters }) => {
+      const unhealthy = shards.filter(({ state }) => state !== "healthy");
+      const [first] = unhealthy;
+      const why = first === undefined ? "" : `slot ${first.firstSlot}: ${first.state}: ${first.reason}`;
+      return [name, app, shards.length, shards.length - unhealthy.length, voters, why];
+    }),
+  );
+}
+
+async function showKeyspace(output: Output, admin: MasterClient, name: string): Promise<void> {
+  const keyspace = await admin.keyspace(name);
+  if (output.json) {
+    output.object(keyspace);
+    return;
+  }
+  const { app, voters, nonVotings, witnesses, placement, shards } = keyspace;
+  const members = [`${voters} voters`, `${nonVotings} non-voters`, `${witnesses} witnesses`, ...placement];
+  output.line(`keyspace ${name}: app ${app}; each shard has ${members.join(", ")}`);
+  output.line("");
+  output.table(
+    ["SLOTS", "SHARD", "STATE", "WHY"],
+    shards.map(({ firstSlot, lastSlot, shardId, state, reason }) => {
+      return [`${firstSlot}-${lastSlot}`, shardId === 0 ? "-" : shardId, stateCell(state), reason];
+    }),
+  );
+}
+
+/** Without --yes this is a dry run, and a failure unless --dry-run was given, as for `shard delete`. */
+async function deleteKeyspace({ output, admin }: Call, name: string, flags: DeleteFlags): Promise<number> {
+  const dryRun = isDryRun(flags);
+  const options = { deleteShards: flags.shards === true, dryRun, ...audit(flags) };
+  const { deleted, plan } = await admin.detailed.deleteKeyspace(name, options);
+  await tell(output, { name, deleted, dryRun, plan });
+  return confirmedCode(output, flags);
+}

@@ -1,0 +1,51 @@
+/**
+ * Determines which masters a command asks. Priority: --master or DRUMLINE_MASTER, DRUMLINE_MASTERS, the configuration
+ * file, the default address.
+ */
+import { parseHostPort, parseMasterList, portAbove, splitList } from "../../shared/codec/host-port.js";
+import type { FileEntry } from "../../shared/config/file.js";
+import { OpError } from "../../shared/errors.js";
+import { configFileKeys } from "./common/config-file.js";
+
+const DEFAULT_MASTER = "127.0.0.1:7401";
+
+/**
+ * Addresses of admin APIs, in the order of the attempts. `note` is called if the configuration file contains no
+ * masters, because the default may belong to another deployment on this machine.
+ */
+export function masterAddresses(
+  flag: string | undefined,
+  configPath: string | undefined,
+  note: (text: string) => void,
+): readonly string[] {
+  if (flag !== undefined) return listedHere(flag);
+  const entries = configFileKeys(configPath);
+  const listed = listedMasters(entries);
+  if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
+  return listed ?? [DEFAULT_MASTER];
+}
+
+/**
+ * The flag contains addresses of admin APIs. The setting `masters` contains Raft addresses, whose ports are lower by
+ * one.
+ */
+function listedHere(flag: string): readonly string[] {
+  const addresses = splitList(flag);
+  const wrong = addresses.length === 0 ? flag : addresses.find((address) => parseHostPort(address) === undefined);
+  if (wrong === undefined) return addresses;
+  throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
+}
+
+/** Reads only the setting `masters`. The processes validate all others. */
+function listedMasters(entries: ReadonlyMap<string, FileEntry>): readonly string[] | undefined {
+  const misspelled = [...entries.keys()].find((key) => key !== "masters" && key.toLowerCase() === "masters");
+  if (misspelled !== undefined) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${misspelled} is not a setting, did you mean masters?`);
+  }
+  const value = process.env["DRUMLINE_MASTERS"] ?? entries.get("masters")?.value;
+  if (value === undefined) return undefined;
+  const masters = parseMasterList(value);
+  if (masters !== undefined) return masters.map((address) => portAbove(address, 1));
+  const what = `masters is ${JSON.stringify(value)}, expected host:port, or a list of them`;
+  throw new OpError("DL_ERR_INVALID_CONFIG", what);
+}

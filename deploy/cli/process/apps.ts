@@ -1,0 +1,65 @@
+/** Loads the apps of a NodeHost process: built-in ones by name, others by the path of their module. */
+import { existsSync } from "node:fs";
+import { resolve } from "node:path";
+import { pathToFileURL } from "node:url";
+import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
+import type { App } from "../../../nodehost/index.js";
+import { isObjectDefinition } from "../../../nodehost/objects.js";
+import { errorText, OpError } from "../../../shared/errors.js";
+import { objectAppOf, withOwnObjects } from "./object-module.js";
+
+/** Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
+export async function loadApps(wanted: readonly string[]): Promise<App[]> {
+  const builtin = new Map(builtinApps({ giveWay }).map((app) => [app.name, app]));
+  const apps = new Map<string, App>();
+  // A module may be listed in the configuration file and given as a flag, too.
+  for (const word of new Map(wanted.map((word) => [builtin.has(word) ? word : resolve(word), word])).values()) {
+    const app = builtin.get(word) ?? (await appOfFile(word, [...builtin.keys()]));
+    if (apps.has(app.name)) throw new OpError("DL_ERR_APP_INVALID", `${word}: app "${app.name}" is there already`);
+    apps.set(app.name, app);
+  }
+  return [...apps.values()];
+}
+
+function giveWay(): Promise<void> {
+  return new Promise((done) => {
+    setImmediate(done);
+  });
+}
+
+async function appOfFile(word: string, builtin: readonly string[]): Promise<App> {
+  const path = resolve(word);
+  if (!existsSync(path)) {
+    throw new OpError("DL_ERR_APP_UNKNOWN", `${word} is neither a file nor one of ${builtin.join(", ")}`);
+  }
+  let namespace: object;
+  try {
+    namespace = await import(pathToFileURL(path).href);
+  } catch (error) {
+    throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${whyNotLoaded(error)}`, { cause: error });
+  }
+  const exported = exportsOf(namespace);
+  // A module with objects among its named exports may use the member `app` of its default export for something else.
+  const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
+  const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
+  const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, named);
+  return objects ?? withOwnObjects(appFromModule(exported, word), Reflect.get(exported, "app"));
+}
+
+/**
+ * The named exports, and the members of the default export: `export default { Account }`, and every `module.exports`
+ * whose names Node cannot find. A type of objects that is exported by name wins over another one with its name.
+ */
+function exportsOf(namespace: object): object {
+  const inner = "default" in namespace ? namespace.default : undefined;
+  if (typeof inner !== "object" || inner === null || isObjectDefinition(inner)) return namespace;
+  const types = new Set(Object.values(namespace).flatMap((value) => (isObjectDefinition(value) ? value.name : [])));
+  const members = Object.entries(inner).filter(([, value]) => !(isObjectDefinition(value) && types.has(value.name)));
+  return { ...Object.fromEntries(members), ...namespace };
+}
+
+function whyNotLoaded(error: unknown): string {
+  const isTypeScript = error instanceof Error && "code" in error && error.code === "ERR_UNKNOWN_FILE_EXTENSION";
+  if (!isTypeScript) return errorText(error);
+  return `Node ${process.versions.node} does not run TypeScript: compile the file, or use Node 22.18 or newer`;
+}

@@ -1,0 +1,69 @@
+/** Asks the running masters for the state of shard 0, so that a starting master can identify itself (identify.ts). */
+import { Client } from "@grpc/grpc-js";
+import type { drumline } from "#gen/drumline.js";
+import type { KnownMasters } from "../../../master/loop/index.js";
+import { Access } from "../../../shared/access/index.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
+import type { Role } from "../../../shared/types/membership.js";
+import { CHANNEL_OPTIONS, callUnary, MASTER_SERVICE } from "../../../shared/wire/index.js";
+
+/** Maximum delay of the start by a master that does not answer. */
+const ASK_MS = 2_000;
+
+/**
+ * The newest answer; undefined if no master answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if one belongs to another
+ * deployment. A waiting spare gives its Raft address as `spareAddress`, so that the masters know that it runs.
+ */
+export async function askMasters(
+  apiAddresses: readonly string[],
+  deploymentId: number,
+  access = new Access({}),
+  spareAddress = "",
+): Promise<KnownMasters | undefined> {
+  const answers = await Promise.all(apiAddresses.map((address) => ask(address, deploymentId, access, spareAddress)));
+  return answers.reduce((best, answer) => (isBetter(answer, best) ? answer : best), undefined);
+}
+
+function isBetter(a: KnownMasters | undefined, b: KnownMasters | undefined): boolean {
+  if (a === undefined || b === undefined) return a !== undefined;
+  if (a.led !== b.led) return a.led;
+  return a.lineage - b.lineage > 0 || (a.lineage === b.lineage && a.configChangeIndex > b.configChangeIndex);
+}
+
+async function ask(
+  address: string,
+  deploymentId: number,
+  access: Access,
+  spareAddress: string,
+): Promise<KnownMasters | undefined> {
+  const status = await askStatus(address, access, spareAddress);
+  if (status === undefined) return undefined;
+  if (status.deploymentId !== deploymentId) {
+    const what = `the master at ${address} is of deployment ${status.deploymentId}, this is ${deploymentId}`;
+    throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
+  }
+  const members = status.masters.map((m) => {
+    const role: Role = m.role === "nonVoting" ? "nonVoting" : "voter";
+    return { replicaId: m.replicaId ?? 0, raftAddress: m.raftAddress ?? "", role };
+  });
+  const { lineage, configChangeIndex, leaderId } = status;
+  return { led: leaderId !== 0, lineage, configChangeIndex, members };
+}
+
+/** The status of the master with this API address; undefined if it does not answer. */
+export async function askStatus(
+  address: string,
+  access: Access,
+  spareAddress = "",
+): Promise<drumline.v1.StatusReply | undefined> {
+  const { credentials, options } = access.channel(address);
+  const client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
+  try {
+    return await callUnary(client, MASTER_SERVICE.status, { spareAddress }, { timeoutMs: ASK_MS });
+  } catch (error) {
+    if (isOpError(error)) return undefined;
+    throw error;
+  } finally {
+    client.close();
+  }
+}

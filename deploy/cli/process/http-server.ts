@@ -1,0 +1,98 @@
+/**
+ * HTTP server of a master or NodeHost process: /livez, /readyz, /metrics, and for masters the dashboard. It uses plain
+ * HTTP, so it must not return any secrets.
+ */
+import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
+import type { Registry } from "prom-client";
+import type { Page } from "../../../master/dashboard/index.js";
+import { checkAddress } from "../../../nodehost/index.js";
+import { type HttpServer, isOwnName, listen } from "../../../shared/access/http.js";
+import { errorText } from "../../../shared/errors.js";
+import type { ProcessLife } from "./process-life.js";
+
+export interface HttpOptions {
+  /** `host:port`; port 0 = any free port. */
+  readonly address: string;
+  readonly registry: Registry;
+  /** Why the process is not ready; empty = it is ready. */
+  readonly notReady: () => string;
+  /** Called before metrics are read, to update gauges. */
+  readonly onScrape: () => unknown;
+  /** Handles all other paths. Undefined: there are no further pages. */
+  readonly pages?: Pages;
+  /** Names or `host:port` under which browsers may request pages, in addition to the host in `address`. */
+  readonly names?: readonly string[];
+}
+
+export type Pages = (request: IncomingMessage) => Promise<Page | undefined>;
+
+export interface ProcessHttp {
+  /** Undefined: no HTTP server. */
+  readonly address: string | undefined;
+  readonly registry: Registry;
+  /** Further reasons why the process is not ready; empty = none. */
+  readonly notReady?: () => string;
+  readonly onScrape: () => unknown;
+  readonly pages?: Pages;
+  readonly names?: readonly string[];
+}
+
+/**
+ * Starts the HTTP server of a process, which runs until everything else is closed. Resolves to the bound address, or ""
+ * if there is no server.
+ */
+export async function startHttp(life: ProcessLife, options: ProcessHttp): Promise<string> {
+  const { address, registry, onScrape, names = [] } = options;
+  if (address === undefined) return "";
+  const notReady = (): string =>
+    life.ready ? (options.notReady?.() ?? "") : life.signal.aborted ? "stopping" : "starting";
+  const pages = options.pages === undefined ? {} : { pages: options.pages };
+  const server = await startHttpServer({ address, registry, onScrape, notReady, names, ...pages });
+  life.defer(() => server.close());
+  return server.address;
+}
+
+/** Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
+export async function startHttpServer(options: HttpOptions): Promise<HttpServer> {
+  checkAddress("httpAddress", options.address);
+  const server = createServer((request, response) => {
+    answer(options, request, response).catch((error: unknown) => send(response, 500, errorText(error)));
+  });
+  return await listen(server, options.address);
+}
+
+async function answer(options: HttpOptions, request: IncomingMessage, response: ServerResponse): Promise<void> {
+  const path = (request.url ?? "").split("?")[0];
+  if (request.method !== "GET" && request.method !== "HEAD") return send(response, 405, "only GET");
+  switch (path) {
+    case "/livez":
+      // Dashboards of other masters use this request to find a reachable dashboard.
+      if (options.pages !== undefined) response.setHeader("access-control-allow-origin", "*");
+      return send(response, 200, "ok");
+    case "/readyz": {
+      const why = options.notReady();
+      return why === "" ? send(response, 200, "ok") : send(response, 503, why);
+    }
+    case "/metrics": {
+      options.onScrape();
+      const text = await options.registry.metrics();
+      return send(response, 200, text, options.registry.contentType);
+    }
+    default: {
+      const asked = request.headers.host ?? "";
+      if (options.pages !== undefined && !isOwnName(asked, [options.address, ...(options.names ?? [])])) {
+        const names = "an address, localhost, a name without dots, or one of the settings (host, masters)";
+        return send(response, 421, `Host is ${JSON.stringify(asked)}, expected ${names}`);
+      }
+      const page = await options.pages?.(request);
+      if (page === undefined) return send(response, 404, "expected /livez, /readyz or /metrics");
+      response.writeHead(page.status, page.headers);
+      response.end(page.body);
+    }
+  }
+}
+
+function send(response: ServerResponse, status: number, text: string, type = "text/plain; charset=utf-8"): void {
+  response.writeHead(status, { "content-type": type, "cache-control": "no-store" });
+  response.end(text.endsWith("\n") ? text : `${text}\n`);
+}

@@ -1,0 +1,52 @@
+/** The process of one of several NodeHosts on this machine; run-instances.ts starts it. */
+import "./quiet-grpc.js";
+import { awaitParent } from "../../../shared/instances/index.js";
+import { EXIT } from "../common/failure.js";
+import { Output } from "../common/output.js";
+import { openNodeHost, readyLine } from "./open-nodehost.js";
+import { ProcessLife } from "./process-life.js";
+import { type InstanceInput, settingsOfInstance } from "./run-instances.js";
+
+const parent = await awaitParent();
+const { json, values, hasNats } = inputOf(parent.data);
+const settings = settingsOfInstance(values, parent.instance);
+const fields = { instance: parent.instance };
+const life = new ProcessLife(json);
+
+/** The first instance also answers for the others, because health checks of a machine usually ask one port. */
+function notReady(): string {
+  const others = parent.notReady.filter((instance) => instance !== parent.instance);
+  return parent.instance !== 1 || others.length === 0 ? "" : `not ready: instance ${others.join(", ")}`;
+}
+
+async function open(): Promise<void> {
+  try {
+    parent.sendBehind(true);
+    const host = await openNodeHost({
+      output: new Output(json),
+      values: settings,
+      hasNats,
+      life,
+      logFields: fields,
+      notReady,
+      onCaughtUp: () => parent.sendBehind(false),
+    });
+    parent.sendReady(readyLine(json, host, fields));
+  } catch (error) {
+    // The failure must be sent before `life` closes the channel.
+    await parent.sendFailure(error);
+    throw error;
+  }
+}
+
+function inputOf(data: unknown): InstanceInput {
+  if (!isInput(data)) throw new Error("the parent sent no settings");
+  return data;
+}
+
+function isInput(data: unknown): data is InstanceInput {
+  return typeof data === "object" && data !== null && "json" in data && "values" in data;
+}
+
+// Exits without a message, because the parent process prints why an instance did not start.
+await life.run(settings.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));

@@ -1,0 +1,194 @@
+/**
+ * Finds the bus and the deployment of a NodeHost process. What is configured counts. With the setting `masters`, the
+ * masters are asked for the rest; without it, or if they do not answer, the deployment id is asked for on the bus.
+ *
+ * Invariant: only a new host without a deployment id waits for a master. Every other host starts at once, with the NATS
+ * servers that the masters named last or with the default one, and asks again whenever it reaches none of them.
+ */
+import { readFileSync, renameSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { discoverDeployment, readIdentity } from "../../../nodehost/index.js";
+import { Access } from "../../../shared/access/index.js";
+import { type Bus, publicServer, signedBus } from "../../../shared/bus/index.js";
+import { parseHostPort, portAbove } from "../../../shared/codec/host-port.js";
+import type { NodeHostConfig } from "../../../shared/config/index.js";
+import type { Env } from "../../../shared/env/env.js";
+import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+import { securityOf } from "../common/access.js";
+import { askStatus } from "./find-shard-zero.js";
+import { busOf } from "./process-setup.js";
+
+const ASK_BUS_MS = 2_000;
+const PAUSE_MS = 250;
+/** In the data directory: the NATS servers that the masters named last, one in each line. */
+const SERVERS_FILE = "nats-servers";
+
+export interface JoinOptions {
+  readonly values: NodeHostConfig;
+  /** False if `values.nats` is only the default. */
+  readonly hasNats: boolean;
+  readonly env: Env;
+  readonly signal: AbortSignal;
+  readonly note: (text: string) => void;
+}
+
+export interface Joined {
+  /** The caller closes it. */
+  readonly bus: Bus;
+  readonly deploymentId: number;
+  /** To be called when the host has opened its data directory. */
+  readonly onOpen: () => void;
+}
+
+interface Answer {
+  readonly deploymentId: number;
+  /** Empty if the masters have version 0.2 or older. */
+  readonly servers: readonly string[];
+}
+
+/** Rejects with DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_INVALID_CONFIG or DL_ERR_ABORTED. */
+export async function joinMasters(options: JoinOptions): Promise<Joined> {
+  const { values, env, hasNats } = options;
+  const stored = (await readIdentity(createRealFiles(), values.data))?.deploymentId;
+  const masters = new Masters(options);
+  const known = values.deploymentId ?? stored;
+  const answer = known === undefined ? await untilNamed(options, masters) : undefined;
+  const deploymentId = known ?? answer?.deploymentId ?? 0;
+  if (hasNats || values.masters === undefined) {
+    return { bus: busOf(values, env, "nodehost"), deploymentId, onOpen: () => {} };
+  }
+  const path = join(values.data, SERVERS_FILE);
+  const first = stored === undefined ? (answer?.servers ?? (await masters.serversOf(deploymentId))) : readServers(path);
+  // A host that has begun with the default server keeps it, because it may be the only one that this machine reaches.
+  const defaults = first.length === 0 ? values.nats : [];
+  let named = first;
+  let isOpen = false;
+  const remember = (): void => {
+    if (isOpen && defaults.length === 0) writeServers(path, named, env);
+  };
+  const findServers = async (): Promise<readonly string[]> => {
+    const servers = await masters.serversOf(deploymentId);
+    if (servers.length > 0) named = servers;
+    remember();
+    return [...new Set([...named, ...defaults])];
+  };
+  const bus = busOf({ ...values, nats: [...first, ...defaults] }, env, "nodehost", findServers);
+  const onOpen = (): void => {
+    isOpen = true;
+    remember();
+  };
+  return { bus, deploymentId, onOpen };
+}
+
+/** Asks the masters, and then on the bus, which may reach masters whose API this machine does not. */
+async function untilNamed({ values, env, signal, note }: JoinOptions, masters: Masters): Promise<Answer> {
+  const { mutualTls } = securityOf(values);
+  const unanswered = values.masters === undefined ? "" : `no master answers at ${masters.apiAddresses.join(", ")}`;
+  let bus: Bus | undefined;
+  let said = false;
+  try {
+    while (!signal.aborted) {
+      const answer = await masters.ask();
+      if (answer !== undefined) return answer;
+      bus ??= busOf(values, env, "nodehost");
+      try {
+        const signed = signedBus(bus, { mutualTls, signatures: values.controlSignatures, env });
+        const deploymentId = await discoverDeployment(signed, env, { timeoutMs: ASK_BUS_MS, signal });
+        // The masters may have started just now.
+        const late = await masters.ask();
+        if (late === undefined && unanswered !== "") {
+          env.logger.warn({ deploymentId }, `${unanswered}, so this host joins the deployment that answers on the bus`);
+        }
+        return late ?? { deploymentId, servers: [] };
+      } catch (error) {
+        if (!isOpError(error) || error.code === "DL_ERR_DEPLOYMENT_MISMATCH") throw error;
+        const why = [unanswered, errorText(error)].filter((text) => text !== "").join("; ");
+        if (!said) note(`waiting for a master to name the deployment (${why})`);
+        said = true;
+      }
+      await new Promise<void>((resolve) => env.timers.after(PAUSE_MS, resolve));
+    }
+  } finally {
+    await bus?.close();
+  }
+  throw new OpError("DL_ERR_ABORTED", "told to stop before a master named the deployment");
+}
+
+/** The masters of the setting `masters`. */
+class Masters {
+  readonly apiAddresses: readonly string[];
+  readonly #env: Env;
+  readonly #access: Access;
+  #lastWarning = "";
+
+  constructor({ values, env }: JoinOptions) {
+    this.apiAddresses = (values.masters ?? []).map((address) => portAbove(address, 1));
+    this.#env = env;
+    this.#access = new Access({ tls: values.masters === undefined ? undefined : securityOf(values).mutualTls });
+  }
+
+  /** Undefined if none answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if they belong to several deployments. */
+  async ask(): Promise<Answer | undefined> {
+    const answers = await this.#answers();
+    const ids = [...new Set(answers.map(({ deploymentId }) => deploymentId))];
+    if (ids.length > 1) {
+      const what = `masters lists masters of the deployments ${ids.join(" and ")}; correct it, or give deploymentId`;
+      throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
+    }
+    return ids[0] === undefined ? undefined : { deploymentId: ids[0], servers: serversIn(answers) };
+  }
+
+  /** The NATS servers of this deployment. If no master names any, the log says why. */
+  async serversOf(deploymentId: number): Promise<readonly string[]> {
+    const answers = await this.#answers();
+    const own = answers.filter((answer) => answer.deploymentId === deploymentId);
+    const servers = serversIn(own);
+    let why = "";
+    if (answers.length === 0) why = `no master answers at ${this.apiAddresses.join(", ")}`;
+    else if (own.length === 0)
+      why = `the masters belong to deployment ${answers[0]?.deploymentId}, not ${deploymentId}`;
+    else if (servers.length === 0) why = "masters before version 0.3 do not name them; give this host the setting nats";
+    if (why !== "" && why !== this.#lastWarning) this.#env.logger.warn({}, `cannot learn the NATS servers: ${why}`);
+    this.#lastWarning = why;
+    return servers;
+  }
+
+  async #answers(): Promise<Answer[]> {
+    const answers = await Promise.all(
+      this.apiAddresses.map(async (address) => {
+        const status = await askStatus(address, this.#access);
+        if (status === undefined) return [];
+        const master = parseHostPort(address)?.host;
+        const servers = status.natsServers.flatMap((server) => [publicServer(server, master), publicServer(server)]);
+        return [{ deploymentId: status.deploymentId, servers: servers.filter((server) => server !== undefined) }];
+      }),
+    );
+    return answers.flat();
+  }
+}
+
+function serversIn(answers: readonly Answer[]): string[] {
+  return [...new Set(answers.flatMap(({ servers }) => servers))];
+}
+
+function readServers(path: string): string[] {
+  try {
+    return readFileSync(path, "utf8")
+      .split("\n")
+      .flatMap((line) => publicServer(line) ?? []);
+  } catch {
+    return [];
+  }
+}
+
+/** A failure is only logged: without the file, the next start asks the masters. */
+function writeServers(path: string, servers: readonly string[], { logger }: Env): void {
+  if (readServers(path).join() === servers.join()) return;
+  try {
+    writeFileSync(`${path}.new`, `${servers.join("\n")}\n`, { flush: true });
+    renameSync(`${path}.new`, path);
+  } catch (error) {
+    logger.warn({ path, error: errorText(error) }, "cannot store the addresses of the NATS servers");
+  }
+}

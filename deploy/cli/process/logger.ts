@@ -1,0 +1,38 @@
+/**
+ * Loggers for long-running processes. Separate from output.ts, so that other commands do not load the logging library.
+ */
+import type { Logger } from "../../../shared/env/env.js";
+import { createPinoLogger, type LogLevel } from "../../../shared/env/pino-logger.js";
+import { escaped } from "../common/escape.js";
+import type { Output } from "../common/output.js";
+
+/** Writes JSON lines with --json, otherwise readable text. */
+export function loggerOf(output: Output, level: LogLevel): Logger {
+  if (output.json) return createPinoLogger({ level });
+  return createPinoLogger({ level, stream: { write: (line) => process.stderr.write(readable(output, line)) } });
+}
+
+/** Formats an event as one line. All values are escaped, because peers and users choose some of them. */
+export function readable(output: Pick<Output, "paint">, line: string): string {
+  const { level, time, msg, ...fields } = parsed(line);
+  const rest = Object.entries(fields).map(
+    ([key, value]) => `${key}=${escaped(typeof value === "string" ? value : JSON.stringify(value))}`,
+  );
+  const word = String(level).toUpperCase().padEnd(5);
+  const colour = level === "error" ? "red" : level === "warn" ? "yellow" : "gray";
+  const clock = String(time).slice(11, 23);
+  const text = escaped(String(msg));
+  return `${clock} ${output.paint(colour, word)} ${text}${rest.length === 0 ? "" : ` (${rest.join(", ")})`}\n`;
+}
+
+interface LogLine {
+  readonly level?: unknown;
+  readonly time?: unknown;
+  readonly msg?: unknown;
+  readonly [field: string]: unknown;
+}
+
+function parsed(line: string): LogLine {
+  const value: unknown = JSON.parse(line);
+  return typeof value === "object" && value !== null ? { ...value } : {};
+}

@@ -1,0 +1,28 @@
+/** Tests the metrics of the leading master on which alerts are based. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Master } from "../../../master/loop/index.js";
+import type { Metrics } from "../../../shared/env/env.js";
+import { TIMING, World } from "../../../test/planner/planner-world.js";
+import { updateMasterMetrics } from "./master-metrics.js";
+
+test("a host that its peers cannot reach counts as away, although the masters hear it", () => {
+  const world = World.ready(5);
+  const master = {
+    store: { leadership: () => ({ leading: true, term: 1 }), view: () => world.view().db },
+    loop: { view: () => world.view(), lastPlan: undefined },
+    clock: { heldMs: -60_000 },
+    options: { bus: { status: () => ({ connected: true }) } },
+  } as unknown as Master;
+  const values = new Map<string, number>();
+  const gauge = (name: string) => ({ set: (value: number) => void values.set(name, value) });
+  const hosts = (): (number | undefined)[] => {
+    updateMasterMetrics(master, { gauge } as unknown as Metrics);
+    return ["up", "away"].map((name) => values.get(`drumline_master_hosts_${name}`));
+  };
+  assert.deepEqual(hosts(), [5, 0]);
+  assert.equal(values.get("drumline_master_clock_step_seconds"), -60);
+  world.host(1).isolatedMs = world.nowMs;
+  world.run(2 * TIMING.reachMs);
+  assert.deepEqual(hosts(), [4, 1]);
+});

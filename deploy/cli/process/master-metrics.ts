@@ -1,0 +1,56 @@
+/**
+ * Prometheus metrics of a master, updated at each scrape. Values that only the leader knows are 0 on the others, so
+ * that the sum over all masters is correct.
+ */
+
+import type { HostState } from "../../../master/detect/index.js";
+import type { Master } from "../../../master/loop/index.js";
+import { type PlanView, thrashOf } from "../../../master/plan/index.js";
+import { VERSION } from "../../../nodehost/index.js";
+import { setBuildInfo } from "../../../shared/env/build-info.js";
+import type { Metrics } from "../../../shared/env/env.js";
+
+const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down", "Isolated", "Wiped", "Refused"]);
+
+export function updateMasterMetrics(master: Master, metrics: Metrics): void {
+  setBuildInfo(metrics, VERSION);
+  const { leading, term } = master.store.leadership();
+  const view = master.loop.view();
+  const plan = view === undefined ? undefined : master.loop.lastPlan;
+  const { up, away } = hostCounts(view);
+  const set = (name: string, help: string, value: number): void => {
+    metrics.gauge(`drumline_master_${name}`, help).set(value);
+  };
+  set("leading", "1 if this master leads", Number(leading));
+  set("term", "Raft term of shard 0", term);
+  set("feature_level", "Feature level in force in shard 0, as this master knows it", master.store.view().featureLevel);
+  set("bus_connected", "1 if this master is connected to NATS", Number(master.options.bus.status().connected));
+  set(
+    "planning",
+    "1 if this master leads and may change what is not well",
+    Number(view !== undefined && mayPlan(view)),
+  );
+  set("shards_healthy", "Shards at strength", plan?.healthyShards ?? 0);
+  set("shards_unhealthy", "Shards that are not at strength", plan?.ailingShards ?? 0);
+  set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
+  set("operations_open", "Open operations", view?.db.operations.size ?? 0);
+  const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
+  set("moves", "Moves for balance among the last operations", moves);
+  set("moves_again", "Those of a shard that was moved within the hour before", again);
+  const heldMs = view === undefined ? 0 : master.clock.heldMs;
+  set("clock_step_seconds", "Step of the hosts' clocks that the time of objects has not followed yet", heldMs / 1000);
+  set("hosts_up", "Hosts that are heard", up);
+  set("hosts_away", "Hosts that are silent for long, not reached by their peers, or with a wrong directory", away);
+}
+
+function mayPlan({ detector, db, observeOnly }: PlanView): boolean {
+  return detector.mayPlan && !db.scheduler.paused && observeOnly === "";
+}
+
+function hostCounts(view: PlanView | undefined): { readonly up: number; readonly away: number } {
+  const hosts = view === undefined ? [] : [...view.detector.hosts.values()];
+  return {
+    up: hosts.filter(({ liveness, state }) => liveness === "up" && !AWAY.has(state)).length,
+    away: hosts.filter(({ state }) => AWAY.has(state)).length,
+  };
+}

@@ -1,0 +1,73 @@
+/**
+ * Runs the operator's planner module in a child process. A thread would not protect the master: it cannot be ended
+ * during a blocking system call, and its crash or lack of memory can end the whole process.
+ */
+import { type ChildProcess, fork } from "node:child_process";
+import { resolve } from "node:path";
+import type { PlannerRunner } from "../../../master/api/index.js";
+import type { PlannerInput } from "../../../shared/client/masters/index.js";
+
+const HEAP_MIB = 1_024;
+/** Limits the time for which one message blocks the master's event loop. */
+const SHARDS_PER_MESSAGE = 256;
+
+export class PlannerProcess implements PlannerRunner {
+  readonly #path: string;
+  #child: ChildProcess | undefined;
+  #call: { readonly answer: (value: unknown) => void; readonly fail: (error: unknown) => void } | undefined;
+  /** Why the process has ended, perhaps between two calls. */
+  #ended: Error | undefined;
+
+  constructor(path: string) {
+    this.#path = resolve(path);
+  }
+
+  ask(input: PlannerInput): Promise<unknown> {
+    return new Promise((answer, fail) => {
+      if (this.#ended !== undefined) throw this.#ended;
+      this.#call = { answer, fail };
+      this.#child ??= this.#start();
+      send(this.#child, input).catch(fail);
+    });
+  }
+
+  stop(): void {
+    this.#child?.kill("SIGKILL");
+    this.#child = undefined;
+    this.#ended = undefined;
+    this.#call?.fail(new Error("it was stopped"));
+  }
+
+  #start(): ChildProcess {
+    const child = fork(new URL("./planner-program.js", import.meta.url), [this.#path, String(process.pid)], {
+      execArgv: [`--max-old-space-size=${HEAP_MIB}`],
+      // The module prints to stderr, because scripts read the master's stdout.
+      stdio: ["ignore", 2, 2, "ipc"],
+    });
+    const end = (error: Error): void => {
+      if (this.#child !== child) return;
+      this.#ended = error;
+      this.#call?.fail(error);
+    };
+    child.on("error", end);
+    child.on("exit", (code, signal) => end(new Error(`its process ended with ${signal ?? `code ${code}`}`)));
+    child.on("message", (reply: unknown) => {
+      if (this.#child !== child || typeof reply !== "object" || reply === null) return;
+      if ("error" in reply && typeof reply.error === "string") this.#call?.fail(new Error(reply.error));
+      else this.#call?.answer("answer" in reply ? reply.answer : undefined);
+    });
+    return child;
+  }
+}
+
+/**
+ * Sends the shards in batches, then the hosts, which mark the end of the input. A failed write is ignored, because the
+ * exit of the process gives a better error.
+ */
+async function send(child: ChildProcess, { hosts, shards }: PlannerInput): Promise<void> {
+  const post = (part: Partial<PlannerInput>) => new Promise((done) => child.send(part, () => setImmediate(done)));
+  for (let at = 0; at < shards.length; at += SHARDS_PER_MESSAGE) {
+    await post({ shards: shards.slice(at, at + SHARDS_PER_MESSAGE) });
+  }
+  await post({ hosts });
+}

@@ -1,0 +1,119 @@
+/**
+ * Lifecycle of a long-running process. SIGTERM, SIGINT or the end of the parent's IPC channel stop it in order; a
+ * second signal stops it at once. Resources are closed in reverse order, within the shutdown timeout. A fatal error
+ * ends the process with exit code 70, or by a signal if a thread hangs in a write that never returns.
+ */
+import { writeSync } from "node:fs";
+import { FatalStorageError, OpError } from "../../../shared/errors.js";
+import { EXIT, failureText, fatalText } from "../common/failure.js";
+
+const STDERR = 2;
+const SIGNAL_NUMBERS = { SIGINT: 2, SIGTERM: 15 } as const;
+/** Timers of the environment do not keep the process alive, so this one does. */
+const KEEP_ALIVE_MS = 2 ** 30;
+
+export class ProcessLife {
+  readonly #stop = new AbortController();
+  readonly #steps: (() => unknown)[] = [];
+  readonly #json: boolean;
+  #ready = false;
+
+  /** `json`: write failures to stderr as JSON. */
+  constructor(json = false) {
+    this.#json = json;
+  }
+
+  /** Aborted when the process must stop. */
+  get signal(): AbortSignal {
+    return this.#stop.signal;
+  }
+
+  /** True while the process is ready and not stopping. */
+  get ready(): boolean {
+    return this.#ready && !this.#stop.signal.aborted;
+  }
+
+  becomeReady(): void {
+    this.#ready = true;
+  }
+
+  /**
+   * Registers a step for the shutdown. Steps run in reverse order. If one resolves to false, something did not stop in
+   * order, and the exit code is 1.
+   */
+  defer(step: () => unknown): void {
+    this.#steps.push(step);
+  }
+
+  /** Reports an error after which the process cannot continue, and ends it. */
+  readonly fatal = (error: unknown): void => {
+    writeSync(STDERR, fatalText(error, this.#json));
+    // `exit` would wait for a thread that never returns, see FatalStorageError.stuck.
+    if (error instanceof FatalStorageError && error.stuck) {
+      process.kill(process.pid, "SIGKILL");
+      // Reached only if the process has pid 1 in a container, which ignores its own SIGKILL.
+      process.abort();
+    }
+    process.exit(EXIT.fatal);
+  };
+
+  /**
+   * Runs `open`, waits for the signal to stop, closes everything and ends the process. If `open` rejects, it closes
+   * everything and rejects with the same error, which the caller must handle.
+   */
+  async run(shutdownTimeoutMs: number, open: () => Promise<void>): Promise<never> {
+    const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
+    const stopped = this.#listen();
+    try {
+      await Promise.race([open(), stopped]);
+    } catch (error) {
+      clearInterval(keepAlive);
+      await this.#close(shutdownTimeoutMs);
+      // An IPC channel with a listener keeps the process alive.
+      if (process.connected) process.disconnect();
+      throw error;
+    }
+    await stopped;
+    process.exit(await this.#close(shutdownTimeoutMs));
+  }
+
+  #listen(): Promise<void> {
+    const onSignal = (signal: keyof typeof SIGNAL_NUMBERS): void => {
+      if (this.#stop.signal.aborted) process.exit(128 + SIGNAL_NUMBERS[signal]);
+      this.#stop.abort();
+    };
+    process.on("SIGTERM", onSignal);
+    process.on("SIGINT", onSignal);
+    // A child must not outlive its parent, which may have ended already. `connected` is undefined without a channel.
+    if (process.connected === false) this.#stop.abort();
+    else if (process.connected) process.once("disconnect", () => this.#stop.abort());
+    return new Promise((resolve) => {
+      this.#stop.signal.addEventListener("abort", () => resolve(), { once: true });
+    });
+  }
+
+  async #close(timeoutMs: number): Promise<number> {
+    let timer: NodeJS.Timeout | undefined;
+    const late = new Promise<undefined>((resolve) => {
+      timer = setTimeout(resolve, timeoutMs, undefined);
+    });
+    const exitCode = await Promise.race([this.#closeAll(), late]);
+    clearTimeout(timer);
+    if (exitCode !== undefined) return exitCode;
+    const failure = new OpError("DL_ERR_TIMEOUT", `stopping took longer than ${timeoutMs} ms`);
+    process.stderr.write(failureText(failure, this.#json));
+    return EXIT.failed;
+  }
+
+  async #closeAll(): Promise<number> {
+    let exitCode: number = EXIT.ok;
+    for (const step of this.#steps.splice(0).reverse()) {
+      try {
+        if ((await step()) === false) exitCode = EXIT.failed;
+      } catch (error) {
+        process.stderr.write(fatalText(error, this.#json));
+      }
+    }
+    return exitCode;
+  }
+}

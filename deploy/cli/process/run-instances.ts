@@ -1,0 +1,70 @@
+/**
+ * Runs several NodeHosts on this machine for one command. This process starts and supervises them, and prints their
+ * ready lines; the hosts write their logs themselves. No host outlives this process.
+ */
+import type { NodeHostConfig } from "../../../shared/config/index.js";
+import { createRealEnv } from "../../../shared/env/real-env.js";
+import {
+  instanceAddress,
+  instanceDirectory,
+  instanceLabels,
+  instancePort,
+  Supervisor,
+  startChild,
+} from "../../../shared/instances/index.js";
+import type { Output } from "../common/output.js";
+import { loggerOf } from "./logger.js";
+import { ProcessLife } from "./process-life.js";
+
+const PROGRAM = new URL("./instance-program.js", import.meta.url);
+/** Grace period after `shutdownTimeout`. A host that has not exited by then is killed. */
+const EXIT_MS = 5_000;
+
+export interface InstanceInput {
+  readonly json: boolean;
+  /** Settings of the first instance. */
+  readonly values: NodeHostConfig;
+  /** False if `values.nats` is only the default. */
+  readonly hasNats: boolean;
+}
+
+export async function runInstances(
+  output: Output,
+  { values, hasNats }: Omit<InstanceInput, "json">,
+  count: number,
+): Promise<never> {
+  const life = new ProcessLife(output.json);
+  const limitMs = values.shutdownTimeout + EXIT_MS;
+  return await life.run(limitMs + EXIT_MS, async () => {
+    const input: InstanceInput = { json: output.json, values, hasNats };
+    const supervisor = new Supervisor({
+      count,
+      data: input,
+      env: createRealEnv({ logger: loggerOf(output, values.logLevel) }),
+      startChild: (instance, listener) => startChild(PROGRAM, instance, listener),
+      onReady: (line) => output.line(String(line)),
+    });
+    life.defer(() => supervisor.stop(limitMs));
+    // Kills the hosts on every exit, including the immediate one after a second signal.
+    process.once("exit", () => supervisor.kill());
+    await supervisor.ready;
+    life.becomeReady();
+  });
+}
+
+/**
+ * Settings of one instance: its own directories and ports. The label `machine` is the host name, unless the settings
+ * have another one.
+ */
+export function settingsOfInstance(values: NodeHostConfig, instance: number): NodeHostConfig {
+  const { data, walDir, ports, host, labels, httpAddress, objectsPort } = values;
+  return {
+    ...values,
+    data: instanceDirectory(data, instance),
+    ...(walDir === undefined ? {} : { walDir: instanceDirectory(walDir, instance) }),
+    ...(objectsPort === undefined ? {} : { objectsPort: instancePort(objectsPort, instance) }),
+    ...(ports === undefined ? {} : { ports: instancePort(ports, instance) }),
+    ...(httpAddress === undefined ? {} : { httpAddress: instanceAddress(httpAddress, instance) }),
+    labels: instanceLabels(labels, host, instance),
+  };
+}

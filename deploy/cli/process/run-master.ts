@@ -1,0 +1,217 @@
+/**
+ * `drumline master`: runs a master. Its directory and the running masters determine which one it is (identify.ts). The
+ * admin API uses the port above the Raft port, and health checks and metrics the next one. It also works without NATS,
+ * and logs that once.
+ */
+
+import { existsSync } from "node:fs";
+import { type AdminService, PlannerRounds, startAdminService } from "../../../master/api/index.js";
+import { createDashboard, type MasterPage } from "../../../master/dashboard/index.js";
+import { deriveTiming } from "../../../master/detect/index.js";
+import {
+  checkSchedules,
+  identify,
+  type KnownMasters,
+  Master,
+  type MasterMember,
+  type ScheduleOptions,
+  Schedules,
+  SPARE_POLL_MS,
+} from "../../../master/loop/index.js";
+import { readIdentity } from "../../../nodehost/index.js";
+import { Access } from "../../../shared/access/index.js";
+import { portAbove, withPortOf } from "../../../shared/codec/host-port.js";
+import { addressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
+import { OpError } from "../../../shared/errors.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+import { securityOf } from "../common/access.js";
+import type { Output } from "../common/output.js";
+import { type Flags, loadSettings } from "../common/settings.js";
+import { programVersion } from "../common/version.js";
+import { askMasters } from "./find-shard-zero.js";
+import { startHttp } from "./http-server.js";
+import { loggerOf } from "./logger.js";
+import { updateMasterMetrics } from "./master-metrics.js";
+import { PlannerProcess } from "./planner-process.js";
+import { ProcessLife } from "./process-life.js";
+import { busOf, listenOption, processEnv } from "./process-setup.js";
+
+export async function runMaster(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
+  const { assumeNew, ...settings } = flags;
+  const { values, warnings } = loadSettings("master", settings, configPath);
+  for (const text of warnings) loggerOf(output, values.logLevel).warn({}, text);
+  checkSchedules(values);
+  const members = masterMembers(values);
+  const raftAddress = ownAddress(values, members);
+  const spares = values.spareMasters ?? [];
+  const all = [...members.map((m) => m.raftAddress), ...spares].filter((address) => address !== raftAddress);
+  const { mutualTls } = securityOf(values);
+  const ask = (spareAddress = "") =>
+    askMasters(
+      all.map((address) => portAbove(address, 1)),
+      values.deploymentId,
+      new Access({ tls: mutualTls }),
+      spareAddress,
+    );
+  // Checked before anything is created, so that an empty directory that must not become a master stays empty.
+  const identity = await readIdentity(createRealFiles(), values.data);
+  const isSpare = identity === undefined && spares.includes(raftAddress);
+  const known = isSpare ? await untilNeeded(output, raftAddress, () => ask(raftAddress)) : await ask();
+  if (identity === undefined) identify({ raftAddress, dataDir: values.data, initial: members }, [], known);
+  const life = new ProcessLife(output.json);
+  const context = { output, values, life, members, raftAddress, known, assumeNew: assumeNew === true };
+  return await life.run(values.shutdownTimeout, () => openMaster(context));
+}
+
+/** A spare master waits until the leading one has added it in the place of a lost one. */
+async function untilNeeded(
+  output: Output,
+  raftAddress: string,
+  ask: () => Promise<KnownMasters | undefined>,
+): Promise<KnownMasters> {
+  output.note(`spare master at ${raftAddress}: waits until a master is lost`);
+  for (;;) {
+    const known = await ask();
+    if (known?.members.some((member) => member.raftAddress === raftAddress)) return known;
+    await new Promise((resolve) => setTimeout(resolve, SPARE_POLL_MS));
+  }
+}
+
+interface MasterContext {
+  readonly output: Output;
+  readonly values: MasterConfig;
+  readonly life: ProcessLife;
+  /** The masters listed in the configuration. */
+  readonly members: readonly MasterMember[];
+  readonly raftAddress: string;
+  readonly known: KnownMasters | undefined;
+  readonly assumeNew: boolean;
+}
+
+async function openMaster(context: MasterContext): Promise<void> {
+  const { output, values, life, members, raftAddress, known, assumeNew } = context;
+  const { deploymentId, data, rttMs, downAfter } = values;
+  const { env, registry } = processEnv(output, values);
+  const addresses = addressesOf(values);
+  const listen = { ...listenAddressesOf(values), ...listenOption(values, raftAddress) };
+  const late: { master: Master | undefined; api: AdminService | undefined } = { master: undefined, api: undefined };
+  const bus = busOf(values, env, `master-${raftAddress}`);
+  const security = securityOf(values);
+  // Started first and closed last, so that the process reports "alive" while it recovers and "not ready" while it
+  // stops.
+  const http: string = await startHttp(life, {
+    address: listen.httpAddress,
+    registry,
+    notReady: () => (bus.status().connected ? "" : "not connected to NATS"),
+    onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics),
+    names: [raftAddress, ...members.map((member) => member.raftAddress)],
+    pages: createDashboard({
+      env,
+      ask: async (question) => await late.api?.look(question),
+      masters: () => masterPages(late.master?.members() ?? members, raftAddress, http),
+    }),
+  });
+  life.defer(() => bus.close());
+  const master = await Master.open({
+    env,
+    bus,
+    deploymentId,
+    raftAddress,
+    members,
+    known: async () => known,
+    assumeNew,
+    spares: values.spareMasters,
+    dataDir: data,
+    timing: deriveTiming(downAfter),
+    rttMs,
+    logger: env.logger,
+    onFatal: life.fatal,
+    ...(listen.listenAddress === undefined ? {} : { listenAddress: listen.listenAddress }),
+    mutualTls: security.mutualTls,
+    controlSignatures: values.controlSignatures,
+  });
+  late.master = master;
+  life.defer(() => master.close());
+  const { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead } = values;
+  const settings = { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead };
+  const address = listen.apiAddress ?? portAbove(listen.listenAddress ?? raftAddress, 1);
+  const { mutualTls, tokenFile } = security;
+  const apiSecurity = mutualTls === undefined ? {} : { security: { mutualTls, tokenFile } };
+  const api = await startAdminService({
+    env,
+    master,
+    address,
+    version: programVersion(),
+    settings,
+    nats: values.nats,
+    ...apiSecurity,
+  });
+  late.api = api;
+  life.defer(() => api.close());
+  const schedules = new Schedules(env, master, schedulesOf(values));
+  life.defer(() => schedules.close());
+  startPlanner(life, master, values.planner);
+  life.becomeReady();
+  const { replicaId } = master;
+  const apiAddress = withPortOf(addresses.apiAddress ?? raftAddress, api.address);
+  const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);
+  const bound = { raftAddress, apiAddress, httpAddress };
+  if (output.json) {
+    output.object({ event: "ready", kind: "master", ...bound, replicaId, deploymentId, pid: process.pid });
+    return;
+  }
+  const listens = [`raft ${raftAddress}`, `api ${apiAddress}`, httpAddress && `http ${httpAddress}`];
+  output.line(`master ${replicaId} of deployment ${deploymentId} ready: ${listens.filter(Boolean).join(", ")}`);
+}
+
+/** A missing module is only a warning, because the deployment needs this master for its quorum and for repairs. */
+function startPlanner(life: ProcessLife, master: Master, path: string | undefined): void {
+  if (path !== undefined && !existsSync(path)) {
+    master.options.env.logger.warn({ planner: path }, "the planner module does not exist: copy it to this master");
+  }
+  const rounds = new PlannerRounds(master, path === undefined ? undefined : new PlannerProcess(path));
+  life.defer(async () => rounds.close());
+}
+
+/**
+ * Masters do not know each other's HTTP ports. All are assumed to have the same distance from the Raft port as this
+ * one's.
+ */
+function masterPages(all: readonly MasterMember[], raftAddress: string, httpAddress: string): MasterPage[] {
+  const portOf = (address: string): number => Number(address.slice(address.lastIndexOf(":") + 1));
+  const offset = portOf(httpAddress) - portOf(raftAddress);
+  return all.map((master) => ({
+    raftAddress: master.raftAddress,
+    origin: `http://${portAbove(master.raftAddress, offset)}`,
+  }));
+}
+
+function schedulesOf(values: MasterConfig): ScheduleOptions {
+  const { backupDir, backupSchedule, backupKeep, balanceWindow, balanceWindowLength, scrubSchedule } = values;
+  const backup = { expression: backupSchedule, keep: backupKeep, mastersOnly: false };
+  return {
+    backup: backupDir === undefined ? undefined : { ...backup, directory: backupDir },
+    balance: balanceWindow === undefined ? undefined : { expression: balanceWindow, lengthMs: balanceWindowLength },
+    scrub: scrubSchedule,
+  };
+}
+
+/** The API port of a master is its Raft port + 1. The replica id of an initial master is its position in the list. */
+function masterMembers(values: MasterConfig): MasterMember[] {
+  if (values.masters === undefined) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", "masters is missing; `drumline init` writes it");
+  }
+  return values.masters.map((raftAddress, at) => {
+    return { replicaId: at + 1, raftAddress, apiAddress: portAbove(raftAddress, 1) };
+  });
+}
+
+/** The list may use another name for this machine than --host. Then the port identifies this master. */
+function ownAddress(values: MasterConfig, members: readonly MasterMember[]): string {
+  const { raftAddress } = addressesOf(values);
+  if (values.spareMasters?.includes(raftAddress)) return raftAddress;
+  if (members.some((member) => member.raftAddress === raftAddress)) return raftAddress;
+  const port = (address: string): string => address.slice(address.lastIndexOf(":"));
+  const [only, ...more] = members.filter((member) => port(member.raftAddress) === port(raftAddress));
+  return only !== undefined && more.length === 0 ? only.raftAddress : raftAddress;
+}

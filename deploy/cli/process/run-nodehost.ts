@@ -1,0 +1,51 @@
+/**
+ * `drumline nodehost`: runs one host in this process, or several in processes of their own. Code that opens a host is
+ * loaded only where it runs, because it takes a third of the memory of the process that watches the others.
+ */
+import type { NodeHostConfig } from "../../../shared/config/index.js";
+import { OpError } from "../../../shared/errors.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+import { instancePort, instancesForCores, lastInstance, refuseFewer } from "../../../shared/instances/index.js";
+import type { Output } from "../common/output.js";
+import { type Flags, loadSettings } from "../common/settings.js";
+import { loggerOf } from "./logger.js";
+import { ProcessLife } from "./process-life.js";
+
+/** Highest value of `ports`: two more ports follow it. */
+const PORTS_MAX = 65_533;
+
+export async function runNodeHost(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
+  const { values, origins, warnings } = loadSettings("nodehost", flags, configPath);
+  for (const text of warnings) loggerOf(output, values.logLevel).warn({}, text);
+  const hasNats = origins["nats"] !== "default";
+  const count = await countOf(values);
+  const { ports = 0 } = values;
+  if (instancePort(ports, count) > PORTS_MAX) {
+    const what = `ports is ${ports}, which leaves no ports for ${count} instances: they are 10 apart`;
+    throw new OpError("DL_ERR_INVALID_CONFIG", what);
+  }
+  if (count > 1) {
+    const { runInstances } = await import("./run-instances.js");
+    return await runInstances(output, { values, hasNats }, count);
+  }
+  const { openNodeHost, readyLine } = await import("./open-nodehost.js");
+  const life = new ProcessLife(output.json);
+  return await life.run(values.shutdownTimeout, async () => {
+    output.line(readyLine(output.json, await openNodeHost({ output, values, hasNats, life })));
+  });
+}
+
+/**
+ * "auto" runs all hosts that have data, so that no replica is missing after a move to a machine with fewer cores. A
+ * number must include them.
+ */
+async function countOf({ instances, data }: NodeHostConfig): Promise<number> {
+  if (instances === "auto") return await lastInstance(data, instancesForCores(), readHostId);
+  await refuseFewer(data, instances, readHostId);
+  return instances;
+}
+
+async function readHostId(directory: string): Promise<string | undefined> {
+  const { readIdentity } = await import("../../../nodehost/index.js");
+  return (await readIdentity(createRealFiles(), directory))?.hostId;
+}

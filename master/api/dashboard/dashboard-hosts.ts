@@ -1,0 +1,129 @@
+/** Dashboard queries about hosts: the cells of the map, pages of rows, and single hosts. */
+import { OpError } from "../../../shared/errors.js";
+import type { HostRecord } from "../../db/index.js";
+import type { PlanView } from "../../plan/index.js";
+import type { Sliced } from "../../views/time-slices.js";
+import { hostsShown } from "../../views/views.js";
+import { wholeNumber } from "./query-params.js";
+
+const PAGE = 100;
+const HOSTS_PER_SLICE = 128;
+const REASON_LENGTH_MAX = 200;
+
+/** Worst first. If not all hosts fit into an answer, the worst ones are shown. */
+const STATES = [
+  ...["down", "refused", "isolated", "cloned", "wiped", "disconnected", "failing", "suspect", "stopping", "unknown"],
+  "maintenance",
+];
+
+export interface HostCell {
+  readonly hostId: string;
+  readonly zone: string;
+  readonly machine: string;
+  readonly state: string;
+  readonly wanted: string;
+  readonly reason: string;
+  /** Version that the host runs; empty = this master has no report of it. */
+  readonly version: string;
+  /** Wall clock of the masters when it was started, in milliseconds since 1970; 0 if unknown. */
+  readonly startedAtMs: number;
+  /** Number of shard members that the host has or will get. */
+  readonly members: number;
+  readonly leaders: number;
+  readonly diskUsedBytes: number;
+  readonly diskFreeBytes: number;
+  /** Entries per second that are committed by leaders on this host; 0 for a silent host. */
+  readonly writesPerSecond: number;
+  /** Time since its last report. */
+  readonly silentMs: number;
+}
+
+export interface HostCells {
+  readonly hosts: readonly HostCell[];
+  /** Number of hosts that are omitted. None of them is in a worse state than those in the list. */
+  readonly more: number;
+  /** Total of all hosts, including omitted ones. */
+  readonly writesPerSecond: number;
+}
+
+/** All hosts that are not removed. If there are more than `max`, the worst ones. */
+export function* hostCells(view: PlanView, max: number): Sliced<HostCells> {
+  const cells = yield* cellsOf(view, () => true);
+  const writesPerSecond = cells.reduce((sum, cell) => sum + cell.writesPerSecond, 0);
+  if (cells.length <= max) return { hosts: cells, more: 0, writesPerSecond };
+  const worst = cells.map((cell, at) => ({ cell, at, rank: rankOf(cell) })).sort((a, b) => a.rank - b.rank);
+  const kept = worst.slice(0, max).sort((a, b) => a.at - b.at);
+  return { hosts: kept.map(({ cell }) => cell), more: cells.length - max, writesPerSecond };
+}
+
+/**
+ * Parameters: `state` (or "trouble" for all hosts that are not up), `search` (in address, labels and id), and `after`
+ * (number of hosts to skip).
+ */
+export function* hostPage(view: PlanView, params: URLSearchParams): Sliced<object> {
+  const state = params.get("state") ?? "";
+  const search = (params.get("search") ?? "").toLowerCase();
+  const after = wholeNumber("after", params.get("after") ?? "0");
+  const cells = yield* cellsOf(view, (host) => isFound(host, search));
+  const found = cells.filter((cell) => {
+    return state === "" || cell.state === state || (state === "trouble" && rankOf(cell) < STATES.length);
+  });
+  return { hosts: found.slice(after, after + PAGE), found: found.length, after, limit: PAGE };
+}
+
+/** Throws DL_ERR_HOST_NOT_FOUND. */
+export function hostLook(view: PlanView, hostId: string) {
+  const record = view.db.hosts.get(hostId);
+  if (record === undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", JSON.stringify(hostId));
+  return {
+    host: hostsShown(view, [record])[0],
+    contacts: view.image.report(hostId)?.contacts ?? [],
+    curves: view.image.history.of(hostId),
+  };
+}
+
+function* cellsOf(view: PlanView, wanted: (host: HostRecord) => boolean): Sliced<HostCell[]> {
+  const records = [...view.db.hosts.values()].filter((host) => !host.removed && wanted(host));
+  const cells: HostCell[] = [];
+  for (let at = 0; at < records.length; at += HOSTS_PER_SLICE) {
+    cells.push(...hostsShown(view, records.slice(at, at + HOSTS_PER_SLICE)).map(cellOf));
+    yield;
+  }
+  const addresses = new Map(records.map((record) => [record.hostId, record.raftAddress]));
+  const key = ({ zone, machine, hostId }: HostCell): string => `${zone}\0${machine}\0${addresses.get(hostId)}`;
+  return cells
+    .map((cell) => ({ cell, key: key(cell) }))
+    .sort((a, b) => (a.key < b.key ? -1 : 1))
+    .map(({ cell }) => cell);
+}
+
+function cellOf(host: ReturnType<typeof hostsShown>[number]): HostCell {
+  const { hostId, labels, state, wanted: order, reason, members, load, version, startedAtMs, silentMs } = host;
+  return {
+    hostId,
+    zone: labels["zone"] ?? host.region,
+    machine: labels["machine"] ?? "",
+    state,
+    wanted: order,
+    reason: reason.slice(0, REASON_LENGTH_MAX),
+    version,
+    startedAtMs,
+    members,
+    leaders: load?.leaders ?? 0,
+    writesPerSecond: load?.writesPerSecond ?? 0,
+    diskUsedBytes: load?.diskUsedBytes ?? 0,
+    diskFreeBytes: load?.diskFreeBytes ?? 0,
+    silentMs,
+  };
+}
+
+function isFound({ hostId, raftAddress, labels, region }: HostRecord, search: string): boolean {
+  if (search === "") return true;
+  const texts = [hostId, raftAddress, region, ...Object.entries(labels).map(([key, value]) => `${key}=${value}`)];
+  return texts.some((text) => text.toLowerCase().includes(search));
+}
+
+function rankOf({ state, wanted }: HostCell): number {
+  const rank = STATES.indexOf(state);
+  return rank >= 0 ? rank : STATES.length + (wanted === "none" ? 1 : 0);
+}

@@ -1,0 +1,72 @@
+/** Dashboard query about load: curves of the last hour, for the whole deployment and for its busiest hosts. */
+import type { HostId } from "../../../shared/types/ids.js";
+import { type LoadCurves, writeWeight } from "../../detect/index.js";
+import type { PlanView } from "../../plan/index.js";
+import type { Sliced } from "../../views/time-slices.js";
+
+const HOSTS_MAX = 24;
+const HOSTS_PER_SLICE = 64;
+
+type Curve = readonly (number | null)[];
+
+interface HostCurves {
+  readonly hostId: HostId;
+  readonly curves: LoadCurves;
+}
+
+/** `total` has the sum of the writes, their mean duration, and the busiest processor and fullest disk of each step. */
+export function* loadLook(view: PlanView): Sliced<object> {
+  const hosts: HostCurves[] = [];
+  let count = 0;
+  for (const { hostId, removed } of view.db.hosts.values()) {
+    count += 1;
+    if (count % HOSTS_PER_SLICE === 0) yield;
+    const curves = removed ? undefined : view.image.history.of(hostId);
+    if (curves !== undefined) hosts.push({ hostId, curves });
+  }
+  const total = yield* totalOf(hosts);
+  const busiest = hosts.map((host) => ({ host, percent: lastOf(host.curves.cpuPercent) }));
+  busiest.sort((a, b) => b.percent - a.percent || (a.host.hostId < b.host.hostId ? -1 : 1));
+  const shown = busiest.slice(0, HOSTS_MAX).map(({ host }) => host);
+  return { total, hosts: shown, more: hosts.length - shown.length };
+}
+
+/** The newest value, also if the current step has none yet. */
+function lastOf(curve: Curve): number {
+  return curve.findLast((value) => value !== null) ?? 0;
+}
+
+function* totalOf(hosts: readonly HostCurves[]): Sliced<LoadCurves | undefined> {
+  const [first] = hosts;
+  if (first === undefined) return undefined;
+  const steps = first.curves.writesPerSecond.length;
+  const empty = (): (number | null)[] => new Array<number | null>(steps).fill(null);
+  const [writesPerSecond, writeMs, cpuPercent, diskPercent, timed] = [empty(), empty(), empty(), empty(), empty()];
+  const add = (sums: (number | null)[], at: number, value: number | null | undefined): void => {
+    if (typeof value === "number") sums[at] = (sums[at] ?? 0) + value;
+  };
+  const raise = (highest: (number | null)[], at: number, value: number | null | undefined): void => {
+    if (typeof value === "number") highest[at] = Math.max(highest[at] ?? 0, value);
+  };
+  for (const [i, { curves }] of hosts.entries()) {
+    if (i % HOSTS_PER_SLICE === HOSTS_PER_SLICE - 1) yield;
+    for (let at = 0; at < steps; at++) {
+      add(writesPerSecond, at, curves.writesPerSecond[at]);
+      const meanMs = curves.writeMs[at];
+      if (typeof meanMs === "number") {
+        const weight = writeWeight(curves.writesPerSecond[at] ?? 0);
+        add(writeMs, at, meanMs * weight);
+        add(timed, at, weight);
+      }
+      raise(cpuPercent, at, curves.cpuPercent[at]);
+      raise(diskPercent, at, curves.diskPercent[at]);
+    }
+  }
+  const means = writeMs.map((sum, at) => (sum === null ? null : round(sum / (timed[at] ?? 1))));
+  const { stepMs } = first.curves;
+  return { stepMs, writesPerSecond: writesPerSecond.map(round), writeMs: means, cpuPercent, diskPercent };
+}
+
+function round(value: number | null): number | null {
+  return value === null ? null : Math.round(value * 100) / 100;
+}

@@ -1,0 +1,51 @@
+/** Dashboard queries about operations. Steps are structured data, not text. */
+import type { Operation } from "../../db/index.js";
+import type { Plan, PlanView } from "../../plan/index.js";
+import type { Leading } from "../../views/leading.js";
+import { detailOf } from "../../views/views.js";
+
+const OPEN_MAX = 200;
+const ENDED_MAX = 100;
+const NOTES_MAX = 50;
+
+/** Open operations, oldest first, and the latest finished ones. */
+export function operationLook({ view, plan }: Leading) {
+  const open = openOperations(view, plan, OPEN_MAX);
+  const ended = view.db.history.slice(-ENDED_MAX).reverse();
+  return { open, ended: ended.map((operation) => operationRow(plan, operation)) };
+}
+
+export function openOperations(view: PlanView, plan: Plan, max: number) {
+  const open = [...view.db.operations.values()].sort((a, b) => a.operationId - b.operationId);
+  return open.slice(0, max).map((operation) => operationRow(plan, operation));
+}
+
+/** All stored operations of one shard, newest first. */
+export function operationsOfShard({ view, plan }: Leading, shardId: number) {
+  const all = [...view.db.history, ...view.db.operations.values()].filter((one) => one.shardId === shardId);
+  return all.reverse().map((operation) => operationRow(plan, operation));
+}
+
+/**
+ * An operation that gives the vote to a member which exists already has the steps of a copy too, but skips them. A step
+ * that was never the current one has no membership to expect. Returns the number of skipped steps; 0 for a copy.
+ */
+function skippedCopySteps({ steps, step }: Operation): number {
+  const join = steps.findIndex(({ kind }) => kind === "join");
+  const isPromotion = join >= 0 && step > join && steps[join]?.expectedCci === 0;
+  return isPromotion ? Math.min(step, join + 2) : 0;
+}
+
+function operationRow(plan: Plan, operation: Operation) {
+  const { operationId, shardId, reason, state, createdAtMs, updatedAtMs } = operation;
+  const skipped = skippedCopySteps(operation);
+  const kind = skipped === 0 ? operation.kind : "promote";
+  const step = operation.step - skipped;
+  const steps = operation.steps.slice(skipped).map((s) => {
+    return { kind: s.kind, targets: s.targets.map(({ replicaId, hostId }) => ({ replicaId, hostId })) };
+  });
+  const notes = operation.history.slice(-NOTES_MAX).map(({ atMs, text }) => ({ wallClockMs: atMs, text }));
+  const endedAtMs = state === "open" ? 0 : updatedAtMs;
+  const detail = detailOf(plan, operation);
+  return { operationId, shardId, kind, reason, state, steps, step, detail, createdAtMs, endedAtMs, notes };
+}

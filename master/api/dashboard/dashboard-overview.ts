@@ -1,0 +1,97 @@
+/** The overview page of the dashboard, and the header of every page. */
+import type { Env } from "../../../shared/env/env.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { MasterMember } from "../../loop/index.js";
+import type { PlanView, ShardStatus } from "../../plan/index.js";
+import type { Leading } from "../../views/leading.js";
+import { shardCounts, stateOf } from "../../views/shard-views.js";
+import type { Sliced } from "../../views/time-slices.js";
+import { eventList, hostCounts, modeOf } from "../../views/views.js";
+import { hostCells } from "./dashboard-hosts.js";
+import { openOperations } from "./dashboard-operations.js";
+
+const HOSTS_MAX = 2_000;
+const SHARDS_MAX = 512;
+const OPERATIONS_MAX = 12;
+const EVENTS_MAX = 20;
+const NOTES_MAX = 20;
+const REASON_LENGTH_MAX = 200;
+
+export interface About {
+  readonly deploymentId: number;
+  readonly masterId: number;
+  readonly masters: readonly MasterMember[];
+  readonly downAfterMs: number;
+}
+
+/** Data from which a dashboard query is answered. */
+export interface Looking extends Leading {
+  readonly timers: Env["timers"];
+  readonly about: About;
+}
+
+export function headOf({ view, plan, about }: Looking) {
+  return {
+    ...about,
+    featureLevel: view.db.featureLevel,
+    wallClockMs: view.wallClockMs,
+    operationsOpen: view.db.operations.size,
+    healthyShards: plan.healthyShards,
+    ...modeOf({ view, plan }, ""),
+  };
+}
+
+export function* overview(looking: Looking): Sliced<object> {
+  const { view, plan } = looking;
+  const counts = yield* shardCounts(view, plan);
+  const known = counts.healthy + counts.creating + counts.degraded + counts.unavailable;
+  // Reasons that concern the whole deployment.
+  const notes = plan.notDone.filter((reason) => reason.shardId === 0).map((reason) => reason.text);
+  const hosts = yield* hostCells(view, HOSTS_MAX);
+  const shards = known <= SHARDS_MAX ? allShards(looking) : worstShards(looking);
+  yield;
+  return {
+    shardCounts: counts,
+    hostCounts: hostCounts(view),
+    notes: [...new Set(notes)].slice(0, NOTES_MAX),
+    ...hosts,
+    shards,
+    operations: openOperations(view, plan, OPERATIONS_MAX),
+    events: eventList(view, { after: 0, limit: EVENTS_MAX }).events,
+  };
+}
+
+interface ShardCell {
+  readonly shardId: ShardId;
+  readonly name: string;
+  readonly state: string;
+  readonly reason: string;
+}
+
+function allShards({ view, plan }: Looking): ShardCell[] {
+  const statuses = new Map(plan.shards.map((status) => [status.shardId, status]));
+  const ids: ShardId[] = [];
+  for (const { shardId, tombstone } of view.db.shards.values()) if (!tombstone) ids.push(shardId);
+  return ids.sort((a, b) => a - b).flatMap((shardId) => cellOf(view, shardId, statuses.get(shardId)));
+}
+
+const GRAVE: ReadonlySet<string> = new Set(["quorumLost", "noLeader", "inconsistent"]);
+
+/** With very many shards, only those with problems get a cell, the worst first. */
+function worstShards({ view, plan }: Looking): ShardCell[] {
+  const grave: ShardStatus[] = [];
+  const others: ShardStatus[] = [];
+  for (const status of plan.shards) {
+    if (status.health === "healthy" || status.health === "deleting") continue;
+    const list = GRAVE.has(status.health) ? grave : others;
+    if (list.length < SHARDS_MAX) list.push(status);
+  }
+  return [...grave, ...others].slice(0, SHARDS_MAX).flatMap((status) => cellOf(view, status.shardId, status));
+}
+
+function cellOf(view: PlanView, shardId: ShardId, status: ShardStatus | undefined): ShardCell[] {
+  const shard = view.db.shards.get(shardId);
+  if (shard === undefined) return [];
+  const { state, reason } = stateOf(view, shard, status);
+  return [{ shardId, name: shard.spec.name, state, reason: reason.slice(0, REASON_LENGTH_MAX) }];
+}

@@ -1,0 +1,92 @@
+/**
+ * Dashboard queries. A query is a path with parameters, and the leading master answers it as JSON. Every answer has a
+ * limited size, whatever the size of the deployment, and is computed in slices, so that it does not block the planner.
+ *
+ *   overview                                   hosts as cells, shards with problems, open operations, latest events
+ *   hosts?state=&search=&after=                rows of hosts, without the first `after` ones
+ *   host/<id>                                  one host, with curves of its load during the last hour
+ *   load                                       curves of the whole deployment and of its busiest hosts
+ *   shards?state=&search=&host=&after=&limit=  rows of shards with ids above `after`
+ *   shards?sort=writes|reads|size&…            the shards with the highest load or size
+ *   shard/<id>                                 one shard: output of `shard show` and `plan --shard`, and its history
+ *   settings                                   limits and times of repair and balancing
+ *   operations                                 open and recently finished operations
+ *   events                                     the latest events
+ */
+import { OpError } from "../../../shared/errors.js";
+import { inSlices, type Sliced } from "../../views/time-slices.js";
+import { eventList } from "../../views/views.js";
+import { hostLook, hostPage } from "./dashboard-hosts.js";
+import { loadLook } from "./dashboard-load.js";
+import { operationLook } from "./dashboard-operations.js";
+import { headOf, type Looking, overview } from "./dashboard-overview.js";
+import { settingsLook } from "./dashboard-settings.js";
+import { shardLook, shardPage } from "./dashboard-shards.js";
+import { wholeNumber } from "./query-params.js";
+
+const QUERIES = "overview, load, hosts, host/<id>, shards, shard/<id>, operations, settings, events";
+const QUESTION_LENGTH_MAX = 500;
+const EVENTS_MAX = 300;
+const NAMES_MAX = 2_000;
+const NAMES_PER_SLICE = 256;
+const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
+
+/** Resolves to JSON. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_HOST_NOT_FOUND or DL_ERR_SHARD_NOT_FOUND. */
+export async function look(looking: Looking, question: string): Promise<string> {
+  if (question.length > QUESTION_LENGTH_MAX || !URL.canParse(question, "look:/")) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected a path of at most ${QUESTION_LENGTH_MAX} characters`);
+  }
+  const { pathname, searchParams } = new URL(question, "look:/");
+  return await inSlices(looking.timers, answerText(looking, pathname.slice(1), searchParams));
+}
+
+function* answerText(looking: Looking, path: string, params: URLSearchParams): Sliced<string> {
+  const body = yield* answer(looking, path, params);
+  yield;
+  const json = JSON.stringify({ head: headOf(looking), ...body });
+  yield;
+  const names = yield* namesIn(looking, json);
+  return `${json.slice(0, -1)},"names":${JSON.stringify(names)}}`;
+}
+
+function* answer(looking: Looking, path: string, params: URLSearchParams): Sliced<object> {
+  const [subject, id = ""] = path.split("/");
+  switch (subject) {
+    case "overview":
+      return yield* overview(looking);
+    case "hosts":
+      return yield* hostPage(looking.view, params);
+    case "host":
+      return hostLook(looking.view, id);
+    case "load":
+      return yield* loadLook(looking.view);
+    case "shards":
+      return yield* shardPage(looking, params);
+    case "shard":
+      return shardLook(looking, wholeNumber("the shard", id));
+    case "settings":
+      return { settings: settingsLook(looking.view) };
+    case "operations":
+      return operationLook(looking);
+    case "events":
+      return eventList(looking.view, { after: 0, limit: EVENTS_MAX });
+    default:
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(path)} is asked, expected ${QUERIES}`);
+  }
+}
+
+/** Names of all hosts whose ids are in the answer: their label `name`, or their address. */
+function* namesIn({ view }: Looking, json: string): Sliced<Record<string, string>> {
+  const names: Record<string, string> = {};
+  let count = 0;
+  for (const [hostId] of json.matchAll(HOST_ID)) {
+    if (names[hostId] !== undefined) continue;
+    const host = view.db.hosts.get(hostId);
+    if (host === undefined) continue;
+    names[hostId] = host.labels["name"] || host.raftAddress;
+    count += 1;
+    if (count === NAMES_MAX) break;
+    if (count % NAMES_PER_SLICE === 0) yield;
+  }
+  return names;
+}

@@ -1,0 +1,171 @@
+/**
+ * Dashboard queries about shards: pages of rows, and single shards. A query visits each of up to 300,000 shards at most
+ * once, in slices.
+ */
+import { OpError } from "../../../shared/errors.js";
+import type { ShardLoad } from "../../../shared/types/control.js";
+import type { HostId, ShardId } from "../../../shared/types/ids.js";
+import { membersOfShard, type ShardRecord } from "../../db/index.js";
+import type { Plan, ShardStatus } from "../../plan/index.js";
+import type { Leading } from "../../views/leading.js";
+import { planShown } from "../../views/plan-view.js";
+import { loadOf, shardDetails, shardOf, stateOf } from "../../views/shard-views.js";
+import type { Sliced } from "../../views/time-slices.js";
+import { operationsOfShard } from "./dashboard-operations.js";
+import { wholeNumber } from "./query-params.js";
+
+const LIMIT = 50;
+const LIMIT_MAX = 200;
+const RECORDS_PER_SLICE = 2_048;
+const EVENTS_MAX = 50;
+const REASON_LENGTH_MAX = 300;
+
+interface Filter {
+  /** One of ShardState; "trouble" = all that are not healthy; empty = any. */
+  readonly state: string;
+  readonly search: string;
+  readonly hostId: HostId;
+}
+
+/** Orders by load or size, the highest first. */
+const SORTS = {
+  writes: (load: ShardLoad) => load.writesPerSecond,
+  reads: (load: ShardLoad) => load.readsPerSecond,
+  size: (load: ShardLoad) => load.sizeBytes,
+};
+
+export type ShardSort = keyof typeof SORTS;
+
+interface Wanted extends Filter {
+  /** Only shards with higher ids. Has no effect with `sort`. */
+  readonly after: ShardId;
+  /** Default: sorted by id. */
+  readonly sort?: ShardSort | undefined;
+  readonly limit: number;
+}
+
+/** `params` contains the fields of Wanted. */
+export function* shardPage(leading: Leading, params: URLSearchParams): Sliced<object> {
+  const text = (name: string): string => params.get(name) ?? "";
+  const limit = wholeNumber("limit", text("limit") || String(LIMIT));
+  if (limit < 1 || limit > LIMIT_MAX) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `limit is ${limit}, expected 1 to ${LIMIT_MAX}`);
+  }
+  const after = wholeNumber("after", text("after") || "0");
+  const filter = { state: text("state"), search: text("search").toLowerCase(), hostId: text("host") };
+  return yield* selectShards(leading, { ...filter, after, limit, sort: sortOf(text("sort")) });
+}
+
+function sortOf(word: string): ShardSort | undefined {
+  if (word === "") return undefined;
+  if (Object.hasOwn(SORTS, word)) return word as ShardSort;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `sort is ${JSON.stringify(word)}, expected writes, reads or size`);
+}
+
+/** The first matching shards in the wanted order, the number of all matches, and the number of those up to `after`. */
+export function* selectShards(leading: Leading, wanted: Wanted) {
+  const { view, plan } = leading;
+  const first = new First(wanted.limit);
+  const { after, sort } = wanted;
+  let found = 0;
+  let before = 0;
+  let looked = 0;
+  for (const shard of candidates(leading, wanted.state)) {
+    looked += 1;
+    if (looked % RECORDS_PER_SLICE === 0) yield;
+    if (!isFound(shard, wanted)) continue;
+    found += 1;
+    const load = sort === undefined ? undefined : loadOf(view, shard.shardId);
+    if (sort !== undefined) first.offer(shard.shardId, load === undefined ? 0 : SORTS[sort](load));
+    else if (shard.shardId > after) first.offer(shard.shardId, 0);
+    else before += 1;
+  }
+  const chosen = new Set(first.ids);
+  const statuses = statusesOf(plan, chosen);
+  const shards = first.ids.flatMap((shardId) => {
+    const shard = view.db.shards.get(shardId);
+    if (shard === undefined) return [];
+    const { state, reason } = stateOf(view, shard, statuses.get(shardId));
+    return [shardOf(view, shard, { state, reason: reason.slice(0, REASON_LENGTH_MAX) })];
+  });
+  return { shards, found, before, limit: wanted.limit };
+}
+
+/** Shards that may be in `state`. Unhealthy states are looked up in the plan, which avoids a scan of all shards. */
+function* candidates({ view, plan }: Leading, state: string): Generator<ShardRecord> {
+  if (state === "" || state === "healthy") {
+    const troubled = new Set(plan.shards.filter((s) => s.health !== "healthy").map((s) => s.shardId));
+    for (const shard of view.db.shards.values()) {
+      if (shard.tombstone || (state === "healthy" && troubled.has(shard.shardId))) continue;
+      yield shard;
+    }
+    return;
+  }
+  for (const status of plan.shards) {
+    const shard = status.health === "healthy" ? undefined : view.db.shards.get(status.shardId);
+    if (shard === undefined) continue;
+    const is = stateOf(view, shard, status).state;
+    if (state === is || (state === "trouble" && is !== "tombstoned")) yield shard;
+  }
+}
+
+function isFound(shard: ShardRecord, { search, hostId }: Filter): boolean {
+  if (search !== "") {
+    const { name, app } = shard.spec;
+    const isIn = String(shard.shardId).startsWith(search) || name.toLowerCase().includes(search) || app === search;
+    if (!isIn) return false;
+  }
+  if (hostId === "") return true;
+  for (const [, member] of membersOfShard(shard)) if (member === hostId) return true;
+  return false;
+}
+
+function statusesOf(plan: Plan, ids: ReadonlySet<ShardId>): ReadonlyMap<ShardId, ShardStatus> {
+  const statuses = new Map<ShardId, ShardStatus>();
+  for (const status of plan.shards) if (ids.has(status.shardId)) statuses.set(status.shardId, status);
+  return statuses;
+}
+
+/** Collects the first `size` shards by descending value, then by id, without storing the others. */
+class First {
+  readonly #rows: { readonly shardId: ShardId; readonly value: number }[] = [];
+  readonly #size: number;
+
+  constructor(size: number) {
+    this.#size = size;
+  }
+
+  get ids(): readonly ShardId[] {
+    return this.#rows.map(({ shardId }) => shardId);
+  }
+
+  offer(shardId: ShardId, value: number): void {
+    const rows = this.#rows;
+    const isAfter = (at: number): boolean => {
+      const row = rows[at];
+      return row === undefined || row.value > value || (row.value === value && row.shardId < shardId);
+    };
+    if (rows.length === this.#size && isAfter(rows.length - 1)) return;
+    let at = rows.length;
+    while (at > 0 && !isAfter(at - 1)) at -= 1;
+    rows.splice(at, 0, { shardId, value });
+    if (rows.length > this.#size) rows.pop();
+  }
+}
+
+/** Throws DL_ERR_SHARD_NOT_FOUND. */
+export function shardLook(leading: Leading, shardId: ShardId) {
+  const { view, plan } = leading;
+  const subject = `shard:${shardId}`;
+  const events = view.db.events.filter((event) => event.subject === subject).slice(-EVENTS_MAX);
+  const { actions, notDone } = planShown(leading, { dryRun: false, shardId });
+  return {
+    shard: shardDetails(view, plan, shardId),
+    planned: actions,
+    notDone: notDone.map((reason) => reason.text),
+    operations: operationsOfShard(leading, shardId),
+    events: events.map(({ sequence, atMs, kind, text, severity }) => {
+      return { sequence, wallClockMs: atMs, kind, text, severity };
+    }),
+  };
+}

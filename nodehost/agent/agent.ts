@@ -1,0 +1,117 @@
+/**
+ * The loop between a host and its masters: it reports, carries out their requests, and reports again as soon as
+ * something was done. Without masters the host continues to serve.
+ */
+import type { Env, TimerHandle } from "../../shared/env/env.js";
+import { errorText, isOpError } from "../../shared/errors.js";
+import type { NodeHostInfo } from "../../shared/types/control.js";
+import type { IMasterClient } from "../api/imaster-client.js";
+
+export interface AgentOptions {
+  readonly client: IMasterClient;
+  readonly url: string;
+  readonly env: Env;
+  /** Read before each report. */
+  readonly reportIntervalMs: number;
+  /** Creates the current report. */
+  readonly info: (sequence: number, stopping: boolean) => Promise<NodeHostInfo>;
+}
+
+export class MasterAgent {
+  readonly #options: AgentOptions;
+  #timer: TimerHandle | undefined;
+  #sequence = 0;
+  #stopping = false;
+  #reporting = false;
+  #again = false;
+  #lost = false;
+
+  constructor(options: AgentOptions) {
+    this.#options = options;
+  }
+
+  start(): void {
+    this.schedule();
+    this.#report();
+  }
+
+  /** Schedules the next report. Call it when the interval has changed. */
+  schedule(): void {
+    if (this.#stopping) return;
+    const { env, reportIntervalMs } = this.#options;
+    this.#timer?.cancel();
+    // Random ± 10 %, so that not all hosts report at the same time.
+    const delayMs = reportIntervalMs * (0.9 + env.random.next() * 0.2);
+    this.#timer = env.timers.after(delayMs, () => {
+      this.schedule();
+      this.#report();
+    });
+  }
+
+  /** Sends a last report, so that the masters know at once that the host is stopping. */
+  async stop(): Promise<void> {
+    this.#stopping = true;
+    this.#timer?.cancel();
+    const timeoutMs = Math.min(1_000, this.#options.reportIntervalMs);
+    try {
+      await this.#options.client.sendNodeHostInfo(this.#options.url, await this.#info(), { timeoutMs });
+    } catch (error) {
+      this.#options.env.logger.debug({ error: errorText(error) }, "stopping without telling a master");
+    }
+    await this.#options.client.stop();
+  }
+
+  /** Called when requests arrive: reports and carries them out immediately. */
+  poke(): void {
+    this.#report();
+  }
+
+  #report(): void {
+    if (this.#stopping) return;
+    if (this.#reporting) {
+      this.#again = true;
+      return;
+    }
+    this.#reporting = true;
+    const { env } = this.#options;
+    this.#cycle()
+      .catch((error: unknown) => env.logger.error({ error: errorText(error) }, "report cycle failed"))
+      .finally(() => {
+        this.#reporting = false;
+        if (!this.#again) return;
+        this.#again = false;
+        this.#report();
+      });
+  }
+
+  async #cycle(): Promise<void> {
+    const { client, url, env, reportIntervalMs } = this.#options;
+    try {
+      await client.sendNodeHostInfo(url, await this.#info(), { timeoutMs: reportIntervalMs });
+      if (this.#lost) env.logger.info({}, "masters answer again");
+      this.#lost = false;
+    } catch (error) {
+      // The first report may be sent while the bus is still connecting, which needs no warning.
+      const isEarly = this.#sequence === 1 && isOpError(error) && error.code === "DL_ERR_BUS_LOST";
+      if (!this.#lost && !isEarly) {
+        env.logger.warn({ error: errorText(error) }, "no master answers; still serving, and retrying");
+        this.#lost = true;
+      }
+    }
+    this.#handle();
+  }
+
+  /** Does not delay reports: a request may take longer than a master waits for the next report. */
+  #handle(): void {
+    const { client, env } = this.#options;
+    if (this.#stopping) return;
+    client.handleMasterRequests().catch((error: unknown) => {
+      env.logger.error({ error: errorText(error) }, "carrying out requests failed");
+    });
+  }
+
+  #info(): Promise<NodeHostInfo> {
+    this.#sequence += 1;
+    return this.#options.info(this.#sequence, this.#stopping);
+  }
+}

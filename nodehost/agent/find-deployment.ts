@@ -1,0 +1,83 @@
+/**
+ * Asks the masters for the deployment of a new data directory. If none answers in time, the host opens with the default
+ * id and keeps asking.
+ *
+ * Invariant: the id of a directory that has had a replica never changes.
+ */
+import { type Env, pause } from "../../shared/env/env.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { type HostId, isSafeUint } from "../../shared/types/ids.js";
+import type { MasterClientHost } from "../api/imaster-client.js";
+import type { MasterLink } from "../api/options.js";
+import { pauseOrCancel } from "../api/waiting.js";
+import { warn } from "../api/warn.js";
+import { connectMasters, type MasterBusOptions } from "./master-bus.js";
+
+/** Time limit. Masters that start at the same time as the host need a moment. */
+const PATIENCE_MS = 10_000;
+const ASK_MS = 2_000;
+const PAUSE_MS = 250;
+/** Pause between the questions of a host that is open. */
+const LATE_PAUSE_MS = 1_000;
+
+/** Undefined if no master answers in time. The host then opens with the default id, and logs a warning. */
+export async function findDeployment(
+  link: MasterLink,
+  hostId: HostId,
+  options: MasterBusOptions,
+): Promise<number | undefined> {
+  const { env } = options;
+  const masters = connectMasters(link, options);
+  const client = masters.createAsker(hostToBe(hostId));
+  const endMs = env.now() + PATIENCE_MS;
+  try {
+    for (;;) {
+      try {
+        return await client.getDeploymentId(masters.url, { timeoutMs: ASK_MS });
+      } catch (error) {
+        const isFinal = isOpError(error) && error.code === "DL_ERR_DEPLOYMENT_MISMATCH";
+        if (isFinal || env.now() >= endMs) {
+          const why = errorText(error);
+          warn(env.logger, { why }, "no master has named the deployment: this host has the id 1 until one does");
+          return undefined;
+        }
+      }
+      await pause(env.timers, PAUSE_MS);
+    }
+  } finally {
+    await client.stop().catch(() => {});
+    await masters.close();
+  }
+}
+
+/** Asks until the masters name their deployment. Rejects with DL_ERR_CANCELED when the signal aborts. */
+export async function awaitDeployment(
+  ask: (options: { readonly timeoutMs: number }) => Promise<number>,
+  env: Env,
+  signal: AbortSignal,
+): Promise<number> {
+  for (;;) {
+    try {
+      const deploymentId = await ask({ timeoutMs: ASK_MS });
+      if (isSafeUint(deploymentId) && deploymentId >= 1 && !signal.aborted) return deploymentId;
+    } catch (error) {
+      env.logger.debug({ error: errorText(error) }, "no master names the deployment");
+    }
+    await pauseOrCancel(env, LATE_PAUSE_MS, signal);
+  }
+}
+
+/**
+ * Stands for the host while it is being opened, because a client cannot be created without one. The masters do not know
+ * the host yet, so they have no requests for it.
+ */
+function hostToBe(hostId: HostId): MasterClientHost {
+  const { code, message: detail } = new OpError("DL_ERR_WARMING_UP", "the host is being opened");
+  return {
+    hostId,
+    execute: async ({ requestId }) => ({ requestId, hostId, ok: false, code, detail }),
+    refuseDirectory: () => {},
+    learnAddress: () => {},
+    learnRegistry: () => {},
+  };
+}

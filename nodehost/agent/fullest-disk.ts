@@ -1,0 +1,31 @@
+/** Measures the free disk space for reports: of the data or log disk, whichever has less. */
+import type { DiskSpace, Files } from "../../shared/files/port.js";
+import type { DataPlace } from "../datadir/data-paths.js";
+
+export class FullestDisk {
+  readonly #files: Files;
+  readonly #place: DataPlace;
+  #last: DiskSpace | undefined;
+
+  constructor(files: Files, place: DataPlace) {
+    this.#files = files;
+    this.#place = place;
+  }
+
+  /** Returns the last known value if the measurement fails, so that the report can still be sent. */
+  async space(): Promise<DiskSpace> {
+    const { dataDir, walDir } = this.#place;
+    try {
+      const data = await this.#spaceOf(dataDir);
+      const log = walDir === undefined ? data : await this.#spaceOf(walDir);
+      this.#last = log.freeBytes < data.freeBytes ? log : data;
+    } catch (error) {
+      if (this.#last === undefined) throw error;
+    }
+    return this.#last;
+  }
+
+  async #spaceOf(path: string): Promise<DiskSpace> {
+    return (await this.#files.space?.(path)) ?? { freeBytes: await this.#files.freeBytes(path), sizeBytes: 0 };
+  }
+}

@@ -1,0 +1,134 @@
+/**
+ * Measures the load of a host for its reports: duration of durable log writes, event loop delay, and CPU use. All are
+ * moving averages over some seconds. The masters use them to find slow hosts (master/plan/balance/slow-hosts.ts).
+ */
+import type { Env, TimerHandle } from "../../shared/env/env.js";
+import type { ClusterInfo, HostLoad } from "../../shared/types/control.js";
+import type { Index, ShardId } from "../../shared/types/ids.js";
+import type { LogDb, LogDbMetrics } from "../logdb/port.js";
+
+export type Effort = Pick<HostLoad, "diskWriteMs" | "loopDelayMs" | "cpuPercent" | "writeMicros">;
+
+/** Durations of proposals on this host, since its start. */
+export type ProposalTimes = () => { readonly count: number; readonly sum: number };
+
+const SAMPLE_MS = 500;
+/** Weight of the newest sample. A change shows after about ten samples. */
+const WEIGHT = 0.1;
+/** Without a write for this many samples, the measured duration is no longer valid. */
+const FORGET_SAMPLES = 120;
+/** Minimum interval of rate measurements. Shorter ones are inaccurate, and reports may also be requested in between. */
+const RATE_MS_MIN = 1_000;
+
+export class LoadMeter {
+  readonly #env: Pick<Env, "now" | "timers" | "cpuMs">;
+  readonly #logDb: Pick<LogDb, "metrics" | "appendAgeMs">;
+  #timer: TimerHandle | undefined;
+  #atMs: number;
+  #cpuMs: number;
+  #log: Pick<LogDbMetrics, "durableWrites" | "writeMs">;
+  #diskWriteMs: number | undefined;
+  #idle = 0;
+  readonly #proposalTimes: ProposalTimes;
+  #proposals: ReturnType<ProposalTimes>;
+  #proposeMs: number | undefined;
+  #unusedSamples = 0;
+  #loopDelayMs = 0;
+  #cpuPercent = 0;
+  /** Commit index of each shard that is led here, at `#countedMs`. */
+  #commits: ReadonlyMap<ShardId, Index> = new Map();
+  #countedMs: number;
+  #writesPerSecond = 0;
+
+  constructor(
+    env: Pick<Env, "now" | "timers" | "cpuMs">,
+    logDb: Pick<LogDb, "metrics" | "appendAgeMs">,
+    proposalTimes: ProposalTimes,
+  ) {
+    this.#env = env;
+    this.#logDb = logDb;
+    this.#proposalTimes = proposalTimes;
+    this.#proposals = proposalTimes();
+    this.#atMs = env.now();
+    this.#countedMs = this.#atMs;
+    this.#cpuMs = env.cpuMs?.() ?? 0;
+    this.#log = logDb.metrics();
+  }
+
+  start(): void {
+    this.#atMs = this.#env.now();
+    this.#timer = this.#env.timers.every(SAMPLE_MS, () => this.#sample());
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+  }
+
+  /** A write in progress counts with its current age, so that a hanging disk shows. */
+  effort(): Effort {
+    const diskWriteMs = Math.max(this.#diskWriteMs ?? 0, this.#logDb.appendAgeMs());
+    return {
+      diskWriteMs: Math.ceil(diskWriteMs),
+      loopDelayMs: Math.round(this.#loopDelayMs),
+      cpuPercent: Math.round(this.#cpuPercent),
+      writeMicros: Math.ceil(1_000 * (this.#proposeMs ?? 0)),
+    };
+  }
+
+  /**
+   * Entries committed per second in shards that are led here, since the previous measurement. A shard adds nothing to
+   * the first measurement that includes it.
+   */
+  writesPerSecond(replicas: readonly Pick<ClusterInfo, "shardId" | "isLeader" | "commit">[]): number {
+    const nowMs = this.#env.now();
+    const passedMs = nowMs - this.#countedMs;
+    if (passedMs < RATE_MS_MIN) return this.#writesPerSecond;
+    const commits = new Map<ShardId, Index>();
+    let written = 0;
+    for (const { shardId, isLeader, commit } of replicas) {
+      if (!isLeader) continue;
+      commits.set(shardId, commit);
+      written += commit - (this.#commits.get(shardId) ?? commit);
+    }
+    this.#commits = commits;
+    this.#countedMs = nowMs;
+    this.#writesPerSecond = Math.max(0, Math.round((1_000 * written) / passedMs));
+    return this.#writesPerSecond;
+  }
+
+  #sample(): void {
+    const nowMs = this.#env.now();
+    const passedMs = Math.max(1, nowMs - this.#atMs);
+    this.#atMs = nowMs;
+    this.#loopDelayMs = mean(this.#loopDelayMs, Math.max(0, passedMs - SAMPLE_MS));
+    const cpuMs = this.#env.cpuMs?.() ?? 0;
+    this.#cpuPercent = mean(this.#cpuPercent, (100 * (cpuMs - this.#cpuMs)) / passedMs);
+    this.#cpuMs = cpuMs;
+    this.#sampleProposals();
+    const log = this.#logDb.metrics();
+    const writes = log.durableWrites - this.#log.durableWrites;
+    const tookMs = log.writeMs - this.#log.writeMs;
+    this.#log = log;
+    if (writes > 0) {
+      this.#idle = 0;
+      this.#diskWriteMs = mean(this.#diskWriteMs ?? tookMs / writes, tookMs / writes);
+      return;
+    }
+    this.#idle += 1;
+    if (this.#idle >= FORGET_SAMPLES) this.#diskWriteMs = undefined;
+  }
+
+  #sampleProposals(): void {
+    const { count, sum } = this.#proposalTimes();
+    const answered = count - this.#proposals.count;
+    const tookMs = sum - this.#proposals.sum;
+    this.#proposals = { count, sum };
+    this.#unusedSamples = answered > 0 ? 0 : this.#unusedSamples + 1;
+    if (answered > 0) this.#proposeMs = mean(this.#proposeMs ?? tookMs / answered, tookMs / answered);
+    else if (this.#unusedSamples >= FORGET_SAMPLES) this.#proposeMs = undefined;
+  }
+}
+
+function mean(before: number, now: number): number {
+  return before + (now - before) * WEIGHT;
+}

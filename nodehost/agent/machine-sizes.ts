@@ -1,0 +1,36 @@
+/**
+ * Caches the sizes of on-disk state machines for reports. Only a few sizes are read from the disk at a time, in
+ * rotation.
+ */
+
+import type { MachineDirectories } from "../datadir/machine-directories.js";
+import type { ReplicaKey } from "../logdb/port.js";
+
+const MACHINES_PER_LOOK = 8;
+
+export class MachineSizes {
+  readonly #directories: Pick<MachineDirectories, "sizeBytes">;
+  /** Machines in the order in which they are read next. */
+  readonly #sizes = new Map<string, { readonly key: ReplicaKey; readonly sizeBytes: number }>();
+
+  constructor(directories: Pick<MachineDirectories, "sizeBytes">) {
+    this.#directories = directories;
+  }
+
+  /** The cached size; 0 until `look` has read it. The first call adds the state machine to the rotation. */
+  of({ shardId, replicaId }: ReplicaKey): number {
+    const name = `${shardId}-${replicaId}`;
+    const known = this.#sizes.get(name);
+    if (known === undefined) this.#sizes.set(name, { key: { shardId, replicaId }, sizeBytes: 0 });
+    return known?.sizeBytes ?? 0;
+  }
+
+  /** Reads the sizes that are oldest. A machine that cannot be read is forgotten until it is asked for again. */
+  async look(): Promise<void> {
+    for (const [name, { key }] of [...this.#sizes].slice(0, MACHINES_PER_LOOK)) {
+      const sizeBytes = await this.#directories.sizeBytes(key).catch(() => 0);
+      this.#sizes.delete(name);
+      if (sizeBytes > 0) this.#sizes.set(name, { key, sizeBytes });
+    }
+  }
+}

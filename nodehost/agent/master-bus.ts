@@ -1,0 +1,50 @@
+/**
+ * The connection between a host and its masters: the caller's own client, or one on the message bus, with signatures if
+ * the host has a certificate.
+ */
+import { createNatsBus, signedBus } from "../../shared/bus/index.js";
+import type { Bus } from "../../shared/bus/port.js";
+import type { Env } from "../../shared/env/env.js";
+import type { MutualTls } from "../../shared/tls/index.js";
+import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
+import type { MasterLink } from "../api/options.js";
+import { discoverDeployment, NatsMasterClient, type NatsMasterClientOptions } from "./nats-master-client.js";
+
+export interface MasterConnection {
+  /** For the methods of the client: the configured servers, or "" if there are none. */
+  readonly url: string;
+  createClient(host: MasterClientHost, options: Omit<NatsMasterClientOptions, "bus" | "env" | "host">): IMasterClient;
+  /** Creates a client that only asks for the deployment. */
+  createAsker(host: MasterClientHost): Pick<IMasterClient, "getDeploymentId" | "stop">;
+  /** Closes the connection to NATS, if this host has opened one. */
+  close(): Promise<void>;
+}
+
+export interface MasterBusOptions {
+  readonly mutualTls: MutualTls | undefined;
+  readonly env: Env;
+  /** Name of this connection in the broker's monitoring. */
+  readonly name: string;
+}
+
+export function connectMasters(link: MasterLink, { env, name, mutualTls }: MasterBusOptions): MasterConnection {
+  const { nats = [], client, controlSignatures: signatures } = link;
+  const servers = isBus(nats) ? [] : [nats].flat();
+  const url = servers.join(",");
+  if (client !== undefined) {
+    const create = (host: MasterClientHost): IMasterClient => client.call(link, host);
+    return { url, createClient: create, createAsker: create, close: async () => {} };
+  }
+  const plain = isBus(nats) ? nats : createNatsBus({ servers, env, name });
+  const bus = signedBus(plain, { mutualTls, signatures, env });
+  return {
+    url,
+    createClient: (host, options) => new NatsMasterClient({ ...options, bus, env, host }),
+    createAsker: () => ({ getDeploymentId: (_url, call) => discoverDeployment(bus, env, call), stop: async () => {} }),
+    close: async () => (plain === nats ? undefined : plain.close()),
+  };
+}
+
+function isBus(value: MasterLink["nats"]): value is Bus {
+  return typeof value === "object" && "publish" in value;
+}

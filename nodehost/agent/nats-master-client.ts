@@ -1,0 +1,246 @@
+/**
+ * The default master client. It sends reports as requests over NATS; the leading master replies with requests for the
+ * host. Masters also publish requests to the host's own subject. All messages are idempotent and delivered at least
+ * once, so a lost one costs one report interval.
+ */
+import type { Bus, BusMessage, BusSubscription } from "../../shared/bus/port.js";
+import {
+  DISCOVER_SUBJECT,
+  deltaSubject,
+  discoverReplySubject,
+  hostSubject,
+  registryGetSubject,
+  registrySubject,
+  reportSubject,
+  resultSubject,
+} from "../../shared/bus/subjects.js";
+import { type Env, pause } from "../../shared/env/env.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import type { ClusterInfo, HostRequest, NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import {
+  decodeDiscoverReply,
+  decodeHostRequest,
+  decodeRegistryView,
+  decodeReportReply,
+  encodeDiscoverRequest,
+  encodeHostDelta,
+  encodeHostResult,
+  encodeNodeHostInfo,
+  encodeRegistryRequest,
+} from "../../shared/wire/index.js";
+import type { CallOptions } from "../api/call-options.js";
+import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
+import { timeoutOf } from "../api/options.js";
+import { DeltaMaker } from "./report-delta.js";
+
+const QUEUED_REQUESTS_MAX = 10_000;
+const DISCOVER_WAIT_MS = 1_000;
+
+export interface NatsMasterClientOptions {
+  readonly bus: Bus;
+  readonly env: Env;
+  readonly host: MasterClientHost;
+  readonly deploymentId: number;
+  readonly reportIntervalMs: number;
+  /** Called when a request arrives between two reports. */
+  readonly onPushed: () => void;
+}
+
+/**
+ * After this many reports without a reply, the host asks the leading master whether it needs a full report. That reply
+ * has no deadline. The host sends a full report only then: otherwise overloaded masters would get one from every host.
+ */
+const ASK_AFTER_FAILURES = 4;
+
+export class NatsMasterClient implements IMasterClient {
+  readonly name = "drumline-nats";
+  readonly #options: NatsMasterClientOptions;
+  readonly #queue = new Map<string, HostRequest>();
+  readonly #subscriptions: BusSubscription[];
+  readonly #deltas: DeltaMaker;
+  /** Number of reports without a reply since the last reply. */
+  #failures = 0;
+  /** The leading master has asked for a full report. */
+  #isAsked = false;
+  /** Subject for the replies to `#askWhoLeads`; empty until the first question. */
+  #leaderSubject = "";
+  /** Sequence of the last message. One report of the host may need two messages. */
+  #sequence = 0;
+  #levelStored: Promise<void> | undefined;
+
+  constructor(options: NatsMasterClientOptions) {
+    this.#options = options;
+    this.#deltas = new DeltaMaker(options.reportIntervalMs);
+    const { bus, env, deploymentId, host } = options;
+    const onPush = (message: BusMessage): void => {
+      this.#enqueue(decodeHostRequest(message.payload));
+      options.onPushed();
+    };
+    this.#subscriptions = [
+      bus.subscribe(hostSubject(deploymentId, host.hostId), guarded(env, onPush)),
+      bus.subscribe(
+        registrySubject(deploymentId),
+        guarded(env, (message) => this.#learn(message.payload)),
+      ),
+    ];
+  }
+
+  stop(): Promise<void> {
+    for (const subscription of this.#subscriptions) subscription.close();
+    return Promise.resolve();
+  }
+
+  /** Ignores `url`, because the bus is already connected. */
+  getDeploymentId(_url: string, options?: CallOptions): Promise<number> {
+    return discoverDeployment(this.#options.bus, this.#options.env, options);
+  }
+
+  /**
+   * Sends the changes since the last report, or a full report. If the master has missed changes and asks for them,
+   * sends these immediately.
+   */
+  async sendNodeHostInfo(_url: string, info: NodeHostInfo, options?: CallOptions): Promise<void> {
+    const timeoutMs = timeoutOf(options);
+    const reply = await this.#first(info, timeoutMs);
+    if (!reply.pullAll && reply.pullBuckets.length === 0) return;
+    this.#deltas.ask(reply.pullBuckets);
+    await this.#report(info, timeoutMs, reply.pullAll);
+  }
+
+  async #first(info: NodeHostInfo, timeoutMs: number): Promise<ReportReply> {
+    if (this.#failures > 0 && this.#failures % ASK_AFTER_FAILURES === 0) this.#askWhoLeads();
+    const whole = info.stopping || this.#isAsked;
+    this.#isAsked = false;
+    try {
+      return await this.#report(info, timeoutMs, whole);
+    } catch (error) {
+      // Nobody subscribes to deltas: the masters have an earlier version, or there are none.
+      if (whole || !isOpError(error) || error.code !== "DL_ERR_UNREACHABLE") throw error;
+      this.#sequence -= 1;
+      return await this.#report(info, timeoutMs, true);
+    }
+  }
+
+  async #report(made: NodeHostInfo, timeoutMs: number, all: boolean): Promise<ReportReply> {
+    const { bus, deploymentId, env, host } = this.#options;
+    const askedMs = env.now();
+    this.#sequence += 1;
+    const info = { ...made, clusterInfo: made.clusterInfo.map(leftToLeader), sequence: this.#sequence };
+    const delta = all ? undefined : this.#deltas.next(info);
+    let sent: Promise<Uint8Array>;
+    if (delta === undefined) {
+      this.#deltas.whole(info);
+      sent = bus.request(reportSubject(deploymentId), encodeNodeHostInfo(info), { timeoutMs });
+    } else sent = bus.request(deltaSubject(deploymentId), encodeHostDelta(delta), { timeoutMs });
+    this.#failures += 1;
+    const reply = decodeReportReply(await sent);
+    this.#failures = 0;
+    if (reply.timeMs) host.learnTime?.(reply.timeMs, askedMs);
+    if (reply.downAfterMs) host.learnDownAfter?.(reply.downAfterMs);
+    host.setSnapshotRate?.(reply.snapshotBytesPerSecond ?? 0);
+    if (reply.refusal !== undefined) host.refuseDirectory(reply.refusal.code, reply.refusal.detail);
+    // Not awaited, because a slow disk must not delay reports.
+    if (reply.featureLevel) this.#levelStored = host.learnFeatureLevel?.(reply.featureLevel);
+    for (const request of reply.requests) this.#enqueue(request);
+    return reply;
+  }
+
+  /** Throws DL_ERR_BUS_LOST, like sending a report. */
+  #askWhoLeads(): void {
+    const { bus, env, host, deploymentId } = this.#options;
+    if (this.#leaderSubject === "") {
+      this.#leaderSubject = discoverReplySubject(env.random.hex(8));
+      const onAnswer = ({ payload }: BusMessage): void => {
+        const answer = decodeDiscoverReply(payload);
+        if (answer.deploymentId === deploymentId) this.#isAsked = !answer.takesDeltas;
+      };
+      this.#subscriptions.push(bus.subscribe(this.#leaderSubject, guarded(env, onAnswer)));
+    }
+    bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest(host.hostId, this.#leaderSubject));
+  }
+
+  async handleMasterRequests(): Promise<void> {
+    const requests = [...this.#queue.values()];
+    this.#queue.clear();
+    const { bus, host, deploymentId, env } = this.#options;
+    // A new shard then begins at the level in force.
+    if (requests.length > 0) await this.#levelStored;
+    await Promise.all(
+      requests.map(async (request) => {
+        const result = await host.execute(request);
+        try {
+          bus.publish(resultSubject(deploymentId), encodeHostResult(result));
+        } catch (error) {
+          env.logger.debug({ error: errorText(error) }, "result not sent; the next report shows it");
+        }
+      }),
+    );
+  }
+
+  async readRegistry(afterShardId: ShardId, options?: CallOptions): Promise<RegistryView> {
+    const { bus, deploymentId } = this.#options;
+    const request = encodeRegistryRequest(afterShardId);
+    const limit = { timeoutMs: timeoutOf(options) };
+    return decodeRegistryView(await bus.request(registryGetSubject(deploymentId), request, limit));
+  }
+
+  /** Takes the addresses of all hosts, which replicas need to find each other, and the whole registry for clients. */
+  #learn(payload: Uint8Array): void {
+    const { host } = this.#options;
+    const view = decodeRegistryView(payload);
+    for (const { hostId, raftAddress, incarnation } of view.hosts) {
+      if (hostId !== host.hostId) host.learnAddress(hostId, raftAddress, incarnation);
+    }
+    host.learnRegistry(view);
+  }
+
+  #enqueue(request: HostRequest): void {
+    if (this.#queue.size < QUEUED_REQUESTS_MAX) this.#queue.set(request.requestId, request);
+  }
+}
+
+/** Messages that cannot be decoded or handled are logged and dropped. */
+function guarded(env: Env, handle: (message: BusMessage) => void): (message: BusMessage) => void {
+  return (message) => {
+    try {
+      handle(message);
+    } catch (error) {
+      env.logger.warn({ subject: message.subject, error: errorText(error) }, "message from the bus dropped");
+    }
+  };
+}
+
+/**
+ * Omits the membership if the replica follows a leader, which reports it. It is the largest part of a report, and of
+ * what the masters store.
+ */
+function leftToLeader(row: ClusterInfo): ClusterInfo {
+  if (row.isLeader || row.leaderId === 0 || row.membership === undefined) return row;
+  return { ...row, membership: undefined, incomplete: true };
+}
+
+/**
+ * Asks the masters on the bus for their deployment id. Throws if the answers differ, because two deployments share the
+ * broker.
+ */
+export async function discoverDeployment(bus: Bus, env: Env, options?: CallOptions): Promise<number> {
+  const replyTo = discoverReplySubject(env.random.hex(8));
+  const answers = new Set<number>();
+  const onAnswer = ({ payload }: BusMessage): void => void answers.add(decodeDiscoverReply(payload).deploymentId);
+  const subscription = bus.subscribe(replyTo, guarded(env, onAnswer));
+  try {
+    await bus.ready({ timeoutMs: timeoutOf(options) });
+    bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo, true));
+    await pause(env.timers, DISCOVER_WAIT_MS);
+  } finally {
+    subscription.close();
+  }
+  const [first] = answers;
+  if (first === undefined) throw new OpError("DL_ERR_UNREACHABLE", "no master answers on the bus");
+  if (answers.size > 1) {
+    const what = `masters of deployments ${[...answers].join(" and ")} answer on one bus; configure deploymentId`;
+    throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
+  }
+  return first;
+}

@@ -1,0 +1,31 @@
+/**
+ * Decides how often a host reports, and when it considers a peer silent. Each time is the shorter of the host's setting
+ * and the value derived from the masters' `downAfterMs`. Otherwise a healthy host with a long report interval would be
+ * replaced.
+ */
+import { deriveControlTiming } from "../../shared/config/timing.js";
+
+const DEFAULT_REPORT_INTERVAL_MS = 3_000;
+const DEFAULT_PEER_SILENCE_MS = 60_000;
+
+export class ReportPace {
+  readonly #own: { readonly reportIntervalMs: number; readonly peerSilenceMs: number };
+  reportIntervalMs: number;
+  peerSilenceMs: number;
+
+  constructor(own: { readonly reportIntervalMs?: number; readonly peerSilenceMs?: number }) {
+    const { reportIntervalMs = DEFAULT_REPORT_INTERVAL_MS, peerSilenceMs = DEFAULT_PEER_SILENCE_MS } = own;
+    this.#own = { reportIntervalMs, peerSilenceMs };
+    this.reportIntervalMs = reportIntervalMs;
+    this.peerSilenceMs = peerSilenceMs;
+  }
+
+  /** Adapts both times to the masters' `downAfterMs`. Returns true if the report interval has changed. */
+  learn(downAfterMs: number): boolean {
+    const before = this.reportIntervalMs;
+    const needed = deriveControlTiming(downAfterMs);
+    this.reportIntervalMs = Math.min(this.#own.reportIntervalMs, needed.reportIntervalMs);
+    this.peerSilenceMs = Math.min(this.#own.peerSilenceMs, needed.peerEvidenceMs);
+    return this.reportIntervalMs !== before;
+  }
+}

@@ -1,0 +1,99 @@
+/** Builds the report that a host sends to its masters. */
+
+import type { Env } from "../../shared/env/env.js";
+import { type ClusterInfo, CONTROL_LEVEL, type MemberProgress, type NodeHostInfo } from "../../shared/types/control.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import type { TimeMs } from "../../shared/types/ids.js";
+import { VERSION } from "../../shared/version.js";
+import { type HostInfoOptions, type NodeHostState } from "../api/info.js";
+import type { NodeHostOptions } from "../api/options.js";
+import type { FullestDisk } from "./fullest-disk.js";
+import type { LoadMeter } from "./load-meter.js";
+import type { ShardLoads } from "./shard-loads.js";
+
+/** Adds the load of a replica. Its size serves as the estimate for snapshot transfers of unknown size. */
+function withLoad(row: ClusterInfo, loads: Pick<ShardLoads, "of">): ClusterInfo {
+  const load = loads.of(row.shardId);
+  if (load === undefined) return row;
+  if (row.progress.every(({ copy }) => copy?.totalBytes !== 0)) return { ...row, load };
+  const progress = row.progress.map((member): MemberProgress => {
+    const { copy } = member;
+    if (copy?.totalBytes !== 0) return member;
+    return { ...member, copy: { ...copy, totalBytes: Math.max(copy.sentBytes, load.sizeBytes) } };
+  });
+  return { ...row, progress, load };
+}
+
+/** The part of a host that its report needs. */
+interface ReportedHost {
+  readonly options: Pick<NodeHostOptions, "region" | "labels">;
+  getNodeHostInfo(options: HostInfoOptions): NodeHostState;
+  silentPeers(overMs: number): NodeHostInfo["silentPeers"];
+}
+
+export interface ReportContext {
+  readonly env: Pick<Env, "now" | "rssBytes">;
+  readonly disk: Pick<FullestDisk, "space">;
+  readonly meter: Pick<LoadMeter, "effort" | "writesPerSecond">;
+  readonly loads: Pick<ShardLoads, "of" | "measure">;
+  readonly apiAddress: string;
+  /** Time at which the host was opened. */
+  readonly openedMs: TimeMs;
+  readonly apps: ReadonlyMap<string, unknown>;
+  readonly sequence?: number;
+  readonly stopping?: boolean;
+  readonly peerSilenceMs?: number;
+  /** See ShardInfoOptions. Masters do not use the hashes in reports. */
+  readonly skipStateHash?: boolean;
+  /** Lineage and term of the highest master that the host has obeyed. */
+  readonly highestMaster?: { readonly lineage: number; readonly term: number };
+}
+
+/** Creates the complete report of a host, for masters and for the gRPC API. */
+export async function hostReport(host: ReportedHost, context: ReportContext): Promise<NodeHostInfo> {
+  const { freeBytes, sizeBytes } = await context.disk.space();
+  await context.loads.measure();
+  const { identity, clusterInfo, logInfo, raftAddress, log, ...rest } = host.getNodeHostInfo({
+    skipStateHash: context.skipStateHash ?? false,
+  });
+  const { directoryFault, recoveredSequence, durableSequence } = rest;
+  return {
+    deploymentId: identity.deploymentId,
+    hostId: identity.hostId,
+    dataSetId: identity.dataSetId,
+    incarnation: identity.incarnation,
+    sequence: context.sequence ?? 0,
+    stateVersion: 0,
+    digest: "",
+    raftAddress,
+    apiAddress: context.apiAddress,
+    region: host.options.region ?? "",
+    labels: host.options.labels ?? {},
+    apps: [...context.apps.keys()],
+    clusterInfo: clusterInfo.map((row) => withLoad(row, context.loads)),
+    logInfoIncluded: true,
+    logInfo,
+    silentPeers: host.silentPeers(context.peerSilenceMs ?? Number.POSITIVE_INFINITY),
+    stopping: context.stopping ?? false,
+    highestMasterLineage: context.highestMaster?.lineage ?? 0,
+    highestMasterTerm: context.highestMaster?.term ?? 0,
+    directoryFault,
+    recoveredSequence,
+    durableSequence,
+    controlLevel: CONTROL_LEVEL,
+    version: VERSION,
+    featureLevel: FEATURE_LEVEL,
+    uptimeMs: Math.round(context.env.now() - context.openedMs),
+    load: {
+      replicas: clusterInfo.length,
+      leaders: clusterInfo.filter((info) => info.isLeader).length,
+      diskUsedBytes: log.diskBytes,
+      diskFreeBytes: freeBytes,
+      diskSizeBytes: sizeBytes,
+      diskFull: rest.diskFull,
+      rssBytes: context.env.rssBytes?.() ?? 0,
+      writesPerSecond: context.meter.writesPerSecond(clusterInfo),
+      ...context.meter.effort(),
+    },
+  };
+}

@@ -1,0 +1,83 @@
+/** The load of shards: rates are measured over whole windows, and small changes are not reported. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { ShardLoad } from "../../shared/types/control.js";
+import { type MeteredReplica, ShardLoads } from "./shard-loads.js";
+
+function rig(onDisk = false) {
+  const now = { ms: 0 };
+  const raft = { role: "leader" as MeteredReplica["raft"]["role"], commit: 0 };
+  const rsm = { enqueuedBytes: 0, queries: 0, onDisk };
+  const newest: { meta: MeteredReplica["snapshotter"]["newest"] } = { meta: undefined };
+  const snapshotter = {
+    get newest() {
+      return newest.meta;
+    },
+  };
+  const replica = { shardId: 7, replicaId: 1, working: true, raft, rsm, snapshotter };
+  const sizes = { of: () => 123_456, look: async () => {} };
+  const loads = new ShardLoads({ env: { now: () => now.ms }, replicas: () => [replica], sizes });
+  /** Measures one window in which the leader has this load. */
+  const window = async (writes: number, reads = 0, eachBytes = 100): Promise<ShardLoad | undefined> => {
+    now.ms += 5_000;
+    raft.commit += writes;
+    rsm.enqueuedBytes += writes * eachBytes;
+    rsm.queries += reads;
+    await loads.measure();
+    return loads.of(7);
+  };
+  return { now, raft, rsm, replica, loads, window };
+}
+
+const NO_RATES = { writesPerSecond: 0, readsPerSecond: 0, bytesPerSecond: 0 };
+
+test("rates are means of a window, and the size is that of the log before the first snapshot", async () => {
+  const { window } = rig();
+  assert.deepEqual(await window(1_000), { ...NO_RATES, sizeBytes: 100_000 });
+  assert.deepEqual(await window(500, 5_000), {
+    writesPerSecond: 100,
+    readsPerSecond: 1_000,
+    bytesPerSecond: 10_000,
+    sizeBytes: 150_000,
+  });
+});
+
+test("the load stays the same object while its values vary a little, and ends when the shard is idle", async () => {
+  const { window } = rig(true);
+  await window(0);
+  const first = await window(500);
+  assert.equal(first?.writesPerSecond, 100);
+  for (const writes of [480, 560, 430, 600]) assert.equal(await window(writes), first);
+  assert.equal((await window(1_000))?.writesPerSecond, 200);
+  const idle = await window(0);
+  assert.deepEqual(idle, { ...NO_RATES, sizeBytes: 123_456 });
+  for (const writes of [0, 1, 0, 3, 0, 0]) assert.equal(await window(writes), idle, "a quiet shard stays quiet");
+});
+
+test("a small rate does not stay when the shard becomes idle", async () => {
+  const { window } = rig();
+  await window(0);
+  assert.equal((await window(5, 500))?.writesPerSecond, 1);
+  assert.equal((await window(0))?.writesPerSecond, 0);
+});
+
+test("a replica that was started again, or leads again, has no rate from the time between", async () => {
+  const { window, raft, rsm } = rig();
+  await window(1_000, 1_000);
+  rsm.enqueuedBytes = 0;
+  rsm.queries = 0;
+  assert.deepEqual(await window(500, 500), { ...NO_RATES, sizeBytes: 50_000 }, "its counters begin again");
+  raft.role = "follower";
+  assert.equal(await window(5_000), undefined);
+  raft.role = "leader";
+  assert.equal((await window(5_000))?.writesPerSecond, 0);
+});
+
+test("a follower reports its reads, and nothing while nobody reads from it", async () => {
+  const { window, raft } = rig();
+  raft.role = "follower";
+  assert.equal(await window(500), undefined);
+  await window(500, 1);
+  assert.deepEqual(await window(500, 5_000), { ...NO_RATES, readsPerSecond: 1_000, sizeBytes: 0 });
+  assert.deepEqual(await window(500), { ...NO_RATES, sizeBytes: 0 });
+});

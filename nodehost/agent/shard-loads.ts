@@ -1,0 +1,115 @@
+/**
+ * Measures the load and size of each shard that this host leads, and the reads of its other replicas, for its reports.
+ * It compares counters that the replicas have anyway, once per `WINDOW_MS`, so a command costs nothing.
+ *
+ * Invariant: the load of a shard stays the same object until one of its values has changed noticeably. So idle and
+ * steadily used shards add no rows to the reports.
+ */
+import type { Env } from "../../shared/env/env.js";
+import type { ShardLoad } from "../../shared/types/control.js";
+import type { ReplicaId, ShardId, TimeMs } from "../../shared/types/ids.js";
+import type { Replica } from "../engine/index.js";
+import type { MachineSizes } from "./machine-sizes.js";
+
+/** Long enough that a few requests more or less per second are not noticeable. */
+const WINDOW_MS = 5_000;
+
+/** A change is noticeable if it is larger than this and than a quarter of the last reported value. */
+const NOTICEABLE: ShardLoad = { writesPerSecond: 1, readsPerSecond: 1, bytesPerSecond: 4_096, sizeBytes: 0 };
+const NOTICEABLE_PART = 1 / 4;
+const FIELDS = ["writesPerSecond", "readsPerSecond", "bytesPerSecond", "sizeBytes"] as const;
+
+export type MeteredReplica = Pick<Replica, "shardId" | "replicaId" | "working"> & {
+  readonly raft: Pick<Replica["raft"], "role" | "commit">;
+  readonly rsm: Pick<Replica["rsm"], "enqueuedBytes" | "queries" | "onDisk">;
+  readonly snapshotter: Pick<Replica["snapshotter"], "newest">;
+};
+
+/** Counters of a shard at the beginning of its window, and its load as reported. */
+interface Metered {
+  readonly replicaId: ReplicaId;
+  readonly isLeader: boolean;
+  readonly sinceMs: TimeMs;
+  readonly writes: number;
+  readonly reads: number;
+  readonly bytes: number;
+  readonly load: ShardLoad | undefined;
+}
+
+export interface ShardLoadOptions {
+  readonly env: Pick<Env, "now">;
+  /** All replicas on this host. */
+  readonly replicas: () => Iterable<MeteredReplica>;
+  /** Sizes of on-disk state machines. */
+  readonly sizes: Pick<MachineSizes, "of" | "look">;
+}
+
+export class ShardLoads {
+  readonly #options: ShardLoadOptions;
+  #metered: ReadonlyMap<ShardId, Metered> = new Map();
+
+  constructor(options: ShardLoadOptions) {
+    this.#options = options;
+  }
+
+  /** The load of a replica on this host. Its rates are 0 until its first window has ended. */
+  of(shardId: ShardId): ShardLoad | undefined {
+    return this.#metered.get(shardId)?.load;
+  }
+
+  /** Must be called before each report. */
+  async measure(): Promise<void> {
+    const { env, replicas, sizes } = this.#options;
+    await sizes.look();
+    const nowMs = env.now();
+    const metered = new Map<ShardId, Metered>();
+    for (const replica of replicas()) {
+      const isLeader = replica.raft.role === "leader";
+      if (!replica.working || (!isLeader && replica.rsm.queries === 0)) continue;
+      const last = this.#metered.get(replica.shardId);
+      const known = last?.isLeader === isLeader ? last : undefined;
+      const isOpen = known?.replicaId === replica.replicaId && nowMs - known.sinceMs < WINDOW_MS;
+      metered.set(replica.shardId, isOpen ? known : this.#next(replica, known, nowMs));
+    }
+    this.#metered = metered;
+  }
+
+  #next(replica: MeteredReplica, known: Metered | undefined, nowMs: TimeMs): Metered {
+    const { replicaId, raft, rsm } = replica;
+    const isLeader = raft.role === "leader";
+    // Writes and size are the same on all replicas, so only the leader reports them.
+    const [writes, bytes] = isLeader ? [raft.commit, rsm.enqueuedBytes] : [0, 0];
+    const counts = { replicaId, isLeader, sinceMs: nowMs, writes, reads: rsm.queries, bytes };
+    // A replica that was started again counts from 0.
+    const isSame = known?.replicaId === replicaId && known.reads <= counts.reads && known.bytes <= counts.bytes;
+    const was = isSame ? known : counts;
+    const seconds = Math.max(1, nowMs - was.sinceMs) / 1_000;
+    const load = {
+      writesPerSecond: Math.round((counts.writes - was.writes) / seconds),
+      readsPerSecond: Math.round((counts.reads - was.reads) / seconds),
+      bytesPerSecond: Math.round((counts.bytes - was.bytes) / seconds),
+      sizeBytes: isLeader ? this.#sizeOf(replica) : 0,
+    };
+    const reported = known?.load;
+    const isIdle = counts.writes === was.writes && counts.reads === was.reads;
+    const isNew = isNoticeable(reported, load) || (isIdle && isBusy(reported));
+    return { ...counts, load: isNew ? load : reported };
+  }
+
+  #sizeOf(replica: MeteredReplica): number {
+    const { rsm, snapshotter } = replica;
+    if (rsm.onDisk) return this.#options.sizes.of(replica);
+    return snapshotter.newest?.sizeBytes ?? rsm.enqueuedBytes;
+  }
+}
+
+function isBusy(load: ShardLoad | undefined): boolean {
+  return load !== undefined && load.writesPerSecond + load.readsPerSecond + load.bytesPerSecond > 0;
+}
+
+function isNoticeable(was: ShardLoad | undefined, is: ShardLoad): boolean {
+  return FIELDS.some((field) => {
+    const before = was?.[field] ?? 0;
+    return Math.abs(is[field] - before) > Math.max(NOTICEABLE[field], before * NOTICEABLE_PART);
+  });
+}

@@ -1,0 +1,74 @@
+/**
+ * Interface between a NodeHost and its masters, with the methods of Dragonboat's IMasterClient. The default
+ * implementation uses NATS. Masters are optional: a host without a reachable master continues to serve.
+ */
+import type { HostRequest, HostResult, NodeHostInfo, RegistryView } from "../../shared/types/control.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import type { CallOptions } from "./call-options.js";
+
+/** How a host reaches its masters. Give `master.client` your own one if your masters do not use NATS. */
+export interface IMasterClient {
+  /** Name of this type of client. */
+  readonly name: string;
+  /** Closes connections. Idempotent. */
+  stop(): Promise<void>;
+  /**
+   * Returns the deployment id of the masters at `url`, which never changes. Rejects with DL_ERR_UNREACHABLE or
+   * DL_ERR_TIMEOUT.
+   */
+  getDeploymentId(url: string, options?: CallOptions): Promise<number>;
+  /**
+   * Sends a report; called periodically. Requests in the masters' reply are queued for `handleMasterRequests`. If it
+   * rejects (DL_ERR_BUS_LOST, DL_ERR_TIMEOUT, DL_ERR_UNREACHABLE), only this report is lost.
+   */
+  sendNodeHostInfo(url: string, info: NodeHostInfo, options?: CallOptions): Promise<void>;
+  /** Carries out the queued requests; called periodically. Never rejects because of a single request. */
+  handleMasterRequests(options?: CallOptions): Promise<void>;
+  /**
+   * Returns the page of the registry with the shards after `afterShardId`. Optional: without it, the host only knows
+   * the shards that `learnRegistry` has reported, and so do its clients.
+   */
+  readRegistry?(afterShardId: ShardId, options?: CallOptions): Promise<RegistryView>;
+}
+
+/** The functions of a host that a master client may call. */
+export interface MasterClientHost {
+  readonly hostId: string;
+  /**
+   * Carries out one request: checks its fence, runs it at most once per requestId, and in order per shard. Never
+   * rejects.
+   */
+  execute(request: HostRequest): Promise<HostResult>;
+  /**
+   * Called when the masters report that this host's directory is an outdated copy or used twice. Stops all replicas
+   * permanently. Only accepts the codes DL_ERR_DATA_STALE, DL_ERR_HOST_CLONED and DL_ERR_HOST_REMOVED.
+   */
+  refuseDirectory(code: string, detail: string): void;
+  /** Records the address of a host from the registry. The highest incarnation wins. */
+  learnAddress(hostId: string, raftAddress: string, incarnation: number): void;
+  /** Takes a part of the registry, for clients that ask this host for the locations of shards. */
+  learnRegistry(view: RegistryView): void;
+  /**
+   * Sets the time on which the hosts agree, in milliseconds since 1970. `askedMs` is the time at which the request was
+   * sent, on the monotonic clock of this host (`env.now()`).
+   */
+  learnTime?(timeMs: number, askedMs: number): void;
+  /**
+   * Tells the host after how many milliseconds without a report the masters replace its replicas. The host shortens its
+   * report interval if its own setting is too long for that.
+   */
+  learnDownAfter?(downAfterMs: number): void;
+  /**
+   * Sets the rate limit for sending and receiving snapshots, also for transfers in progress. 0 restores the `limits` of
+   * the host.
+   */
+  setSnapshotRate?(bytesPerSecond: number): void;
+  /**
+   * Tells the host the feature level in force. From level 3 on, it refuses older hosts for good, and its objects use
+   * what that level allows. Resolves when the host has stored the level; never rejects.
+   */
+  learnFeatureLevel?(level: number): Promise<void>;
+}
+
+/** Creates the client of a host. For a new data directory a first one is created to ask for the deployment. */
+export type MasterClientFactory = (host: MasterClientHost) => IMasterClient;

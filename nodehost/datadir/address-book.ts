@@ -1,0 +1,94 @@
+/**
+ * Stores the addresses of hosts, learned from handshakes and from the masters' registry. It is durable, so that a
+ * restart finds its peers without a master. The highest incarnation wins, so addresses may change.
+ */
+import * as path from "node:path";
+import type { Logger } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import { type Files, readWhole } from "../../shared/files/port.js";
+import type { HostId, Target } from "../../shared/types/ids.js";
+import type { AddressBook } from "../transport/port.js";
+import { isHostId, writeDurably } from "./host-dir.js";
+
+interface Place {
+  readonly raftAddress: string;
+  readonly incarnation: number;
+}
+
+const FILE = "addresses.json";
+
+export class DurableAddressBook implements AddressBook {
+  readonly #files: Files;
+  readonly #directory: string;
+  readonly #logger: Logger;
+  readonly #places = new Map<HostId, Place>();
+  #writing: Promise<void> | undefined;
+  #dirty = false;
+
+  constructor(files: Files, directory: string, logger: Logger) {
+    this.#files = files;
+    this.#directory = directory;
+    this.#logger = logger;
+  }
+
+  /** Reads the stored addresses. A damaged file is no error: the addresses are learned again. */
+  async open(): Promise<void> {
+    const file = path.join(this.#directory, FILE);
+    if (!(await this.#files.exists(file))) return;
+    try {
+      const parsed: unknown = JSON.parse(Buffer.from(await readWhole(this.#files, file)).toString("utf8"));
+      if (typeof parsed !== "object" || parsed === null) return;
+      for (const [hostId, place] of Object.entries(parsed)) this.#take(hostId, place);
+    } catch (error) {
+      this.#logger.warn({ file, error: errorText(error) }, "cannot read the address book; rebuilding it");
+    }
+  }
+
+  resolve(target: Target): string | undefined {
+    if (isHostId(target)) return this.#places.get(target)?.raftAddress;
+    return target;
+  }
+
+  learn(hostId: HostId, raftAddress: string, incarnation: number): void {
+    const known = this.#places.get(hostId);
+    if (known !== undefined && known.incarnation > incarnation) return;
+    if (known?.raftAddress === raftAddress && known.incarnation === incarnation) return;
+    this.#places.set(hostId, { raftAddress, incarnation });
+    if (known?.raftAddress !== raftAddress) this.#save();
+  }
+
+  /** Waits for the write in progress. */
+  async close(): Promise<void> {
+    await this.#writing;
+  }
+
+  #take(hostId: string, place: unknown): void {
+    if (!isHostId(hostId) || typeof place !== "object" || place === null) return;
+    const fields = new Map<string, unknown>(Object.entries(place));
+    const raftAddress = fields.get("raftAddress");
+    const incarnation = fields.get("incarnation");
+    if (typeof raftAddress !== "string" || typeof incarnation !== "number") return;
+    this.#places.set(hostId, { raftAddress, incarnation });
+  }
+
+  #save(): void {
+    this.#dirty = true;
+    this.#writing ??= this.#write();
+  }
+
+  /** Writes until nothing new is left. After a failed write, the next change writes everything again. */
+  async #write(): Promise<void> {
+    try {
+      while (this.#dirty) {
+        this.#dirty = false;
+        const text = `${JSON.stringify(Object.fromEntries(this.#places), null, 2)}\n`;
+        await writeDurably(this.#files, this.#directory, FILE, Buffer.from(text));
+      }
+    } catch (error) {
+      this.#logger.warn({ error: errorText(error) }, "could not write the address book");
+    } finally {
+      // Must be reset in the same turn in which the loop ends, so that a later change starts a new write.
+      this.#writing = undefined;
+    }
+  }
+}

@@ -1,0 +1,247 @@
+/**
+ * Identity and lock of a data directory. A kernel lock on the file LOCK allows one process at a time; the kernel
+ * releases it even if the process is killed.
+ *
+ * Invariant: each start increments the incarnation, and makes it durable before the host sends its first message.
+ */
+
+import * as fs from "node:fs/promises";
+import * as path from "node:path";
+import { tryLock } from "fs-native-extensions";
+import type { Env } from "../../shared/env/env.js";
+import { OpError, systemCode, typedDiskError } from "../../shared/errors.js";
+import { type Files, readWhole } from "../../shared/files/port.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
+import { isError } from "../../shared/kinds.js";
+import { FEATURE_LEVEL, versionOfLevel } from "../../shared/types/features.js";
+import { type DataSetId, type HostId, type Incarnation, isSafeUint, isUuid } from "../../shared/types/ids.js";
+import { writeInPlace } from "./write-in-place.js";
+
+/**
+ * Identity of a data directory: the host, its deployment, the data set (a new one for each new directory), and the
+ * current start.
+ */
+export interface HostIdentity {
+  readonly hostId: HostId;
+  readonly deploymentId: number;
+  readonly dataSetId: DataSetId;
+  readonly incarnation: Incarnation;
+}
+
+/** Feature levels in host.json; 0 if a level is below HOSTS_LEVEL_MIN. */
+export interface StoredLevels {
+  /** The directory may hold data of this level. Versions that do not support it refuse to open the directory. */
+  readonly featureLevel: number;
+  /** The highest level that masters have named. */
+  readonly levelInForce: number;
+}
+
+/** Version 2 adds the levels. It is written only with them, because releases before 0.3 refuse it. */
+interface IdentityFile extends Partial<StoredLevels> {
+  readonly version: 1 | 2;
+  readonly hostId: string;
+  readonly deploymentId: number;
+  readonly dataSetId: string;
+  readonly incarnation: number;
+}
+
+export interface DirectoryLock {
+  release(): Promise<void>;
+}
+
+export const DEFAULT_DEPLOYMENT_ID = 1;
+
+/** Replaced as a whole at each start. DirectoryWatch checks that it still exists. */
+export const IDENTITY = "host.json";
+
+/**
+ * Locks the directory for this process. Throws DL_ERR_DIRECTORY_LOCKED, which names the process that holds the lock.
+ */
+export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
+  await createRealFiles().makeDirectory(dataDir);
+  await writeInPlace(dataDir);
+  const file = path.join(dataDir, "LOCK");
+  const handle = await fs.open(file, "a+");
+  if (!tryLock(handle.fd)) {
+    const holder = await holderOf(handle).catch(() => "");
+    await handle.close();
+    throw new OpError("DL_ERR_DIRECTORY_LOCKED", `${dataDir}${holder === "" ? "" : ` is used by ${holder}`}`);
+  }
+  try {
+    await handle.truncate(0);
+    // Only the process id, so that `kill $(cat LOCK)` works. The file's mtime shows when the lock was taken.
+    await handle.appendFile(`${process.pid}\n`);
+  } catch (error) {
+    await handle.close();
+    throw error;
+  }
+  return { release: () => handle.close() };
+}
+
+/** Describes the lock holder as "process … since …". Version 0.1 stores that text in the file instead of the id. */
+async function holderOf(handle: fs.FileHandle): Promise<string> {
+  const text = (await handle.readFile("utf8")).trim();
+  if (!/^\d+$/.test(text)) return text;
+  return `process ${text} since ${(await handle.stat()).mtime.toISOString()}`;
+}
+
+/** Adds the file's owner and mode to a permission error (EACCES, EPERM). Returns other errors unchanged. */
+export async function withOwner(error: unknown): Promise<unknown> {
+  const code = systemCode(error);
+  if ((code !== "EACCES" && code !== "EPERM") || !(isError(error) && "path" in error)) return error;
+  let place = path.resolve(String(error.path));
+  let found = await fs.stat(place).catch(() => undefined);
+  // If the file is missing or not visible, the directory above it refused access.
+  while (found === undefined && place !== path.dirname(place)) {
+    place = path.dirname(place);
+    found = await fs.stat(place).catch(() => undefined);
+  }
+  if (found === undefined) return error;
+  const mode = (found.mode & 0o7777).toString(8);
+  const owner = `${place} belongs to user ${found.uid} with mode ${mode}`;
+  const what = `${owner}, and this process runs as user ${process.geteuid?.()} (${code})`;
+  return new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected", cause: error });
+}
+
+/** Reads the identity of a directory. Undefined if the directory is new. */
+export async function readIdentity(files: Files, dataDir: string): Promise<IdentityFile | undefined> {
+  const file = path.join(dataDir, IDENTITY);
+  if (!(await files.exists(file))) return undefined;
+  const text = Buffer.from(await readWhole(files, file)).toString("utf8");
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(text);
+  } catch {
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file} is not readable`);
+  }
+  return checkIdentity(parsed, file);
+}
+
+export interface ExpectedIdentity {
+  readonly hostId: HostId | undefined;
+  readonly deploymentId: number | undefined;
+}
+
+/** Reads or creates the identity, increments the incarnation, and makes it durable. */
+export async function openIdentity(
+  files: Files,
+  dataDir: string,
+  expected: ExpectedIdentity,
+  env: Env,
+): Promise<HostIdentity> {
+  return (await openHostFile(files, dataDir, expected, env)).identity;
+}
+
+/** Like `openIdentity`, and also returns the stored feature levels. */
+export async function openHostFile(
+  files: Files,
+  dataDir: string,
+  expected: ExpectedIdentity,
+  env: Env,
+): Promise<{ readonly identity: HostIdentity; readonly levels: StoredLevels }> {
+  const found = await readIdentity(files, dataDir);
+  if (found !== undefined) checkExpected(found, expected, dataDir);
+  const next: IdentityFile = {
+    version: 1,
+    ...found,
+    hostId: found?.hostId ?? expected.hostId ?? env.random.uuid(),
+    deploymentId: found?.deploymentId ?? expected.deploymentId ?? DEFAULT_DEPLOYMENT_ID,
+    dataSetId: found?.dataSetId ?? env.random.uuid(),
+    incarnation: (found?.incarnation ?? 0) + 1,
+  };
+  await writeIdentity(files, dataDir, next);
+  const incarnation = { counter: next.incarnation, nonce: env.random.hex(8) };
+  const { hostId, deploymentId, dataSetId, featureLevel = 0, levelInForce = 0 } = next;
+  return { identity: { hostId, deploymentId, dataSetId, incarnation }, levels: { featureLevel, levelInForce } };
+}
+
+/** Releases before 0.3 cannot open the directory afterwards. */
+export async function storeLevels(files: Files, dataDir: string, levels: StoredLevels): Promise<void> {
+  await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), version: 2, ...levels });
+}
+
+/** Only for a directory that has never had a replica. */
+export async function storeDeployment(files: Files, dataDir: string, deploymentId: number): Promise<void> {
+  await writeIdentity(files, dataDir, { ...(await existingIdentity(files, dataDir)), deploymentId });
+}
+
+async function existingIdentity(files: Files, dataDir: string): Promise<IdentityFile> {
+  const found = await readIdentity(files, dataDir);
+  if (found === undefined) throw new OpError("DL_ERR_DATA_LOST", `${path.join(dataDir, IDENTITY)} is gone`);
+  return found;
+}
+
+function writeIdentity(files: Files, dataDir: string, identity: IdentityFile): Promise<void> {
+  return writeDurably(files, dataDir, IDENTITY, Buffer.from(`${JSON.stringify(identity, null, 2)}\n`));
+}
+
+/**
+ * Replaces a small file atomically: after a crash either the old or the new content exists. Throws DL_ERR_DISK_FULL or
+ * DL_ERR_STORAGE_FAILED.
+ */
+export async function writeDurably(files: Files, directory: string, name: string, bytes: Uint8Array): Promise<void> {
+  try {
+    await replaceFile(files, directory, name, bytes);
+  } catch (error) {
+    throw typedDiskError(error, path.join(directory, name));
+  }
+}
+
+async function replaceFile(files: Files, directory: string, name: string, bytes: Uint8Array): Promise<void> {
+  const temporary = path.join(directory, `${name}.new`);
+  await files.remove(temporary);
+  const handle = await files.open(temporary, { create: true });
+  try {
+    await handle.write(bytes, 0);
+    await handle.sync();
+  } finally {
+    await handle.close();
+  }
+  await files.rename(temporary, path.join(directory, name));
+  await files.syncDirectory(directory);
+}
+
+export function isHostId(text: string): boolean {
+  return isUuid(text);
+}
+
+function checkIdentity(parsed: unknown, file: string): IdentityFile {
+  const bad = (what: string): OpError => new OpError("DL_ERR_LOGDB_CORRUPT", `${file}: ${what}`);
+  if (typeof parsed !== "object" || parsed === null) throw bad("not an object");
+  const fields = new Map<string, unknown>(Object.entries(parsed));
+  const version = fields.get("version");
+  if (version !== 1 && version !== 2) {
+    throw new OpError("DL_ERR_VERSION", `${file} has version ${String(version)}, expected 1 or 2`);
+  }
+  const hostId = fields.get("hostId");
+  const dataSetId = fields.get("dataSetId");
+  const deploymentId = fields.get("deploymentId");
+  const incarnation = fields.get("incarnation");
+  if (typeof hostId !== "string" || !isHostId(hostId)) throw bad("hostId is not a UUID");
+  if (typeof dataSetId !== "string" || !isHostId(dataSetId)) throw bad("dataSetId is not a UUID");
+  if (!isSafeUint(deploymentId) || deploymentId < 1) throw bad("deploymentId is not an integer ≥ 1");
+  if (!isSafeUint(incarnation)) throw bad("incarnation is not a count");
+  const identity = { hostId, dataSetId, deploymentId, incarnation };
+  if (version === 1) return { version, ...identity };
+  const featureLevel = fields.get("featureLevel");
+  const levelInForce = fields.get("levelInForce");
+  if (!isSafeUint(featureLevel) || !isSafeUint(levelInForce)) throw bad("featureLevel or levelInForce is not a level");
+  if (featureLevel > FEATURE_LEVEL) {
+    const todo = `install version ${versionOfLevel(featureLevel)} or later`;
+    throw new OpError("DL_ERR_VERSION", `${file} is at feature level ${featureLevel}: ${todo}`);
+  }
+  return { version, ...identity, featureLevel, levelInForce };
+}
+
+function checkExpected(found: IdentityFile, expected: ExpectedIdentity, dataDir: string): void {
+  if (expected.hostId !== undefined && expected.hostId !== found.hostId) {
+    throw new OpError(
+      "DL_ERR_HOST_MISMATCH",
+      `${dataDir} belongs to host ${found.hostId}, expected ${expected.hostId}`,
+    );
+  }
+  if (expected.deploymentId !== undefined && expected.deploymentId !== found.deploymentId) {
+    const what = `${dataDir} belongs to deployment ${found.deploymentId}, expected ${expected.deploymentId}`;
+    throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
+  }
+}

@@ -1,0 +1,64 @@
+/**
+ * Directories of on-disk state machines: <dataDir>/machines/<shardId>-<replicaId>.
+ *
+ * Invariant: a directory is removed only after the log has recorded its replica as removed. After a crash in between,
+ * the next start removes the directory.
+ */
+import * as path from "node:path";
+import type { Files } from "../../shared/files/port.js";
+import type { ReplicaKey } from "../logdb/port.js";
+import { type MachinePlace, replicaDirectoryName } from "../rsm/index.js";
+
+export class MachineDirectories {
+  readonly #files: Files;
+  readonly #directory: string;
+
+  constructor(files: Files, dataDir: string) {
+    this.#files = files;
+    this.#directory = path.join(dataDir, "machines");
+  }
+
+  /** Creates the replica's directory if it is missing. */
+  async prepare(key: ReplicaKey): Promise<MachinePlace> {
+    const dataDir = this.#pathOf(key);
+    await this.#files.makeDirectory(dataDir);
+    return { dataDir };
+  }
+
+  async remove(key: ReplicaKey): Promise<void> {
+    const dataDir = this.#pathOf(key);
+    if (!(await this.#files.exists(dataDir))) return;
+    await this.#files.remove(dataDir);
+    await this.#files.syncDirectory(this.#directory);
+  }
+
+  /** Size of the files in the replica's directory, without those in directories below it. */
+  async sizeBytes(key: ReplicaKey): Promise<number> {
+    const directory = this.#pathOf(key);
+    let sum = 0;
+    for (const name of await this.#files.list(directory)) {
+      const file = await this.#files.open(path.join(directory, name), { readOnly: true });
+      try {
+        sum += await file.size();
+      } finally {
+        await file.close();
+      }
+    }
+    return sum;
+  }
+
+  /** Removes the directories of removed replicas that a crash has left. Called at start. */
+  async removeOrphans(removed: readonly ReplicaKey[]): Promise<void> {
+    const names = new Set(await this.#files.list(this.#directory));
+    if (names.size === 0) return;
+    for (const key of removed) if (names.has(nameOf(key))) await this.remove(key);
+  }
+
+  #pathOf(key: ReplicaKey): string {
+    return path.join(this.#directory, nameOf(key));
+  }
+}
+
+function nameOf({ shardId, replicaId }: ReplicaKey): string {
+  return replicaDirectoryName(shardId, replicaId);
+}

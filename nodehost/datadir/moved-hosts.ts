@@ -1,0 +1,68 @@
+/**
+ * Distinguishes a host that has moved from a copy of its directory. Both look like a later start of a known directory
+ * at another address. If the earlier start still answers at its own address, the newcomer is a copy.
+ *
+ * Invariant: a newcomer is refused until the earlier address has been checked, which takes some seconds. Its messages
+ * must not count before, because a peer that has accepted a later start never accepts the earlier one again.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import type { TimeMs } from "../../shared/types/ids.js";
+import type { Hello, Transport } from "../transport/port.js";
+
+/** If the earlier address does not answer for this long, the host has moved. Longer than connecting may take. */
+const MOVED_MS = 3_000;
+/**
+ * A connection that is still open this long after the first message is alive. A dead one breaks earlier, when the
+ * message is not acknowledged in time.
+ */
+const ALIVE_MS = 6_000;
+/** Maximum number of newcomers that are being checked. If there are more, all checks start again. */
+const WAITING_MAX = 1_024;
+
+/** The last accepted start, and its address. */
+export interface EarlierStart {
+  readonly raftAddress: string;
+  readonly nonce: string;
+}
+
+type Line = Pick<Transport, "beat" | "flush" | "peerAt">;
+
+export class MovedHosts {
+  readonly #env: Env;
+  readonly #line: Line;
+  /** Time of each newcomer's first attempt, by the nonce of its start. */
+  readonly #sinceMs = new Map<string, TimeMs>();
+
+  constructor(env: Env, line: Line) {
+    this.#env = env;
+    this.#line = line;
+  }
+
+  /**
+   * Returns if the newcomer is the host itself. Throws DL_ERR_SYSTEM_BUSY while that is uncertain, and
+   * DL_ERR_HOST_CLONED if the earlier start is alive.
+   */
+  check({ hostId, incarnation, raftAddress }: Hello, earlier: EarlierStart): void {
+    if (earlier.raftAddress === raftAddress || this.#line.peerAt === undefined) return;
+    const { nonce } = incarnation;
+    const nowMs = this.#env.now();
+    const sinceMs = this.#sinceMs.get(nonce) ?? nowMs;
+    this.#line.beat(earlier.raftAddress);
+    this.#line.flush();
+    const answering = this.#line.peerAt(earlier.raftAddress)?.incarnation.nonce;
+    const isElsewhere = answering !== undefined && answering !== earlier.nonce;
+    if (isElsewhere || (answering === undefined && nowMs - sinceMs >= MOVED_MS)) {
+      this.#sinceMs.delete(nonce);
+      return;
+    }
+    if (answering !== undefined && nowMs - sinceMs >= ALIVE_MS) {
+      const what = `host ${hostId} runs twice: at ${earlier.raftAddress}, where it answers, and at ${raftAddress}`;
+      throw new OpError("DL_ERR_HOST_CLONED", what);
+    }
+    if (this.#sinceMs.size >= WAITING_MAX) this.#sinceMs.clear();
+    this.#sinceMs.set(nonce, sinceMs);
+    const what = `host ${hostId} was at ${earlier.raftAddress}: ${raftAddress} is accepted once nobody answers there`;
+    throw new OpError("DL_ERR_SYSTEM_BUSY", what);
+  }
+}

@@ -1,0 +1,71 @@
+/**
+ * A hashed timer wheel that finds the replicas with an expired deadline without looking at all others. Invariant:
+ * between turns no armed item has a deadline before its slot, so `take` misses none.
+ */
+import type { TimeMs } from "../../../shared/types/ids.js";
+
+/** Number of slots. An item with a later deadline is checked once per revolution of the wheel. */
+const SLOTS = 256;
+/** Value of `armedSlot` for an item that is in no slot. */
+export const UNARMED = -1;
+
+export interface Timed {
+  /** Infinity = no deadline until the item is armed again. */
+  readonly deadlineMs: TimeMs;
+  /** Managed by the wheel; UNARMED at first. */
+  armedSlot: number;
+}
+
+/**
+ * Slot n holds the items that may be due in [n, n + 1) ticks. Entries are lazy: if a deadline moves later, its entry
+ * stays where it is; if it moves earlier, the old entry stays behind and `armedSlot` shows that it is outdated. A
+ * deadline that keeps moving, as on a follower that gets heartbeats, therefore costs one check per deadline and not one
+ * per move.
+ */
+export class DeadlineWheel<T extends Timed> {
+  readonly #tickMs: number;
+  readonly #slots: T[][] = Array.from({ length: SLOTS }, () => []);
+  /** The slot to check next. It can be checked several times during its tick. */
+  #cursor: number;
+
+  constructor(tickMs: number, nowMs: TimeMs) {
+    this.#tickMs = tickMs;
+    this.#cursor = Math.floor(nowMs / tickMs);
+  }
+
+  /** Must be called whenever the item's deadline may have become earlier. */
+  arm(item: T): void {
+    const { deadlineMs } = item;
+    if (deadlineMs === Number.POSITIVE_INFINITY) return;
+    const wanted = Math.max(this.#cursor, Math.floor(deadlineMs / this.#tickMs));
+    const slot = Math.min(wanted, this.#cursor + SLOTS - 1);
+    if (item.armedSlot !== UNARMED && item.armedSlot <= slot) return;
+    item.armedSlot = slot;
+    this.#slots[slot % SLOTS]?.push(item);
+  }
+
+  /**
+   * Returns all items that are due, and disarms them. The caller arms each one again when its next deadline is known.
+   */
+  take(nowMs: TimeMs): T[] {
+    const due: T[] = [];
+    const later: T[] = [];
+    const end = Math.max(this.#cursor, Math.floor(nowMs / this.#tickMs));
+    // After a long stall check every slot once, not every tick that was missed.
+    const last = Math.min(end, this.#cursor + SLOTS - 1);
+    for (let slot = this.#cursor; slot <= last; slot++) {
+      const items = this.#slots[slot % SLOTS];
+      if (items === undefined || items.length === 0) continue;
+      this.#slots[slot % SLOTS] = [];
+      for (const item of items) {
+        if (item.armedSlot !== slot) continue;
+        item.armedSlot = UNARMED;
+        if (item.deadlineMs <= nowMs) due.push(item);
+        else later.push(item);
+      }
+    }
+    this.#cursor = end;
+    for (const item of later) this.arm(item);
+    return due;
+  }
+}

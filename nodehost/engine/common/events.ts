@@ -1,0 +1,114 @@
+/**
+ * The events of a host. The engine and the transport's gate publish them synchronously and never wait;
+ * nodehost/api/event-hub.ts queues and delivers them. Every event is a new plain object.
+ */
+import type { ErrorCode } from "../../../shared/errors.js";
+import type { HostId, Index, ReplicaId, ShardId, Target, Term } from "../../../shared/types/ids.js";
+
+/** The replica of this host to which an event belongs. */
+export interface ReplicaEvent {
+  readonly shardId: ShardId;
+  readonly replicaId: ReplicaId;
+}
+
+/** The leader of a shard, as one replica knows it. */
+export interface LeaderUpdate extends ReplicaEvent {
+  /** 0 = no known leader. */
+  readonly leaderId: ReplicaId;
+  readonly term: Term;
+}
+
+/** A replica of this host has learned of another leader or term. `leaderId` 0: it knows no leader. */
+export interface LeaderUpdatedEvent extends LeaderUpdate {
+  readonly type: "leaderUpdated";
+}
+
+/**
+ * replicaReady: the replica has restored its snapshot and runs. replicaUnloaded: no part of it runs on this host any
+ * more, but its data is still here. replicaDeleted: its data was removed from this host.
+ */
+export interface ReplicaLifeEvent extends ReplicaEvent {
+  readonly type: "replicaReady" | "replicaUnloaded" | "replicaDeleted";
+}
+
+/** The replica stopped working without a request: it was removed, superseded, refused, or fenced after a failure. */
+export interface ReplicaFaultedEvent extends ReplicaEvent {
+  readonly type: "replicaFaulted";
+  /** The same text as in ClusterInfo. */
+  readonly fault: string;
+}
+
+/** A replica of this host has applied a membership change. */
+export interface MembershipChangedEvent extends ReplicaEvent {
+  readonly type: "membershipChanged";
+  readonly configChangeIndex: Index;
+}
+
+/**
+ * snapshotCreated: a snapshot was saved and recorded here. snapshotReceived: a snapshot from the leader is stored here.
+ * snapshotRecovered: the state machine has restored it. snapshotCompacted: snapshots older than `index` were deleted.
+ * logCompacted: the entries up to `index` are durably marked as no longer needed. logDbCompacted: a requested
+ * compaction has ended.
+ */
+export interface SnapshotEvent extends ReplicaEvent {
+  readonly type:
+    | "snapshotCreated"
+    | "snapshotReceived"
+    | "snapshotRecovered"
+    | "snapshotCompacted"
+    | "logCompacted"
+    | "logDbCompacted";
+  readonly index: Index;
+}
+
+/** A snapshot for replica `to`. Each snapshotSendStarted is followed by exactly one of the other two. */
+export interface SnapshotSendEvent extends ReplicaEvent {
+  readonly type: "snapshotSendStarted" | "snapshotSendCompleted" | "snapshotSendAborted";
+  readonly to: ReplicaId;
+  readonly index: Index;
+  /**
+   * The reason for an abort, otherwise empty. A transfer that could not even start is also reported as aborted. It is
+   * retried as long as the follower needs it.
+   */
+  readonly why: string;
+}
+
+/** An outgoing connection for messages. Snapshot streams have their own events. */
+export interface ConnectionEvent {
+  readonly type: "connectionEstablished" | "connectionFailed";
+  readonly target: Target;
+  /** Id of the host that answered; empty if the connection failed. */
+  readonly hostId: HostId;
+  /** The reason for a failure, otherwise empty. */
+  readonly why: string;
+}
+
+/** Peers or masters refuse this data directory as outdated or copied. No replica of this host runs any more. */
+export interface DirectoryRefusedEvent {
+  readonly type: "directoryRefused";
+  readonly code: ErrorCode;
+  readonly detail: string;
+}
+
+/** `close` was called. */
+export interface ShuttingDownEvent {
+  readonly type: "hostShuttingDown";
+}
+
+/** All events of a host. `type` identifies the kind. */
+export type HostEvent =
+  | LeaderUpdatedEvent
+  | ReplicaLifeEvent
+  | ReplicaFaultedEvent
+  | MembershipChangedEvent
+  | SnapshotEvent
+  | SnapshotSendEvent
+  | ConnectionEvent
+  | DirectoryRefusedEvent
+  | ShuttingDownEvent;
+
+/** The kinds of events. Each can have one listener. */
+export type HostEventType = HostEvent["type"];
+
+/** Accepts an event immediately; never throws. */
+export type EventSink = (event: HostEvent) => void;

@@ -1,0 +1,148 @@
+/**
+ * Explains why a shard has no leader: which votes are missing, or that the members use an outdated address of this
+ * host. The core knows which members answer its campaigns, and the host knows which hosts are silent. Only for people,
+ * in `waiting` of reports, in errors and in the log; no decision depends on it.
+ */
+import type { Logger } from "../../../shared/env/env.js";
+import type { HostId, ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
+import { quorumSize, targetOf } from "../../../shared/types/membership.js";
+import { blockedReasonText } from "../../raft/index.js";
+import type { Leaderless, RaftStatus } from "../../raft/types.js";
+
+/** A missing leader or a silent member is reported only after this many election timeouts. */
+const PATIENCE_TIMEOUTS = 3;
+/** A shard without a leader is logged after `LONG_MS`, and then every `REPEAT_MS`. */
+const LONG_MS = 5_000;
+const REPEAT_MS = 600_000;
+const LOOK_INTERVAL_MS = 1_000;
+/** Maximum number of shards named in the log per check. The loss of one host can take the quorum of thousands. */
+const LINES_MAX = 10;
+/** The duration of a silence is rounded down to one of these multiples of its largest unit. */
+const STEPS = [1, 2, 5, 10, 15, 30, 60, 120, 300, 1_000, 3_000];
+const UNITS = [
+  [86_400_000, "days"],
+  [3_600_000, "h"],
+  [60_000, "min"],
+  [1_000, "s"],
+] as const;
+
+export interface LeaderlessPorts {
+  readonly env: { readonly now: () => TimeMs; readonly logger: Logger };
+  readonly hostId: HostId;
+  readonly addressOf: (target: Target) => string | undefined;
+  readonly transport: { hostAt(target: Target): HostId | undefined };
+  readonly hosts: { heardMs(target: Target): TimeMs };
+}
+
+interface Moment {
+  readonly nowMs: TimeMs;
+  readonly patienceMs: TimeMs;
+}
+
+/** The part of a replica that the search for leaderless shards needs. */
+export interface Electing {
+  readonly shardId: ShardId;
+  readonly replicaId: ReplicaId;
+  readonly working: boolean;
+  /** Not empty while the replica may not take part yet, for the reason given (identity-check.ts). */
+  readonly hold: string;
+  readonly electionTimeoutMs: number;
+  readonly raft: { readonly leaderId: ReplicaId };
+  status(): RaftStatus;
+}
+
+export class LeaderlessShards {
+  readonly #ports: LeaderlessPorts;
+  /** Time at which each shard was last logged. */
+  readonly #loggedMs = new Map<ShardId, TimeMs>();
+  #lookMs: TimeMs = Number.NEGATIVE_INFINITY;
+
+  constructor(ports: LeaderlessPorts) {
+    this.#ports = ports;
+  }
+
+  /** One sentence; empty while the replica has a leader, or has been without one only for a moment. */
+  why(replica: Electing): string {
+    const status = replica.status();
+    const { leaderless } = status;
+    const reason = blockedReasonText(status);
+    if (reason !== "" || leaderless === undefined) return reason;
+    const patienceMs = PATIENCE_TIMEOUTS * replica.electionTimeoutMs;
+    const nowMs = this.#ports.env.now();
+    if (nowMs - leaderless.sinceMs < patienceMs) return "";
+    return this.#text(status, leaderless, { nowMs, patienceMs });
+  }
+
+  /** Logs shards that stay without a leader. A quiesced replica has one, so an idle host need not look. */
+  tick(nowMs: TimeMs, replicas: Iterable<Electing>, allQuiesced = false): void {
+    if (nowMs - this.#lookMs < LOOK_INTERVAL_MS) return;
+    this.#lookMs = nowMs;
+    if (allQuiesced) {
+      this.#loggedMs.clear();
+      return;
+    }
+    let lines = 0;
+    let more = 0;
+    for (const replica of replicas) {
+      const { shardId, replicaId, raft } = replica;
+      if (raft.leaderId !== 0 || !replica.working || replica.hold !== "") {
+        if (this.#loggedMs.size > 0) this.#loggedMs.delete(shardId);
+        continue;
+      }
+      if (nowMs - (this.#loggedMs.get(shardId) ?? Number.NEGATIVE_INFINITY) < REPEAT_MS) continue;
+      const { leaderless } = replica.status();
+      if (leaderless === undefined || nowMs - leaderless.sinceMs < LONG_MS) continue;
+      const waiting = this.why(replica);
+      if (waiting === "") continue;
+      this.#loggedMs.set(shardId, nowMs);
+      lines += 1;
+      if (lines > LINES_MAX) more += 1;
+      else this.#ports.env.logger.warn({ shardId, replicaId, waiting }, "a shard has no leader");
+    }
+    if (more > 0) this.#ports.env.logger.warn({ shards: more }, "more shards have no leader");
+  }
+
+  #text(status: RaftStatus, { sinceMs, answeredMs }: Leaderless, { nowMs, patienceMs }: Moment): string {
+    const { membership, replicaId } = status;
+    const own = targetOf(membership, replicaId);
+    if (own === undefined) return "waits for the shard's leader: this replica is not yet in the membership it knows";
+    const { voters, witnesses } = membership;
+    const moved = answeredMs.size === 0 ? this.#movedText(own) : "";
+    // Answers to campaigns are only meaningful on a voter that the members can reach. Otherwise judge each member by
+    // its host.
+    const isAnswered = voters.has(replicaId) && moved === "";
+    const missing: string[] = [];
+    for (const [id, target] of [...voters, ...witnesses]) {
+      if (id === replicaId) continue;
+      const atMs = answeredMs.get(id) ?? Number.NEGATIVE_INFINITY;
+      const hostMs = this.#ports.hosts.heardMs(target);
+      const isHostHeard = nowMs - hostMs < patienceMs || this.#ports.transport.hostAt(target) !== undefined;
+      if (isAnswered ? nowMs - atMs < patienceMs : isHostHeard) continue;
+      const silentMs = nowMs - Math.max(atMs, hostMs, sinceMs);
+      const how = isHostHeard ? "silent though its host answers" : `silent for ${silenceText(silentMs)}`;
+      missing.push(`replica ${id} at ${this.#ports.addressOf(target) ?? `host ${target}, address not known`}, ${how}`);
+    }
+    const count = voters.size + witnesses.size;
+    const heard = count - missing.length;
+    const quorum = quorumSize(membership);
+    if (heard >= quorum) return moved === "" ? `${heard} of ${count} voters answer, and none is elected yet` : moved;
+    const wait = voters.has(replicaId) ? "waits for votes" : "waits for a leader, who needs votes";
+    const votes = `${wait} of ${missing.join("; ")} (voters: ${count}, heard: ${heard}, needed: ${quorum})`;
+    return moved === "" ? votes : `${moved}; ${votes}`;
+  }
+
+  /** Empty if the members use the current address of this host. */
+  #movedText(own: Target): string {
+    const { hostId, addressOf } = this.#ports;
+    const address = addressOf(hostId);
+    if (own === hostId || address === undefined || addressOf(own) === address) return "";
+    return `the membership lists this replica at ${own}, but the host listens on ${address}`;
+  }
+}
+
+/** Rounded down, so that a report stays the same for a while. */
+function silenceText(ms: TimeMs): string {
+  const [unitMs, unit] = UNITS.find(([unitMs]) => ms >= unitMs) ?? [1_000, "s"];
+  const count = STEPS.findLast((step) => step * unitMs <= ms);
+  return count === undefined ? "less than 1 s" : `${count} ${unit}`;
+}

@@ -1,0 +1,111 @@
+/** The interfaces that the engine gets from its creator, and those that each replica gets from the engine. */
+
+import type { Env, Logger } from "../../../shared/env/env.js";
+import type { BlockBuilder } from "../../../shared/raft/block.js";
+import type { WireMessage } from "../../../shared/raft/message.js";
+import type { HostId, ReplicaId, Target, TimeMs } from "../../../shared/types/ids.js";
+import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
+import type { MachinePlace } from "../../rsm/state-machine.js";
+import type { SnapshotStore } from "../../rsm/types.js";
+import type { Transport } from "../../transport/port.js";
+import type { HostWatch } from "../quiesce/host-watch.js";
+import type { EventSink } from "./events.js";
+import type { LeaderlessShards } from "./leaderless.js";
+import type { DirectoryRefusal, PeerMemory } from "./peer-memory.js";
+import type { RateLimit } from "./rate-limit.js";
+import type { LatencyMeters } from "./request-latency.js";
+import type { Sequences } from "./request-sequences.js";
+import type { WalQueue } from "./wal-queue.js";
+
+export interface EngineOptions {
+  readonly env: Env;
+  readonly hostId: HostId;
+  /** `host:port` of a target, including this host; undefined if unknown. */
+  readonly addressOf: (target: Target) => string | undefined;
+  readonly logDb: LogDb;
+  readonly transport: Transport;
+  readonly snapshots: SnapshotStore;
+  readonly machines: MachinePlaces;
+  /** Limits for all snapshot streams together, in bytes per second; 0 = no limit. */
+  readonly snapshotRates: { readonly sendBytesPerSecond: number; readonly receiveBytesPerSecond: number };
+  /** Length of a tick in milliseconds. */
+  readonly rttMs: number;
+  /** Incarnation of this host: a counter of its starts. */
+  readonly incarnation: number;
+  readonly peers: PeerMemory;
+  /** Set if peers refused this data directory at an earlier start. No replica runs then. */
+  readonly refusal?: DirectoryRefusal | undefined;
+  /** Called when the log has failed. The sockets are closed already, and the outcome of pending requests is unknown. */
+  readonly onFatal: (error: unknown) => void;
+  readonly events?: EventSink;
+  /** Proposals also report when they are committed (`RequestState.committed`). */
+  readonly notifyCommit: boolean;
+}
+
+/** Directories of on-disk state machines. */
+export interface MachinePlaces {
+  /** Creates the directory of this replica if necessary, and resolves to it. */
+  prepare(key: ReplicaKey): Promise<MachinePlace>;
+  remove(key: ReplicaKey): Promise<void>;
+}
+
+/** A replica with data on this host that cannot or must not start. */
+export interface BrokenReplica extends ReplicaKey {
+  readonly app: string;
+  readonly fault: string;
+}
+
+/** Access to a shard's data on this host while none of its replicas run here. */
+export interface StoppedShard {
+  readonly logDb: Pick<LogDb, "list" | "state">;
+  readonly snapshots: SnapshotStore;
+  /** Resolves when the update is durable. */
+  append(update: LogUpdate): Promise<void>;
+  /** Removes all data of a replica for good. */
+  remove(replicaId: ReplicaId): Promise<void>;
+}
+
+/** Result of `engineStats`: counts since the host was opened, and current numbers. */
+export interface EngineStats {
+  /** Number of ticks, of turns, and of replicas summed over all turns, since the host was opened. */
+  readonly ticks: number;
+  readonly turns: number;
+  readonly steps: number;
+  readonly replicas: number;
+  /** Quiesced replicas: idle ones that need neither heartbeats nor timers. */
+  readonly resting: number;
+  /** Quiesced replicas that have been idle for some seconds, and keep only a row of their state. */
+  readonly packed: number;
+}
+
+/** The parts of the engine that a replica and its own parts use. */
+export interface ReplicaPorts {
+  readonly env: Env;
+  readonly logger: Logger;
+  readonly logDb: LogDb;
+  readonly wal: WalQueue;
+  readonly snapshots: SnapshotStore;
+  readonly transport: Transport;
+  readonly incarnation: number;
+  readonly rttMs: number;
+  readonly hosts: HostWatch;
+  readonly leaderless: LeaderlessShards;
+  readonly sendRate: RateLimit;
+  readonly restoreRate: RateLimit;
+  readonly peers: PeerMemory;
+  /** One builder for all replicas. Every use is synchronous and leaves it empty. */
+  readonly builder: BlockBuilder;
+  readonly sequences: Sequences;
+  readonly events: EventSink;
+  readonly notifyCommit: boolean;
+  readonly latency: LatencyMeters;
+  /** Random number in [0, 1). */
+  readonly draw: () => number;
+  /** Total time during which this host could not read its messages (stall.ts). */
+  readonly lostMs: () => number;
+  /** Resolves after `forMs` milliseconds. */
+  readonly wait: (forMs: TimeMs) => Promise<void>;
+  send(target: Target, message: WireMessage): void;
+  /** Runs a snapshot job as soon as the host's budget allows it. `cost` is one of LIMITS.snapshotSaveCost. */
+  snapshotJob(job: () => Promise<void>, cost: number): void;
+}

@@ -1,0 +1,91 @@
+/**
+ * Measures the latency of one replica's requests with samples: it follows one proposal and one ReadIndex batch at a
+ * time, from the turn that accepts them to their answer. This costs two comparisons per answer, and nothing while there
+ * are no requests. The histograms cover the whole host.
+ *
+ * Requests are answered in order, so the answer to a later one means that the sample was dropped or lost.
+ */
+
+import type { Env, Histogram, Metrics } from "../../../shared/env/env.js";
+import { type EntryBlock, originSequence } from "../../../shared/raft/block.js";
+import type { TimeMs } from "../../../shared/types/ids.js";
+
+export interface LatencyMeters {
+  readonly propose: Histogram;
+  readonly commit: Histogram;
+  readonly apply: Histogram;
+  readonly readIndex: Histogram;
+  readonly saveSnapshot: Histogram;
+  readonly sendSnapshot: Histogram;
+}
+
+/** `clients` also gets every sample of a proposal. */
+export function latencyMeters(metrics: Metrics, clients?: Histogram): LatencyMeters {
+  const propose = metrics.histogram("drumline_propose_ms", "Time from proposal to result on this host; sampled");
+  const observe = (tookMs: number): void => {
+    propose.observe(tookMs);
+    clients?.observe(tookMs);
+  };
+  return {
+    propose: { observe },
+    commit: metrics.histogram("drumline_commit_ms", "Time from proposal to commit on this host; sampled"),
+    apply: metrics.histogram("drumline_apply_ms", "Time from commit to result on this host; sampled"),
+    readIndex: metrics.histogram("drumline_read_index_ms", "Time to obtain a read index; sampled"),
+    saveSnapshot: metrics.histogram("drumline_snapshot_save_ms", "Time to create and record a snapshot"),
+    sendSnapshot: metrics.histogram("drumline_snapshot_send_ms", "Time to send a snapshot, until the receiver has it"),
+  };
+}
+
+export class LatencyProbe {
+  readonly #meters: LatencyMeters;
+  readonly #now: Env["now"];
+  /** Sequences of the current samples, 0 = none. */
+  #proposal = 0;
+  #proposedMs: TimeMs = 0;
+  #committedMs: TimeMs = 0;
+  #read = 0;
+  #readMs: TimeMs = 0;
+
+  constructor(meters: LatencyMeters, now: Env["now"]) {
+    this.#meters = meters;
+    this.#now = now;
+  }
+
+  /** A block that begins with this sequence is passed to the core. */
+  proposed(sequence: number, nowMs: TimeMs): void {
+    if (this.#proposal !== 0) return;
+    this.#proposal = sequence;
+    this.#proposedMs = nowMs;
+    this.#committedMs = 0;
+  }
+
+  committed(blocks: readonly EntryBlock[]): void {
+    if (this.#proposal === 0 || this.#committedMs !== 0) return;
+    if (!blocks.some((block) => originSequence(block) === this.#proposal)) return;
+    this.#committedMs = this.#now();
+    this.#meters.commit.observe(this.#committedMs - this.#proposedMs);
+  }
+
+  answered(sequence: number): void {
+    const sample = this.#proposal;
+    if (sequence < sample) return;
+    this.#proposal = 0;
+    if (sequence !== sample) return;
+    const nowMs = this.#now();
+    this.#meters.propose.observe(nowMs - this.#proposedMs);
+    if (this.#committedMs !== 0) this.#meters.apply.observe(nowMs - this.#committedMs);
+  }
+
+  readAsked(sequence: number, nowMs: TimeMs): void {
+    if (this.#read !== 0) return;
+    this.#read = sequence;
+    this.#readMs = nowMs;
+  }
+
+  readConfirmed(sequence: number): void {
+    const sample = this.#read;
+    if (sequence < sample) return;
+    this.#read = 0;
+    if (sequence === sample) this.#meters.readIndex.observe(this.#now() - this.#readMs);
+  }
+}

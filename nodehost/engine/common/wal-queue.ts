@@ -1,0 +1,334 @@
+/**
+ * Group commit: one append to the log at a time, and all updates that arrive in the meantime are merged into the next
+ * one.
+ *
+ * Invariants:
+ * - The updates of a replica reach the log, and are reported as durable, in the order of `add`.
+ * - A full disk loses no update, and `diskFull` stays set until an append succeeds.
+ * - After any other failure nothing is written any more.
+ */
+import { isOpError, OpError } from "../../../shared/errors.js";
+import type { ReplicaId, ShardId } from "../../../shared/types/ids.js";
+import type { LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
+import type { HasRoom } from "../../logdb/types.js";
+
+export interface AppendOptions {
+  /** Called instead of `durable` if the append failed for good, or if `refuseWhenFull` applies. */
+  readonly failed?: (error: unknown) => void;
+  /** If the disk is full, drop this update instead of keeping it for later. Nothing of it is written then. */
+  readonly refuseWhenFull?: boolean;
+}
+
+const NO_OPTIONS: AppendOptions = {};
+
+interface Asked {
+  readonly durable: () => void;
+  readonly options: AppendOptions;
+}
+
+/**
+ * The waiting updates of one replica. There is one for each replica in each append, so the usual case allocates no
+ * list.
+ */
+class Waiting implements ReplicaKey {
+  readonly shardId: ShardId;
+  readonly replicaId: ReplicaId;
+  readonly firstAsked: Asked;
+  laterAsked: Asked[] | undefined;
+  newest: LogUpdate;
+  /** Older updates that cannot be merged into the newest one, in order. */
+  earlier: LogUpdate[] | undefined;
+  /** Another replica of the shard on this host. */
+  sibling: Waiting | undefined;
+
+  constructor(update: LogUpdate, asked: Asked) {
+    this.shardId = update.shardId;
+    this.replicaId = update.replicaId;
+    this.firstAsked = asked;
+    this.newest = update;
+  }
+
+  join(update: LogUpdate): void {
+    const merged = mergeUpdates(this.newest, update);
+    if (merged === undefined) {
+      this.earlier ??= [];
+      this.earlier.push(this.newest);
+    }
+    this.newest = merged ?? update;
+  }
+
+  get hasEntries(): boolean {
+    const has = ({ blocks }: LogUpdate): boolean => blocks !== undefined && blocks.length > 0;
+    return has(this.newest) || this.earlier?.some(has) === true;
+  }
+
+  get asked(): readonly Asked[] {
+    return this.laterAsked === undefined ? [this.firstAsked] : [this.firstAsked, ...this.laterAsked];
+  }
+
+  settled(): void {
+    this.firstAsked.durable();
+    if (this.laterAsked === undefined) return;
+    for (const { durable } of this.laterAsked) durable();
+  }
+}
+
+/** The updates of one append, by replica, in the order in which replicas came. */
+class Batch {
+  readonly list: Waiting[] = [];
+  readonly #shards = new Map<ShardId, Waiting>();
+
+  add(update: LogUpdate, asked: Asked): void {
+    const waiting = this.#find(update);
+    if (waiting === undefined) {
+      this.#insert(new Waiting(update, asked));
+      return;
+    }
+    waiting.join(update);
+    waiting.laterAsked ??= [];
+    waiting.laterAsked.push(asked);
+  }
+
+  /** Adds updates that follow those already in this batch. */
+  addAll(later: Waiting): void {
+    const waiting = this.#find(later);
+    if (waiting === undefined) {
+      later.sibling = undefined;
+      this.#insert(later);
+      return;
+    }
+    for (const update of later.earlier ?? []) waiting.join(update);
+    waiting.join(later.newest);
+    waiting.laterAsked = [...(waiting.laterAsked ?? []), ...later.asked];
+  }
+
+  updates(): LogUpdate[] {
+    const updates: LogUpdate[] = [];
+    for (const { earlier, newest } of this.list) {
+      if (earlier !== undefined) updates.push(...earlier);
+      updates.push(newest);
+    }
+    return updates;
+  }
+
+  #find({ shardId, replicaId }: ReplicaKey): Waiting | undefined {
+    let waiting = this.#shards.get(shardId);
+    while (waiting !== undefined && waiting.replicaId !== replicaId) waiting = waiting.sibling;
+    return waiting;
+  }
+
+  #insert(waiting: Waiting): void {
+    this.list.push(waiting);
+    waiting.sibling = this.#shards.get(waiting.shardId);
+    this.#shards.set(waiting.shardId, waiting);
+  }
+}
+
+/**
+ * Merges two updates of one replica into a single record with the same effect. Returns undefined if there is no such
+ * record; both updates are then written, one after the other.
+ */
+export function mergeUpdates(earlier: LogUpdate, next: LogUpdate): LogUpdate | undefined {
+  if (next.remove === true) return next;
+  if (earlier.remove === true) return undefined;
+  const { snapshot } = next;
+  // A record resets the log before it appends. A reset to the later snapshot would cut off the entries of `earlier`
+  // that this snapshot covers.
+  if (snapshot?.reset === false && earlier.snapshot?.reset === true) return undefined;
+  const from = next.blocks?.[0]?.first ?? Number.POSITIVE_INFINITY;
+  // Raft never does this, because a snapshot contains only committed entries. It is not worth a merge rule.
+  if (earlier.snapshot !== undefined && from <= earlier.snapshot.meta.index) return undefined;
+  const merged: { -readonly [K in keyof LogUpdate]: LogUpdate[K] } = { ...earlier };
+  if (next.bootstrap !== undefined) merged.bootstrap = next.bootstrap;
+  if (next.hardState !== undefined) merged.hardState = next.hardState;
+  if (next.fence !== undefined) merged.fence = next.fence;
+  if (snapshot !== undefined) {
+    merged.snapshot = snapshot;
+    if (snapshot.reset) {
+      merged.blocks = [];
+      delete merged.compactTo;
+    }
+  }
+  if (next.compactTo !== undefined) merged.compactTo = Math.max(next.compactTo, merged.compactTo ?? 0);
+  if (next.blocks !== undefined && next.blocks.length > 0) {
+    const kept = (merged.blocks ?? [])
+      .filter((b) => b.first < from)
+      .map((b) => (b.last < from ? b : b.clip(b.first, from - 1)));
+    merged.blocks = [...kept, ...next.blocks];
+  }
+  return merged;
+}
+
+export class WalQueue {
+  readonly #logDb: Pick<LogDb, "append"> & HasRoom;
+  readonly #onError: (error: unknown) => void;
+  readonly #onSettled: () => void;
+  #waiting = new Batch();
+  #inFlight = false;
+  #idle: (() => void)[] = [];
+  #failure: { readonly error: unknown } | undefined;
+  #diskFull = false;
+  /** Set by LogPressure: the log has too many segments. */
+  crowded = false;
+
+  /**
+   * `onError` is called once, when an append has failed for any reason other than a full disk. `onSettled` is called
+   * after each append, when its replicas have been notified.
+   */
+  constructor(logDb: Pick<LogDb, "append"> & HasRoom, onError: (error: unknown) => void, onSettled = (): void => {}) {
+    this.#logDb = logDb;
+    this.#onError = onError;
+    this.#onSettled = onSettled;
+  }
+
+  /** True while an append is in progress. */
+  get writing(): boolean {
+    return this.#inFlight;
+  }
+
+  /** The log refused an append because its disk is full. `retry` tries it again. */
+  get diskFull(): boolean {
+    return this.#diskFull;
+  }
+
+  /**
+   * The host refuses writes because the disk is full. Terms and votes are still written while the log has space
+   * reserved for them.
+   */
+  get refusesWrites(): boolean {
+    return this.#diskFull || (this.#logDb.room?.() ?? "ample") !== "ample";
+  }
+
+  /** False if entries from leaders on other hosts would use up the space reserved for terms and votes. */
+  get takesEntries(): boolean {
+    return !this.#diskFull && this.#logDb.room?.() !== "none";
+  }
+
+  /** The reason for refusing proposals, or undefined. Entries from leaders on other hosts are still appended. */
+  refusal(): OpError | undefined {
+    if (this.refusesWrites) return new OpError("DL_ERR_DISK_FULL");
+    return this.crowded ? new OpError("DL_ERR_SYSTEM_BUSY", "the log is waiting for free disk space") : undefined;
+  }
+
+  /** Queues an update. `durable` is called when it is durable. Nothing is written before `start`. */
+  add(update: LogUpdate, durable: () => void, options: AppendOptions = NO_OPTIONS): void {
+    if (this.#failure !== undefined) {
+      options.failed?.(this.#failure.error);
+      return;
+    }
+    this.#waiting.add(update, { durable, options });
+  }
+
+  /** Starts the next append if none is in progress and updates are waiting. */
+  start(): void {
+    if (this.#diskFull) return;
+    this.#append();
+  }
+
+  /** Called on the host's tick: tries again after a full disk. */
+  retry(): void {
+    if (this.#diskFull) this.#append();
+  }
+
+  /**
+   * Resolves when no append is in progress and no update is waiting, or when the log has failed or the disk is full.
+   */
+  whenIdle(): Promise<void> {
+    this.start();
+    if (!this.#inFlight) return Promise.resolve();
+    return new Promise((resolve) => this.#idle.push(resolve));
+  }
+
+  /**
+   * Drops the waiting updates of a stopped replica. Nothing depends on them, and they must not be written after its
+   * next start.
+   */
+  discard(key: ReplicaKey): void {
+    const batch = this.#waiting;
+    this.#waiting = new Batch();
+    for (const waiting of batch.list) if (!isOf(waiting, key)) this.#waiting.addAll(waiting);
+  }
+
+  #append(): void {
+    if (this.#inFlight || this.#failure !== undefined) return;
+    if (this.#waiting.list.length === 0) {
+      this.#diskFull = false;
+      return;
+    }
+    const batch = this.#waiting;
+    this.#waiting = new Batch();
+    this.#write(batch, true);
+  }
+
+  /** `isAll` means that the batch contains all waiting updates. */
+  #write(batch: Batch, isAll: boolean): void {
+    this.#inFlight = true;
+    this.#logDb.append(batch.updates()).then(
+      () => this.#settled(batch, isAll),
+      (error: unknown) => {
+        this.#inFlight = false;
+        if (isOpError(error) && error.code === "DL_ERR_DISK_FULL") this.#putBack(batch);
+        else this.#fail(batch, error);
+        if (isAll) this.#writeSmall();
+        this.#release();
+      },
+    );
+  }
+
+  /**
+   * After an append failed because of a full disk: writes the updates without entries (terms, votes, compactions)
+   * alone, because they may fit into the space that the log reserves.
+   */
+  #writeSmall(): void {
+    const small = new Batch();
+    const rest = new Batch();
+    for (const waiting of this.#waiting.list) (waiting.hasEntries ? rest : small).addAll(waiting);
+    this.#waiting = rest;
+    if (rest.list.length === 0) this.#waiting = small;
+    else if (small.list.length > 0) this.#write(small, false);
+  }
+
+  /** Nothing of the batch was written. Puts it back in front of the updates that have arrived since. */
+  #putBack(batch: Batch): void {
+    this.#diskFull = true;
+    const since = this.#waiting;
+    this.#waiting = new Batch();
+    for (const waiting of batch.list) if (!refused(waiting)) this.#waiting.addAll(waiting);
+    for (const waiting of since.list) if (!refused(waiting)) this.#waiting.addAll(waiting);
+  }
+
+  #settled(batch: Batch, isAll = true): void {
+    this.#inFlight = false;
+    if (isAll) this.#diskFull = false;
+    for (const waiting of batch.list) waiting.settled();
+    this.#onSettled();
+    this.start();
+    this.#release();
+  }
+
+  #fail(batch: Batch, error: unknown): void {
+    this.#failure = { error };
+    const lost = [...batch.list, ...this.#waiting.list];
+    this.#waiting = new Batch();
+    this.#onError(error);
+    for (const { asked } of lost) for (const { options } of asked) options.failed?.(error);
+  }
+
+  #release(): void {
+    if (this.#inFlight) return;
+    const idle = this.#idle;
+    this.#idle = [];
+    for (const resolve of idle) resolve();
+  }
+}
+
+/** Returns true if a caller set `refuseWhenFull`, after failing all callers of the update with DL_ERR_DISK_FULL. */
+function refused({ asked }: Waiting): boolean {
+  if (!asked.some((a) => a.options.refuseWhenFull === true)) return false;
+  for (const { options } of asked) options.failed?.(new OpError("DL_ERR_DISK_FULL"));
+  return true;
+}
+
+function isOf(waiting: Waiting, { shardId, replicaId }: ReplicaKey): boolean {
+  return waiting.shardId === shardId && waiting.replicaId === replicaId;
+}

@@ -1,0 +1,195 @@
+/**
+ * Limits the disk space of the log: when it has too many segments, the replicas with entries in the oldest one must
+ * take a snapshot and compact their logs. A replica that cannot do so harms only itself: when the log is full, those
+ * above their fair share accept no proposals.
+ */
+import type { Logger } from "../../shared/env/env.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import type { WireMessage } from "../../shared/raft/message.js";
+import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+import type { LogDb, ReplicaKey } from "../logdb/port.js";
+import type { HasUse, LogUse } from "../logdb/types.js";
+import { bringsEntries } from "./disk/full-disk.js";
+import { fairShare } from "./disk/log-share.js";
+import type { Replica } from "./replica.js";
+
+/** Replicas that are asked to compact at a time: enough to have another snapshot job ready when one ends. */
+const AT_ONCE = 2 * LIMITS.snapshotSavesBudget;
+/** Delay after a failed snapshot, doubled after each further failure. */
+const RETRY_MS = 1_000;
+const RETRY_MS_MAX = 60_000;
+/** If less than this fraction of a long log is needed, compaction does not keep up. */
+const NEEDED_PART = 1 / 2;
+
+/** The last snapshot that a replica took to free space has failed. */
+interface Failure {
+  readonly error: string;
+  readonly delayMs: number;
+  readonly retryAtMs: TimeMs;
+}
+
+export interface LogPressurePorts {
+  readonly logDb: LogDb & HasUse;
+  readonly logger: Logger;
+  readonly now: () => TimeMs;
+  readonly replica: (shardId: ShardId) => Replica | undefined;
+  /** Called at each check. True if no replica may accept proposals until the log has shrunk. */
+  readonly crowded: (crowded: boolean) => void;
+}
+
+/**
+ * An idle replica with a few entries in the oldest segment would keep that segment, and with it all later ones,
+ * forever. The replicas compact a few at a time; the log store then moves their remaining entries to a new segment. The
+ * next replica follows as soon as one has finished: a host with a thousand busy shards fills a segment in a second, and
+ * each of them has entries in it.
+ *
+ * All proposals of the host are refused only if the log is long although little of it is still needed.
+ */
+export class LogPressure {
+  readonly #ports: LogPressurePorts;
+  readonly #relieving = new Set<Replica>();
+  readonly #failures = new Map<Replica, Failure>();
+  /** Replicas above their share of the log. They accept no proposals. */
+  #heavy: ReadonlySet<Replica> = new Set();
+  /** Shards whose replica here is far above its share. It also accepts no entries from leaders on other hosts. */
+  #overfull: ReadonlySet<ShardId> = new Set();
+  /** Replicas with entries in the oldest segment at the last look, which have not been asked to compact yet. */
+  #waiting: ReplicaKey[] = [];
+
+  constructor(ports: LogPressurePorts) {
+    this.#ports = ports;
+  }
+
+  /** Called on the host's tick. */
+  check(): void {
+    const { logDb, crowded } = this.#ports;
+    const { segments } = logDb.metrics();
+    if (segments <= LIMITS.logSegmentsMax) {
+      crowded(false);
+      this.#waiting = [];
+      this.#share(undefined);
+      this.#forget();
+      return;
+    }
+    const use = logDb.use?.();
+    crowded(segments > LIMITS.logSegmentsBusy && (use === undefined || use.neededBytes < use.bytes * NEEDED_PART));
+    this.#share(use);
+    if (this.#waiting.length === 0 && this.#relieving.size === 0) this.#waiting = [...logDb.pinning()];
+    this.#next();
+  }
+
+  /**
+   * Removes the messages that the replicas here must not receive. To their leaders these look lost; later they send a
+   * snapshot.
+   */
+  admit(messages: readonly WireMessage[]): readonly WireMessage[] {
+    if (this.#overfull.size === 0) return messages;
+    return messages.filter((message) => !this.#overfull.has(message.shardId) || !bringsEntries(message));
+  }
+
+  #share(use: LogUse | undefined): void {
+    const heavy = this.#above(use, LIMITS.logSegmentsLive);
+    const overfull = heavy.size === 0 ? heavy : this.#above(use, LIMITS.logSegmentsLiveMax);
+    this.#overfull = new Set([...overfull].map(({ shardId }) => shardId));
+    const before = this.#heavy;
+    this.#heavy = heavy;
+    for (const replica of before) if (!heavy.has(replica)) this.#blame(replica);
+    for (const replica of heavy) {
+      if (before.has(replica)) continue;
+      this.#blame(replica);
+      const { shardId, replicaId, snapshotter } = replica;
+      const why = snapshotter.burden?.why;
+      this.#ports.logger.warn({ shardId, replicaId, why }, "a shard fills the log: its writes are refused");
+    }
+  }
+
+  /** Running replicas above their fair share, if the entries that all replicas need exceed this number of segments. */
+  #above(use: LogUse | undefined, segments: number): ReadonlySet<Replica> {
+    const above = new Set<Replica>();
+    if (use === undefined) return above;
+    const excess = (use.neededBytes / use.bytes) * (use.segments / segments);
+    if (excess <= 1) return above;
+    const holders = [...use.holders()].filter(({ liveBytes }) => liveBytes > 0);
+    const sizes = holders.map(({ liveBytes }) => liveBytes);
+    const total = sizes.reduce((sum, size) => sum + size, 0);
+    const share = fairShare(sizes, total / excess);
+    for (const holder of holders) {
+      const replica = holder.liveBytes > share ? this.#running(holder) : undefined;
+      if (replica !== undefined) above.add(replica);
+    }
+    return above;
+  }
+
+  #running({ shardId, replicaId }: ReplicaKey): Replica | undefined {
+    const replica = this.#ports.replica(shardId);
+    return replica?.working === true && replica.replicaId === replicaId ? replica : undefined;
+  }
+
+  #next(): void {
+    while (this.#relieving.size < AT_ONCE) {
+      const key = this.#waiting.shift();
+      if (key === undefined) return;
+      const replica = this.#running(key);
+      if (replica !== undefined) this.#relieve(replica);
+    }
+  }
+
+  #relieve(replica: Replica): void {
+    const failure = this.#failures.get(replica);
+    if (this.#relieving.has(replica) || (failure !== undefined && this.#ports.now() < failure.retryAtMs)) return;
+    this.#relieving.add(replica);
+    replica.snapshotter
+      .relieve()
+      .then(
+        () => this.#failed(replica, undefined),
+        (error: unknown) => {
+          // A temporary error (busy, or nothing applied yet): the next check tries again.
+          const isPassing = isOpError(error) && (error.retryable || error.code === "DL_ERR_NO_SNAPSHOT");
+          if (!isPassing || error.code === "DL_ERR_DISK_FULL") this.#failed(replica, errorText(error));
+        },
+      )
+      .finally(() => {
+        this.#relieving.delete(replica);
+        this.#next();
+      });
+  }
+
+  #failed(replica: Replica, error: string | undefined): void {
+    const before = this.#failures.get(replica);
+    if (error === undefined || !replica.working) {
+      this.#failures.delete(replica);
+    } else {
+      const delayMs = before === undefined ? RETRY_MS : Math.min(RETRY_MS_MAX, before.delayMs * 2);
+      this.#failures.set(replica, { error, delayMs, retryAtMs: this.#ports.now() + delayMs });
+      const { shardId, replicaId } = replica;
+      this.#ports.logger.warn({ shardId, replicaId, error }, "making room in the log failed");
+    }
+    if (before?.error !== error) this.#blame(replica);
+  }
+
+  #forget(): void {
+    const replicas = [...this.#failures.keys()];
+    this.#failures.clear();
+    for (const replica of replicas) this.#blame(replica);
+  }
+
+  /**
+   * Sets or clears `snapshotter.burden`: why the replica keeps the log from shrinking, and the error for its writes.
+   */
+  #blame(replica: Replica): void {
+    const { shardId, snapshotter } = replica;
+    const isHeavy = this.#heavy.has(replica);
+    const error = this.#failures.get(replica)?.error;
+    if (!isHeavy && error === undefined) {
+      snapshotter.burden = undefined;
+      return;
+    }
+    const cause = error === undefined ? "no snapshot is saved yet" : `its snapshots fail: ${error}`;
+    const effect = isHeavy ? "writes are refused, as it fills the log of this host" : "the log of this host grows";
+    const refusal = isHeavy
+      ? new OpError("DL_ERR_SYSTEM_BUSY", `shard ${shardId} fills the log of this host; ${cause}`)
+      : undefined;
+    snapshotter.burden = { why: `${effect}; ${cause}`, refusal };
+  }
+}

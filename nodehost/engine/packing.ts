@@ -1,0 +1,33 @@
+/**
+ * Packs the replicas that have been quiesced for a while into rows (raft/row.ts). A shard in use quiesces between its
+ * requests and stays unpacked, because each unpacking leaves garbage in the old generation of the heap.
+ */
+import type { TimeMs } from "../../shared/types/ids.js";
+import type { Replica } from "./replica.js";
+
+const AFTER_ELECTION_TIMEOUTS = 10;
+const AFTER_MS_MAX = 5_000;
+const LOOK_INTERVAL_MS = 1_000;
+
+export class Packing {
+  #lookMs: TimeMs = Number.NEGATIVE_INFINITY;
+  /** `steps` at the last scan, if all replicas were packed then. An idle host skips further scans. */
+  #doneAtSteps: number | undefined;
+
+  /** `steps` is the number of replicas summed over all turns. */
+  tick(nowMs: TimeMs, replicas: Iterable<Replica>, steps: number): void {
+    if (nowMs - this.#lookMs < LOOK_INTERVAL_MS || steps === this.#doneAtSteps) return;
+    this.#lookMs = nowMs;
+    this.#doneAtSteps = steps;
+    for (const replica of replicas) {
+      if (replica.packed) continue;
+      this.#doneAtSteps = undefined;
+      const { rest } = replica.watched;
+      if (rest === undefined) continue;
+      // Counted from the first scan, so that quiescing need not read the clock.
+      rest.seenMs ??= nowMs;
+      const afterMs = Math.min(AFTER_MS_MAX, AFTER_ELECTION_TIMEOUTS * replica.electionTimeoutMs);
+      if (nowMs - rest.seenMs >= afterMs) replica.pack();
+    }
+  }
+}

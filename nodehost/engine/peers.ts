@@ -1,0 +1,130 @@
+/**
+ * The identity of peers: whose messages count (PeerDataDirs), whether the replicas of this host may take part
+ * (IdentityCheck), and telling other hosts how far this host's log is durable (DurabilityHeartbeat).
+ */
+import { MalformedError } from "../../shared/codec/bytes.js";
+import { expandBytes, isCompressed } from "../../shared/raft/compressed-block.js";
+import { HostMessageType, type Message, MessageType, type WireMessage } from "../../shared/raft/message.js";
+import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
+import { membersOf } from "../../shared/types/membership.js";
+import type { RecoveredReplica } from "../logdb/port.js";
+import { uncompress } from "../rsm/index.js";
+import type { Hello, SnapshotHeader } from "../transport/port.js";
+import type { ReplicaPorts } from "./common/ports.js";
+import { DurabilityHeartbeat } from "./durability-heartbeat.js";
+import { HostProbes } from "./identity/host-probes.js";
+import { IdentityCheck } from "./identity/identity-check.js";
+import { PeerDataDirs } from "./identity/peer-data-dirs.js";
+import type { Replica } from "./replica.js";
+
+export interface PeersOptions {
+  readonly ports: ReplicaPorts;
+  readonly replicas: ReadonlyMap<ShardId, Replica>;
+}
+
+export class Peers {
+  readonly #options: PeersOptions;
+  readonly #peerDataDirs: PeerDataDirs;
+  readonly #identityCheck: IdentityCheck;
+  readonly #beat: DurabilityHeartbeat;
+  readonly probes: HostProbes;
+
+  constructor(options: PeersOptions) {
+    this.#options = options;
+    const { ports, replicas } = options;
+    const flush = (): void => ports.transport.flush();
+    const replica = (shardId: ShardId): Replica | undefined => replicas.get(shardId);
+    const deliver = (from: Hello, message: Message): void =>
+      this.#addressee(message)?.deliver(message, from.hostId, ports.env.now());
+    this.#peerDataDirs = new PeerDataDirs({ ports, replica, deliver, flush });
+    this.#identityCheck = new IdentityCheck({ ports, replica, flush });
+    this.#beat = new DurabilityHeartbeat(ports.logDb, ports.transport);
+    this.probes = new HostProbes(ports);
+  }
+
+  /** The replica is registered and about to run. `isFirst`: this host had no data of it before. */
+  started(replica: Replica, found: RecoveredReplica, isFirst: boolean): void {
+    const { shardId, replicaId, raft } = replica;
+    this.#peerDataDirs.started(shardId);
+    this.#beat.changed();
+    if (this.#options.ports.peers.isUnproven(shardId, replicaId)) {
+      this.#identityCheck.begin(replica, found.bootstrap.initial.voters, "unproven");
+    } else {
+      this.#identityCheck.begin(replica, new Map(membersOf(raft.membership)), isFirst ? "free" : "again");
+    }
+  }
+
+  /** Called when the replica has stopped or failed. */
+  ended(replica: Replica): void {
+    this.#identityCheck.end(replica);
+    this.#beat.changed();
+  }
+
+  /** The member `added` may not know the replica yet; undefined if a snapshot replaced the whole membership. */
+  membersChanged(replica: Replica, added: ReplicaId | undefined): void {
+    this.#beat.changed();
+    for (const [replicaId, target] of membersOf(replica.raft.membership)) {
+      if (added === undefined || added === replicaId) this.#identityCheck.introduce(replica, replicaId, target);
+    }
+  }
+
+  onMessages(from: Hello, messages: readonly WireMessage[]): void {
+    const nowMs = this.#options.ports.env.now();
+    for (const message of messages) {
+      if (message.type === HostMessageType.IdentityQuery) this.#peerDataDirs.answer(from, message);
+      else if (message.type === HostMessageType.RecallResp) {
+        this.#identityCheck.onAnswer(from, message);
+        this.probes.onAnswer(message);
+      } else {
+        const replica = this.#addressee(message);
+        if (replica === undefined || !this.#peerDataDirs.admits(from, message)) continue;
+        if (isReadable(message)) replica.deliver(message, from.hostId, nowMs);
+        else this.#options.ports.logger.warn({ from: from.hostId }, "a proposal that cannot be expanded is dropped");
+      }
+    }
+  }
+
+  /** See PeerDataDirs. */
+  admitStream(from: Hello, header: SnapshotHeader): Promise<void> {
+    return this.#peerDataDirs.admitStream(from, header);
+  }
+
+  onConnected(target: Target): void {
+    this.#identityCheck.onConnected(target);
+  }
+
+  onUnreachable(target: Target): void {
+    this.#identityCheck.onUnreachable(target);
+  }
+
+  /** See IdentityCheck. */
+  whenAsked(): Promise<void> {
+    return this.#identityCheck.whenAsked();
+  }
+
+  tick(nowMs: TimeMs): void {
+    this.#identityCheck.tick(nowMs);
+    this.probes.tick(nowMs);
+    this.#beat.tick(nowMs, this.#options.replicas.values());
+  }
+
+  #addressee(message: WireMessage): Replica | undefined {
+    const replica = this.#options.replicas.get(message.shardId);
+    return replica?.replicaId === message.to ? replica : undefined;
+  }
+}
+
+/**
+ * False if the message contains a compressed proposal that cannot be expanded. In a log it would stop every replica
+ * that applies it.
+ */
+export function isReadable(message: Message): boolean {
+  if (message.type !== MessageType.Propose || !isCompressed(message.body.bytes)) return true;
+  try {
+    expandBytes(message.body.bytes, uncompress);
+    return true;
+  } catch (error) {
+    if (error instanceof MalformedError) return false;
+    throw error;
+  }
+}

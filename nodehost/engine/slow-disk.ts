@@ -1,0 +1,117 @@
+/**
+ * Moves leaderships away from a host with a slow disk, as soon as an append takes longer than half an election timeout.
+ * Runs on the host's tick; while the log is fast, it costs nothing, however many replicas there are.
+ */
+import type { Logger } from "../../shared/env/env.js";
+import type { ShardId, Target, TimeMs } from "../../shared/types/ids.js";
+import { targetOf } from "../../shared/types/membership.js";
+import type { RaftCore } from "../raft/types.js";
+import { bestTarget } from "./requests/leader-transfer.js";
+
+/** An append counts as hanging when its age exceeds this multiple of `#patienceMs`. */
+const HANGS_PATIENCES = 20;
+
+export interface SlowDiskPorts {
+  readonly rttMs: number;
+  readonly logger: Logger;
+  readonly appendAgeMs: () => number;
+}
+
+/** The part of a replica that the reaction to a slow disk needs. */
+export interface LedReplica {
+  readonly shardId: ShardId;
+  readonly working: boolean;
+  readonly config: { readonly electionTicks: number };
+  readonly raft: Pick<RaftCore, "role" | "status" | "transferLeadership" | "stepDown">;
+}
+
+/**
+ * The target of a transfer must be a host with a faster disk: one that had acknowledged entries which were not durable
+ * here when the append was half as old as tolerated. If all disks are equally slow, no host is known to be faster, and
+ * the leaders stay: their heartbeats need no disk, and each transfer would only cost an election. If a transfer does
+ * not succeed within an election timeout, the leader steps down.
+ */
+export class SlowDisk {
+  readonly #ports: SlowDiskPorts;
+  /** Start of the transfer of each leadership. */
+  readonly #since = new Map<ShardId, TimeMs>();
+  /** Tolerated age of an append: half of the shortest election timeout of all replicas. */
+  #patienceMs = Number.POSITIVE_INFINITY;
+  /** Age of the append at the last check. A lower age means that a new append has begun. */
+  #ageMs = 0;
+  /**
+   * Hosts that were ahead of this disk when the append reached half of the tolerated age; undefined if this was not
+   * checked yet.
+   */
+  #faster: ReadonlySet<Target> | undefined;
+
+  constructor(ports: SlowDiskPorts) {
+    this.#ports = ports;
+  }
+
+  /** Must be called for every replica that starts. */
+  expect(replica: LedReplica): void {
+    this.#patienceMs = Math.min(this.#patienceMs, this.#electionTimeoutMs(replica) / 2);
+  }
+
+  /** Starts the transfers that are necessary. Returns the replicas concerned, whose cores have new output. */
+  check<R extends LedReplica>(replicas: Iterable<R>, nowMs: TimeMs): R[] {
+    const ageMs = this.#ports.appendAgeMs();
+    if (ageMs < this.#ageMs) this.#faster = undefined;
+    this.#ageMs = ageMs;
+    if (ageMs <= this.#patienceMs / 2) {
+      this.#since.clear();
+      return [];
+    }
+    const all = [...replicas];
+    // After a stall of this process it is not known which hosts were ahead at half of `#patienceMs`. If the append
+    // hangs, any host that is ahead later will do.
+    if (ageMs > HANGS_PATIENCES * this.#patienceMs) this.#faster = hostsAhead(all);
+    else this.#faster ??= ageMs <= this.#patienceMs ? hostsAhead(all) : new Set();
+    if (ageMs <= this.#patienceMs) return [];
+    return all.filter((replica) => this.#isConcerned(replica, ageMs, nowMs));
+  }
+
+  #electionTimeoutMs(replica: LedReplica): number {
+    return replica.config.electionTicks * this.#ports.rttMs;
+  }
+
+  #isConcerned(replica: LedReplica, ageMs: number, nowMs: TimeMs): boolean {
+    const { shardId, raft } = replica;
+    const electionTimeoutMs = this.#electionTimeoutMs(replica);
+    const leads = replica.working && raft.role === "leader";
+    if (!leads || ageMs <= electionTimeoutMs / 2) {
+      this.#since.delete(shardId);
+      return false;
+    }
+    const sinceMs = this.#since.get(shardId);
+    if (sinceMs !== undefined && nowMs - sinceMs < electionTimeoutMs) return false;
+    const among = this.#faster ?? new Set();
+    const target = sinceMs === undefined ? bestTarget(raft.status(), { among }) : undefined;
+    if (sinceMs === undefined && target === undefined) return false;
+    const refusal = target === undefined ? "notLeader" : raft.transferLeadership(target, nowMs);
+    if (refusal === undefined || refusal === "busy") {
+      this.#since.set(shardId, nowMs);
+      this.#ports.logger.warn({ shardId, target }, "the log is slow: leadership is handed over to a faster host");
+    } else {
+      this.#since.delete(shardId);
+      this.#ports.logger.warn({ shardId }, "the log is slow: leadership given up");
+      raft.stepDown(nowMs);
+    }
+    return true;
+  }
+}
+
+/** Hosts that hold durable entries of a shard led here which are not durable on this host yet. */
+function hostsAhead(replicas: Iterable<LedReplica>): Set<Target> {
+  const ahead = new Set<Target>();
+  for (const { working, raft } of replicas) {
+    if (!working || raft.role !== "leader") continue;
+    const { peers, membership, durable } = raft.status();
+    for (const { replicaId, match } of peers) {
+      const target = match > durable ? targetOf(membership, replicaId) : undefined;
+      if (target !== undefined) ahead.add(target);
+    }
+  }
+  return ahead;
+}

@@ -1,0 +1,78 @@
+/**
+ * Receives a snapshot: stores it as a complete file, then passes it to the core of its replica, which decides whether
+ * to install it. Invariant: if the sending leader is deposed in the meantime, its next chunk is refused and the partial
+ * file is removed (P67).
+ */
+import { OpError } from "../../shared/errors.js";
+import { isWitnessSnapshot, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
+import type { ReplicaId } from "../../shared/types/ids.js";
+import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
+import type { ReplicaPorts } from "./common/ports.js";
+import type { RateLimit } from "./common/rate-limit.js";
+import type { Replica } from "./replica.js";
+
+export interface IncomingSnapshot {
+  readonly from: Hello;
+  readonly header: SnapshotHeader;
+  readonly chunks: SnapshotChunks;
+}
+
+/**
+ * Resolves when the snapshot is durable, or not needed. An interrupted transfer continues where it broke off, if the
+ * sender still has the same file. The stream of an on-disk state machine starts again, because the sender no longer has
+ * the state from which it was made. A complete file that the core does not install is removed with the next snapshot,
+ * or at the next start.
+ */
+export async function takeSnapshot(
+  replica: Replica | undefined,
+  incoming: IncomingSnapshot,
+  ports: ReplicaPorts,
+  rate: RateLimit,
+): Promise<void> {
+  const { from, header, chunks } = incoming;
+  const { shardId, to, term, lineage, snapshot } = header;
+  if (replica?.serving !== true || replica.replicaId !== to) {
+    throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId} replica ${to}`);
+  }
+  refuseOld(replica, header);
+  if (snapshot.index <= replica.raft.commit) return;
+  const watched = watch(rate.paced(chunks), () => refuseOld(replica, header));
+  const goOnAt = chunks.goOnAt === undefined ? undefined : (at: number): void => chunks.goOnAt?.(at);
+  const stored = replica.config.isWitness
+    ? await takeNothing(to, snapshot, watched)
+    : await ports.snapshots.receive({ replicaId: to, onDisk: replica.rsm.onDisk }, snapshot, watched, goOnAt);
+  refuseOld(replica, header);
+  ports.events({ type: "snapshotReceived", shardId, replicaId: to, index: stored.index });
+  const type = MessageType.InstallSnapshot;
+  const installed = { type, shardId, from: header.from, to, term, lineage, snapshot: stored } as const;
+  replica.deliver(installed, from.hostId, ports.env.now());
+}
+
+/**
+ * A witness only takes over the index, term and membership, and stores no file. A snapshot with state was meant for
+ * another replica.
+ */
+async function takeNothing(
+  replicaId: ReplicaId,
+  meta: SnapshotMeta,
+  chunks: AsyncIterable<Uint8Array>,
+): Promise<SnapshotMeta> {
+  const refusal = `snapshot ${meta.shardId}/${meta.index} holds state, replica ${replicaId} is a witness`;
+  if (!isWitnessSnapshot(meta)) throw new OpError("DL_ERR_MALFORMED", refusal);
+  for await (const chunk of chunks) if (chunk.length > 0) throw new OpError("DL_ERR_MALFORMED", refusal);
+  return { ...meta, replicaId };
+}
+
+function refuseOld(replica: Replica, header: SnapshotHeader): void {
+  if (!replica.working) throw replica.whyNotWorking();
+  const { term } = replica.raft;
+  if (header.term >= term) return;
+  throw new OpError("DL_ERR_FENCED", `snapshot of a leader of term ${header.term}, replica ${header.to} is in ${term}`);
+}
+
+async function* watch(chunks: AsyncIterable<Uint8Array>, check: () => void): AsyncGenerator<Uint8Array> {
+  for await (const chunk of chunks) {
+    check();
+    yield chunk;
+  }
+}

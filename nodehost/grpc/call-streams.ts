@@ -1,0 +1,323 @@
+/**
+ * The host's side of call streams: executes calls as they arrive, sends several answers in one message, and grants each
+ * client a window of open calls.
+ *
+ * Invariant: each call gets one answer, unless its stream ends.
+ */
+import type { ServerDuplexStream } from "@grpc/grpc-js";
+import type { CallLimits } from "../../shared/access/index.js";
+import type { Env } from "../../shared/env/env.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import type { TimeMs } from "../../shared/types/ids.js";
+import { type CallBytes, CallMemory } from "../../shared/wire/call-memory.js";
+import {
+  type AnswerSent,
+  bytesOf,
+  type CallGot,
+  type CallsReplySent,
+  type CallsRequestSent,
+  weightOf,
+} from "../../shared/wire/calls.js";
+import { errorToWire } from "../../shared/wire/grpc-status.js";
+import { CallTurns, SLICE_CALLS } from "./call-turns.js";
+import { CallWindow } from "./call-window.js";
+import type { ObjectService } from "./object-calls.js";
+import type { RoutedCalls } from "./routed-calls.js";
+
+/** Maximum size of the open commands and queries of a stream. It must exceed the largest command. */
+const WINDOW_BYTES = 16 * 1024 * 1024;
+/** Maximum data per answer and per message. A large read must not delay the answers to other calls. */
+const PART_BYTES = 64 * 1024;
+const MESSAGE_BYTES = 256 * 1024;
+/** A stream without calls for this time does not get a share of the window. */
+const IDLE_MS = 2_000;
+/** Time limit for open calls when the host closes. */
+const LEAVE_MS = 400;
+
+type Duplex = ServerDuplexStream<CallsRequestSent, CallsReplySent>;
+
+export interface CallStreamsOptions {
+  readonly calls: Pick<RoutedCalls, "propose" | "proposeBatch" | "read">;
+  readonly objects?: Pick<ObjectService, "call" | "list">;
+  readonly env: Env;
+  /** Memory limits of the gRPC server. */
+  readonly limits?: Pick<CallLimits, "of">;
+}
+
+export class CallStreams {
+  readonly #options: CallStreamsOptions;
+  readonly #window = new CallWindow();
+  readonly #turns: CallTurns;
+  readonly #streams = new Set<CallStream>();
+  #isClosing = false;
+
+  constructor(options: CallStreamsOptions) {
+    this.#options = options;
+    this.#turns = new CallTurns(options.env.now, (call) => options.env.timers.soon(call));
+  }
+
+  /** Number of open streams. */
+  get count(): number {
+    return this.#streams.size;
+  }
+
+  /** Serves one stream until it ends. */
+  serve(duplex: Duplex): void {
+    const stream = new CallStream(duplex, this.#options, {
+      window: this.#window,
+      turns: this.#turns,
+      share: () => this.#share(),
+    });
+    this.#streams.add(stream);
+    duplex.on("cancelled", () => this.#end(stream));
+    duplex.on("end", () => this.#end(stream));
+    duplex.on("error", () => this.#end(stream));
+    stream.begin();
+    if (this.#isClosing) void stream.leave();
+  }
+
+  /** Accepts no more calls. Resolves when all open calls are answered, or after LEAVE_MS. */
+  async close(): Promise<void> {
+    this.#isClosing = true;
+    const left = Promise.all([...this.#streams].map((stream) => stream.leave()));
+    await new Promise<void>((resolve) => {
+      const timer = this.#options.env.timers.after(LEAVE_MS, resolve);
+      void left.then(() => {
+        timer.cancel();
+        resolve();
+      });
+    });
+  }
+
+  #share(): number {
+    const nowMs = this.#options.env.now();
+    this.#window.look(nowMs);
+    let active = 0;
+    for (const { lastCallMs } of this.#streams) if (nowMs - lastCallMs < IDLE_MS) active += 1;
+    return this.#window.share(active);
+  }
+
+  #end(stream: CallStream): void {
+    this.#streams.delete(stream);
+    stream.end();
+  }
+}
+
+/** An answer that is queued until the connection accepts it. */
+interface Waiting {
+  readonly answer: AnswerSent;
+  readonly memory: CallBytes;
+  readonly size: number;
+  /** Bytes of `answer` that are sent already. */
+  sent: number;
+}
+
+/** The limits that all streams of a host share. */
+interface Shared {
+  readonly window: CallWindow;
+  readonly turns: CallTurns;
+  /** The present window of one stream. */
+  readonly share: () => number;
+}
+
+class CallStream {
+  readonly #turns: CallTurns;
+  readonly #duplex: Duplex;
+  readonly #window: CallWindow;
+  readonly #options: CallStreamsOptions;
+  readonly #share: () => number;
+  readonly #memory: CallBytes;
+  #answers: Waiting[] = [];
+  /** Answers whose data is sent in parts. */
+  readonly #large: Waiting[] = [];
+  #open = 0;
+  #lastId = 0;
+  /**
+   * The window that is enforced: the last one sent. It does not shrink while the open calls exceed half of the new
+   * window, because the client may have sent them under the larger one.
+   */
+  #granted = 0;
+  #isScheduled = false;
+  /** The connection accepts no more data until "drain". */
+  #isFull = false;
+  #isLeaving = false;
+  #isEnded = false;
+  #onEmpty: (() => void) | undefined;
+  lastCallMs = Number.NEGATIVE_INFINITY;
+
+  constructor(duplex: Duplex, options: CallStreamsOptions, { window, turns, share }: Shared) {
+    this.#turns = turns;
+    this.#duplex = duplex;
+    this.#window = window;
+    this.#options = options;
+    this.#share = share;
+    this.#memory = options.limits?.of(duplex.metadata) ?? new CallMemory().begin(duplex);
+  }
+
+  begin(): void {
+    this.#duplex.on("data", (message: CallsRequestSent) => this.#take(message));
+    this.#duplex.on("drain", () => {
+      this.#isFull = false;
+      this.#schedule();
+    });
+    this.#send([]);
+  }
+
+  /** Resolves when all open calls are answered. */
+  leave(): Promise<void> {
+    this.#isLeaving = true;
+    this.#send([]);
+    return new Promise((resolve) => {
+      this.#onEmpty = resolve;
+      this.#endIfEmpty();
+    });
+  }
+
+  /** Called when the client is gone. Open calls finish without an answer. */
+  end(): void {
+    if (this.#isEnded) return;
+    this.#isEnded = true;
+    for (const { memory } of [...this.#answers, ...this.#large]) memory.end();
+    this.#answers = [];
+    this.#large.length = 0;
+    this.#onEmpty?.();
+    this.#duplex.end();
+  }
+
+  /** Starts the calls of a message. While some wait for a later turn, the stream is paused and decodes little more. */
+  #take(message: CallsRequestSent): void {
+    const calls = message.calls ?? [];
+    let next = 0;
+    let isDone = false;
+    this.#turns.run(() => {
+      // The wait for a turn is no part of the latency, because it must not enlarge the window.
+      const sinceMs = this.#options.env.now();
+      this.lastCallMs = sinceMs;
+      let weight = 0;
+      for (let call = calls[next]; call !== undefined && !this.#isLeaving && !this.#isEnded; call = calls[++next]) {
+        if (weight >= SLICE_CALLS) return true;
+        weight += weightOf(call);
+        this.#lastId = Math.max(this.#lastId, call.id ?? 0);
+        this.#open += 1;
+        void this.#run(call, sinceMs);
+      }
+      isDone = true;
+      this.#duplex.resume();
+      return false;
+    });
+    if (!isDone) this.#duplex.pause();
+  }
+
+  /** Executes one call and queues its answer. Never rejects. */
+  async #run(call: CallGot, sinceMs: TimeMs): Promise<void> {
+    const memory = this.#memory.sibling();
+    const { calls, objects, env } = this.#options;
+    const { metadata } = this.#duplex;
+    const limit = { bytes: memory, metadata };
+    const id = call.id ?? 0;
+    let answer: AnswerSent;
+    try {
+      // Allows twice the window, because the client may not know yet that the window has shrunk.
+      if (this.#open > Math.max(1, 2 * this.#granted)) {
+        throw new OpError(
+          "DL_ERR_SYSTEM_BUSY",
+          `the client has ${this.#open} calls open and may have ${this.#granted}`,
+        );
+      }
+      memory.takeRequest(bytesOf(call));
+      if (call.propose) answer = { id, propose: await calls.propose(call.propose, limit) };
+      else if (call.read) answer = { id, read: await calls.read(call.read, limit) };
+      else if (call.proposeBatch) answer = { id, proposeBatch: await calls.proposeBatch(call.proposeBatch, limit) };
+      else if (objects && call.objectCall) answer = { id, objectCall: await objects.call(call.objectCall, limit) };
+      else if (objects && call.objectList) answer = { id, objectList: await objects.list(call.objectList, limit) };
+      else throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
+      memory.takeAnswer(sizeOf(answer));
+      const doneMs = env.now();
+      this.#window.onAnswer(doneMs - sinceMs, doneMs, weightOf(call));
+    } catch (error) {
+      const wire = errorToWire(error);
+      if (wire.code === "DL_ERR_INTERNAL") {
+        env.logger.error({ error: errorText(error) }, "a call failed with an internal error; please report this bug");
+      }
+      answer = { id, error: wire };
+    }
+    this.#queue(answer, memory);
+  }
+
+  #queue(answer: AnswerSent, memory: CallBytes): void {
+    if (this.#isEnded) {
+      memory.end();
+      return;
+    }
+    const size = sizeOf(answer);
+    memory.setAnswer(size);
+    const waiting = { answer, memory, size, sent: 0 };
+    if (size > PART_BYTES && answer.read) this.#large.push(waiting);
+    else this.#answers.push(waiting);
+    this.#schedule();
+  }
+
+  /** All answers of one turn of the event loop are sent together. */
+  #schedule(): void {
+    if (this.#isScheduled || this.#isFull || this.#isEnded) return;
+    this.#isScheduled = true;
+    this.#options.env.timers.soon(() => {
+      this.#isScheduled = false;
+      this.#flush();
+    });
+  }
+
+  #flush(): void {
+    while (!this.#isFull && !this.#isEnded && this.#answers.length + this.#large.length > 0) {
+      const message: AnswerSent[] = [];
+      let bytes = 0;
+      for (const { answer, memory, size } of this.#answers) {
+        if (bytes > MESSAGE_BYTES) break;
+        bytes += size;
+        message.push(answer);
+        memory.end();
+      }
+      this.#open -= message.length;
+      this.#answers = message.length === this.#answers.length ? [] : this.#answers.slice(message.length);
+      if (bytes <= MESSAGE_BYTES) this.#addPart(message);
+      this.#send(message);
+    }
+    this.#endIfEmpty();
+  }
+
+  /** Adds the next part of one large answer. Large answers take turns. */
+  #addPart(message: AnswerSent[]): void {
+    const waiting = this.#large.shift();
+    if (waiting === undefined) return;
+    const { answer, memory, sent } = waiting;
+    const data = answer.read?.data ?? NOTHING;
+    waiting.sent = Math.min(sent + PART_BYTES, data.length);
+    const more = waiting.sent < data.length;
+    message.push({ ...answer, more, read: { ...answer.read, data: data.subarray(sent, waiting.sent) } });
+    if (more) {
+      this.#large.push(waiting);
+      return;
+    }
+    this.#open -= 1;
+    memory.end();
+  }
+
+  #send(answers: AnswerSent[]): void {
+    const windowCalls = this.#share();
+    this.#granted = 2 * this.#open > windowCalls ? Math.max(this.#granted, windowCalls) : windowCalls;
+    const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES };
+    this.#isFull = !this.#duplex.write(this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply);
+  }
+
+  #endIfEmpty(): void {
+    if (this.#isLeaving && this.#open === 0) this.end();
+  }
+}
+
+const NOTHING = new Uint8Array(0);
+
+function sizeOf({ read, propose, proposeBatch, objectCall, objectList }: AnswerSent): number {
+  if (proposeBatch) return (proposeBatch.results ?? []).reduce((sum, { data }) => sum + (data?.length ?? 0), 0);
+  if (objectList) return (objectList.keys ?? []).reduce((sum, key) => sum + key.length, 0);
+  return read?.data?.length ?? propose?.data?.length ?? objectCall?.value?.length ?? 0;
+}

@@ -1,0 +1,58 @@
+/**
+ * Limits the number of open calls of all call streams together to what the host can answer in a short time. More calls
+ * would only wait, and waiting calls take memory and CPU time from the others.
+ *
+ * The window follows Little's law: calls answered per millisecond × (latency + waiting time). The latency is the
+ * shortest one measured, which is that of network and disk. It counts twice, because one shard gets only half of a
+ * window.
+ */
+import type { TimeMs } from "../../shared/types/ids.js";
+
+/** Accepted waiting time in addition to the shortest latency, in milliseconds. */
+const WAIT_MS = 100;
+const CALLS_MIN = 1_024;
+const CALLS_MAX = 65_536;
+/** Duration of a measurement, in milliseconds. */
+const LOOK_MS = 125;
+/** Minimum window of a stream, regardless of the number of streams. */
+const STREAM_MIN = 16;
+
+export class CallWindow {
+  #calls = CALLS_MIN;
+  #answered = 0;
+  #latencySumMs = 0;
+  #sinceMs: TimeMs | undefined;
+  /** The lowest mean latency of all measurements. */
+  #shortestMs = Number.POSITIVE_INFINITY;
+
+  /** The window of all streams together. */
+  get calls(): number {
+    return this.#calls;
+  }
+
+  /** The window of each of `streams` streams. */
+  share(streams: number): number {
+    return Math.max(STREAM_MIN, Math.floor(this.#calls / Math.max(1, streams)));
+  }
+
+  onAnswer(latencyMs: TimeMs, nowMs: TimeMs, calls = 1): void {
+    this.#sinceMs ??= nowMs - latencyMs;
+    this.#answered += calls;
+    this.#latencySumMs += calls * latencyMs;
+  }
+
+  /**
+   * Must be called after the answers of a turn, not between them. Otherwise the rest of them would count for the next
+   * measurement, and the window would swing.
+   */
+  look(nowMs: TimeMs): void {
+    const passedMs = nowMs - (this.#sinceMs ?? nowMs);
+    if (passedMs < LOOK_MS || this.#answered === 0) return;
+    this.#shortestMs = Math.min(this.#shortestMs, this.#latencySumMs / this.#answered);
+    const wanted = (this.#answered / passedMs) * (2 * this.#shortestMs + WAIT_MS);
+    this.#calls = Math.round(Math.min(Math.max(wanted, CALLS_MIN), CALLS_MAX));
+    this.#answered = 0;
+    this.#latencySumMs = 0;
+    this.#sinceMs = nowMs;
+  }
+}

@@ -1,0 +1,229 @@
+/**
+ * Proposals, reads and sessions of gRPC clients, both as separate calls and within a call stream. Takes decoded
+ * requests and returns replies to encode.
+ */
+
+import type { Metadata } from "@grpc/grpc-js";
+import { inputBytes } from "../../shared/codec/input-bytes.js";
+import type { Env } from "../../shared/env/env.js";
+import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { isBytes, isError } from "../../shared/kinds.js";
+import type { LookUp } from "../../shared/objects/port.js";
+import type { SessionState } from "../../shared/types/session.js";
+import type { CallBytes } from "../../shared/wire/call-memory.js";
+import type { CallOptions } from "../api/call-options.js";
+import type { HostCalls } from "../api/host-calls.js";
+import type { RegistryFeed } from "../api/registry-feed.js";
+import { Session } from "../api/session.js";
+import { errorOf, type RequestResult } from "../engine/index.js";
+import type { Result } from "../rsm/index.js";
+import { holdsObjects, type ObjectService, refuseObjectShard } from "./object-calls.js";
+
+const NOTHING = new Uint8Array(0);
+/** proto: CONSISTENCY_STALE */
+const CONSISTENCY_STALE = 2;
+
+/**
+ * Calls of a call stream have no signal. They end by their timeout, and their answers are dropped if the client is
+ * gone.
+ */
+export interface CallLimit {
+  readonly signal?: AbortSignal;
+  /** Metadata of the gRPC call, or of the whole call stream. */
+  readonly metadata: Metadata;
+  readonly bytes: Pick<CallBytes, "lookUp" | "setAnswer" | "sibling">;
+}
+
+export type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
+export type SessionOnWire = Sent<SessionState>;
+export type ProposeOnWire = Sent<{
+  shardId: number;
+  command: Uint8Array;
+  session: SessionOnWire;
+  timeoutMs: number;
+  atCommit: boolean;
+}>;
+export type BatchOnWire = Sent<{ shardId: number; commands: readonly Uint8Array[]; timeoutMs: number }>;
+export type ReadOnWire = Sent<{
+  shardId: number;
+  query: Uint8Array;
+  consistency: number;
+  timeoutMs: number;
+  maxAgeMs: number;
+}>;
+
+export type WatchOnWire = Sent<{ shardId: number; query: Uint8Array; afterIndex: number; timeoutMs: number }>;
+export type OpenOnWire = Sent<{ shardId: number; timeoutMs: number }>;
+export type CloseOnWire = Sent<{ session: SessionOnWire; timeoutMs: number }>;
+
+export interface ProposeReply {
+  readonly value: number;
+  readonly data: Uint8Array;
+  readonly index: number;
+  readonly leaderReplicaId: number;
+  readonly leaderTerm: number;
+}
+
+export interface BatchReply {
+  readonly results: { value: number; data: Uint8Array; index: number }[];
+}
+
+export interface ReadReply {
+  readonly data: Uint8Array;
+  readonly applied: number;
+  readonly found: boolean;
+}
+
+export interface WatchReply {
+  readonly data: Uint8Array;
+  readonly index: number;
+  readonly found: boolean;
+}
+
+export class DataCalls {
+  readonly #host: HostCalls;
+  readonly #registry: RegistryFeed;
+  readonly #env: Env;
+  readonly #objects: ObjectService;
+  readonly #lookupFailures: LogRateLimit;
+
+  constructor(host: HostCalls, registry: RegistryFeed, env: Env, objects: ObjectService) {
+    this.#objects = objects;
+    this.#host = host;
+    this.#registry = registry;
+    this.#env = env;
+    this.#lookupFailures = new LogRateLimit(env.now);
+  }
+
+  async propose(request: ProposeOnWire, limit: CallLimit): Promise<ProposeReply> {
+    const { timeoutMs, command, atCommit } = request;
+    const shardId = request.shardId ?? 0;
+    refuseObjectShard(this.#host, shardId);
+    const session = sessionFromWire(request.session) ?? this.#host.getNoOPSession(shardId);
+    if (session.shardId !== shardId) {
+      const what = `session of shard ${session.shardId}, proposal to shard ${shardId}`;
+      throw new OpError("DL_ERR_INVALID_SESSION", what);
+    }
+    // Only without a session: the session check can still reject a committed command when it is applied.
+    const notifyCommit = atCommit === true && session.isNoOp;
+    const options = callOptions(timeoutMs, limit);
+    const state = this.#host.propose(
+      session,
+      command ?? NOTHING,
+      notifyCommit ? { notifyCommit, ...options } : options,
+    );
+    const outcome = await (notifyCommit ? state.committed : state.completed);
+    const { result, index } = outcome.code === "committed" ? outcome : completedOf(outcome);
+    const leader = this.#registry.leaderOf(shardId);
+    const { value, data } = resultToWire(result ?? { value: 0 }, index);
+    return { value, data, index, leaderReplicaId: leader?.replicaId ?? 0, leaderTerm: leader?.term ?? 0 };
+  }
+
+  async proposeBatch(request: BatchOnWire, limit: Pick<CallLimit, "signal">): Promise<BatchReply> {
+    const { commands, timeoutMs } = request;
+    const session = this.#host.getNoOPSession(request.shardId ?? 0);
+    refuseObjectShard(this.#host, session.shardId);
+    const state = this.#host.proposeBatch(session, commands ?? [], callOptions(timeoutMs, limit));
+    const { results, index } = completedOf(await state.completed);
+    // Only the index of the last entry is known.
+    return { results: (results ?? []).map((r, i, all) => resultToWire(r, i === all.length - 1 ? index : 0)) };
+  }
+
+  async read(request: ReadOnWire, limit: CallLimit): Promise<ReadReply> {
+    const { consistency, timeoutMs, maxAgeMs } = request;
+    const shardId = request.shardId ?? 0;
+    const options = maxAgeMs ? { maxAgeMs, ...callOptions(timeoutMs, limit) } : callOptions(timeoutMs, limit);
+    const state = consistency === CONSISTENCY_STALE ? undefined : this.#host.readIndex(shardId, options);
+    if (state !== undefined) completedOf(await state.completed);
+    const query = request.query ?? NOTHING;
+    const find = () =>
+      state === undefined ? this.#host.staleRead(shardId, query) : this.#host.readLocalNode(state, query);
+    try {
+      const { data, found } = foundToWire(await limit.bytes.lookUp(find));
+      return { data, found, applied: this.#host.appliedIndex(shardId) };
+    } catch (error) {
+      throw this.#lookupError(shardId, error);
+    }
+  }
+
+  /** Ends with an error, or when the signal of `limit` aborts. Keeps no reply after it has returned it. */
+  watch(request: WatchOnWire, limit: CallLimit): AsyncIterator<WatchReply> {
+    const { query, afterIndex, timeoutMs } = request;
+    const shardId = request.shardId ?? 0;
+    const lookUp: LookUp = (find) => limit.bytes.lookUp(find);
+    const options = { ...callOptions(timeoutMs, limit), after: afterIndex ?? 0, lookUp };
+    const watch = holdsObjects(this.#host, shardId)
+      ? this.#objects.watch(shardId, query ?? NOTHING, options, limit.metadata)
+      : this.#host.watch(shardId, query ?? NOTHING, options);
+    const values = watch[Symbol.asyncIterator]();
+    const leave = async (): Promise<IteratorReturnResult<undefined>> => {
+      await values.return?.();
+      return { done: true, value: undefined };
+    };
+    const next = async (): Promise<IteratorResult<WatchReply>> => {
+      try {
+        const step = await values.next();
+        return step.done === true ? step : { value: { ...foundToWire(step.value.value), index: step.value.index } };
+      } catch (error) {
+        await leave();
+        throw this.#lookupError(shardId, error);
+      }
+    };
+    return { next, return: leave };
+  }
+
+  async openSession(request: OpenOnWire, limit: CallLimit): Promise<SessionState> {
+    const shardId = request.shardId ?? 0;
+    const session = await this.#host.syncGetSession(shardId, callOptions(request.timeoutMs, limit));
+    const { clientId, seriesId, respondedTo } = session;
+    return { shardId, clientId, seriesId, respondedTo };
+  }
+
+  async closeSession(request: CloseOnWire, limit: CallLimit): Promise<Record<string, never>> {
+    const session = sessionFromWire(request.session);
+    if (session === undefined) throw new OpError("DL_ERR_INVALID_SESSION", "no session is given");
+    await this.#host.syncCloseSession(session, callOptions(request.timeoutMs, limit));
+    return {};
+  }
+
+  /** Errors thrown by the application's code go to the caller. The log gets their stack. */
+  #lookupError(shardId: number, error: unknown): OpError {
+    if (isOpError(error)) return error;
+    const text = errorText(error);
+    if (this.#lookupFailures.due(`${shardId}`)) {
+      const stack = isError(error) ? (error.stack ?? text) : text;
+      this.#env.logger.error({ shardId, error: stack }, "the application's lookup threw");
+    }
+    return new OpError("DL_ERR_APP_FAILED", `shard ${shardId}: ${text}`, { cause: error });
+  }
+}
+
+export function callOptions(timeoutMs: number | null | undefined, { signal }: Pick<CallLimit, "signal">): CallOptions {
+  if (signal === undefined) return timeoutMs ? { timeoutMs } : {};
+  return timeoutMs ? { timeoutMs, signal } : { signal };
+}
+
+export function completedOf(outcome: RequestResult): RequestResult {
+  if (outcome.code !== "completed") throw errorOf(outcome);
+  return outcome;
+}
+
+function foundToWire(answer: unknown): Omit<ReadReply, "applied"> {
+  if (answer === undefined || answer === null) return { data: NOTHING, found: false };
+  if (isBytes(answer) || typeof answer === "string") {
+    return { data: inputBytes(answer, "what the app's lookup answers"), found: true };
+  }
+  throw new OpError("DL_ERR_INVALID_OPERATION", "over gRPC an app's lookup must answer bytes, a text, or nothing");
+}
+
+function resultToWire(result: Result, index: number): { value: number; data: Uint8Array; index: number } {
+  return { value: result.value, data: result.data ?? NOTHING, index };
+}
+
+/** Undefined if the request has no session or no client id. */
+function sessionFromWire(wire: SessionOnWire | null | undefined): Session | undefined {
+  const { clientId, shardId, seriesId, respondedTo } = wire ?? {};
+  if (typeof clientId !== "string" || clientId === "") return undefined;
+  return Session.resume({ clientId, shardId: shardId ?? 0, seriesId: seriesId ?? 0, respondedTo: respondedTo ?? 0 });
+}

@@ -1,0 +1,298 @@
+/**
+ * The gRPC API of a NodeHost (proto/nodehost.proto). It only decodes requests, calls the host, and encodes replies.
+ * Errors carry their code and outcome in a trailer.
+ */
+import { Server, ServerCredentials } from "@grpc/grpc-js";
+import { CallLimits, demandRole, type Guard } from "../../shared/access/index.js";
+import type { Env } from "../../shared/env/env.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import type { NodeHostInfo, ReplicaSettings } from "../../shared/types/control.js";
+import {
+  CALLS,
+  GRPC_OPTIONS,
+  type Handlers,
+  membershipToWire,
+  NODE_HOST_SERVICE,
+  nodeHostInfoToWire,
+  registryChangeToWire,
+  serve,
+} from "../../shared/wire/index.js";
+import { membersFromWire } from "../../shared/wire/membership-codec.js";
+import type { HostCalls } from "../api/host-calls.js";
+import { checkAddress } from "../api/options.js";
+import type { RegistryFeed } from "../api/registry-feed.js";
+import type { App } from "../rsm/index.js";
+import { CallStreams } from "./call-streams.js";
+import { callOptions, completedOf, DataCalls } from "./data-calls.js";
+import { Forwarder } from "./forwarder.js";
+import { holdsObjects, ObjectService } from "./object-calls.js";
+import { NODE_HOST_ROLES } from "./permissions.js";
+import { pinHandlers } from "./pin-calls.js";
+import { RoutedCalls } from "./routed-calls.js";
+
+export interface GrpcServiceOptions {
+  readonly host: HostCalls;
+  /** `host:port`; port 0 takes any free port. */
+  readonly address: string;
+  readonly env: Env;
+  readonly apps: ReadonlyMap<string, App>;
+  /** Creates the host's current report. */
+  readonly info: () => Promise<NodeHostInfo>;
+  /** Hosts and shards of the whole deployment, as far as this host knows them. */
+  readonly registry: RegistryFeed;
+  /** Checks the role of callers. Default: everyone who reaches the port may make every call. */
+  readonly guard?: Guard | undefined;
+}
+
+export interface GrpcService {
+  /** Address with the port that is actually bound. */
+  readonly address: string;
+  close(): Promise<void>;
+}
+
+/** Starts the API. Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
+export async function startNodeHostService(options: GrpcServiceOptions): Promise<GrpcService> {
+  const { guard, host, registry, env } = options;
+  const service = { ...NODE_HOST_SERVICE, calls: CALLS };
+  const limits = new CallLimits(env);
+  const guarded = guard?.serverOptions(service, NODE_HOST_ROLES);
+  const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions(guarded) });
+  const onBug = (method: string, error: unknown): void =>
+    env.logger.error(
+      { method, error: errorText(error) },
+      "a call failed with an internal error; please report this bug",
+    );
+  const forwarder = new Forwarder({ hostId: host.hostId, registry, tls: host.options.mutualTls, now: env.now });
+  const objects = new ObjectService({ host, registry, isGuarded: guard !== undefined });
+  const calls = new RoutedCalls(new DataCalls(host, registry, env, objects), forwarder);
+  const streams = new CallStreams({ calls, objects, env, limits });
+  const unary = serve(NODE_HOST_SERVICE, handlers({ ...options, calls }), onBug, limits);
+  server.addService(service, {
+    ...unary,
+    calls: (stream: Parameters<CallStreams["serve"]>[0]) => streams.serve(stream),
+  });
+  const address = await bindServer(server, options.address, guard);
+  limits.limitIdle(server);
+  const close = async (): Promise<void> => {
+    await streams.close();
+    await closeServer(server);
+    forwarder.close();
+  };
+  return { address, close };
+}
+
+/** Binds a gRPC server, with TLS if there is a guard. Resolves to `host:port` with the port that is actually bound. */
+export function bindServer(server: Server, address: string, guard?: Guard): Promise<string> {
+  checkAddress("apiAddress", address);
+  return new Promise((resolve, reject) => {
+    server.bindAsync(address, guard?.credentials() ?? ServerCredentials.createInsecure(), (error, port) => {
+      if (error !== null) return reject(bindError(address, error));
+      const bound = `${address.slice(0, address.lastIndexOf(":"))}:${port}`;
+      guard?.serves(server, bound);
+      resolve(bound);
+    });
+  });
+}
+
+/** grpc-js reports the error codes of the operating system only in its message. */
+function bindError(address: string, error: Error): OpError {
+  const options = { cause: error };
+  if (/EADDRINUSE/.test(error.message)) return new OpError("DL_ERR_ADDRESS_IN_USE", address, options);
+  return new OpError("DL_ERR_INVALID_ADDRESS", `cannot listen at ${address}: ${error.message}`, options);
+}
+
+/** Stops a gRPC server. Open calls get 500 ms to finish, then they are canceled. */
+export function closeServer(server: Server): Promise<void> {
+  return new Promise((resolve) => {
+    const cut = setTimeout(() => server.forceShutdown(), 500);
+    server.tryShutdown(() => {
+      clearTimeout(cut);
+      resolve();
+    });
+  });
+}
+
+/** Default size for log queries that do not set `maxBytes`. */
+const LOG_QUERY_BYTES = 1024 * 1024;
+
+type Service = Handlers<typeof NODE_HOST_SERVICE>;
+
+function handlers(options: GrpcServiceOptions & { readonly calls: RoutedCalls }): Service {
+  const { host, apps, info, registry } = options;
+  return {
+    ...dataHandlers(host, options.calls),
+    ...membershipHandlers(host),
+    ...pinHandlers(host),
+    async getNodeHostInfo(request) {
+      const report = await info();
+      return nodeHostInfoToWire(request.skipLogInfo ? { ...report, logInfoIncluded: false, logInfo: [] } : report);
+    },
+    async startReplica(request, { signal }) {
+      const { shardId, replicaId, join, timeoutMs, witness: isWitness } = request;
+      const initial = membersFromWire(request.initial);
+      const settings = { ...settingsOf(request.settings), ...configOf(request.config) };
+      const config = { ...settings, shardId, replicaId, isWitness };
+      const limit = timeoutMs === 0 ? {} : callOptions(timeoutMs, { signal });
+      if (isWitness && request.app === "") {
+        await host.startReplica(initial, join, undefined, config, limit);
+        return {};
+      }
+      const app = apps.get(request.app);
+      if (app === undefined) {
+        throw new OpError("DL_ERR_APP_UNKNOWN", `${request.app}, this host has ${[...apps.keys()].join(", ")}`);
+      }
+      await host.startApp(initial, join, app, config, limit);
+      return {};
+    },
+    async stopReplica({ shardId, replicaId, timeoutMs }) {
+      await host.stopReplica(shardId, replicaId, callOptions(timeoutMs, {}));
+      return {};
+    },
+    leaderUpdates({ shardId }, { signal }) {
+      return untilAborted(host.leaderUpdates(shardId === 0 ? undefined : shardId), signal);
+    },
+    async *watchRegistry(_request, { signal }) {
+      for await (const change of untilAborted(await registry.watch(), signal)) {
+        yield registryChangeToWire({ ...change, timeMs: host.clock.isSettled ? host.time() : 0 });
+      }
+    },
+    async ping() {
+      return {};
+    },
+  };
+}
+
+/** Yields the items of `source`, and closes it when `signal` aborts, even while it waits for the next item. */
+async function* untilAborted<T>(source: AsyncIterable<T>, signal: AbortSignal): AsyncGenerator<T> {
+  const items = source[Symbol.asyncIterator]();
+  const end = (): void => void items.return?.();
+  if (signal.aborted) end();
+  signal.addEventListener("abort", end, { once: true });
+  try {
+    for (let next = await items.next(); next.done !== true; next = await items.next()) yield next.value;
+  } finally {
+    end();
+  }
+}
+
+interface SettingsOnWire {
+  readonly electionTicks?: number | null;
+  readonly heartbeatTicks?: number | null;
+  readonly snapshotEntries?: number | null;
+  readonly compactionOverhead?: number | null;
+}
+
+/** Fields that are absent or 0 on the wire keep the host's defaults. */
+function settingsOf(settings: SettingsOnWire | null | undefined): Partial<ReplicaSettings> {
+  const given: { -readonly [K in keyof ReplicaSettings]?: number } = {};
+  for (const key of ["electionTicks", "heartbeatTicks", "snapshotEntries", "compactionOverhead"] as const) {
+    const value = settings?.[key];
+    if (typeof value === "number" && value > 0) given[key] = value;
+  }
+  return given;
+}
+
+/** The host checks the fields when it starts the replica. */
+function configOf(json: string): object {
+  if (json === "") return {};
+  try {
+    const config: unknown = JSON.parse(json);
+    if (typeof config === "object" && config !== null) return config;
+  } catch {}
+  throw new OpError("DL_ERR_INVALID_CONFIG", `config is ${json.slice(0, 100)}, expected a JSON object`);
+}
+
+type DataCallNames =
+  | "propose"
+  | "proposeBatch"
+  | "read"
+  | "watch"
+  | "openSession"
+  | "closeSession"
+  | "requestSnapshot"
+  | "queryRaftLog"
+  | "markState"
+  | "getStateHash";
+
+function dataHandlers(host: HostCalls, calls: RoutedCalls): Pick<Service, DataCallNames> {
+  return {
+    propose: (request, limit) => calls.propose(request, limit),
+    proposeBatch: (request, limit) => calls.proposeBatch(request, limit),
+    read: (request, limit) => calls.read(request, limit),
+    watch: (request, limit) => calls.watch(request, limit),
+    openSession: (request, limit) => calls.openSession(request, limit),
+    closeSession: (request, limit) => calls.closeSession(request, limit),
+    async queryRaftLog(request, { signal, metadata }) {
+      if (holdsObjects(host, request.shardId)) demandRole(metadata, "admin", "the log of objects");
+      const { shardId, firstIndex, lastIndex, maxBytes, timeoutMs } = request;
+      const bytes = maxBytes === 0 ? LOG_QUERY_BYTES : maxBytes;
+      const call = callOptions(timeoutMs, { signal });
+      const found = await host.queryRaftLog(shardId, firstIndex, lastIndex, bytes, call);
+      const entries = found.entries.map(({ index, term, type, cmd: command, session }) => {
+        return { index, term, type, command, clientId: session?.clientId ?? "", seriesId: session?.seriesId ?? 0 };
+      });
+      const { firstIndex: first, lastIndex: last, code } = found;
+      return { outOfRange: code === "outOfRange", firstIndex: first, lastIndex: last, entries };
+    },
+    async markState({ shardId, timeoutMs }, { signal }) {
+      return { index: await host.markState(shardId, callOptions(timeoutMs, { signal })) };
+    },
+    async getStateHash({ shardId, index }) {
+      return { replicaId: host.getShardInfo(shardId).replicaId, ...host.stateAt(shardId, index) };
+    },
+    async requestSnapshot(request, { signal }) {
+      const { shardId, compactionOverhead, timeoutMs, exportPath } = request;
+      const snapshot = {
+        ...(compactionOverhead === 0 ? {} : { compactionOverhead }),
+        ...(exportPath === "" ? {} : { exportPath }),
+      };
+      const index = await host.syncRequestSnapshot(shardId, snapshot, callOptions(timeoutMs, { signal }));
+      return { index };
+    },
+  };
+}
+
+type MembershipCalls =
+  | "getShardMembership"
+  | "requestAddReplica"
+  | "requestAddNonVoting"
+  | "requestAddWitness"
+  | "requestDeleteReplica"
+  | "requestLeaderTransfer";
+
+function membershipHandlers(host: HostCalls): Pick<Service, MembershipCalls> {
+  return {
+    async getShardMembership(request, { signal }) {
+      const membership = await host.syncGetShardMembership(request.shardId, callOptions(request.timeoutMs, { signal }));
+      return membershipToWire(membership);
+    },
+    async requestAddReplica(request, { signal }) {
+      const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
+      const call = callOptions(timeoutMs, { signal });
+      const state = host.requestAddReplica(shardId, replicaId, target, configChangeIndex, call);
+      return { configChangeIndex: completedOf(await state.completed).index };
+    },
+    async requestAddNonVoting(request, { signal }) {
+      const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
+      const call = callOptions(timeoutMs, { signal });
+      const state = host.requestAddNonVoting(shardId, replicaId, target, configChangeIndex, call);
+      return { configChangeIndex: completedOf(await state.completed).index };
+    },
+    async requestDeleteReplica(request, { signal }) {
+      const { shardId, replicaId, configChangeIndex, timeoutMs } = request;
+      const call = callOptions(timeoutMs, { signal });
+      const state = host.requestDeleteReplica(shardId, replicaId, configChangeIndex, call);
+      return { configChangeIndex: completedOf(await state.completed).index };
+    },
+    async requestAddWitness(request, { signal }) {
+      const { shardId, replicaId, target, configChangeIndex, timeoutMs } = request;
+      const call = callOptions(timeoutMs, { signal });
+      const state = host.requestAddWitness(shardId, replicaId, target, configChangeIndex, call);
+      return { configChangeIndex: completedOf(await state.completed).index };
+    },
+    requestLeaderTransfer(request, { signal }) {
+      const { shardId, targetReplicaId, timeoutMs } = request;
+      return host.syncRequestLeaderTransfer(shardId, targetReplicaId, callOptions(timeoutMs, { signal }));
+    },
+  };
+}

@@ -1,0 +1,162 @@
+/**
+ * Passes calls of replicated objects from gRPC to the host's objects. Takes decoded requests, returns replies.
+ *
+ * Invariant: a caller with role data reaches objects only through `authorize`, under its own name.
+ */
+import type { Metadata } from "@grpc/grpc-js";
+import { CALLER_KEY, demandRole } from "../../shared/access/index.js";
+import { OpError } from "../../shared/errors.js";
+import {
+  HOLDS_OBJECTS,
+  type ObjectCallOptions,
+  type ObjectCalls,
+  type ObjectWatchOptions,
+} from "../../shared/objects/port.js";
+import type { CallBytes } from "../../shared/wire/call-memory.js";
+import type { HostCalls } from "../api/host-calls.js";
+import type { RegistryFeed } from "../api/registry-feed.js";
+import { FORWARDED } from "./forwarder.js";
+
+type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
+type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number; alias: string }>;
+
+export type ObjectCallOnWire = Sent<{
+  shardId: number;
+  type: string;
+  key: string;
+  name: string;
+  args: Uint8Array;
+  callId: IdOnWire;
+  caller: string;
+  needsSchema: boolean;
+  timeoutMs: number;
+}>;
+export type ObjectListOnWire = Sent<{
+  shardId: number;
+  type: string;
+  after: string;
+  limit: number;
+  timeoutMs: number;
+}>;
+
+interface ObjectLimit {
+  readonly metadata: Metadata;
+  readonly bytes: Pick<CallBytes, "lookUp">;
+}
+
+const NOTHING = new Uint8Array(0);
+
+export interface ObjectServiceOptions {
+  readonly host: Pick<HostCalls, "objects" | "machineOf">;
+  readonly registry: Pick<RegistryFeed, "leaderOf">;
+  /** Callers are authenticated. Otherwise the name in the metadata could be anyone's. */
+  readonly isGuarded: boolean;
+}
+
+export class ObjectService {
+  readonly #options: ObjectServiceOptions;
+
+  constructor(options: ObjectServiceOptions) {
+    this.#options = options;
+  }
+
+  async call(request: ObjectCallOnWire, limit: ObjectLimit) {
+    const { registry } = this.#options;
+    const { metadata } = limit;
+    const shardId = request.shardId ?? 0;
+    const { type, key, name, args, callId } = request;
+    const id = callId
+      ? {
+          client: callId.client ?? "",
+          number: callId.number ?? 0,
+          latestMs: callId.latestMs ?? 0,
+          confirmed: callId.confirmed ?? 0,
+          alias: callId.alias ?? "",
+        }
+      : undefined;
+    if (!type) demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);
+    // A backup must tell a shard of another app from one that is not ready, also on a host without objects.
+    if (!type && name === "hold") demandObjects(this.#options.host, shardId);
+    const caller = this.#callerOf(metadata, request.caller || undefined);
+    const needsSchema = request.needsSchema === true;
+    const call = {
+      shardId,
+      type: type ?? "",
+      key: key ?? "",
+      name: name ?? "",
+      args: args ?? NOTHING,
+      id,
+      caller,
+      needsSchema,
+    };
+    const { value, refusal, index } = await this.#objects().call(call, optionsOf(request, limit));
+    const leader = registry.leaderOf(shardId);
+    return {
+      value,
+      refusal: refusal ?? "",
+      index,
+      leaderReplicaId: leader?.replicaId ?? 0,
+      leaderTerm: leader?.term ?? 0,
+    };
+  }
+
+  async list(request: ObjectListOnWire, callLimit: ObjectLimit) {
+    const { shardId, type, after, limit } = request;
+    const listing = { shardId: shardId ?? 0, type: type ?? "", limit: limit ?? 0, ...(after ? { after } : {}) };
+    const caller = this.#callerOf(callLimit.metadata, undefined);
+    const options = optionsOf(request, callLimit);
+    return {
+      keys: [...(await this.#objects().list(caller === undefined ? listing : { caller, ...listing }, options))],
+    };
+  }
+
+  watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
+    // A forwarded call shows the certificate of a host, which could name any caller.
+    if (metadata.get(FORWARDED).length > 0) {
+      throw new OpError("DL_ERR_SHARD_NOT_READY", `objects are watched on a host with a replica of shard ${shardId}`);
+    }
+    return this.#objects().watch(shardId, query, { ...options, callerOf: (named) => this.#callerOf(metadata, named) });
+  }
+
+  /** The guard writes each sender's name into the metadata, except for hosts, which may call on behalf of `named`. */
+  #callerOf(metadata: Metadata, named: string | undefined): string | undefined {
+    if (!this.#options.isGuarded) return undefined;
+    const [caller] = metadata.get(CALLER_KEY);
+    return caller === undefined ? named : decodeURIComponent(String(caller));
+  }
+
+  #objects(): ObjectCalls {
+    const { objects } = this.#options.host;
+    if (objects === undefined) throw new OpError("DL_ERR_SHARD_NOT_READY", "this host serves no objects yet");
+    return objects;
+  }
+}
+
+export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {
+  const machine = host.machineOf(shardId);
+  return machine !== undefined && HOLDS_OBJECTS in machine;
+}
+
+/** Throws DL_ERR_INVALID_OPERATION if the shard runs here with another kind of state machine. */
+export function demandObjects(host: Pick<HostCalls, "machineOf">, shardId: number): void {
+  if (host.machineOf(shardId) === undefined || holdsObjects(host, shardId)) return;
+  throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds no objects`);
+}
+
+/** Throws DL_ERR_INVALID_OPERATION if the shard holds objects, because a raw proposal could set any state. */
+export function refuseObjectShard(host: Pick<HostCalls, "machineOf">, shardId: number): void {
+  if (!holdsObjects(host, shardId)) return;
+  throw new OpError("DL_ERR_INVALID_OPERATION", `shard ${shardId} holds objects: call their commands`);
+}
+
+function optionsOf({ timeoutMs }: { readonly timeoutMs?: number | null }, { bytes }: ObjectLimit): ObjectCallOptions {
+  const lookUp: ObjectCallOptions["lookUp"] = (find) => bytes.lookUp(find, sizeOf);
+  return timeoutMs ? { timeoutMs, lookUp } : { lookUp };
+}
+
+/** Size of the answer to a query, or of a page of keys. */
+function sizeOf(answer: unknown): number {
+  if (Array.isArray(answer)) return answer.reduce((sum: number, key: string) => sum + key.length, 0);
+  const value = typeof answer === "object" && answer !== null && "value" in answer ? answer.value : undefined;
+  return value instanceof Uint8Array ? value.length : 0;
+}

@@ -1,0 +1,37 @@
+/**
+ * Required role for each call of the gRPC API of a host. The type makes sure that no call is missing.
+ * docs/guide/security.md explains the roles.
+ */
+import type { RoleTable } from "../../shared/access/index.js";
+import type { CALLS, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
+
+export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: typeof CALLS }> = {
+  getNodeHostInfo: "read",
+  getShardMembership: "read",
+  leaderUpdates: "read",
+  watchRegistry: "read",
+  ping: "read",
+  calls: "data",
+  propose: "data",
+  proposeBatch: "data",
+  read: "data",
+  watch: "data",
+  openSession: "data",
+  closeSession: "data",
+  queryRaftLog: "data",
+  getStateHash: "read",
+  markState: "operate",
+  requestLeaderTransfer: "operate",
+  // Writes to any path on the host's machine that the caller chooses.
+  requestSnapshot: "admin",
+  exportPinned: "admin",
+  // Ends the pin of a backup that is in progress.
+  pinState: "admin",
+  // These calls bypass the masters, and a wrong one can cost a shard its quorum.
+  requestAddReplica: "admin",
+  requestAddNonVoting: "admin",
+  requestAddWitness: "admin",
+  requestDeleteReplica: "admin",
+  startReplica: "admin",
+  stopReplica: "admin",
+};

@@ -1,0 +1,46 @@
+/**
+ * The calls with which masters back up the shards of a keyspace at one moment: PinState keeps the state of a replica,
+ * and ExportPinned writes it later.
+ *
+ * Invariant: a pin ends with its call, so a master that dies leaves none behind. The next pin of the shard ends it too,
+ * because a master that is frozen or cut off keeps its call open.
+ */
+import { OpError } from "../../shared/errors.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import type { Handlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
+import type { PinnedState } from "../api/exporter.js";
+import type { HostCalls } from "../api/host-calls.js";
+import { callOptions } from "./data-calls.js";
+import { demandObjects } from "./object-calls.js";
+
+type PinHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned">;
+
+export function pinHandlers(host: HostCalls): PinHandlers {
+  const pins = new Map<ShardId, PinnedState>();
+  return {
+    async *pinState({ shardId, timeoutMs }, { signal }) {
+      // The state machines of applications need not support two prepared snapshots at a time.
+      demandObjects(host, shardId);
+      await pins.get(shardId)?.close();
+      const pin = await host.pinState(shardId, callOptions(timeoutMs, { signal }));
+      pins.set(shardId, pin);
+      try {
+        yield { index: pin.index };
+        if (!signal.aborted) await new Promise((resolve) => signal.addEventListener("abort", resolve, { once: true }));
+      } finally {
+        if (pins.get(shardId) === pin) pins.delete(shardId);
+        await pin.close();
+      }
+    },
+    async exportPinned({ shardId, index, exportPath }) {
+      const pin = pins.get(shardId);
+      if (pin?.index !== index) {
+        const why = "the host was restarted, or another backup has begun";
+        throw new OpError("DL_ERR_REJECTED", `the state of shard ${shardId} at index ${index} is gone: ${why}`);
+      }
+      pins.delete(shardId);
+      await pin.exportTo(exportPath);
+      return {};
+    },
+  };
+}

@@ -1,0 +1,160 @@
+/** Serves each call with the replica on this host, or forwards it if this host cannot serve it. */
+
+import { type HostLink, limitOf, Newest } from "../../shared/client/port.js";
+import { type AnswerSent, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
+import type {
+  BatchOnWire,
+  CallLimit,
+  CloseOnWire,
+  DataCalls,
+  OpenOnWire,
+  ProposeOnWire,
+  ReadOnWire,
+  Sent,
+  WatchOnWire,
+  WatchReply,
+} from "./data-calls.js";
+import type { Forwarder } from "./forwarder.js";
+
+type Reply<Kind extends "propose" | "proposeBatch" | "read"> = NonNullable<AnswerSent[Kind]>;
+type Elsewhere<T> = (link: HostLink, timeoutMs: number) => Promise<T>;
+
+const NOTHING = new Uint8Array(0);
+
+type Relayed = Omit<WatchReply, "data"> & { data: Uint8Array };
+type Replies = AsyncIterator<Sent<WatchReply>>;
+
+export class RoutedCalls {
+  readonly #local: DataCalls;
+  readonly #forwarder: Pick<Forwarder, "forward">;
+
+  constructor(local: DataCalls, forwarder: Pick<Forwarder, "forward">) {
+    this.#local = local;
+    this.#forwarder = forwarder;
+  }
+
+  async propose(request: ProposeOnWire, limit: CallLimit): Promise<Reply<"propose">> {
+    try {
+      return await this.#local.propose(request, limit);
+    } catch (refusal) {
+      return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
+        const question = { propose: { ...request, timeoutMs } };
+        return (await link.ask(request.shardId ?? 0, question, limitOf(timeoutMs, limit.signal))).propose ?? {};
+      });
+    }
+  }
+
+  async proposeBatch(request: BatchOnWire, limit: CallLimit): Promise<Reply<"proposeBatch">> {
+    try {
+      return await this.#local.proposeBatch(request, limit);
+    } catch (refusal) {
+      return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
+        const question = { proposeBatch: { ...request, commands: [...(request.commands ?? [])], timeoutMs } };
+        return (await link.ask(request.shardId ?? 0, question, limitOf(timeoutMs, limit.signal))).proposeBatch ?? {};
+      });
+    }
+  }
+
+  async read(request: ReadOnWire, limit: CallLimit): Promise<Reply<"read">> {
+    try {
+      return await this.#local.read(request, limit);
+    } catch (refusal) {
+      return await this.#forward(refusal, { request, limit }, async (link, timeoutMs) => {
+        let reply: Reply<"read"> = {};
+        // Refuses the answer if there is no memory for it.
+        await limit.bytes.lookUp(async () => {
+          const question = { read: { ...request, timeoutMs } };
+          reply = (await link.ask(request.shardId ?? 0, question, limitOf(timeoutMs, limit.signal))).read ?? {};
+          return reply.data;
+        });
+        return reply;
+      });
+    }
+  }
+
+  /** Ends with an error, or when the signal of `limit` aborts. Keeps no reply after it has returned it. */
+  watch(request: WatchOnWire, limit: CallLimit): AsyncIterable<Sent<WatchReply>> {
+    let replies: Replies | undefined;
+    const open = async (opened: Replies): Promise<IteratorResult<Sent<WatchReply>>> => {
+      const first = await opened.next();
+      replies = opened;
+      return first;
+    };
+    const next = async (): Promise<IteratorResult<Sent<WatchReply>>> => {
+      if (replies !== undefined) return replies.next();
+      try {
+        return await open(this.#local.watch(request, limit));
+      } catch (refusal) {
+        return await this.#forward(refusal, { request, limit }, (link, timeoutMs) => {
+          const call = limitOf(timeoutMs, limit.signal);
+          return open(relay(link.newest(NODE_HOST_SERVICE.watch, { ...request, timeoutMs }, call), limit));
+        });
+      }
+    };
+    const leave = async (): Promise<IteratorResult<Sent<WatchReply>>> =>
+      (await replies?.return?.()) ?? { done: true, value: undefined };
+    return { [Symbol.asyncIterator]: () => ({ next, return: leave }) };
+  }
+
+  async openSession(request: OpenOnWire, limit: CallLimit): Promise<NonNullable<CloseOnWire["session"]>> {
+    try {
+      return await this.#local.openSession(request, limit);
+    } catch (refusal) {
+      return await this.#forward(refusal, { request, limit }, (link, timeoutMs) =>
+        link.call(NODE_HOST_SERVICE.openSession, { ...request, timeoutMs }, limitOf(timeoutMs, limit.signal)),
+      );
+    }
+  }
+
+  async closeSession(request: CloseOnWire, limit: CallLimit): Promise<object> {
+    try {
+      return await this.#local.closeSession(request, limit);
+    } catch (refusal) {
+      const shardId = request.session?.shardId ?? 0;
+      const { timeoutMs = 0 } = request;
+      return await this.#forward(refusal, { request: { shardId, timeoutMs }, limit }, (link, leftMs) =>
+        link.call(NODE_HOST_SERVICE.closeSession, { ...request, timeoutMs: leftMs }, limitOf(leftMs, limit.signal)),
+      );
+    }
+  }
+
+  #forward<T>(
+    refusal: unknown,
+    { request, limit }: { readonly request: OpenOnWire; readonly limit: CallLimit },
+    call: Elsewhere<T>,
+  ): Promise<T> {
+    const { signal, metadata } = limit;
+    const { timeoutMs, shardId } = request;
+    return this.#forwarder.forward({ shardId: shardId ?? 0, refusal, metadata, timeoutMs, signal }, call);
+  }
+}
+
+/**
+ * Passes on the newest reply of another host, and counts it while it waits for a slow reader. The generators on the way
+ * keep the last reply while they wait, so its data is taken out of it.
+ */
+async function* relay(source: AsyncIterable<Relayed>, limit: CallLimit): AsyncGenerator<WatchReply> {
+  const waiting = limit.bytes.sibling();
+  const newest = new Newest<Relayed>();
+  const read = async (): Promise<void> => {
+    for await (const reply of source) {
+      waiting.setAnswer(0);
+      waiting.admit(reply.data.length);
+      newest.put(reply);
+    }
+  };
+  read().then(
+    () => newest.end(),
+    (error: unknown) => newest.end(error),
+  );
+  try {
+    for await (const reply of newest.read()) {
+      limit.bytes.setAnswer(reply.data.length);
+      waiting.setAnswer(0);
+      yield reply;
+      reply.data = NOTHING;
+    }
+  } finally {
+    waiting.end();
+  }
+}

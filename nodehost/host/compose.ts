@@ -1,0 +1,340 @@
+/**
+ * The composition root of a NodeHost: the only place that chooses disk, log, network and environment, and connects them
+ * to the engine. If a step fails, everything that was opened is closed.
+ */
+
+import { parseHostPort } from "../../shared/codec/host-port.js";
+import { type Env, noMetrics } from "../../shared/env/env.js";
+import { createRealEnv } from "../../shared/env/real-env.js";
+import { bothMetrics, TextMetrics } from "../../shared/env/text-metrics.js";
+import { OpError } from "../../shared/errors.js";
+import type { Files } from "../../shared/files/port.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
+import { LIMITS } from "../../shared/limits.js";
+import type { SnapshotMeta } from "../../shared/raft/message.js";
+import { openCertificates } from "../../shared/tls/index.js";
+import { findDeployment } from "../agent/find-deployment.js";
+import { EventHub } from "../api/event-hub.js";
+import { LeaderHub } from "../api/leader-hub.js";
+import { CLOSE_PATIENCE_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
+import { type Parts } from "../api/parts.js";
+import { SessionExpiry } from "../api/session-expiry.js";
+import { DurableAddressBook } from "../datadir/address-book.js";
+import { dataPaths } from "../datadir/data-paths.js";
+import { DirectoryWatch } from "../datadir/directory-watch.js";
+import {
+  DEFAULT_DEPLOYMENT_ID,
+  type ExpectedIdentity,
+  type HostIdentity,
+  lockDirectory,
+  openHostFile,
+  readIdentity,
+  type StoredLevels,
+  storeDeployment,
+  storeLevels,
+  withOwner,
+} from "../datadir/host-dir.js";
+import { MachineDirectories } from "../datadir/machine-directories.js";
+import { PEERS_FILE, PeerRegister } from "../datadir/peer-register.js";
+import { RowFile } from "../datadir/row-file.js";
+import { type DirectoryRefusal, Engine } from "../engine/index.js";
+import { lmdbCheckpointFactory } from "../logdb/lmdb-checkpoint.js";
+import type { LogDb } from "../logdb/port.js";
+import { openWalLogDb } from "../logdb/wal-open.js";
+import { HostLevel } from "../peers/host-level.js";
+import { PeerContacts } from "../peers/peer-contacts.js";
+import { PeerGate } from "../peers/peer-gate.js";
+import { withPeerLevels } from "../peers/peer-rules.js";
+import { createSnapshotStore, type SnapshotStore } from "../rsm/index.js";
+import { type AddressBook, createTcpTransport, type Transport, type TransportTls } from "../transport/index.js";
+import { CleanupStack } from "./cleanup-stack.js";
+
+/** Opens all parts of a host in order: directory, identity, log, snapshots, engine, network. */
+export async function openParts(options: NodeHostOptions): Promise<Parts> {
+  const metrics = new TextMetrics();
+  const env = withMetrics(options, metrics);
+  const files = options.files ?? createRealFiles();
+  const cleanup = new CleanupStack();
+  // Invalid certificates must fail before anything is created or opened.
+  const tls = tlsOf(options, env);
+  try {
+    const lock = await (options.factories?.lock ?? lockDirectory)(options.dataDir);
+    cleanup.last("lock", () => lock.release());
+    if (options.factories?.logDb === undefined) await checkLogDirectory(files, options.dataDir);
+    const expected = await expectedIdentityOf(options, files, env);
+    const { identity, levels } = await openHostFile(files, options.dataDir, expected, env);
+    const isChosen = expected.deploymentId !== undefined || levels.levelInForce > 0;
+    const takeDeployment = isChosen ? undefined : deploymentTaker(files, options.dataDir, identity);
+    const fatal = new FatalRelay(options);
+    const logDb = await openLogDb(options, { env, files, identity, fatal });
+    cleanup.add("log", () => logDb.close());
+    const snapshots = createSnapshotStore({
+      files,
+      directory: dataPaths(options).snapshots,
+      crc32: env.crc32,
+    });
+    await snapshots.removeOrphans(recordedSnapshots(logDb));
+    const machines = new MachineDirectories(files, options.dataDir);
+    await machines.removeOrphans(logDb.recovery().removed);
+    const addressBook = await openRegistry(options, { env, files, identity });
+    cleanup.add("address book", async () => addressBook.close?.());
+    const peers = await openPeers(options, { env, files, identity, fatal });
+    cleanup.add("memory of peers", () => peers.close());
+    const leaders = new LeaderHub();
+    const events = new EventHub({ timers: env.timers, logger: env.logger, listeners: options.listeners });
+    cleanup.add("events", async () => events.close());
+    const level = makeLevel(options, files, env, levels);
+    cleanup.add("feature level", () => level.close());
+    const transport = makeTransport(options, { env, identity, logDb, addressBook, tls, level });
+    cleanup.add("transport", () => transport.close());
+    const parts = { env, identity, logDb, snapshots, machines, addressBook, transport, leaders, events, fatal, peers };
+    const engine = makeEngine(options, parts);
+    cleanup.add("replicas", () => engine.close());
+    const contacts = new PeerContacts({ env, hostId: identity.hostId, transport });
+    const gate = new PeerGate({ env, engine, peers, addressBook, transport, contacts });
+    const { raftAddress } = await transport.start(gate);
+    addressBook.learn(identity.hostId, raftAddress, identity.incarnation.counter);
+    engine.start();
+    const expiry = new SessionExpiry(engine, env, options.sessionTimeoutMs ?? 0);
+    cleanup.add("expiry of sessions", async () => expiry.stop());
+    // Only a real directory can be removed by someone else.
+    if (options.files === undefined) {
+      const { dataDir, walDir } = options;
+      const directory = { dataDir, walDir, hasOwnLog: options.factories?.logDb !== undefined };
+      const watch = new DirectoryWatch(env, files, directory, fatal.fromLog);
+      cleanup.add("watch of the directory", async () => watch.stop());
+    }
+    const close = async (patienceMs: number): Promise<void> => {
+      leaders.close();
+      await cleanup.run(env, patienceMs);
+    };
+    const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
+    const network = { raftAddress, transport, addressBook, contacts, level, takeDeployment };
+    return { ...network, env, metrics, files, identity, logDb, engine, leaders, events, refuse, close };
+  } catch (error) {
+    // Report the original failure, not a later one during cleanup.
+    await cleanup.run(env, CLOSE_PATIENCE_MS).catch(() => {});
+    throw await withOwner(error);
+  }
+}
+
+/** A new directory of a host with masters belongs to their deployment. */
+async function expectedIdentityOf(options: NodeHostOptions, files: Files, env: Env): Promise<ExpectedIdentity> {
+  const { hostId, deploymentId, master, mutualTls, dataDir } = options;
+  if (deploymentId !== undefined || master === undefined) return { hostId, deploymentId };
+  if ((await readIdentity(files, dataDir)) !== undefined) return { hostId, deploymentId };
+  const newId = hostId ?? env.random.uuid();
+  return { hostId: newId, deploymentId: await findDeployment(master, newId, { env, name: newId, mutualTls }) };
+}
+
+/** All parts of the host share `identity`, and read the deployment from it when they need it. */
+function deploymentTaker(files: Files, dataDir: string, identity: HostIdentity): Parts["takeDeployment"] {
+  if (identity.deploymentId !== DEFAULT_DEPLOYMENT_ID) return undefined;
+  return async (deploymentId) => {
+    await storeDeployment(files, dataDir, deploymentId);
+    Object.assign(identity, { deploymentId });
+  };
+}
+
+/** Sends metrics to the host's own registry and to the one that the caller gave. */
+function withMetrics({ env, logger, metrics }: NodeHostOptions, own: TextMetrics): Env {
+  const given = env ?? createRealEnv(logger === undefined ? {} : { logger });
+  const others = metrics ?? given.metrics;
+  return { ...given, metrics: others === noMetrics ? own : bothMetrics(own, others) };
+}
+
+/**
+ * The log directory is created before the first identity. If there is an identity and no log directory, the log was
+ * removed, and with it all votes of this host (P49).
+ */
+async function checkLogDirectory(files: Files, dataDir: string): Promise<void> {
+  const directory = dataPaths({ dataDir }).logDb;
+  if ((await readIdentity(files, dataDir)) === undefined) {
+    await files.makeDirectory(directory);
+    return;
+  }
+  if (await files.exists(directory)) return;
+  throw new OpError("DL_ERR_DATA_LOST", `${directory} is gone; start with an empty directory, as a new host`);
+}
+
+/**
+ * Reports a fatal error of the log. The log may fail before the engine exists; later failures must also stop the
+ * engine. Calls onFatal once.
+ */
+class FatalRelay {
+  readonly #onFatal: (error: unknown) => void;
+  #engine: Engine | undefined;
+  #isReported = false;
+
+  constructor(options: NodeHostOptions) {
+    this.#onFatal = options.onFatal ?? rethrowOutside;
+  }
+
+  attach(engine: Engine): void {
+    this.#engine = engine;
+  }
+
+  /** For errors of the log: stops the engine first, then calls onFatal. */
+  readonly fromLog = (error: unknown): void => {
+    if (this.#engine === undefined) this.tell(error);
+    else this.#engine.fatal(error);
+  };
+
+  readonly tell = (error: unknown): void => {
+    if (this.#isReported) return;
+    this.#isReported = true;
+    this.#onFatal(error);
+  };
+}
+
+function rethrowOutside(error: unknown): void {
+  setImmediate(() => {
+    throw error;
+  });
+}
+
+interface LogContext {
+  readonly env: Env;
+  readonly files: Files;
+  readonly identity: HostIdentity;
+  readonly fatal: FatalRelay;
+}
+
+function openLogDb(options: NodeHostOptions, context: LogContext): Promise<LogDb> {
+  const { env, files, identity, fatal } = context;
+  const { dataSetId } = identity;
+  const onFatal = fatal.fromLog;
+  if (options.factories?.logDb !== undefined) return options.factories.logDb({ env, dataSetId, onFatal });
+  const { logDb: dataDir, wal: walDir } = dataPaths(options);
+  return openWalLogDb({
+    files,
+    walDir,
+    dataDir,
+    dataSetId,
+    env,
+    onFatal,
+    checkpointStore: lmdbCheckpointFactory(env.crc32),
+  });
+}
+
+function makeLevel({ dataDir, master }: NodeHostOptions, files: Files, env: Env, stored: StoredLevels): HostLevel {
+  const hasMasters = master !== undefined;
+  return new HostLevel({ env, hasMasters, stored, store: (levels) => storeLevels(files, dataDir, levels) });
+}
+
+interface TransportContext {
+  readonly env: Env;
+  readonly identity: HostIdentity;
+  readonly logDb: LogDb;
+  readonly addressBook: AddressBook;
+  readonly tls: TransportTls | undefined;
+  readonly level: HostLevel;
+}
+
+function tlsOf({ mutualTls, raftAddress }: NodeHostOptions, env: Env): TransportTls | undefined {
+  if (mutualTls === undefined) return undefined;
+  const checkHostName = mutualTls.checkHostName ?? true;
+  const name = checkHostName ? parseHostPort(raftAddress)?.host : undefined;
+  return { certificates: openCertificates(mutualTls, "host", env, name), checkHostName };
+}
+
+function makeTransport(options: NodeHostOptions, context: TransportContext): Transport {
+  const { env, identity, logDb, addressBook, tls, level } = context;
+  const make = withPeerLevels(level.peers, options.factories?.transport ?? createTcpTransport);
+  return make({
+    env,
+    hostId: identity.hostId,
+    listenAddress: options.listenAddress ?? options.raftAddress,
+    advertiseAddress: options.raftAddress,
+    hello: () => ({
+      deploymentId: identity.deploymentId,
+      hostId: identity.hostId,
+      dataSetId: identity.dataSetId,
+      incarnation: identity.incarnation,
+      recoveredWalSequence: logDb.recovery().walSequence,
+    }),
+    addressBook,
+    durableSequence: () => logDb.durableSequence(),
+    tls,
+  });
+}
+
+interface EngineContext extends Omit<TransportContext, "tls" | "level"> {
+  readonly snapshots: SnapshotStore;
+  readonly machines: MachineDirectories;
+  readonly transport: Transport;
+  readonly leaders: LeaderHub;
+  readonly events: EventHub;
+  readonly fatal: FatalRelay;
+  readonly peers: PeerRegister;
+}
+
+function makeEngine(options: NodeHostOptions, context: EngineContext): Engine {
+  const { env, identity, logDb, snapshots, machines, addressBook, transport, leaders, events, fatal, peers } = context;
+  const engine = new Engine({
+    env,
+    hostId: identity.hostId,
+    addressOf: (target) => addressBook.resolve(target),
+    logDb,
+    transport,
+    snapshots,
+    machines,
+    snapshotRates: {
+      sendBytesPerSecond: options.limits?.snapshotSendBytesPerSecond ?? LIMITS.snapshotBytesPerSecond,
+      receiveBytesPerSecond: options.limits?.snapshotReceiveBytesPerSecond ?? LIMITS.snapshotBytesPerSecond,
+    },
+    rttMs: options.rttMs ?? DEFAULT_RTT_MS,
+    incarnation: identity.incarnation.counter,
+    peers,
+    refusal: peers.refusal,
+    notifyCommit: options.notifyCommit ?? false,
+    onFatal: fatal.tell,
+    events: (event) => {
+      if (event.type === "leaderUpdated") {
+        const { shardId, replicaId, leaderId, term } = event;
+        leaders.publish({ shardId, replicaId, leaderId, term });
+      }
+      if (event.type === "replicaFaulted") leaders.forget(event.shardId);
+      events.publish(event);
+    },
+  });
+  fatal.attach(engine);
+  return engine;
+}
+
+type Registry = Awaited<ReturnType<RegistryFactory>>;
+
+async function openRegistry(options: NodeHostOptions, context: Omit<LogContext, "fatal">): Promise<Registry> {
+  const { env, files, identity } = context;
+  if (options.factories?.registry !== undefined) {
+    return options.factories.registry({ env, hostId: identity.hostId });
+  }
+  const own = new DurableAddressBook(files, options.dataDir, env.logger);
+  await own.open();
+  return own;
+}
+
+/** The returned register owns the file, and closes it in `close`. */
+async function openPeers(options: NodeHostOptions, context: LogContext): Promise<PeerRegister> {
+  const { env, files, identity } = context;
+  const { hostId, dataSetId, incarnation } = identity;
+  const file = { files, directory: options.dataDir, name: PEERS_FILE, crc32: env.crc32 };
+  const self = {
+    hostId,
+    dataSetId,
+    ...incarnation,
+    get deploymentId() {
+      return identity.deploymentId;
+    },
+  };
+  return new PeerRegister(self, await RowFile.open(file), env);
+}
+
+function recordedSnapshots(logDb: LogDb): Map<string, SnapshotMeta> {
+  const recorded = new Map<string, SnapshotMeta>();
+  for (const key of logDb.list().present) {
+    const snapshot = logDb.state(key)?.snapshot;
+    if (snapshot !== undefined) recorded.set(`${key.shardId}-${key.replicaId}`, snapshot);
+  }
+  return recorded;
+}

@@ -1,0 +1,104 @@
+/**
+ * NodeHost, the main class of the library: opens a host and closes it. Its other calls are in HostCalls, which the
+ * host's services use without an import cycle.
+ *
+ * Invariants: if `open` fails, it releases everything that it opened; `close` runs once and answers all open requests.
+ */
+import { createRealEnv } from "../../shared/env/real-env.js";
+import type { CallOptions } from "../api/call-options.js";
+import { checkOptions } from "../api/check-options.js";
+import { HostCalls } from "../api/host-calls.js";
+import { CLOSE_PATIENCE_MS, type NodeHostOptions, timeoutOf } from "../api/options.js";
+import { type Parts } from "../api/parts.js";
+import { Readiness } from "../api/readiness.js";
+import { noLongerThan } from "../api/waiting.js";
+import { openParts } from "./compose.js";
+import { type Services, startServices } from "./services.js";
+
+/**
+ * Runs replicas of shards in this process. `open` a host, start replicas, propose and read, then `close` it. All
+ * methods may be called at any time and concurrently; none of them blocks the process.
+ */
+export class NodeHost extends HostCalls implements AsyncDisposable {
+  #services: Services | undefined;
+  #closing: Promise<void> | undefined;
+
+  private constructor(parts: Parts, options: NodeHostOptions) {
+    super(parts, options);
+  }
+
+  /**
+   * Opens the data directory, recovers the log and starts to listen. `startReplica` and similar methods start replicas.
+   * Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_INVALID_ADDRESS, DL_ERR_DIRECTORY_LOCKED, DL_ERR_HOST_MISMATCH,
+   * DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_LOGDB_CORRUPT, DL_ERR_ADDRESS_IN_USE, DL_ERR_VERSION, DL_ERR_DISK_FULL or
+   * DL_ERR_STORAGE_FAILED. There is no time limit without `timeoutMs`. After any failure, also DL_ERR_TIMEOUT and
+   * DL_ERR_CANCELED, nothing stays open.
+   */
+  static async open(options: NodeHostOptions, call?: CallOptions): Promise<NodeHost> {
+    checkOptions(options);
+    const opening = NodeHost.#open(options);
+    try {
+      return await noLongerThan(options.env ?? createRealEnv(), call, `opening ${options.dataDir}`, () => opening);
+    } catch (error) {
+      // The host may finish opening after a timeout or cancellation.
+      opening.then((host) => host.close()).catch(() => {});
+      throw error;
+    }
+  }
+
+  static async #open(options: NodeHostOptions): Promise<NodeHost> {
+    const parts = await openParts(options);
+    const host = new NodeHost(parts, options);
+    try {
+      host.#services = await startServices({
+        host,
+        env: parts.env,
+        files: parts.files,
+        logDb: parts.logDb,
+        metrics: parts.metrics,
+        engine: parts.engine,
+        refuse: parts.refuse,
+        contacts: parts.contacts,
+        takeDeployment: parts.takeDeployment,
+        asked: () => parts.engine.whenAsked(),
+      });
+    } catch (error) {
+      await parts.close(CLOSE_PATIENCE_MS).catch(() => {});
+      throw error;
+    }
+    return host;
+  }
+
+  /** Address of the gRPC API, with the port that is actually bound. "" if the host serves none. */
+  get apiAddress(): string {
+    return this.#services?.apiAddress ?? "";
+  }
+
+  /** Begins to watch whether the replicas with data on this host have started and caught up. @internal */
+  watchReadiness(): Readiness {
+    const { engine, logDb, env } = this.parts;
+    return new Readiness({ engine, logDb, env, calls: this.calls, failures: this.#services?.startFailures });
+  }
+
+  /**
+   * Stops all replicas and releases all resources. Idempotent. Open requests settle as `terminated`. If a disk or a
+   * state machine does not return within `timeoutMs` (default 60,000), rejects with DL_ERR_TIMEOUT; the directory then
+   * stays locked until the process ends.
+   */
+  close(options?: Pick<CallOptions, "timeoutMs">): Promise<void> {
+    this.#closing ??= this.#close(timeoutOf(options, CLOSE_PATIENCE_MS));
+    return this.#closing;
+  }
+  async #close(patienceMs: number): Promise<void> {
+    this.parts.events.publish({ type: "hostShuttingDown" });
+    try {
+      await this.#services?.close();
+    } finally {
+      await this.parts.close(patienceMs);
+    }
+  }
+  /** Calls `close`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void> {
+    return this.close();
+  }
+}

@@ -1,0 +1,272 @@
+/**
+ * Starts the optional services of a NodeHost: the gRPC API, and the agent that reports to the masters. At start it also
+ * restarts every replica whose data and app are on this host, which needs no master.
+ */
+import { Guard } from "../../shared/access/index.js";
+import { withPortOf } from "../../shared/codec/host-port.js";
+import type { Env } from "../../shared/env/env.js";
+import type { TextMetrics } from "../../shared/env/text-metrics.js";
+import { errorText } from "../../shared/errors.js";
+import type { Files } from "../../shared/files/port.js";
+import type { NodeHostInfo } from "../../shared/types/control.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { MasterAgent } from "../agent/agent.js";
+import { awaitDeployment } from "../agent/find-deployment.js";
+import { FullestDisk } from "../agent/fullest-disk.js";
+import { LoadMeter } from "../agent/load-meter.js";
+import { MachineSizes } from "../agent/machine-sizes.js";
+import { connectMasters } from "../agent/master-bus.js";
+import { hostReport } from "../agent/report.js";
+import { ReportPace } from "../agent/report-pace.js";
+import { RequestExecutor } from "../agent/request-executor.js";
+import { ShardLoads } from "../agent/shard-loads.js";
+import type { CallOptions } from "../api/call-options.js";
+import type { HostCalls } from "../api/host-calls.js";
+import type { MasterClientHost } from "../api/imaster-client.js";
+import type { MasterLink } from "../api/options.js";
+import type { Parts } from "../api/parts.js";
+import { RegistryFeed } from "../api/registry-feed.js";
+import { pauseOrCancel } from "../api/waiting.js";
+import { warn } from "../api/warn.js";
+import { MachineDirectories } from "../datadir/machine-directories.js";
+import type { DirectoryRefusal, Engine } from "../engine/index.js";
+import { startNodeHostService } from "../grpc/grpc-service.js";
+import type { LogDb } from "../logdb/port.js";
+import type { PeerContacts } from "../peers/peer-contacts.js";
+import { REFUSED_TODO } from "../peers/peer-gate.js";
+import type { App } from "../rsm/index.js";
+
+export interface ServicesContext {
+  readonly host: HostCalls;
+  readonly env: Env;
+  readonly files: Files;
+  readonly logDb: LogDb;
+  readonly metrics: Pick<TextMetrics, "totals">;
+  readonly engine: Pick<Engine, "replicas" | "setSnapshotRate">;
+  readonly refuse: (refusal: DirectoryRefusal) => void;
+  readonly contacts: PeerContacts;
+  readonly takeDeployment: Parts["takeDeployment"];
+  /** Resolves when the peers have answered about the restarted replicas, or could not be asked. */
+  readonly asked: () => Promise<void>;
+}
+
+export interface Services {
+  /** Address of the gRPC API with the port that is actually bound, "" if there is none. */
+  readonly apiAddress: string;
+  /** Why the replica of a shard was not restarted when the host opened. */
+  readonly startFailures: ReadonlyMap<ShardId, string>;
+  close(): Promise<void>;
+}
+
+/** Time limit for a page of the registry. It is short, because a client is waiting and the masters may be down. */
+const REGISTRY_PAGE_MS = 1_000;
+
+export async function startServices(context: ServicesContext): Promise<Services> {
+  const { host, env, files } = context;
+  const { options } = host;
+  const apps = new Map((options.apps ?? []).map((app) => [app.name, app]));
+  const startFailures = await restartAll(host, apps, env);
+  const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
+  const openedMs = env.now();
+  const disk = new FullestDisk(files, options);
+  const sizes = new MachineSizes(new MachineDirectories(files, options.dataDir));
+  const loads = new ShardLoads({ env, replicas: () => context.engine.replicas(), sizes });
+  if (options.apiAddress !== undefined || options.master !== undefined) meter.start();
+  const registry = new RegistryFeed(env);
+  void registry.follow(host.leaderUpdates());
+  const undo: (() => Promise<void>)[] = [async () => meter.stop()];
+  const close = async (): Promise<void> => {
+    // Closes all services, even if one of them fails. The caller gets the first error.
+    const results = await Promise.allSettled(undo.reverse().map((step) => step()));
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+  };
+  try {
+    let apiAddress = "";
+    if (options.apiAddress !== undefined) {
+      const { mutualTls, tokenFile } = options;
+      const guard = mutualTls === undefined ? undefined : new Guard({ mutualTls, tokenFile, env });
+      undo.push(async () => guard?.close());
+      const info = (): Promise<NodeHostInfo> =>
+        hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps });
+      const address = options.apiListenAddress ?? options.apiAddress;
+      const service = await startNodeHostService({ host, address, env, apps, info, registry, guard });
+      undo.push(service.close, async () => registry.close());
+      apiAddress = withPortOf(options.apiAddress, service.address);
+    }
+    const { master } = options;
+    if (master !== undefined) {
+      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry };
+      undo.push(await runAgent(context, () => startAgent(context, master, parts)));
+    }
+    return { apiAddress, startFailures, close };
+  } catch (error) {
+    await close();
+    throw error;
+  }
+}
+
+/** A replica that cannot start is logged and skipped, so that the others run. */
+async function restartAll(host: HostCalls, apps: ReadonlyMap<string, App>, env: Env): Promise<Map<ShardId, string>> {
+  const failures = new Map<ShardId, string>();
+  if (apps.size === 0) return failures;
+  for (const { shardId, replicaId } of host.getNodeHostInfo().logInfo) {
+    try {
+      await host.restartReplica(shardId, replicaId, apps);
+    } catch (error) {
+      env.logger.error({ shardId, replicaId, error: errorText(error) }, "replica not restarted");
+      failures.set(shardId, errorText(error));
+    }
+  }
+  return failures;
+}
+
+/**
+ * Handles a master's refusal. The directory is refused only if it is outdated or copied, or if this host was removed. A
+ * removed host continues as long as a replica runs here, because its shard may need it.
+ */
+function refuseDirectory({ env, refuse, host }: ServicesContext, code: string, detail: string): void {
+  if (code === "DL_ERR_DATA_STALE" || code === "DL_ERR_HOST_CLONED") {
+    refuse({ code, detail: `${detail}; ${REFUSED_TODO}` });
+  } else if (code === "DL_ERR_HOST_REMOVED" && host.engineStats().replicas === 0) {
+    refuse({ code, detail: `${detail}; ${REMOVED_TODO}` });
+  } else env.logger.warn({ code, detail }, "a master refuses this host");
+}
+
+const REMOVED_TODO = "stop it; the machine joins as a new host with an empty directory";
+
+interface RunningAgent {
+  readonly close: () => Promise<void>;
+  readonly askDeployment: (options: CallOptions) => Promise<number>;
+}
+
+/**
+ * Runs the agent, and returns the function that stops it. A host that has only the default deployment id moves to the
+ * deployment of the first masters that answer. Its agent then starts anew, because the id is part of every subject.
+ */
+async function runAgent(context: ServicesContext, start: () => Promise<RunningAgent>): Promise<() => Promise<void>> {
+  const { host, env, logDb, takeDeployment } = context;
+  let agent: RunningAgent | undefined = await start();
+  if (takeDeployment === undefined) return agent.close;
+  const isUnused = (): boolean => logDb.list().present.length + logDb.list().removed.length === 0;
+  const move = async (deploymentId: number): Promise<void> => {
+    if (deploymentId === host.identity.deploymentId) return;
+    if (isUnused()) {
+      await stopAgent();
+      try {
+        if (isUnused()) await takeDeployment(deploymentId);
+      } finally {
+        agent = await start();
+      }
+    }
+    if (deploymentId === host.identity.deploymentId)
+      env.logger.info({ deploymentId }, "adopted the deployment id of the masters");
+    else warn(env.logger, { deploymentId }, `the masters have deployment ${deploymentId}, but ${KEEPS_DEFAULT}`);
+  };
+  const stopAgent = async (): Promise<void> => {
+    const running = agent;
+    agent = undefined;
+    await running?.close();
+  };
+  const closing = new AbortController();
+  let moving: Promise<void> | undefined;
+  const follow = async (): Promise<void> => {
+    const ask = async (options: CallOptions): Promise<number> => (await agent?.askDeployment(options)) ?? 0;
+    for (let isDone = false; !isDone; await pauseOrCancel(env, MOVE_RETRY_MS, closing.signal)) {
+      const deploymentId = await awaitDeployment(ask, env, closing.signal);
+      closing.signal.throwIfAborted();
+      moving = move(deploymentId).then(
+        () => {
+          isDone = true;
+        },
+        (error: unknown) =>
+          env.logger.error({ error: errorText(error) }, "could not adopt the deployment id of the masters"),
+      );
+      await moving;
+    }
+  };
+  // It only rejects when the host closes.
+  follow().catch(() => {});
+  return async () => {
+    closing.abort();
+    await moving;
+    await stopAgent();
+  };
+}
+
+const MOVE_RETRY_MS = 5_000;
+const KEEPS_DEFAULT =
+  "this host has had replicas of deployment 1: to join them, give it an empty directory and their deploymentId";
+
+interface AgentContext {
+  readonly openedMs: number;
+  readonly apps: ReadonlyMap<string, App>;
+  readonly apiAddress: string;
+  readonly meter: LoadMeter;
+  readonly loads: ShardLoads;
+  readonly disk: FullestDisk;
+  readonly registry: RegistryFeed;
+}
+
+async function startAgent(context: ServicesContext, link: MasterLink, rest: AgentContext): Promise<RunningAgent> {
+  const { host, env, files, contacts } = context;
+  const { apps, apiAddress, openedMs, meter, loads, disk, registry } = rest;
+  const { dataDir } = host.options;
+  const late: { agent: MasterAgent | undefined } = { agent: undefined };
+  const onDone = (): void => late.agent?.poke();
+  const executor = new RequestExecutor({ host, identity: host.identity, apps, files, dataDir, env, onDone });
+  await executor.open();
+  const { mutualTls } = host.options;
+  const pace = new ReportPace(link);
+  const masters = connectMasters(link, { env, name: host.hostId, mutualTls });
+  const clientHost: MasterClientHost = {
+    hostId: host.hostId,
+    execute: (request) => executor.execute(request),
+    refuseDirectory: (code, detail) => refuseDirectory(context, code, detail),
+    learnAddress: (hostId, raftAddress, incarnation) => host.learnAddress(hostId, raftAddress, incarnation),
+    learnTime: (timeMs, askedMs) => host.clock.learn(timeMs, askedMs),
+    learnDownAfter: (downAfterMs) => {
+      if (pace.learn(downAfterMs)) late.agent?.schedule();
+    },
+    setSnapshotRate: (bytesPerSecond) => context.engine.setSnapshotRate(bytesPerSecond),
+    learnFeatureLevel: (level) => host.level.learn(level),
+    learnRegistry: (view) => {
+      contacts.learn(view);
+      registry.take(view);
+    },
+  };
+  const { deploymentId } = host.identity;
+  const onPushed = (): void => late.agent?.poke();
+  const { reportIntervalMs } = pace;
+  const client = masters.createClient(clientHost, { deploymentId, reportIntervalMs, onPushed });
+  const readRegistry = client.readRegistry?.bind(client);
+  if (readRegistry !== undefined) {
+    registry.connect((afterShardId) => readRegistry(afterShardId, { timeoutMs: REGISTRY_PAGE_MS }));
+  }
+  const agent = new MasterAgent({
+    client,
+    url: masters.url,
+    env,
+    get reportIntervalMs() {
+      return pace.reportIntervalMs;
+    },
+    info: async (sequence, stopping) => {
+      const { peerSilenceMs } = pace;
+      const { highestMaster } = executor;
+      const state = { sequence, stopping, peerSilenceMs, highestMaster, skipStateHash: true };
+      const report = await hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps, ...state });
+      return { ...report, clockMs: host.clock.machineMs, timeMs: host.clock.learnedMs, contacts: contacts.look() };
+    },
+  });
+  late.agent = agent;
+  // The first report must already include whether peers have refused this directory.
+  const state = { closed: false };
+  void context.asked().then(() => {
+    if (!state.closed) agent.start();
+  });
+  const close = async (): Promise<void> => {
+    state.closed = true;
+    await agent.stop();
+    await masters.close();
+  };
+  return { close, askDeployment: (options) => client.getDeploymentId(masters.url, options) };
+}

@@ -1,0 +1,42 @@
+/**
+ * `import { defineObject } from "drumline/objects"`: replicated objects. Clients import this, too, so nothing here may
+ * load the parts of a host.
+ */
+
+export { type ConnectOptions, connect, type ObjectClient } from "../shared/client/objects/index.js";
+export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
+export {
+  type CommandContext,
+  defineObject,
+  isObjectDefinition,
+  isRefusal,
+  type ObjectDefinition,
+  type ObjectHandle,
+  type ObjectWatch,
+  type QueryContext,
+  Refusal,
+} from "../shared/objects/define.js";
+export { valueFromJson, valueToJson } from "../shared/objects/json.js";
+export type {
+  AmendedCounts,
+  Delay,
+  FailingTask,
+  ObjectRecord,
+  ObjectShardStatus,
+  TaskSelection,
+} from "../shared/objects/operations.js";
+/** @internal */
+export { operationCall } from "../shared/objects/operations.js";
+export type {
+  CallId,
+  ObjectAnswer,
+  ObjectCall,
+  ObjectCalls,
+  ObjectListing,
+  ObjectWatchOptions,
+} from "../shared/objects/port.js";
+export type { ArgumentSchema } from "../shared/objects/schemas.js";
+export { copyValue, decodeValue, encodeValue } from "../shared/objects/value.js";
+export { isObjectApp, type ObjectAppOptions, type ObjectCallsOptions, objectApp, objectCalls } from "./objects/host.js";
+export { type ServeObjectsOptions, serveObjects } from "./objects/http/gateway.js";
+export type { ObjectPeers } from "./objects/replica-port.js";

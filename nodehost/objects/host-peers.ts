@@ -1,0 +1,70 @@
+/**
+ * A host as a client of the deployment's objects, for messages and for HTTP. It shows the host's certificate, and
+ * learns the keyspaces from the host's own gRPC API when they are first needed.
+ */
+
+import { type ClientCallOptions, ShardClient, ShardRegistry } from "../../shared/client/index.js";
+import { SlotMap } from "../../shared/client/objects/slot-map.js";
+import { slotOf } from "../../shared/codec/slots.js";
+import { OpError } from "../../shared/errors.js";
+import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
+import type { MutualTls } from "../../shared/tls/index.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import type { ObjectPeers } from "./replica-port.js";
+
+interface OwnHost {
+  readonly apiAddress: string;
+  readonly options: { readonly mutualTls?: MutualTls; readonly master?: object };
+}
+
+interface Connection {
+  readonly registry: ShardRegistry;
+  readonly slots: SlotMap;
+  readonly shards: ShardClient;
+}
+
+export class HostPeers implements ObjectPeers {
+  readonly #host: OwnHost;
+  readonly #closed = new AbortController();
+  #opening: Promise<Connection> | undefined;
+  #connection: Connection | undefined;
+
+  constructor(host: OwnHost) {
+    this.#host = host;
+  }
+
+  shardOf(from: ShardId, key: string): ShardId | undefined {
+    if (this.#host.options.master === undefined) return from;
+    // A failed connection is ignored here: the caller retries, and logs if it keeps failing.
+    if (this.#connection === undefined) this.connection().catch(() => {});
+    return this.#connection?.slots.beside(from, slotOf(key));
+  }
+
+  async call(call: ObjectCall, options: ClientCallOptions): Promise<ObjectAnswer> {
+    return await (await this.connection()).shards.callObject(call, options);
+  }
+
+  connection(): Promise<Connection> {
+    this.#opening ??= this.#open().catch((error: unknown) => {
+      this.#opening = undefined;
+      throw error;
+    });
+    return this.#opening;
+  }
+
+  close(): void {
+    this.#closed.abort();
+    this.#connection?.shards.close();
+    this.#connection?.registry.close();
+  }
+
+  async #open(): Promise<Connection> {
+    const { apiAddress, options } = this.#host;
+    if (apiAddress === "") throw new OpError("DL_ERR_INVALID_CONFIG", "apiAddress is missing, which objects need");
+    const { signal } = this.#closed;
+    const registry = await ShardRegistry.open([apiAddress], { tls: options.mutualTls }, { signal });
+    this.#connection = { registry, slots: new SlotMap(registry, undefined), shards: new ShardClient(registry) };
+    if (signal.aborted) this.close();
+    return this.#connection;
+  }
+}

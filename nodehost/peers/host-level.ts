@@ -1,0 +1,110 @@
+/**
+ * The feature level of a host. With masters it is the level in force, which their replies carry, and peers below it are
+ * refused. Without masters each shard has the lowest level of its members' hosts, and no peer is refused.
+ *
+ * Invariants: a level never falls. The level in force is durable before `of` returns it, so that neither a restart nor
+ * an older version can go back behind what was written at that level.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { errorText } from "../../shared/errors.js";
+import {
+  FEATURE_LEVEL,
+  FEATURE_LEVEL_MIN,
+  HOSTS_LEVEL_MIN,
+  newerNeeded,
+  versionOfLevel,
+} from "../../shared/types/features.js";
+import type { ReplicaId } from "../../shared/types/ids.js";
+import { type Membership, membersOf } from "../../shared/types/membership.js";
+import type { StoredLevels } from "../datadir/host-dir.js";
+import { PeerLevels } from "./peer-rules.js";
+
+export interface HostLevelOptions {
+  readonly env: Pick<Env, "now" | "logger">;
+  readonly hasMasters: boolean;
+  readonly stored: StoredLevels;
+  /** Makes the levels durable. Calls never overlap. */
+  readonly store: (levels: StoredLevels) => Promise<void>;
+}
+
+export class HostLevel {
+  /** The levels that peers have shown in their handshakes. */
+  readonly peers: PeerLevels;
+  readonly #options: HostLevelOptions;
+  readonly #logRateLimit: LogRateLimit;
+  #stored: StoredLevels;
+  #wanted: StoredLevels;
+  /** The highest level that the masters have named, durable or not. */
+  #told = FEATURE_LEVEL_MIN;
+  #storing: Promise<void> = Promise.resolve();
+  #isClosed = false;
+
+  constructor(options: HostLevelOptions) {
+    this.#options = options;
+    this.#logRateLimit = new LogRateLimit(options.env.now);
+    this.#stored = options.stored;
+    this.#wanted = options.stored;
+    const requiredLevel = (): number => (options.hasMasters ? this.#wanted.levelInForce : 0);
+    this.peers = new PeerLevels({ requiredLevel, onPeer: () => {} });
+  }
+
+  /** The level that all replicas of a shard are known to support. `replica` is the one on this host. */
+  of(replica: { readonly replicaId: ReplicaId; readonly membership: Membership } | undefined): number {
+    if (this.#options.hasMasters) return Math.max(this.#stored.levelInForce, Math.min(this.#told, HOSTS_LEVEL_MIN - 1));
+    // A replica that joins knows no members at first.
+    if (replica === undefined || replica.membership.voters.size === 0) return FEATURE_LEVEL_MIN;
+    let level = FEATURE_LEVEL;
+    for (const [replicaId, target] of membersOf(replica.membership)) {
+      if (replicaId !== replica.replicaId) level = Math.min(level, this.peers.of(target) ?? FEATURE_LEVEL_MIN);
+    }
+    return level;
+  }
+
+  /** Takes the level in force from a master's reply. Resolves when it is durable, or could not be stored. */
+  learn(level: number): Promise<void> {
+    if (level > FEATURE_LEVEL && this.#logRateLimit.due("newer")) {
+      this.#options.env.logger.error({ error: newerNeeded(level) }, "other hosts refuse this host");
+    }
+    this.#told = Math.max(this.#told, Math.min(level, FEATURE_LEVEL));
+    return this.#raise(this.#told, this.#told);
+  }
+
+  /** Notes that a replica holds data of this level, so that older versions do not open the directory. */
+  keep(level: number): Promise<void> {
+    return this.#raise(level, 0);
+  }
+
+  /** Resolves when nothing writes to the directory any more. */
+  close(): Promise<void> {
+    this.#isClosed = true;
+    return this.#storing;
+  }
+
+  #raise(featureLevel: number, levelInForce: number): Promise<void> {
+    const stored = this.#stored;
+    const isNew = featureLevel > stored.featureLevel || levelInForce > stored.levelInForce;
+    if (!isNew || featureLevel < HOSTS_LEVEL_MIN || this.#isClosed) return Promise.resolve();
+    this.#wanted = {
+      featureLevel: Math.max(this.#wanted.featureLevel, featureLevel),
+      levelInForce: Math.max(this.#wanted.levelInForce, levelInForce),
+    };
+    this.#storing = this.#storing.then(() => this.#store());
+    return this.#storing;
+  }
+
+  /** After a failure, the next `learn` or `keep` tries again. */
+  async #store(): Promise<void> {
+    const { env, store } = this.#options;
+    const wanted = this.#wanted;
+    if (wanted.featureLevel === this.#stored.featureLevel && wanted.levelInForce === this.#stored.levelInForce) return;
+    try {
+      await store(wanted);
+      this.#stored = wanted;
+      const version = versionOfLevel(wanted.featureLevel);
+      env.logger.info({ ...wanted }, `this data directory needs version ${version} or later from now on`);
+    } catch (error) {
+      if (this.#logRateLimit.due("store")) env.logger.warn({ error: errorText(error) }, "feature level not stored");
+    }
+  }
+}

@@ -1,0 +1,79 @@
+/**
+ * Checks the connections between this host and its peers, even if they share no shard: it keeps a connection to a few
+ * registered hosts and reports which of them accept it. Masters cannot see a wrong certificate or a firewall between
+ * two hosts, because they reach all hosts through the bus.
+ *
+ * Each host connects to the next ones in the order of host ids, so each also receives the same number of connections.
+ * Invariant: the cost does not grow with the size of the deployment, and a host without masters connects to nobody.
+ */
+import type { Env } from "../../shared/env/env.js";
+import type { PeerContact, RegistryView } from "../../shared/types/control.js";
+import type { HostId, Target, TimeMs } from "../../shared/types/ids.js";
+import type { Transport } from "../transport/index.js";
+
+const CONTACTS = 3;
+
+export interface PeerContactsOptions {
+  readonly env: Pick<Env, "now">;
+  readonly hostId: HostId;
+  readonly transport: Pick<Transport, "beat" | "flush" | "hostAt" | "roundTripMs">;
+}
+
+interface Failure {
+  readonly sinceMs: TimeMs;
+  why: string;
+}
+
+export class PeerContacts {
+  readonly #options: PeerContactsOptions;
+  readonly #known = new Set<HostId>();
+  /** Hosts that do not respond, with the time and reason. */
+  readonly #failures = new Map<HostId, Failure>();
+  #called: readonly HostId[] = [];
+
+  constructor(options: PeerContactsOptions) {
+    this.#options = options;
+  }
+
+  /** Applies the hosts and the removed hosts of one page of the registry. */
+  learn({ hosts, removedHostIds }: Pick<RegistryView, "hosts" | "removedHostIds">): void {
+    const before = this.#known.size;
+    const removed = removedHostIds.filter((hostId) => this.#known.delete(hostId));
+    for (const { hostId } of hosts) if (hostId !== this.#options.hostId) this.#known.add(hostId);
+    if (removed.length > 0 || this.#known.size !== before) this.#choose();
+  }
+
+  #choose(): void {
+    const { hostId: own } = this.#options;
+    const ordered = [...this.#known].sort();
+    const after = ordered.findIndex((hostId) => hostId > own);
+    const from = after < 0 ? 0 : after;
+    this.#called = [...ordered.slice(from), ...ordered.slice(0, from)].slice(0, CONTACTS);
+    for (const hostId of this.#failures.keys()) if (!this.#called.includes(hostId)) this.#failures.delete(hostId);
+  }
+
+  onUnreachable(target: Target, why = ""): void {
+    const failure = this.#failures.get(target);
+    if (failure !== undefined) failure.why = why;
+  }
+
+  /** Returns the state of each connection, and tries all of them again. Called once per report. */
+  look(): PeerContact[] {
+    const { env, transport } = this.#options;
+    const nowMs = env.now();
+    const contacts = this.#called.map((hostId): PeerContact => {
+      if (transport.hostAt(hostId) !== undefined) {
+        this.#failures.delete(hostId);
+        const contact = { hostId, connected: true, failingMs: 0, why: "" };
+        const roundTripMs = transport.roundTripMs?.(hostId);
+        return roundTripMs === undefined ? contact : { ...contact, roundTripMicros: Math.ceil(1_000 * roundTripMs) };
+      }
+      const failure = this.#failures.get(hostId) ?? { sinceMs: nowMs, why: "" };
+      this.#failures.set(hostId, failure);
+      return { hostId, connected: false, failingMs: Math.round(nowMs - failure.sinceMs), why: failure.why };
+    });
+    for (const hostId of this.#called) transport.beat(hostId);
+    if (this.#called.length > 0) transport.flush();
+    return contacts;
+  }
+}

@@ -1,0 +1,160 @@
+/**
+ * The transport's handler: filters what arrives from other hosts before the engine gets it. PeerRegister decides which
+ * peers may speak. Their messages wait until the start of the peer is durable here.
+ *
+ * A peer refuses the connection if it has seen a newer start of this directory, or more of its log. Invariant: a single
+ * such refusal stops all replicas in this directory permanently. The directory is an outdated copy, or another process
+ * uses a copy of it, so no replica in it may vote again. It would be unsafe to ask a quorum, because the others may not
+ * know about the newer start.
+ */
+import type { Counter, Env } from "../../shared/env/env.js";
+import { LogRateLimit } from "../../shared/env/log-rate-limit.js";
+import { errorText, type OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import type { WireMessage } from "../../shared/raft/message.js";
+import type { HostPulse } from "../../shared/raft/pulse.js";
+import type { HostId, Target } from "../../shared/types/ids.js";
+import { MovedHosts } from "../datadir/moved-hosts.js";
+import type { PeerRegister } from "../datadir/peer-register.js";
+import type { DirectoryRefusal, Engine } from "../engine/index.js";
+import {
+  type AddressBook,
+  type Hello,
+  PEER_ANSWERED,
+  type SnapshotChunks,
+  type SnapshotHeader,
+  type Transport,
+  type TransportHandler,
+} from "../transport/index.js";
+import type { PeerContacts } from "./peer-contacts.js";
+
+/** Instruction for operators, appended to errors about a refused directory. */
+export const REFUSED_TODO =
+  "stop it permanently, let its replicas be replaced under new ids, and start this host again with an empty directory";
+
+export interface PeerGateOptions {
+  readonly env: Env;
+  readonly engine: Engine;
+  readonly peers: PeerRegister;
+  readonly addressBook: AddressBook;
+  readonly transport: Pick<Transport, "beat" | "flush" | "peerAt">;
+  readonly contacts: Pick<PeerContacts, "onUnreachable">;
+}
+
+export class PeerGate implements TransportHandler {
+  readonly #options: PeerGateOptions;
+  /** Messages of peers whose start is not durable yet. */
+  readonly #held = new Map<HostId, { readonly from: Hello; readonly messages: readonly WireMessage[] }[]>();
+  readonly #refusedPeers: Counter;
+  readonly #moved: MovedHosts;
+  readonly #twins = new Set<string>();
+  readonly #logRateLimit: LogRateLimit;
+
+  constructor(options: PeerGateOptions) {
+    this.#options = options;
+    this.#logRateLimit = new LogRateLimit(options.env.now);
+    this.#moved = new MovedHosts(options.env, options.transport);
+    this.#refusedPeers = options.env.metrics.counter(
+      "drumline_peers_refused_total",
+      "Connections refused because the peer's directory is old, lost or copied",
+    );
+  }
+
+  onHello(hello: Hello): void {
+    const { peers, addressBook } = this.#options;
+    try {
+      peers.check(hello, (earlier) => this.#moved.check(hello, earlier));
+    } catch (error) {
+      this.#refusedPeers.add();
+      this.#lookAtTwin(hello);
+      throw error;
+    }
+    addressBook.learn(hello.hostId, hello.raftAddress, hello.incarnation.counter);
+    this.#options.engine.onHello(hello);
+  }
+
+  /** A pulse that arrives before the peer's start is durable is dropped. The next one follows soon. */
+  onPulse(from: Hello, pulse: HostPulse): void {
+    const { engine, peers } = this.#options;
+    if (peers.settled(from) === undefined) engine.onPulse(from, pulse);
+  }
+
+  onMessages(from: Hello, messages: readonly WireMessage[], durableSequence: number): void {
+    const { engine, peers } = this.#options;
+    // The messages are from a start that was replaced by a newer one.
+    if (!peers.acknowledge(from, durableSequence) || messages.length === 0) return;
+    const settled = peers.settled(from);
+    if (settled === undefined) engine.onMessages(from, messages);
+    else this.#hold(from, messages, settled);
+  }
+
+  onConnected(target: Target, peer: Hello): void {
+    this.#options.engine.onConnected(target, peer);
+  }
+
+  onUnreachable(target: Target, error?: OpError): void {
+    this.#options.engine.onUnreachable(target, error?.message);
+    this.#options.contacts.onUnreachable(target, error?.message);
+  }
+
+  onRefused(peer: Target, error: OpError, byPeer: boolean): void {
+    const { code, message } = error;
+    const { engine, env } = this.#options;
+    if (engine.refusal === undefined && this.#logRateLimit.due(`${peer} ${code} ${byPeer}`)) {
+      env.logger.warn({ peer, code, message, byPeer }, byPeer ? "a peer refuses this host" : "a peer is refused");
+    }
+    if (!byPeer || (code !== "DL_ERR_DATA_STALE" && code !== "DL_ERR_HOST_CLONED")) return;
+    const said = message.slice(message.lastIndexOf(PEER_ANSWERED) + PEER_ANSWERED.length);
+    this.refuse({ code, detail: `${peer} refuses this directory: ${said}; ${REFUSED_TODO}` });
+  }
+
+  async onSnapshot(from: Hello, header: SnapshotHeader, chunks: SnapshotChunks): Promise<void> {
+    await this.#options.peers.settled(from);
+    await this.#options.engine.onSnapshot(from, header, chunks);
+  }
+
+  /** Stops all replicas in this directory permanently, also after a restart. */
+  refuse(refusal: DirectoryRefusal): void {
+    const { engine, env, peers } = this.#options;
+    if (engine.refusal !== undefined) return;
+    engine.refuseDirectory(refusal);
+    peers.setRefusal(refusal).catch((error: unknown) => {
+      env.logger.error({ error: errorText(error) }, "could not record that this directory must not be used");
+    });
+  }
+
+  #hold(from: Hello, messages: readonly WireMessage[], settled: Promise<void>): void {
+    const { engine, peers } = this.#options;
+    const held = this.#held.get(from.hostId);
+    if (held !== undefined) {
+      if (held.length < LIMITS.heldMessagesMax) held.push({ from, messages });
+      return;
+    }
+    const frames = [{ from, messages }];
+    this.#held.set(from.hostId, frames);
+    const deliver = (): void => {
+      this.#held.delete(from.hostId);
+      for (const frame of frames)
+        if (peers.settled(frame.from) === undefined) engine.onMessages(frame.from, frame.messages);
+    };
+    // If the write fails, the messages count as lost. The next message tries the write again.
+    settled.then(deliver, () => this.#held.delete(from.hostId));
+  }
+
+  /**
+   * Handles another process with this host's identity. The process that started later is the copy. If neither is later,
+   * the peers decide.
+   */
+  #lookAtTwin(hello: Hello): void {
+    const { peers, env } = this.#options;
+    if (!peers.isTwin(hello)) return;
+    const { raftAddress, incarnation } = hello;
+    if (!this.#twins.has(incarnation.nonce)) {
+      this.#twins.add(incarnation.nonce);
+      env.logger.error({ raftAddress, incarnation }, "another process runs with a copy of this directory: stop it");
+    }
+    if (!peers.startedAfter(hello)) return;
+    const what = `the process at ${raftAddress} has the same identity and started before this one`;
+    this.refuse({ code: "DL_ERR_HOST_CLONED", detail: `${what}; ${REFUSED_TODO}` });
+  }
+}

@@ -1,0 +1,147 @@
+/**
+ * Wraps a transport so that it excludes peers that do not support the required feature level. The level may rise while
+ * a connection is open, so it is checked for every message, not only in the handshake.
+ */
+import { OpError } from "../../shared/errors.js";
+import { type Build, FEATURE_LEVEL, UNTOLD_BUILD, versionOfLevel } from "../../shared/types/features.js";
+import type { HostId, Target } from "../../shared/types/ids.js";
+import { VERSION } from "../../shared/version.js";
+import type { TransportFactory } from "../transport/index.js";
+import {
+  createTcpTransport,
+  type HelloBuild,
+  type HelloWithBuild,
+  type Transport,
+  type TransportHandler,
+} from "../transport/index.js";
+
+/** Rules for the versions of peers. */
+export interface PeerRules {
+  /** Feature level that peers must support; others are refused. The handshake also tells it to the peers. */
+  readonly requiredLevel: () => number;
+  /** Called for each handshake, before the level is checked. If it throws, the peer is refused. */
+  readonly onPeer: (peer: PeerBuild) => void;
+  /** Wall clock at the start of this process, for people; the handshake tells it to the peers. */
+  readonly startedAtMs?: number | undefined;
+}
+
+/** Version and feature levels of a peer, as its handshake reports them. */
+export interface PeerBuild extends Build {
+  /** `host:port` of its Raft port. */
+  readonly raftAddress: string;
+  /** Feature level that the peer requires of others; 0 if none. */
+  readonly requiredLevel: number;
+}
+
+/**
+ * Creates a transport factory for `factories.transport` of a host. `make` creates the wrapped transport. Default: TCP.
+ */
+export function withPeerRules(rules: PeerRules, make: TransportFactory = createTcpTransport): TransportFactory {
+  return (setup) => withPeerLevels(new PeerLevels(rules), make)(setup);
+}
+
+/** Like `withPeerRules`, for a caller that also reads the levels of the peers. */
+export function withPeerLevels(levels: PeerLevels, make: TransportFactory): TransportFactory {
+  return (setup) => guarded(make({ ...setup, hello: () => ({ ...setup.hello(), build: levels.build() }) }), levels);
+}
+
+export class PeerLevels {
+  readonly #rules: PeerRules;
+  /** Feature levels of peers in their last handshake, by host id and by address. */
+  readonly #levels = new Map<HostId | Target, number>();
+
+  constructor(rules: PeerRules) {
+    this.#rules = rules;
+  }
+
+  /** What this process says about itself in a handshake. */
+  build(): HelloBuild {
+    const { startedAtMs } = this.#rules;
+    return { version: VERSION, featureLevel: FEATURE_LEVEL, requiredLevel: this.#rules.requiredLevel(), startedAtMs };
+  }
+
+  /** Level of a peer in its last handshake; undefined if there was none. */
+  of(target: HostId | Target): number | undefined {
+    return this.#levels.get(target);
+  }
+
+  /** A target may be another name than the address that the peer gives in its handshake. */
+  onConnected(target: Target, { build }: HelloWithBuild): void {
+    this.#levels.set(target, (build ?? UNTOLD_BUILD).featureLevel);
+  }
+
+  /** Throws DL_ERR_VERSION if the feature level of the peer is too low, and errors of `onPeer`. */
+  check({ hostId, raftAddress, build }: HelloWithBuild): void {
+    const { version, featureLevel, requiredLevel, startedAtMs }: Omit<PeerBuild, "raftAddress"> = build ?? {
+      ...UNTOLD_BUILD,
+      requiredLevel: 0,
+    };
+    for (const target of [hostId, raftAddress]) this.#levels.set(target, featureLevel);
+    this.#rules.onPeer({ raftAddress, version, featureLevel, requiredLevel, startedAtMs });
+    if (!this.mayTalkTo(hostId)) throw this.refusal(raftAddress, build?.version);
+  }
+
+  /** `version` is undefined if the peer names none, like hosts before 0.3. */
+  refusal(peer: Target, version?: string): OpError {
+    const required = this.#rules.requiredLevel();
+    const runs = version === undefined ? "an older version" : `version ${version}`;
+    const what = `${peer} runs ${runs}, feature level ${required} is in force`;
+    return new OpError("DL_ERR_VERSION", `${what}: install version ${versionOfLevel(required)} or later there`);
+  }
+
+  /** True for unknown peers: the handshake checks them first. */
+  mayTalkTo(target: HostId | Target): boolean {
+    const level = this.#levels.get(target);
+    return level === undefined || level >= this.#rules.requiredLevel();
+  }
+}
+
+function guarded(transport: Transport, levels: PeerLevels): Transport {
+  return {
+    start: (handler) => transport.start(guardedHandler(handler, levels)),
+    send: (target, message) => {
+      if (levels.mayTalkTo(target)) transport.send(target, message);
+      // Only a new handshake shows that the peer was upgraded.
+      else transport.beat(target);
+    },
+    beat: (target) => transport.beat(target),
+    pulse: (target, pulse) => {
+      if (levels.mayTalkTo(target)) transport.pulse(target, pulse);
+      else transport.beat(target);
+    },
+    hostAt: (target) => transport.hostAt(target),
+    ...(transport.peerAt === undefined ? {} : { peerAt: (target: Target) => transport.peerAt?.(target) }),
+    ...(transport.roundTripMs === undefined
+      ? {}
+      : { roundTripMs: (target: Target) => transport.roundTripMs?.(target) }),
+    flush: () => transport.flush(),
+    sendSnapshot: async (target, header, chunks, signal) => {
+      if (!levels.mayTalkTo(target)) throw levels.refusal(target);
+      await transport.sendSnapshot(target, header, chunks, signal);
+    },
+    stats: () => transport.stats(),
+    close: () => transport.close(),
+  };
+}
+
+function guardedHandler(handler: TransportHandler, levels: PeerLevels): TransportHandler {
+  return {
+    onHello: (hello) => {
+      levels.check(hello);
+      handler.onHello(hello);
+    },
+    onMessages: (from, messages, durableSequence) => {
+      if (levels.mayTalkTo(from.hostId)) handler.onMessages(from, messages, durableSequence);
+    },
+    onPulse: (from, pulse) => {
+      if (levels.mayTalkTo(from.hostId)) handler.onPulse(from, pulse);
+    },
+    onUnreachable: (target, error) => handler.onUnreachable(target, error),
+    onConnected: (target, peer) => {
+      levels.onConnected(target, peer);
+      handler.onConnected?.(target, peer);
+    },
+    onRefused: (peer, error, byPeer) => handler.onRefused?.(peer, error, byPeer),
+    onSnapshot: (from, header, chunks) => handler.onSnapshot(from, header, chunks),
+  };
+}

@@ -1,0 +1,2 @@
+/** Public interface of nodehost/raft/log, the in-memory log of one replica. */
+export { RaftLog } from "./raft-log.js";

@@ -1,0 +1,26 @@
+/**
+ * Provides real directories for the conformance check of on-disk state machines. A simulated crash copies the files as
+ * they are: it loses data in the memory of the process, like a kill, but not data in the page cache. To test a power
+ * loss, the state machine needs a simulated disk.
+ */
+import { cp, mkdir, mkdtemp } from "node:fs/promises";
+import * as path from "node:path";
+import { createRealFiles } from "../../shared/files/real-files.js";
+import type { KitDisk } from "../rsm/index.js";
+
+/** Creates `directory` if it is missing. Remains of earlier checks in it do no harm. */
+export function kitDirectories(directory: string): KitDisk {
+  const next = async (): Promise<string> => {
+    await mkdir(directory, { recursive: true });
+    return await mkdtemp(path.join(directory, "machine-"));
+  };
+  return {
+    files: createRealFiles(),
+    place: async () => ({ dataDir: await next() }),
+    crash: async (place) => {
+      const dataDir = await next();
+      await cp(place.dataDir, dataDir, { recursive: true });
+      return { dataDir };
+    },
+  };
+}

@@ -1,0 +1,160 @@
+/**
+ * Conformance checks of on-disk machines: `open` returns the index of the state that the machine has; synced state
+ * survives a restart and a crash; a recovery that a crash interrupts is either complete or repeated.
+ *
+ * Each state found is compared with that of a machine that applied the same entries one by one, then the remaining
+ * commands are applied: results and hash must be equal.
+ */
+import { errorText } from "../../shared/errors.js";
+import { type Driven, type KitDisk, SavedFiles } from "../rsm/machine-driver.js";
+import type { MachinePlace } from "../rsm/state-machine.js";
+
+export interface DiskCheckParts {
+  readonly disk: KitDisk;
+  readonly commands: readonly Uint8Array[];
+  /** Creates a machine and opens it. Throws unless `open` returns an index within the range. */
+  readonly open: (
+    place: MachinePlace,
+    indexes: readonly [number, number],
+  ) => Promise<{ readonly machine: Driven; readonly index: number }>;
+  readonly report: (check: "restart" | "crash", message: string) => void;
+}
+
+type CheckName = Parameters<DiskCheckParts["report"]>[0];
+
+export class DiskCheck {
+  readonly #parts: DiskCheckParts;
+  /** Expected results of each command, and expected state hashes after 0, 1, 2, … commands. */
+  readonly #results: string[] = [];
+  readonly #hashes: (string | undefined)[] = [];
+
+  constructor(parts: DiskCheckParts) {
+    this.#parts = parts;
+  }
+
+  async run(): Promise<void> {
+    const { disk, open, commands } = this.#parts;
+    const { machine } = await open(await disk.place(), [0, 0]);
+    this.#hashes.push(await machine.hash());
+    for (let at = 0; at < commands.length; at++) {
+      this.#results.push(...(await machine.apply(at, at + 1, 1)));
+      this.#hashes.push(await machine.hash());
+    }
+    await machine.close();
+    await this.#restart();
+    await this.#crash();
+    await this.#crashInRecovery();
+  }
+
+  async #restart(): Promise<void> {
+    const half = Math.floor(this.#parts.commands.length / 2);
+    for (const synced of [true, false]) {
+      await this.#guard("restart", `closed ${synced ? "after sync" : "without sync"}`, async (where) => {
+        const place = await this.#parts.disk.place();
+        const { machine } = await this.#parts.open(place, [0, 0]);
+        await machine.apply(0, half, 2);
+        if (synced) await machine.sync();
+        await machine.close();
+        await this.#goOn("restart", { where, place, range: [synced ? half : 0, half] });
+      });
+    }
+  }
+
+  /** Crashes after a growing number of updates since the last sync. */
+  async #crash(): Promise<void> {
+    const { disk, commands } = this.#parts;
+    const place = await disk.place();
+    const { machine } = await this.#parts.open(place, [0, 0]);
+    let synced = 0;
+    let at = 0;
+    for (let size = 1; at < commands.length; size = (size % 4) + 1) {
+      const to = Math.min(commands.length, at + size);
+      await machine.apply(at, to, size);
+      at = to;
+      await this.#guard("crash", `crash at ${at}, synced at ${synced}`, async (where) => {
+        await this.#goOn("crash", { where, place: await disk.crash(place), range: [synced, at] });
+      });
+      if (size < 3) continue;
+      await machine.sync();
+      synced = at;
+      await this.#guard("crash", `crash after sync at ${at}`, async (where) => {
+        await this.#goOn("crash", { where, place: await disk.crash(place), range: [at, at] });
+      });
+    }
+    await machine.close();
+  }
+
+  async #crashInRecovery(): Promise<void> {
+    const { disk, open, commands } = this.#parts;
+    const half = Math.floor(commands.length / 2);
+    const few = Math.min(3, half);
+    const source = await open(await disk.place(), [0, 0]);
+    await source.machine.apply(0, half, 1);
+    const saved = await source.machine.save(new SavedFiles(disk));
+    await source.machine.close();
+    const place = await disk.place();
+    const { machine } = await open(place, [0, 0]);
+    // Recovery must replace the whole state, so give the machine another one first.
+    await machine.apply(0, few, 1);
+    await machine.sync();
+    await machine.recover(saved, 64, disk);
+    const image = await disk.crash(place);
+    await machine.sync();
+    const done = await disk.crash(place);
+    await machine.close();
+    await this.#guard("crash", "crash after recovery and sync", async (where) => {
+      await this.#goOn("crash", { where, place: done, range: [half, half] });
+    });
+    await this.#guard("crash", "crash after recovery, before sync", async (where) => {
+      const again = await open(image, [0, half]);
+      if (again.index === half) await this.#compare("crash", `${where}: opened`, { machine: again.machine, at: half });
+      else {
+        await again.machine.recover(saved, 1000, disk);
+        await again.machine.sync();
+        await this.#compare("crash", `${where}: recovered again`, { machine: again.machine, at: half });
+      }
+      await again.machine.close();
+    });
+  }
+
+  /**
+   * Opens the machine at `place`, compares its state with the expected one at its index, and applies the remaining
+   * commands.
+   */
+  async #goOn(
+    check: CheckName,
+    found: { readonly where: string; readonly place: MachinePlace; readonly range: readonly [number, number] },
+  ): Promise<void> {
+    const { where, place, range } = found;
+    const { machine, index } = await this.#parts.open(place, range);
+    await this.#compare(check, where, { machine, at: index });
+    const { commands, report } = this.#parts;
+    const results = await machine.apply(index, commands.length, 3);
+    const wrong = results.findIndex((text, i) => text !== this.#results[index + i]);
+    if (wrong >= 0) {
+      const expected = this.#results[index + wrong];
+      report(check, `${where}: result of entry ${index + wrong + 1} is ${results[wrong]}, expected ${expected}`);
+    }
+    await this.#compare(check, `${where}, and further updates`, { machine, at: commands.length });
+    await machine.close();
+  }
+
+  async #compare(
+    check: CheckName,
+    where: string,
+    found: { readonly machine: Driven; readonly at: number },
+  ): Promise<void> {
+    const hash = await found.machine.hash();
+    const expected = this.#hashes[found.at];
+    if (hash === expected) return;
+    this.#parts.report(check, `${where}: state hash at index ${found.at} is ${hash}, expected ${expected}`);
+  }
+
+  async #guard(check: CheckName, where: string, call: (where: string) => Promise<void>): Promise<void> {
+    try {
+      await call(where);
+    } catch (error) {
+      this.#parts.report(check, `${where}: ${errorText(error)}`);
+    }
+  }
+}

@@ -1,0 +1,18 @@
+/** `TestObjects` itself. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { defineObject } from "../../shared/objects/define.js";
+import { TestObjects } from "./test-objects.js";
+
+test("an alarm that is always due makes the call reject instead of blocking the process", async () => {
+  const Poller = defineObject("poller", {
+    initial: () => ({}),
+    commands: { start: ({ wakeAt }) => wakeAt(1), stop: ({ remove }) => remove() },
+    alarm: ({ wakeAt }) => wakeAt(1),
+  });
+  const objects = new TestObjects([Poller]);
+  const poller = objects.object(Poller, "p");
+  await assert.rejects(poller.start(), /time stood still, next poller\.alarm of "p": give wakeAt a time after/);
+  await poller.stop();
+  assert.deepEqual(objects.keys(Poller), []);
+});

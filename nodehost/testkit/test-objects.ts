@@ -1,0 +1,189 @@
+/**
+ * `import { TestObjects } from "drumline/objects/testing"`: objects in the process of a test, without hosts and disks.
+ * Commands go through the same executor, log entries and state machine as on a host, and time is the test's.
+ */
+import { once } from "node:events";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { importRecords } from "../../shared/client/objects/transfer.js";
+import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import type { ObjectDefinition, ObjectHandle } from "../../shared/objects/define.js";
+import { handleOf, returnedBy } from "../../shared/objects/handle.js";
+import { type FailingTask, type ObjectRecord, operationCall } from "../../shared/objects/operations.js";
+import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import { LEVEL_3, levelEntry } from "../objects/entry.js";
+import { ObjectMachine } from "../objects/machine.js";
+import { ObjectReplica } from "../objects/object-replica.js";
+import type { ReplicaPort } from "../objects/replica-port.js";
+import { Application } from "../objects/run.js";
+import { statusOf } from "../objects/shard-operations.js";
+
+const SHARD = 1;
+const LATEST_MS = 60_000;
+/** Alarms and messages that write this many entries without a call of the test are taken for an endless loop. */
+const ENTRIES_MAX = 100_000;
+const NO_TIMER: TimerHandle = { cancel() {} };
+
+/** Replicated objects for unit tests. A call resolves when the messages that it caused have run, too. */
+export class TestObjects {
+  readonly #machine: ObjectMachine;
+  readonly #replica: ObjectReplica;
+  readonly #changes = new EventTarget();
+  /** The replica has taken over. Before that it would take an alarm in the past for the cause of a crash, and pause. */
+  readonly #started = nextTurn();
+  #nowMs: number;
+  #number = 0;
+  /** Entries since the last call or step of time. */
+  #entries = 0;
+  /** Work that was stopped at `ENTRIES_MAX`. */
+  readonly #held: (() => void)[] = [];
+
+  /** `nowMs` is the first time that commands see, in milliseconds since 1970. */
+  constructor(definitions: readonly ObjectDefinition[], nowMs = Date.UTC(2030, 0, 1)) {
+    const byName = new Map(definitions.map((definition) => [definition.name, definition]));
+    const random = { next: () => 0, int: () => 0, hex: (count: number) => "0".repeat(2 * count), uuid: () => "" };
+    const application = new Application({ random, logger: silentLogger }, { showErrors: true });
+    this.#nowMs = nowMs;
+    this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
+    this.#machine.update([{ index: 1, cmd: levelEntry(LEVEL_3) }]);
+    this.#replica = new ObjectReplica(this.#port(), application, () => {});
+  }
+
+  /** The time that commands see as `now`. */
+  get now(): number {
+    return this.#nowMs;
+  }
+
+  /** Alarms and messages whose command has thrown. They run again when time passes. */
+  get failing(): readonly FailingTask[] {
+    return statusOf({ shardId: SHARD, machine: this.#machine }).failing;
+  }
+
+  /** Lets time pass. Each alarm that becomes due runs at its own time. */
+  async advance(ms: number): Promise<void> {
+    const endMs = this.#nowMs + Math.ceil(ms);
+    this.#resume();
+    await this.#settled();
+    do {
+      let nextMs = endMs;
+      // A task that is still due waits for room, and must not stop the time.
+      for (const { dueMs } of this.#machine.tasks.all.values())
+        if (dueMs > this.#nowMs) nextMs = Math.min(nextMs, dueMs);
+      this.#nowMs = Math.max(this.#nowMs, nextMs);
+      this.#resume();
+      this.#replica.review();
+      await this.#settled();
+    } while (this.#nowMs < endMs);
+  }
+
+  /**
+   * Returns the handle of one object, whose calls are made as `caller`. Exceptions of commands reject with their text.
+   */
+  object<Definition extends ObjectDefinition>(
+    definition: Definition,
+    key: string,
+    caller?: string,
+  ): ObjectHandle<Definition> {
+    return handleOf(definition.name, key, {
+      call: async (call) => {
+        await this.#started;
+        this.#resume();
+        this.#number += 1;
+        const id = { client: "test", number: this.#number, latestMs: this.#nowMs + LATEST_MS, confirmed: 0 };
+        try {
+          return await this.#replica.call({ ...call, shardId: SHARD, id, caller }, {});
+        } finally {
+          await this.#settled();
+        }
+      },
+      watch: (_, query, signal) => this.#replica.watch(query, { signal, callerOf: () => caller }),
+    });
+  }
+
+  /** Keys of all existing objects of a type, sorted. */
+  keys({ name }: ObjectDefinition): readonly string[] {
+    return this.#machine.keys(name, undefined, Number.MAX_SAFE_INTEGER);
+  }
+
+  /** Stores objects as they are, for example states of an older version for a test of `migrate`. */
+  async import(objects: Iterable<ObjectRecord>): Promise<void> {
+    await this.#started;
+    this.#resume();
+    await importRecords(
+      objects,
+      async () => SHARD,
+      async (shardId, records) => {
+        return Number(
+          returnedBy(await this.#replica.call(operationCall(shardId, "import", { records, replace: true }), {})),
+        );
+      },
+    );
+  }
+
+  #resume(): void {
+    this.#entries = 0;
+    for (const call of this.#held.splice(0)) queueMicrotask(call);
+  }
+
+  /** Resolves when all work has ended. Rejects if it was stopped. */
+  async #settled(): Promise<void> {
+    await nextTurn();
+    if (this.#held.length === 0) return;
+    const task = [...this.#machine.tasks.all.values()].find(({ dueMs }) => dueMs <= this.#nowMs);
+    const next = task === undefined ? "" : `, next ${task.type}.${task.name || "alarm"} of ${JSON.stringify(task.key)}`;
+    const what = `alarms or messages have run ${ENTRIES_MAX} times while the test's time stood still${next}`;
+    const remedy = "give wakeAt a time after the context's now, which is not Date.now()";
+    throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: ${remedy}`, { outcome: "unknown" });
+  }
+
+  /** All work runs in microtasks, so it has ended at the next turn of the event loop. */
+  #port(): ReplicaPort {
+    const soon = (call: () => void): TimerHandle => {
+      // No timer interrupts microtasks, not even the time limit of the test runner.
+      if (this.#entries < ENTRIES_MAX) queueMicrotask(call);
+      else this.#held.push(call);
+      return NO_TIMER;
+    };
+    return {
+      env: {
+        now: () => this.#nowMs,
+        timers: { soon, after: () => NO_TIMER, every: () => NO_TIMER },
+        logger: silentLogger,
+      },
+      shardId: SHARD,
+      machine: this.#machine,
+      peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.call(call, options) },
+      time: () => this.#nowMs,
+      level: () => LEVEL_3,
+      keepLevel() {},
+      knowsTime: () => true,
+      checkReadable() {},
+      leader: () => ({ leaderId: 1, term: 1 }),
+      readPoint: async () => {},
+      propose: (cmd, _, settled) => {
+        this.#entries += 1;
+        const index = this.#machine.index + 1;
+        const [result] = this.#machine.update([{ index, cmd }]);
+        if (result !== undefined) settled({ code: "completed", index, result });
+        this.#changes.dispatchEvent(new Event("change"));
+      },
+      watch: (query, { signal }) => this.#watch(query, signal),
+    };
+  }
+
+  async *#watch(
+    query: (machine: ObjectMachine) => Uint8Array,
+    signal?: AbortSignal,
+  ): AsyncGenerator<WatchedValue<unknown>> {
+    for (let last: Uint8Array = new Uint8Array(0); signal?.aborted !== true; ) {
+      const value = query(this.#machine);
+      // The wait rejects when the reader leaves.
+      if (value === UNCHANGED || Buffer.compare(value, last) === 0) {
+        await once(this.#changes, "change", { signal }).catch(() => {});
+        continue;
+      }
+      last = value;
+      yield { value, index: this.#machine.index };
+    }
+  }
+}

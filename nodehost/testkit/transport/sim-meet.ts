@@ -1,0 +1,48 @@
+/** The handshake between two simulated hosts, encoded and decoded as on TCP. */
+import { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
+import { OpError } from "../../../shared/errors.js";
+import type { Ending } from "../../transport/connection.js";
+import { FRAME_HEADER_BYTES } from "../../transport/frame.js";
+import { Lane, PEER_ANSWERED, readHello, toOpError, writeHello } from "../../transport/hello.js";
+import type { Hello } from "../../transport/port.js";
+import type { SimStation } from "./sim-world.js";
+
+/** Lets both hosts check each other's hello. Returns an error if one refused, as `local` sees it. */
+export function meet(
+  local: SimStation,
+  remote: SimStation,
+  lane: Lane,
+  expect: (peer: Hello) => void,
+): Ending | undefined {
+  const ours = overTheWire(local, lane);
+  const theirs = overTheWire(remote, lane);
+  try {
+    remote.admit(ours, lane);
+  } catch (cause) {
+    remote.core.counters.refusedConnections += 1;
+    const error = toOpError(cause);
+    remote.core.refused(ours.hostId, error, false);
+    return { error: new OpError(error.code, `${PEER_ANSWERED}${error.message}`), refusedBy: "peer" };
+  }
+  try {
+    local.core.admit(theirs);
+    expect(theirs);
+  } catch (cause) {
+    const error = toOpError(cause);
+    local.core.counters.refusedConnections += 1;
+    remote.core.refused(ours.hostId, error, true);
+    if (lane === Lane.Snapshot) remote.freeSnapshotSlot();
+    return { error, refusedBy: "us" };
+  }
+  local.core.learn(theirs);
+  remote.core.learn(ours);
+  remote.greeted(ours);
+  return undefined;
+}
+
+/** The hello of a host as the peer decodes it. */
+export function overTheWire(of: SimStation, lane: Lane): Hello {
+  const w = new ByteWriter();
+  writeHello(w, { hello: of.core.hello(), lane }, of.core.env.crc32);
+  return readHello(new ByteReader(w.view(), FRAME_HEADER_BYTES)).hello;
+}

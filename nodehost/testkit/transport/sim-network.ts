@@ -1,0 +1,23 @@
+/**
+ * A network within one process, for tests and the simulator. Transports of one SimNetwork reach each other by address.
+ * All randomness and timers are injected, so a seed always produces the same history. All traffic passes through the
+ * real codec.
+ *
+ * `knobs` drop, duplicate, reorder and delay what one flush sends, as a broken and reopened connection can; `block` and
+ * `partition` cut directions. Without knobs, order is preserved per link.
+ */
+import type { Env } from "../../../shared/env/env.js";
+import type { TcpTransportOptions } from "../../transport/tcp-transport.js";
+import { SimTransport } from "./sim-transport.js";
+import { SimWorld } from "./sim-world.js";
+
+/** As for TCP. `env` may be the host's own one, with a skewed clock. */
+export type SimTransportOptions = Omit<TcpTransportOptions, "env"> & { readonly env?: Env };
+
+/** A simulated network that can delay, drop and block messages. */
+export class SimNetwork extends SimWorld {
+  /** Creates the transport of one host. */
+  createTransport(options: SimTransportOptions): SimTransport {
+    return new SimTransport(this, { env: this.env, ...options });
+  }
+}

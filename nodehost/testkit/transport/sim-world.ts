@@ -1,0 +1,142 @@
+/** State shared by simulated transports: bound addresses, blocked directions, faults and delays. */
+import type { Env } from "../../../shared/env/env.js";
+import { OpError } from "../../../shared/errors.js";
+import { formatAddress, parseAddress } from "../../transport/address.js";
+import type { TransportCore } from "../../transport/core.js";
+import type { Lane } from "../../transport/hello.js";
+import type { Hello } from "../../transport/port.js";
+import type { Delays } from "./sim-line.js";
+import type { PipeEnd } from "./sim-pipe.js";
+
+/** Faults between simulated hosts. All rates are probabilities from 0 to 1. */
+export interface SimKnobs {
+  /** Probability that the data of one flush to one peer is lost. */
+  dropRate: number;
+  /** Probability that it arrives twice, the second time out of order. */
+  duplicateRate: number;
+  /** Probability that later data overtakes it. */
+  reorderRate: number;
+  /** Probability that each message of a flush is sent on its own, and so lost or duplicated independently. */
+  splitRate: number;
+  delayMinMs: number;
+  delayMaxMs: number;
+}
+
+/** The environment of a simulated network, its initial faults, and a hook for traces. */
+export interface SimNetworkOptions {
+  /** Virtual time, timers and randomness. */
+  readonly env: Env;
+  readonly knobs?: Partial<SimKnobs>;
+  /** Called for all data delivered on the message lane, for traces. */
+  readonly onDelivery?: (from: string, to: string, bytes: Uint8Array) => void;
+}
+
+/** A bound transport, as the other transports see it. */
+export interface SimStation {
+  readonly core: TransportCore;
+  readonly address: string;
+  /** Throws an OpError to refuse. Reserves a slot if the lane is for snapshots. */
+  admit(peer: Hello, lane: Lane): void;
+  freeSnapshotSlot(): void;
+  /** Called when a peer was accepted. */
+  greeted(peer: Hello): void;
+  peerClosed(remote: SimStation): void;
+  /** Delivers data of the message lane from a peer. Returns the error if the data was refused. */
+  deliver(from: Hello, bytes: Uint8Array): OpError | undefined;
+  /** Returns the receiving end of a snapshot stream that both sides have accepted. */
+  acceptStream(from: Hello, far: PipeEnd): PipeEnd;
+}
+
+const FIRST_FREE_PORT = 20_000;
+
+export class SimWorld implements Delays {
+  readonly env: Env;
+  readonly knobs: SimKnobs;
+  readonly onDelivery: ((from: string, to: string, bytes: Uint8Array) => void) | undefined;
+  readonly #bound = new Map<string, SimStation>();
+  readonly #blocked = new Map<string, Set<string>>();
+  #nextPort = FIRST_FREE_PORT;
+
+  constructor(options: SimNetworkOptions) {
+    this.env = options.env;
+    this.onDelivery = options.onDelivery;
+    const calm = { dropRate: 0, duplicateRate: 0, reorderRate: 0, splitRate: 0, delayMinMs: 0.2, delayMaxMs: 1 };
+    this.knobs = { ...calm, ...options.knobs };
+  }
+
+  /** Changes the given faults from now on. */
+  setKnobs(knobs: Partial<SimKnobs>): void {
+    Object.assign(this.knobs, knobs);
+  }
+
+  /** Blocks one direction between two addresses; the other one stays open. Data on its way breaks the connection. */
+  block(from: string, to: string): void {
+    const blocked = this.#blocked.get(from) ?? new Set();
+    blocked.add(to);
+    this.#blocked.set(from, blocked);
+  }
+
+  /** Undoes `block`. */
+  unblock(from: string, to: string): void {
+    this.#blocked.get(from)?.delete(to);
+  }
+
+  /** Blocks both directions between all addresses of the two groups. */
+  partition(group: readonly string[], others: readonly string[]): void {
+    for (const a of group) {
+      for (const b of others) {
+        this.block(a, b);
+        this.block(b, a);
+      }
+    }
+  }
+
+  /** Removes all blocks. */
+  heal(): void {
+    this.#blocked.clear();
+  }
+
+  /** False while this direction is blocked. */
+  reaches(from: string, to: string): boolean {
+    return this.#blocked.get(from)?.has(to) !== true;
+  }
+
+  /** Delivers raw bytes on an accepted connection, as from a peer with a faulty encoder. */
+  inject(from: string, to: string, bytes: Uint8Array): void {
+    const sender = this.#bound.get(from);
+    if (sender !== undefined) this.#bound.get(to)?.deliver(sender.core.hello(), bytes);
+  }
+
+  /** Binds a transport to an address. Resolves port 0. Throws DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS. */
+  bind(wanted: string, transport: SimStation): string {
+    const parsed = parseAddress(wanted);
+    const port = parsed.port === 0 ? this.#nextPort++ : parsed.port;
+    const address = formatAddress({ host: parsed.host, port });
+    if (this.#bound.has(address)) throw new OpError("DL_ERR_ADDRESS_IN_USE", address);
+    this.#bound.set(address, transport);
+    return address;
+  }
+
+  /** Releases the address, and closes connections to it. */
+  unbind(address: string, transport: SimStation): void {
+    if (this.#bound.get(address) !== transport) return;
+    this.#bound.delete(address);
+    for (const other of this.#bound.values()) other.peerClosed(transport);
+  }
+
+  /** The transport that listens at an address. */
+  at(address: string): SimStation | undefined {
+    return this.#bound.get(address);
+  }
+
+  /** A random delay for one transmission. */
+  delayMs(): number {
+    const { delayMinMs, delayMaxMs } = this.knobs;
+    return delayMinMs + this.env.random.next() * (delayMaxMs - delayMinMs);
+  }
+
+  /** Returns true with this probability. */
+  chance(rate: number): boolean {
+    return rate > 0 && this.env.random.next() < rate;
+  }
+}

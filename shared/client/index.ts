@@ -1,0 +1,34 @@
+/** Public API of the client: `import { ShardClient } from "drumline/client"`. It uses gRPC only. */
+export type { ClientAccess, ClientTls } from "../access/index.js";
+export type { RegistryChange, RegistryHost, RegistryShard, ShardSlots } from "../types/control.js";
+export type { ShardPlacement } from "../types/placement.js";
+export type { SessionState } from "../types/session.js";
+export type { WatchedValue } from "../types/watched-value.js";
+export {
+  type ClientCallOptions,
+  type CommitAnswer,
+  HostClient,
+  type LogAnswer,
+  type LogEntry,
+  type ProposeAnswer,
+  type ProposeOptions,
+} from "./host-client.js";
+export type { ReadFrom } from "./host-order.js";
+export { MasterClient } from "./master-client.js";
+export type { DetailedMasterCalls, Planned } from "./master-detailed.js";
+export type * from "./master-types.js";
+export type {
+  ChangedShard,
+  ManagedHost,
+  ManagedKeyspace,
+  ManagedReplica,
+  ManagedShard,
+  MasterEvent,
+  MasterOperation,
+  Planner,
+  PlannerInput,
+  ShardSelection,
+} from "./masters/index.js";
+export { type Route, ShardClient, type ShardReadOptions } from "./shard-client.js";
+export { type ShardFilter, ShardRegistry, type WatchedChange } from "./shard-registry.js";
+export { ShardSession } from "./shard-session.js";

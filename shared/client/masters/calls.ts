@@ -1,0 +1,110 @@
+/**
+ * Calls the masters' gRPC API. Every master accepts every call and forwards it to the leader. A call that had no effect
+ * is retried within its timeout, because an election takes a moment. Masters that are unreachable or refuse the caller
+ * are skipped.
+ *
+ * Invariant: all calls are reads or idempotent, so that it is always safe to try another master.
+ */
+import { Client } from "@grpc/grpc-js";
+import type { Access } from "../../access/index.js";
+import { isOpError, OpError } from "../../errors.js";
+import { CHANNEL_OPTIONS, callUnary, connectionProblem, type Method } from "../../wire/index.js";
+
+const PAUSE_MS = 200;
+/** Time limit for connecting to a master. The last one in the list gets more time. */
+const CONNECT_MS = 1_000;
+const LAST_CONNECT_MS = 3_000;
+
+export interface MasterCallOptions {
+  readonly timeoutMs: number;
+  readonly signal?: AbortSignal | undefined;
+}
+
+export class MasterCalls {
+  readonly addresses: readonly string[];
+  readonly #clients: readonly { readonly address: string; readonly client: Client }[];
+  #isClosed = false;
+
+  /** `addresses`: host:port of gRPC APIs, in the order in which they are tried. */
+  constructor(addresses: readonly string[], access: Access) {
+    this.addresses = addresses;
+    this.#clients = addresses.map((address) => {
+      const { credentials, options: channel } = access.channel(address);
+      const client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...channel });
+      return { address, client };
+    });
+  }
+
+  async call<Sent, ReplyGot>(
+    method: Method<Sent, unknown, never, ReplyGot, false>,
+    request: Sent,
+    options: MasterCallOptions,
+  ): Promise<ReplyGot> {
+    const endMs = performance.now() + options.timeoutMs;
+    for (;;) {
+      if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+      const failures = new Failures(this.addresses);
+      for (const [i, { address, client }] of this.#clients.entries()) {
+        try {
+          const leftMs = Math.max(1, endMs - performance.now());
+          const problem = await connectionProblem(
+            client,
+            Math.min(leftMs, i === this.#clients.length - 1 ? LAST_CONNECT_MS : CONNECT_MS),
+          );
+          if (problem !== undefined)
+            throw problem.code === "DL_ERR_TIMEOUT" ? new OpError("DL_ERR_UNREACHABLE") : problem;
+          const timeoutMs = Math.max(1, endMs - performance.now());
+          return await callUnary(client, method, request, { ...signalOf(options), timeoutMs });
+        } catch (error) {
+          failures.add(address, error);
+        }
+      }
+      // Retry only if a master has answered that there is no leader yet. If no master is reachable, waiting does not
+      // help.
+      if (failures.busy === undefined || performance.now() + PAUSE_MS >= endMs) throw failures.last;
+      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+    }
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const { client } of this.#clients) client.close();
+  }
+}
+
+function signalOf({ signal }: MasterCallOptions): { readonly signal?: AbortSignal } {
+  return signal === undefined ? {} : { signal };
+}
+
+/** Errors of the masters in one round. */
+class Failures {
+  readonly #addresses: readonly string[];
+  busy: OpError | undefined;
+  /** Kept separately: a master with a wrong `tlsCa` refuses callers that the other masters accept. */
+  #denied: OpError | undefined;
+  #unreachable: OpError | undefined;
+
+  constructor(addresses: readonly string[]) {
+    this.#addresses = addresses;
+  }
+
+  get last(): OpError {
+    return this.busy ?? this.#denied ?? this.#unreachable ?? new OpError("DL_ERR_UNREACHABLE", "no master given");
+  }
+
+  /** Records an error. Throws it if the other masters would return the same one. */
+  add(address: string, error: unknown): void {
+    if (!isOpError(error)) throw error;
+    if (error.code === "DL_ERR_UNREACHABLE") this.#unreachable ??= this.#noMaster(address, error);
+    else if (error.code === "DL_ERR_TLS") this.#unreachable = error;
+    else if (error.code === "DL_ERR_PERMISSION_DENIED") this.#denied ??= error;
+    else if (error.code === "DL_ERR_NOT_LEADER" || (error.outcome === "rejected" && error.retryable)) this.busy = error;
+    else throw error;
+  }
+
+  #noMaster(address: string, { message }: OpError): OpError {
+    const where = this.#addresses.length > 1 ? `no master at ${this.#addresses.join(", ")}` : `no master at ${address}`;
+    const why = /TLS/.test(message) ? `; ${message}` : "";
+    return new OpError("DL_ERR_UNREACHABLE", `${where}${why}`);
+  }
+}

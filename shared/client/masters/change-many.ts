@@ -1,0 +1,92 @@
+/**
+ * Changes the desired state of many shards. All changes are checked first, and none is made if one would be refused.
+ * Each change names the revision that was listed, so a concurrent change by somebody else is never reverted. After an
+ * error, repeating the call makes the remaining changes.
+ */
+import type { drumline } from "#gen/drumline.js";
+import { OpError } from "../../errors.js";
+import { MASTER_SERVICE } from "../../wire/index.js";
+import type { Ask } from "./names.js";
+import { type ManagedShard, shardFromWire } from "./views.js";
+
+/** Selects shards. A shard must match all fields that are given. */
+export interface ShardSelection {
+  /** Name of the shard, where `*` stands for any text. */
+  readonly named?: string | undefined;
+  /** Name of the app. */
+  readonly app?: string | undefined;
+  /** A placement rule that the shard has. */
+  readonly place?: string | undefined;
+}
+
+/** The result for one shard of a change to many shards. */
+export interface ChangedShard {
+  readonly shardId: number;
+  readonly name: string;
+  /** Description of what will happen. */
+  readonly plan: readonly string[];
+}
+
+const AT_ONCE = 8;
+
+/** `shardId` and `revision` of the request are ignored. Throws DL_ERR_SHARD_NOT_FOUND if no shard matches. */
+export async function changeShards(
+  ask: Ask,
+  selection: ShardSelection,
+  request: drumline.v1.UpdateShardRequest.$Properties,
+): Promise<readonly ChangedShard[]> {
+  if (selection.named === "") {
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      'the pattern of names is empty, expected one such as "orders-*" or "*"',
+    );
+  }
+  const shards = await selectedShards(ask, selection);
+  if (shards.length === 0) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard matches ${JSON.stringify(selection)}`);
+  const looked = await inTurns(shards, ({ shardId, name }) =>
+    changeOne(ask, { ...request, shardId, dryRun: true }, name),
+  );
+  const against = looked.flatMap(({ shardId, against: why }) => (why === "" ? [] : [`shard ${shardId}: ${why}`]));
+  if (request.dryRun === true) return looked;
+  if (against.length > 0 && request.force !== true) {
+    const more = against.length > 5 ? `; and ${against.length - 5} more` : "";
+    throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against.slice(0, 5).join("; ")}${more}`);
+  }
+  return await inTurns(shards, ({ shardId, name, revision }) =>
+    changeOne(ask, { ...request, shardId, revision }, name),
+  );
+}
+
+async function selectedShards(ask: Ask, { named, app, place }: ShardSelection): Promise<readonly ManagedShard[]> {
+  const pattern = named === undefined ? undefined : patternOf(named);
+  const found: ManagedShard[] = [];
+  for (let afterShardId = 0; ; ) {
+    const page = await ask(MASTER_SERVICE.listShards, { afterShardId });
+    for (const wire of page.shards) {
+      const shard = shardFromWire(wire);
+      const isNamed = pattern === undefined || pattern.test(shard.name);
+      const isPlaced = place === undefined || shard.placement.includes(place);
+      if (shard.state !== "tombstoned" && isNamed && isPlaced && (app ?? shard.app) === shard.app) found.push(shard);
+    }
+    if (page.nextShardId === 0) return found;
+    afterShardId = page.nextShardId;
+  }
+}
+
+function patternOf(text: string): RegExp {
+  const parts = text.split("*").map((part) => part.replace(/[.+?^${}()|[\]\\]/g, "\\$&"));
+  return new RegExp(`^${parts.join(".*")}$`);
+}
+
+async function changeOne(ask: Ask, request: drumline.v1.UpdateShardRequest.$Properties, name: string) {
+  const { plan, against } = await ask(MASTER_SERVICE.updateShard, request);
+  return { shardId: request.shardId ?? 0, name, plan, against };
+}
+
+async function inTurns<T, R>(items: readonly T[], work: (item: T) => Promise<R>): Promise<R[]> {
+  const results: R[] = [];
+  for (let at = 0; at < items.length; at += AT_ONCE) {
+    results.push(...(await Promise.all(items.slice(at, at + AT_ONCE).map(work))));
+  }
+  return results;
+}

@@ -1,0 +1,50 @@
+/**
+ * Resolves the names of shards and hosts that people type. The commands and the client share it, so that a name means
+ * the same everywhere. Errors for empty, unknown and ambiguous names say how to find the right one.
+ */
+import { OpError } from "../../errors.js";
+import { MASTER_SERVICE, type Method } from "../../wire/index.js";
+
+const HOST_PREFIX_MIN = 4;
+
+/** Calls the masters; see calls.ts. */
+export type Ask = <Sent, Got>(method: Method<Sent, unknown, never, Got, false>, request: Sent) => Promise<Got>;
+
+function invalid(name: string, word: string, expected: string): never {
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${JSON.stringify(word)}, expected ${expected}`);
+}
+
+/** Resolves the id or name of a shard. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */
+export async function shardIdOf(ask: Ask, word: string): Promise<number> {
+  const name = word.trim();
+  if (name === "") return invalid("shard", word, "an id or a name; drumline shard list has both");
+  if (/^\d+$/.test(name)) return Number.isSafeInteger(Number(name)) ? Number(name) : invalid("shard", name, "an id");
+  const [found] = (await ask(MASTER_SERVICE.listShards, { name })).shards;
+  if (typeof found?.shardId === "number") return found.shardId;
+  throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard has the name ${JSON.stringify(name)}, see drumline shard list`);
+}
+
+/**
+ * Resolves hosts by id, by their label `name`, by Raft address, or by the beginning of an id if it is unique. Also
+ * accepts the forms in which tables print hosts: `3@1b9d6bcd` and `1b9d6bcd…`. Throws DL_ERR_INVALID_ARGUMENT or
+ * DL_ERR_HOST_NOT_FOUND.
+ */
+export async function hostIdsOf(ask: Ask, words: readonly string[]): Promise<string[]> {
+  const { hosts } = await ask(MASTER_SERVICE.listHosts, {});
+  return words.map((given) => {
+    const word = given.trim().replace(/^\d+@(?=[0-9a-fA-F])|^[{("'<]|[…,;})"'>]+$/g, "");
+    if (word === "") return invalid("host", given, "an id, the beginning of one, a name, or a Raft address");
+    const id = word.toLowerCase();
+    const isCalled = (h: (typeof hosts)[number]): boolean => h.raftAddress === word || h.labels?.["name"] === word;
+    const exact = hosts.filter((h) => h.hostId === id || (isCalled(h) && h.state !== "removed"));
+    const begin = id.length < HOST_PREFIX_MIN ? [] : hosts.filter((h) => h.hostId?.startsWith(id) === true);
+    const [first, ...others] = exact.length > 0 ? exact : begin;
+    if (first?.hostId && others.length === 0) return first.hostId;
+    if (first === undefined) {
+      throw new OpError("DL_ERR_HOST_NOT_FOUND", `host ${JSON.stringify(word)} not found, see drumline host list`);
+    }
+    const all = [first, ...others].map((h) => `${h.hostId} (${h.raftAddress}, ${h.state})`).join(" and ");
+    const what = `host is ${JSON.stringify(word)}, which matches ${all}: give more of its id`;
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+  });
+}

@@ -1,0 +1,287 @@
+/** Replies of the masters as plain objects without optional fields. `--json` prints the same objects. */
+import type { drumline } from "#gen/drumline.js";
+import { copyLeftMs } from "../../codec/size-text.js";
+import type { CopyProgress } from "../../types/control.js";
+
+/** A member of a shard, as the masters see it. */
+export interface ManagedReplica {
+  readonly replicaId: number;
+  readonly hostId: string;
+  readonly role: "voter" | "nonVoting" | "witness" | "";
+  readonly isLeader: boolean;
+  /** Applied log index in the last report. */
+  readonly applied: number;
+  readonly running: boolean;
+  /** Fault of the replica; empty if it has none. */
+  readonly fault: string;
+  /** Version of its host; "" if the answering master does not know it. */
+  readonly version: string;
+  /**
+   * Snapshot that the leader is sending to this replica: size of what it has sent, whole size, and estimated remaining
+   * time. 0 if it sends none, or if the value is unknown.
+   */
+  readonly copiedBytes: number;
+  readonly copyBytes: number;
+  readonly copyLeftMs: number;
+}
+
+/** A shard, as the masters see it. */
+export interface ManagedShard {
+  readonly shardId: number;
+  readonly name: string;
+  readonly app: string;
+  /** "creating", "healthy", "degraded", "unavailable" or "tombstoned". */
+  readonly state: string;
+  /** Why the shard is in this state, and what the masters do about it. */
+  readonly reason: string;
+  /** Desired numbers of members. */
+  readonly voters: number;
+  readonly nonVotings: number;
+  readonly witnesses: number;
+  readonly placement: readonly string[];
+  /** The masters change nothing about the shard until this time, in milliseconds since 1970; 0 if there is no hold. */
+  readonly holdUntilMs: number;
+  readonly configChangeIndex: number;
+  readonly lineage: number;
+  /** Replica id of the leader; 0 if it is unknown. */
+  readonly leaderReplicaId: number;
+  readonly leaderTerm: number;
+  /** Id of the open operation; 0 if there is none. */
+  readonly operationId: number;
+  /** Increases with each change of the desired state; see ChangeShardOptions. */
+  readonly revision: number;
+  /** Load on the leader's host, as means over some seconds. 0 if the shard is idle or its host does not measure it. */
+  readonly writesPerSecond: number;
+  readonly readsPerSecond: number;
+  readonly bytesPerSecond: number;
+  /** Size of the newest snapshot, or of the directory of an on-disk state machine; 0 if unknown. */
+  readonly sizeBytes: number;
+  readonly replicas: readonly ManagedReplica[];
+}
+
+/** A keyspace, as the masters see it. */
+export interface ManagedKeyspace {
+  readonly name: string;
+  readonly app: string;
+  /** Desired members of each new shard. */
+  readonly voters: number;
+  readonly nonVotings: number;
+  readonly witnesses: number;
+  readonly placement: readonly string[];
+  /** In the order of their slots. */
+  readonly shards: readonly {
+    /** The range of its slots, both ends included. */
+    readonly firstSlot: number;
+    readonly lastSlot: number;
+    /** 0 if the shard is not created yet. */
+    readonly shardId: number;
+    /** "creating", "healthy", "degraded", "unavailable" or "tombstoned". */
+    readonly state: string;
+    /** Why the shard is in this state, and what the masters do about it. */
+    readonly reason: string;
+  }[];
+}
+
+/** A NodeHost, as the masters see it. */
+export interface ManagedHost {
+  readonly hostId: string;
+  /** "up", "suspect", "disconnected", "down", "stopping" or "removed". */
+  readonly state: string;
+  /** State that an operator has requested: "none", "maintenance", "draining" or "removed". */
+  readonly wanted: string;
+  /** Why the host is in this state. */
+  readonly reason: string;
+  readonly raftAddress: string;
+  readonly apiAddress: string;
+  readonly region: string;
+  readonly labels: Readonly<Record<string, string>>;
+  readonly apps: readonly string[];
+  /** Milliseconds since its last message. */
+  readonly silentMs: number;
+  readonly replicas: number;
+  readonly leaders: number;
+  readonly diskUsedBytes: number;
+  readonly diskFreeBytes: number;
+  readonly rssBytes: number;
+  readonly diskWriteMs: number;
+  readonly loopDelayMs: number;
+  readonly cpuPercent: number;
+  /** Entries per second that leaders on this host commit. */
+  readonly writesPerSecond: number;
+  /** Mean time from a proposal on this host to its answer, in microseconds; 0 if there were none. */
+  readonly writeMicros: number;
+  readonly incarnation: number;
+  readonly dataSetId: string;
+  readonly maintenanceUntilMs: number;
+  /** Number of members that are on the host or will be placed there. */
+  readonly members: number;
+  /** During a drain: number of members at its start, and estimated time until its end (0 if unknown). */
+  readonly drainedFrom: number;
+  readonly drainRemainingMs: number;
+  /** True if an operator has declared the host lost. */
+  readonly acknowledged: boolean;
+  readonly version: string;
+  readonly featureLevel: number;
+  /** Wall clock of the masters when the host was started, in milliseconds since 1970; 0 if unknown. */
+  readonly startedAtMs: number;
+}
+
+/** An operation of the masters on one shard. */
+export interface MasterOperation {
+  readonly operationId: number;
+  readonly shardId: number;
+  /** "create", "replace", "add", "remove", "move", "transferLeader", … */
+  readonly kind: string;
+  /** "open", "done", "failed" or "canceled". */
+  readonly state: string;
+  /** Why the operation was planned. */
+  readonly reason: string;
+  readonly steps: readonly string[];
+  /** Index of the current step in `steps`. */
+  readonly step: number;
+  /** Reason why the current step waits, or why the operation has ended. */
+  readonly detail: string;
+  readonly ageMs: number;
+  readonly history: readonly { readonly at: string; readonly text: string }[];
+}
+
+/** An entry in the masters' history. */
+export interface MasterEvent {
+  readonly sequence: number;
+  /** ISO 8601, by the clock of the master that recorded it. */
+  readonly at: string;
+  readonly severity: string;
+  readonly kind: string;
+  /** 0 if the event is not about a shard. */
+  readonly shardId: number;
+  readonly hostId: string;
+  readonly text: string;
+}
+
+/** proto: Role */
+const ROLES = ["", "voter", "nonVoting", "witness"] as const;
+
+function copyFromWire(copy: drumline.v1.CopyProgress.$Properties | null | undefined): CopyProgress {
+  const { sentBytes = 0, totalBytes = 0, bytesPerSecond = 0 } = copy ?? {};
+  return { sentBytes: sentBytes ?? 0, totalBytes: totalBytes ?? 0, bytesPerSecond: bytesPerSecond ?? 0 };
+}
+
+export function shardFromWire(s: drumline.v1.Shard.$Properties): ManagedShard {
+  return {
+    shardId: s.shardId ?? 0,
+    name: s.name ?? "",
+    app: s.app ?? "",
+    state: s.state ?? "",
+    reason: s.reason ?? "",
+    voters: s.voters ?? 0,
+    nonVotings: s.nonVotings ?? 0,
+    witnesses: s.witnesses ?? 0,
+    placement: s.placement ?? [],
+    holdUntilMs: s.holdUntilMs ?? 0,
+    configChangeIndex: s.configChangeIndex ?? 0,
+    lineage: s.lineage ?? 0,
+    leaderReplicaId: s.leaderReplicaId ?? 0,
+    leaderTerm: s.leaderTerm ?? 0,
+    operationId: s.operationId ?? 0,
+    revision: s.revision ?? 0,
+    writesPerSecond: s.load?.writesPerSecond ?? 0,
+    readsPerSecond: s.load?.readsPerSecond ?? 0,
+    bytesPerSecond: s.load?.bytesPerSecond ?? 0,
+    sizeBytes: s.load?.sizeBytes ?? 0,
+    replicas: (s.replicas ?? []).map((r) => ({
+      replicaId: r.replicaId ?? 0,
+      hostId: r.hostId ?? "",
+      role: ROLES[r.role ?? 0] ?? "",
+      isLeader: r.isLeader ?? false,
+      applied: r.applied ?? 0,
+      running: r.running ?? false,
+      fault: r.fault ?? "",
+      version: r.version ?? "",
+      copiedBytes: r.copy?.sentBytes ?? 0,
+      copyBytes: r.copy?.totalBytes ?? 0,
+      copyLeftMs: copyLeftMs(copyFromWire(r.copy)),
+    })),
+  };
+}
+
+export function hostFromWire(h: drumline.v1.Host.$Properties): ManagedHost {
+  return {
+    hostId: h.hostId ?? "",
+    state: h.state ?? "",
+    wanted: h.wanted ?? "",
+    reason: h.reason ?? "",
+    raftAddress: h.raftAddress ?? "",
+    apiAddress: h.apiAddress ?? "",
+    region: h.region ?? "",
+    labels: h.labels ?? {},
+    apps: h.apps ?? [],
+    silentMs: h.silentMs ?? 0,
+    replicas: h.load?.replicas ?? 0,
+    leaders: h.load?.leaders ?? 0,
+    diskUsedBytes: h.load?.diskUsedBytes ?? 0,
+    diskFreeBytes: h.load?.diskFreeBytes ?? 0,
+    rssBytes: h.load?.rssBytes ?? 0,
+    diskWriteMs: h.load?.diskWriteMs ?? 0,
+    loopDelayMs: h.load?.loopDelayMs ?? 0,
+    cpuPercent: h.load?.cpuPercent ?? 0,
+    writesPerSecond: h.load?.writesPerSecond ?? 0,
+    writeMicros: h.load?.writeMicros ?? 0,
+    incarnation: h.incarnation?.counter ?? 0,
+    dataSetId: h.dataSetId ?? "",
+    maintenanceUntilMs: h.maintenanceUntilMs ?? 0,
+    members: h.members ?? 0,
+    drainedFrom: h.drainedFrom ?? 0,
+    drainRemainingMs: h.drainRemainingMs ?? 0,
+    acknowledged: h.acknowledged ?? false,
+    version: h.version ?? "",
+    featureLevel: h.featureLevel ?? 0,
+    startedAtMs: h.startedAtMs ?? 0,
+  };
+}
+
+export function operationFromWire(o: drumline.v1.Operation.$Properties): MasterOperation {
+  return {
+    operationId: o.operationId ?? 0,
+    shardId: o.shardId ?? 0,
+    kind: o.kind ?? "",
+    state: o.state ?? "",
+    reason: o.reason ?? "",
+    steps: o.steps ?? [],
+    step: o.step ?? 0,
+    detail: o.detail ?? "",
+    ageMs: o.ageMs ?? 0,
+    history: (o.history ?? []).map((note) => {
+      return { at: new Date(note.wallClockMs ?? 0).toISOString(), text: note.text ?? "" };
+    }),
+  };
+}
+
+export function eventFromWire(e: drumline.v1.Event.$Properties): MasterEvent {
+  return {
+    sequence: e.sequence ?? 0,
+    at: new Date(e.wallClockMs ?? 0).toISOString(),
+    severity: e.severity ?? "",
+    kind: e.kind ?? "",
+    shardId: e.shardId ?? 0,
+    hostId: e.hostId ?? "",
+    text: e.text ?? "",
+  };
+}
+
+export function keyspaceFromWire(k: drumline.v1.Keyspace.$Properties): ManagedKeyspace {
+  return {
+    name: k.name ?? "",
+    app: k.app ?? "",
+    voters: k.voters ?? 0,
+    nonVotings: k.nonVotings ?? 0,
+    witnesses: k.witnesses ?? 0,
+    placement: k.placement ?? [],
+    shards: (k.shards ?? []).map((shard) => ({
+      firstSlot: shard.firstSlot ?? 0,
+      lastSlot: shard.lastSlot ?? 0,
+      shardId: shard.shardId ?? 0,
+      state: shard.state ?? "",
+      reason: shard.reason ?? "",
+    })),
+  };
+}

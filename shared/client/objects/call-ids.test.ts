@@ -1,0 +1,87 @@
+/** Tests the ids of commands against a shard whose time differs from the client's. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { OpError } from "../../errors.js";
+import { checkNotTooFar, timeOfRefusal, tooLate } from "../../objects/deadline.js";
+import type { CallId } from "../../objects/port.js";
+import { errorWithOutcome } from "../../wire/index.js";
+import { CallIds } from "./call-ids.js";
+
+const NOON = 1_800_000_000_000;
+const MINUTE = 60_000;
+const DAY = 1_440 * MINUTE;
+
+/** A shard that keeps each answer until its latest time, and a client whose hosts are `aheadMs` behind that shard. */
+function rig(aheadMs: number) {
+  const state = { nowMs: 0, aheadMs, runs: 0, attempts: 0 };
+  const kept = new Map<string, number>();
+  const shard = async (id: CallId): Promise<number> => {
+    const now = NOON + state.nowMs + state.aheadMs;
+    const name = `${id.client} ${id.number}`;
+    state.attempts += 1;
+    checkNotTooFar(id, now);
+    if (id.latestMs < now) throw tooLate("counter.add", id, now);
+    if ((kept.get(name) ?? 0) >= now) return state.runs;
+    kept.set(name, id.latestMs);
+    return ++state.runs;
+  };
+  const client = (): CallIds =>
+    new CallIds(
+      () => NOON + state.nowMs,
+      () => state.nowMs,
+    );
+  return { state, shard, client };
+}
+
+test("a client learns the time of each shard from one refusal, ahead or behind", async () => {
+  for (const aheadMs of [DAY, 100_000, -DAY]) {
+    const { state, shard, client } = rig(aheadMs);
+    const ids = client();
+    assert.deepEqual([await ids.send(1, 10_000, shard), await ids.send(1, 10_000, shard), state.attempts], [1, 2, 3]);
+    state.aheadMs = 0;
+    assert.deepEqual([await ids.send(2, 10_000, shard), state.attempts], [3, 4], "another shard has its own time");
+    assert.equal(await ids.send(1, 10_000, shard), 4);
+  }
+});
+
+test("a command that may have run gets no second id, but the next one works", async () => {
+  const { state, shard, client } = rig(0);
+  const ids = client();
+  const answerIsLost = async (id: CallId): Promise<number> => {
+    await shard(id);
+    state.aheadMs = DAY;
+    return await shard(id).catch((error: OpError) => Promise.reject(errorWithOutcome(error, "unknown")));
+  };
+  await assert.rejects(ids.send(1, 10_000, answerIsLost), { code: "DL_ERR_CALL_EXPIRED", outcome: "unknown" });
+  assert.deepEqual([await ids.send(1, 10_000, shard), state.attempts], [2, 3]);
+});
+
+test("a client gives up on a shard that refuses every time", async () => {
+  const { state, shard, client } = rig(0);
+  const running = (id: CallId): Promise<number> => {
+    state.aheadMs += DAY;
+    return shard(id);
+  };
+  await assert.rejects(client().send(1, 10_000, running), { code: "DL_ERR_CALL_EXPIRED", outcome: "rejected" });
+  assert.equal(state.runs, 0);
+});
+
+test("a named command is recognized for five minutes, however far its shard is ahead", async () => {
+  for (const aheadMs of [0, 4 * MINUTE, DAY, -DAY]) {
+    const { state, shard, client } = rig(aheadMs);
+    const ids = client();
+    assert.equal(await ids.sendNamed(1, "order", 10_000, shard), 1);
+    assert.deepEqual([await ids.sendNamed(1, "order", 10_000, shard), state.attempts], [1, 3]);
+    state.nowMs += 5 * MINUTE;
+    assert.equal(await client().sendNamed(1, "order", 10_000, shard), 1, `${aheadMs} ms ahead`);
+  }
+});
+
+test("the refusals of version 0.2 tell the time, and other errors do not", () => {
+  const id = { client: "c", number: 3, latestMs: NOON, confirmed: 0 };
+  const far = "the latest time of the call is 700 s away, at most 300 s";
+  assert.equal(timeOfRefusal(new OpError("DL_ERR_CALL_EXPIRED", "a.b, call 3: 25 ms late"), id), NOON + 25);
+  assert.equal(timeOfRefusal(new OpError("DL_ERR_INVALID_ARGUMENT", far), id), NOON - 700_000);
+  assert.equal(timeOfRefusal(new OpError("DL_ERR_CALL_EXPIRED", "a.b: its answer was confirmed"), id), undefined);
+  assert.equal(timeOfRefusal(new OpError("DL_ERR_COMMAND_FAILED", "a.b: 25 ms late"), id), undefined);
+});

@@ -1,0 +1,110 @@
+/**
+ * Ids of a client's commands. A shard applies an id once, and keeps its answer until the client confirms it or the
+ * latest time of the id has passed.
+ *
+ * That time is the shard's. It differs from the client's estimate if the shard is ahead of the hosts, or if the client
+ * was frozen. The shard then refuses the call and tells its time, and the client calls again with a corrected id.
+ *
+ * Invariants: `confirmed` never includes a number that may be sent again. A command gets another id only if no attempt
+ * with the first one can have run: the shard may have dropped that answer, and would run the command a second time.
+ */
+import { isOpError } from "../../errors.js";
+import { LIMITS } from "../../limits.js";
+import { timeOfRefusal } from "../../objects/deadline.js";
+import type { CallId } from "../../objects/port.js";
+import type { ShardId } from "../../types/ids.js";
+
+/** Time after the caller has stopped waiting in which a late attempt is still accepted. */
+const MARGIN_MS = 30_000;
+const LATEST_MAX_MS = 270_000;
+/** Ids of one command. More than two are needed only if a clock steps again during the call. */
+const IDS_MAX = 4;
+/** For this long the time that a shard has told is exact enough for a named command. */
+const FRESH_MS = 10_000;
+/** A latest time that has passed in every shard. */
+const PASSED_MS = 1;
+
+/** Makes all attempts of a command with one id. The outcome of its error must cover all of them. */
+export type SendCommand<T> = (id: CallId, timeoutMs: number) => Promise<T>;
+
+/** The time that a shard has told, and when, on the monotonic clock. */
+interface Told {
+  readonly timeMs: number;
+  readonly heardMs: number;
+}
+
+export class CallIds {
+  readonly #client = crypto.randomUUID();
+  readonly #time: () => number;
+  readonly #now: () => number;
+  readonly #told = new Map<ShardId, Told>();
+  /** Numbers of open commands, in ascending order. */
+  readonly #open = new Set<number>();
+  #last = 0;
+
+  /** `time` is that of the hosts in milliseconds since 1970, and `now` a monotonic clock. */
+  constructor(time: () => number, now: () => number = () => performance.now()) {
+    this.#time = time;
+    this.#now = now;
+  }
+
+  /** Sends a command whose caller waits for at most `timeoutMs`. */
+  async send<T>(shardId: ShardId, timeoutMs: number, send: SendCommand<T>): Promise<T> {
+    const endMs = this.#now() + timeoutMs;
+    for (let ids = 1, leftMs = timeoutMs; ; ids++) {
+      const id = this.#begin(shardId, leftMs);
+      try {
+        return await send(id, leftMs);
+      } catch (error) {
+        leftMs = Math.floor(endMs - this.#now());
+        if (!this.#learn(shardId, id, error) || ids === IDS_MAX || leftMs <= 0) throw error;
+      } finally {
+        this.#open.delete(id.number);
+      }
+    }
+  }
+
+  /**
+   * Sends a command that any process may repeat under the name `client` within `objectCallLatestMs`.
+   *
+   * A shard that is a few minutes ahead would accept the id, but drop the answer too early. So unless the shard has
+   * just told its time, the first id is one that it must refuse.
+   */
+  async sendNamed<T>(shardId: ShardId, client: string, timeoutMs: number, send: SendCommand<T>): Promise<T> {
+    const endMs = this.#now() + timeoutMs;
+    // Add the timeout, so that a repeat that starts just before the name expires still finds the stored answer.
+    const keepMs = LIMITS.objectCallLatestMs + Math.min(timeoutMs, LIMITS.objectCallLatestMs / 2);
+    for (let ids = 1, leftMs = timeoutMs; ; ids++) {
+      const isFresh = this.#now() - (this.#told.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
+      const latestMs = isFresh ? Math.round(this.#timeOf(shardId) + keepMs) : PASSED_MS;
+      const id = { client, number: 1, latestMs, confirmed: 0 };
+      try {
+        return await send(id, leftMs);
+      } catch (error) {
+        leftMs = Math.floor(endMs - this.#now());
+        if (!this.#learn(shardId, id, error) || ids === IDS_MAX || leftMs <= 0) throw error;
+      }
+    }
+  }
+
+  #begin(shardId: ShardId, timeoutMs: number): CallId {
+    this.#last += 1;
+    this.#open.add(this.#last);
+    const latestMs = this.#timeOf(shardId) + Math.min(timeoutMs + MARGIN_MS, LATEST_MAX_MS);
+    const [first = this.#last] = this.#open;
+    return { client: this.#client, number: this.#last, latestMs: Math.round(latestMs), confirmed: first - 1 };
+  }
+
+  #timeOf(shardId: ShardId): number {
+    const told = this.#told.get(shardId);
+    return told === undefined ? this.#time() : told.timeMs + this.#now() - told.heardMs;
+  }
+
+  /** Notes the time if `error` tells it. True if it does, and the command has certainly not run with this id. */
+  #learn(shardId: ShardId, id: CallId, error: unknown): boolean {
+    const timeMs = timeOfRefusal(error, id);
+    if (timeMs === undefined) return false;
+    this.#told.set(shardId, { timeMs, heardMs: this.#now() });
+    return id.latestMs === PASSED_MS || (isOpError(error) && error.outcome === "rejected");
+  }
+}

@@ -1,0 +1,120 @@
+/** Tests the client of objects against three masters and hosts whose objects are replaced by a small fake. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { codeIs, Deployment } from "../../../test/kit/deployment.js";
+import { eventually, HANG_MS } from "../../../test/kit/wait.js";
+import { OpError } from "../../errors.js";
+import { defineObject, isRefusal } from "../../objects/define.js";
+import type { ObjectAnswer, ObjectCall, ObjectCalls } from "../../objects/port.js";
+import { decodeValue, encodeValue } from "../../objects/value.js";
+import { MasterClient } from "../index.js";
+import { connect } from "./index.js";
+
+const PATIENT = { timeoutMs: HANG_MS };
+
+const Account = defineObject("account", {
+  initial: () => ({ balance: 0 }),
+  commands: {
+    deposit({ state }, amount: number) {
+      state.balance += amount;
+      return state.balance;
+    },
+  },
+});
+
+/** The objects of all hosts. Applies each call once. */
+class Objects {
+  readonly balances = new Map<string, number>();
+  readonly answers = new Map<string, ObjectAnswer>();
+  readonly calls: { readonly host: number; readonly call: ObjectCall }[] = [];
+  /** Called before and after a call is applied. If it throws, the call fails with that error. */
+  fault: (host: number, when: "before" | "after") => void = () => {};
+
+  of(host: number): ObjectCalls {
+    return {
+      call: async (call) => {
+        this.calls.push({ host, call });
+        this.fault(host, "before");
+        const id = `${call.id?.client} ${call.id?.number}`;
+        const answer = this.answers.get(id) ?? this.#apply(call);
+        this.answers.set(id, answer);
+        this.fault(host, "after");
+        return answer;
+      },
+      watch: () => assert.fail("not watched"),
+      list: async ({ shardId, after = "" }) => {
+        const keys = [...this.balances.keys()].filter((key) => key.startsWith(`${shardId} `));
+        return keys.map((key) => key.slice(key.indexOf(" ") + 1)).filter((key) => key > after);
+      },
+    };
+  }
+
+  #apply({ shardId, key, args }: ObjectCall): ObjectAnswer {
+    const [amount] = decodeValue(args) as [number];
+    const balance = (this.balances.get(`${shardId} ${key}`) ?? 0) + amount;
+    if (balance < 0) return { value: encodeValue({ balance }, "data"), refusal: "insufficient", index: 1 };
+    this.balances.set(`${shardId} ${key}`, balance);
+    return { value: encodeValue(balance, "answer"), index: 1 };
+  }
+}
+
+test("calls of objects reach their shard through any host, and each command is applied once", async (t) => {
+  const deployment = await Deployment.open(t, 3);
+  const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
+  t.after(() => masters.close());
+  const objects = new Objects();
+  for (const [i, host] of deployment.hosts) host.attachObjects(objects.of(i));
+  const hosts = [...deployment.hosts.values()].map(({ apiAddress }) => apiAddress);
+  await assert.rejects(connect(hosts, { timeoutMs: 300 }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /there is none yet/));
+  await eventually("the keyspace is accepted", () =>
+    masters.createKeyspace("main", { app: "kv", shards: 4, ...PATIENT }),
+  );
+  await masters.waitForKeyspace("main", PATIENT);
+
+  const drumline = await connect(hosts.slice(0, 1).join(","), PATIENT);
+  t.after(() => drumline.close());
+  const alice = drumline.object<typeof Account>("account", "alice");
+  assert.equal(await alice.deposit(100), 100);
+  assert.equal(await Promise.resolve(alice), alice, "an object is no promise");
+  await assert.rejects(
+    alice.deposit(-500),
+    (error) => isRefusal(error, "insufficient") && error.data["balance"] === -400,
+  );
+
+  let faults = 0;
+  objects.fault = (host, when) => {
+    if (when === "before") return;
+    faults += 1;
+    if (faults <= 2) throw new OpError(faults === 1 ? "DL_ERR_CLOSED" : "DL_ERR_NOT_LEADER", `host ${host}`);
+  };
+  assert.equal(await alice.deposit(1), 101);
+  const attempts = objects.calls.slice(-3).map(({ call }) => call.id);
+  assert.deepEqual(attempts, [attempts[0], attempts[0], attempts[0]], "all attempts have one id");
+  assert.equal(attempts[0]?.confirmed, 2);
+  objects.fault = () => {};
+
+  const keys = Array.from({ length: 20 }, (_, i) => `key ${i}`);
+  await Promise.all(keys.map((key) => drumline.object<typeof Account>("account", key).deposit(1)));
+  assert.equal(new Set(objects.calls.map(({ call }) => call.shardId)).size, 4, "all shards have objects");
+  const found: string[] = [];
+  for await (const key of drumline.keys("account", PATIENT)) found.push(key);
+  assert.deepEqual(found.sort(), ["alice", ...keys].sort());
+
+  objects.fault = () => {
+    throw new OpError("DL_ERR_COMMAND_FAILED", "account.deposit, 1234");
+  };
+  const before = objects.calls.length;
+  await assert.rejects(alice.deposit(1), codeIs("DL_ERR_COMMAND_FAILED", /1234/));
+  assert.equal(objects.calls.length, before + 1, "the application's error is not tried elsewhere");
+  await assert.rejects(
+    connect(hosts, { keyspace: "x", timeoutMs: 300 }),
+    codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /"x".*main/),
+  );
+  drumline.close();
+  await assert.rejects(alice.deposit(1), codeIs("DL_ERR_CLOSED"));
+});
+
+test("an address without a port is refused at once", async () => {
+  await assert.rejects(connect("127.0.0.1:7501, here"), codeIs("DL_ERR_INVALID_ADDRESS", /"here"/));
+  await assert.rejects(connect(""), codeIs("DL_ERR_INVALID_ARGUMENT", /no address/));
+});

@@ -1,0 +1,285 @@
+/**
+ * `connect`: calls replicated objects from any Node program. The addresses of some hosts are enough: these hosts know
+ * which shards have the objects, and which hosts have the shards.
+ */
+import { Access, type ClientAccess } from "../../access/index.js";
+import { OptionCheck } from "../../access/option-check.js";
+import { parseHostPort, splitList } from "../../codec/host-port.js";
+import type { Names } from "../../codec/option-names.js";
+import { slotOf } from "../../codec/slots.js";
+import { isOpError, OpError } from "../../errors.js";
+import type { ObjectDefinition, ObjectHandle } from "../../objects/define.js";
+import { type HandleTransport, handleOf } from "../../objects/handle.js";
+import type { Message } from "../../objects/message.js";
+import type { AmendedCounts, AmendedPage, Amendment, TaskSelection } from "../../objects/operations.js";
+import { type ObjectRecord, type ObjectShardStatus, type Operations, operationCall } from "../../objects/operations.js";
+import type { ObjectAnswer } from "../../objects/port.js";
+import { decodeValue } from "../../objects/value.js";
+import type { ShardId } from "../../types/ids.js";
+import type { WatchedValue } from "../../types/watched-value.js";
+import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
+import { CallIds } from "./call-ids.js";
+import { SlotMap } from "./slot-map.js";
+import { exportShard, type ImportCounts, type ImportOptions, importRecords, type Operate } from "./transfer.js";
+
+const DEFAULT_TIMEOUT_MS = 10_000;
+/** Keys in one page of a listing. */
+const PAGE_KEYS = 1_000;
+
+/** Keyspace, time limit and credentials of a connection made by `connect`. */
+export interface ConnectOptions extends ClientAccess {
+  /** Name of the keyspace that has the objects. Default: the only one of the deployment. */
+  readonly keyspace?: string;
+  /** Time limit of `connect` and of each call, in milliseconds. Default 10,000. */
+  readonly timeoutMs?: number;
+}
+
+const CONNECT_OPTIONS: Names<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
+
+/**
+ * Connects to the objects of a deployment. `hosts` are the `host:port` of the gRPC API of some hosts, as an array or a
+ * comma-separated string. Resolves when all shards of the keyspace are known. Rejects with DL_ERR_INVALID_ADDRESS,
+ * DL_ERR_UNREACHABLE or DL_ERR_KEYSPACE_NOT_FOUND.
+ */
+export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<ObjectClient> {
+  const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
+  new OptionCheck("connect").names(options, CONNECT_OPTIONS);
+  const addresses = typeof hosts === "string" ? splitList(hosts) : hosts;
+  const wrong = addresses.find((address) => parseHostPort(address) === undefined);
+  if (wrong !== undefined) {
+    throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
+  }
+  const registry = await ShardRegistry.open(addresses, new Access({ tls, token }), { timeoutMs });
+  const client = new ObjectClient(registry, new SlotMap(registry, keyspace), timeoutMs);
+  try {
+    await client.ready();
+    return client;
+  } catch (error) {
+    client.close();
+    throw error;
+  }
+}
+
+/** A connection to the objects of one keyspace. Made by `connect`. */
+export class ObjectClient {
+  readonly #registry: ShardRegistry;
+  readonly #slots: SlotMap;
+  readonly #shards: ShardClient;
+  readonly #timeoutMs: number;
+  readonly #ids: CallIds;
+  readonly #transport: HandleTransport = { call: this.#call.bind(this), watch: this.#watch.bind(this) };
+  readonly #check = new OptionCheck("ObjectClient");
+  #isClosed = false;
+
+  /** @internal */
+  constructor(registry: ShardRegistry, slots: SlotMap, timeoutMs: number) {
+    this.#registry = registry;
+    this.#slots = slots;
+    this.#shards = new ShardClient(registry);
+    this.#timeoutMs = timeoutMs;
+    this.#ids = new CallIds(() => registry.time());
+  }
+
+  /** Resolves when all shards are known. @internal */
+  async ready(): Promise<void> {
+    await this.#shardIds();
+  }
+
+  /**
+   * Returns one object, whose commands and queries are asynchronous methods. `type` is the name given to
+   * `defineObject`, and `Definition` the type of the definition: `object<typeof Account>("account", "alice")`. This
+   * call sends nothing; an object exists from its first command on.
+   *
+   * A method rejects with the `Refusal` that the object threw, or with an OpError. Each command is applied once,
+   * although it may be sent to several hosts. Only after outcome `unknown` may it have been applied or not.
+   */
+  object<Definition extends ObjectDefinition>(type: string, key: string): ObjectHandle<Definition> {
+    return handleOf(type, key, this.#transport);
+  }
+
+  /**
+   * Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. Listing a
+   * type that the module no longer has needs role admin.
+   */
+  async *keys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
+    let hasBegun = false;
+    try {
+      for await (const key of this.#listedKeys(type, options)) {
+        hasBegun = true;
+        yield key;
+      }
+    } catch (error) {
+      const isUnknown = !hasBegun && isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT";
+      const shards = isUnknown ? await this.status().catch(() => []) : [];
+      if (!shards.some(({ objects }) => Object.hasOwn(objects, type))) throw error;
+      yield* this.storedKeys(type);
+    }
+  }
+
+  async *#listedKeys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
+    this.#check.names(options);
+    const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
+    const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
+    for (const shardId of await this.#slots.shards(AbortSignal.timeout(timeoutMs))) {
+      for (let after: string | undefined; ; ) {
+        const listing = { shardId, type, limit: PAGE_KEYS, ...(after === undefined ? {} : { after }) };
+        const keys = await this.#shards.listObjects(listing, limit);
+        yield* keys;
+        if (keys.length < PAGE_KEYS) break;
+        after = keys.at(-1);
+      }
+    }
+  }
+
+  /** Resolves to the objects, alarms, messages and versions of each shard. Needs role operate. */
+  async status(): Promise<ObjectShardStatus[]> {
+    return await Promise.all(
+      (await this.#shardIds()).map(async (shardId) => {
+        const status = await this.#operate(shardId, "status", undefined);
+        // Filter out removed replicas: a shard keeps their versions unless they stop the leader from running commands.
+        const members = this.#registry.shards.get(shardId)?.replicas.map(({ replicaId }) => String(replicaId)) ?? [];
+        return {
+          ...status,
+          versions: Object.fromEntries(Object.entries(status.versions).filter(([id]) => members.includes(id))),
+        };
+      }),
+    );
+  }
+
+  /** Yields all objects, or those of one type. They are read page by page, not at one moment. Needs role admin. */
+  async *export(type?: string): AsyncGenerator<ObjectRecord> {
+    for (const shardId of await this.#shardIds()) yield* exportShard(this.#operate, shardId, type);
+  }
+
+  /**
+   * Creates objects with these states and alarms. Existing ones stay, unless `replace` is set. An array is checked
+   * completely before anything is written; for other sources, call with `dryRun` first. An error names the record and
+   * the number of objects written. Needs role admin.
+   */
+  import(
+    objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
+    options?: ImportOptions,
+  ): Promise<ImportCounts> {
+    this.#check.names(options, { replace: true, dryRun: true, placeOf: true });
+    const replace = options?.replace === true;
+    if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
+    return importRecords(
+      objects,
+      (key) => this.#shardOf(key),
+      async (shardId, records) => {
+        const call = operationCall(shardId, "import", { records, replace });
+        // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
+        const { value } = await this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
+          this.#shards.callObject({ ...call, id }, { timeoutMs }),
+        );
+        return Number(decodeValue(value));
+      },
+      options ?? {},
+    );
+  }
+
+  /** Runs failing alarms and messages again now, and resolves to their number. Needs role admin. */
+  async retry(selection: TaskSelection = {}, options?: { readonly dryRun?: boolean }): Promise<number> {
+    return (await this.#amend(selection, "retry", options)).tasks;
+  }
+
+  /**
+   * Discards failing alarms and messages permanently, and resolves to their number. With `waiting` it also discards
+   * messages that have arrived and not run yet. Needs role admin.
+   */
+  async drop(
+    selection: TaskSelection & { readonly type: string },
+    options?: { readonly waiting?: boolean; readonly dryRun?: boolean },
+  ): Promise<number> {
+    return (await this.#amend(selection, options?.waiting === true ? "dropAll" : "drop", options)).tasks;
+  }
+
+  /**
+   * Removes one object, or all of a type, with their alarms and the messages that have arrived for them. It runs no
+   * code of the application, so it works if the type is gone or its `migrate` throws. Needs role admin.
+   */
+  async remove(
+    target: { readonly type: string; readonly key: string } | { readonly type: string; readonly all: true },
+    options?: { readonly dryRun?: boolean },
+  ): Promise<AmendedCounts> {
+    const key = "key" in target ? target.key : undefined;
+    if ((key === undefined) !== ("all" in target && target.all === true)) {
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", "remove needs either a key, or all: true");
+    }
+    return await this.#amend({ type: target.type, key }, "remove", options);
+  }
+
+  /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
+  async *storedKeys(type: string): AsyncGenerator<string> {
+    for (const shardId of await this.#shardIds()) {
+      let after: string | undefined;
+      do {
+        const keys: readonly string[] = await this.#operate(shardId, "keys", { type, after });
+        yield* keys;
+        after = keys.at(-1);
+      } while (after !== undefined);
+    }
+  }
+
+  async #amend(
+    selection: TaskSelection,
+    action: Amendment["action"],
+    options: { readonly dryRun?: boolean; readonly waiting?: boolean } = {},
+  ): Promise<AmendedCounts> {
+    const { type, key, name, ...otherFields } = selection;
+    const { dryRun = false, waiting: _, ...otherOptions } = options;
+    // With a misspelt field the order would discard more than was meant.
+    const [field] = Object.keys({ ...otherFields, ...otherOptions });
+    if (field !== undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `"${field}" is no option of ${action}`);
+    const counts = { tasks: 0, objects: 0 };
+    for (const shardId of key === undefined ? await this.#shardIds() : [await this.#shardOf(key)]) {
+      let from: Amendment["from"];
+      do {
+        const page: AmendedPage = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
+        counts.tasks += page.tasks;
+        counts.objects += page.objects;
+        from = page.next;
+      } while (from !== undefined);
+    }
+    return counts;
+  }
+
+  /** Closes all connections. Open calls end with outcome `unknown`, and the loops of watches end. */
+  close(): void {
+    this.#isClosed = true;
+    this.#slots.close();
+    this.#shards.close();
+    this.#registry.close();
+  }
+
+  #shardIds(): Promise<readonly ShardId[]> {
+    return this.#slots.shards(AbortSignal.timeout(this.#timeoutMs));
+  }
+
+  async #shardOf(key: string): Promise<ShardId> {
+    const slot = slotOf(key);
+    return this.#slots.known(slot) ?? (await this.#slots.shardOf(slot, AbortSignal.timeout(this.#timeoutMs)));
+  }
+
+  async #call({ type, key, name, args }: Message): Promise<ObjectAnswer> {
+    const shardId = this.#slots.known(slotOf(key)) ?? (await this.#shardOf(key));
+    return await this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
+      this.#shards.callObject({ shardId, type, key, name, args, id }, { timeoutMs }),
+    );
+  }
+
+  async *#watch(key: string, query: Uint8Array, signal: AbortSignal): AsyncGenerator<WatchedValue<unknown>> {
+    try {
+      yield* this.#shards.watch(await this.#shardOf(key), query, { timeoutMs: this.#timeoutMs, signal });
+    } catch (error) {
+      if (!this.#isClosed) throw error;
+    }
+  }
+
+  readonly #operate: Operate = async (shardId, name, argument) => {
+    const { value } = await this.#shards.callObject(operationCall(shardId, name, argument), {
+      timeoutMs: this.#timeoutMs,
+    });
+    return decodeValue(value) as Operations[typeof name][1];
+  };
+}

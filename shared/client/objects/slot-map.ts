@@ -1,0 +1,143 @@
+/**
+ * The shards of one keyspace by slot, as the registry of a host knows them. It follows the registry until `close`.
+ *
+ * Invariant: a slot that once had a shard keeps it until the registry names another one, so calls go on while no host
+ * can be followed.
+ */
+import { SLOTS } from "../../codec/slots.js";
+import { OpError } from "../../errors.js";
+import type { RegistryShard, ShardSlots } from "../../types/control.js";
+import type { ShardId } from "../../types/ids.js";
+import type { ShardRegistry } from "../index.js";
+
+/** Shards by slot; 0 = unknown. */
+type Slots = Float64Array;
+
+export class SlotMap {
+  readonly #registry: Pick<ShardRegistry, "watch">;
+  #wanted: string | undefined;
+  readonly #keyspaces = new Map<string, Slots>();
+  readonly #byShard = new Map<ShardId, Slots>();
+  #isCurrent = false;
+  #isComplete = false;
+  #onChange: (() => void)[] = [];
+  #isClosed = false;
+
+  /** `wanted`: name of the keyspace; undefined = the only one of the deployment. */
+  constructor(registry: Pick<ShardRegistry, "watch">, wanted: string | undefined) {
+    this.#registry = registry;
+    this.#wanted = wanted;
+    void this.#follow();
+  }
+
+  /** False while keyspaces may be missing, because no host has had the whole registry from the masters. */
+  get isComplete(): boolean {
+    return this.#isComplete;
+  }
+
+  /** The shard of a slot; undefined if the registry does not know it yet. */
+  known(slot: number): ShardId | undefined {
+    const shardId = this.#slots()?.[slot] ?? 0;
+    return shardId === 0 ? undefined : shardId;
+  }
+
+  /** The shard of a slot in the keyspace of another shard; undefined if the registry does not know both yet. */
+  beside(shardId: ShardId, slot: number): ShardId | undefined {
+    return this.#byShard.get(shardId)?.[slot] || undefined;
+  }
+
+  /** Resolves to the shard of a slot in any keyspace. It does not wait for keyspaces or shards to be created. */
+  async within(keyspace: string, slot: number): Promise<ShardId> {
+    if (!this.#isCurrent) await this.#changed(new AbortController().signal);
+    const shardId = this.#slots(keyspace)?.[slot] ?? 0;
+    if (shardId === 0) throw this.#problem(keyspace);
+    return shardId;
+  }
+
+  /** Resolves to the shard of a slot as soon as the registry knows it. */
+  async shardOf(slot: number, signal: AbortSignal): Promise<ShardId> {
+    for (;;) {
+      const shardId = this.known(slot);
+      if (shardId !== undefined) return shardId;
+      await this.#changed(signal);
+    }
+  }
+
+  /** Resolves to all shards, in the order of their slots, as soon as the registry knows them. */
+  async shards(signal: AbortSignal): Promise<readonly ShardId[]> {
+    for (;;) {
+      const slots = this.#slots();
+      if (slots !== undefined && !slots.includes(0)) return [...new Set(slots)];
+      await this.#changed(signal);
+    }
+  }
+
+  /** Why the keyspace cannot be used. */
+  #problem(wanted = this.#wanted): OpError {
+    const names = [...this.#keyspaces.keys()].sort().join(", ");
+    if (wanted === undefined && this.#keyspaces.size > 1) {
+      return new OpError(
+        "DL_ERR_INVALID_ARGUMENT",
+        `there are several keyspaces, give one as option keyspace: ${names}`,
+      );
+    }
+    if (this.#slots(wanted) !== undefined)
+      return new OpError("DL_ERR_SHARD_NOT_READY", "some shards are not created yet");
+    const what = wanted === undefined ? "there is none yet" : JSON.stringify(wanted);
+    return new OpError("DL_ERR_KEYSPACE_NOT_FOUND", names === "" ? what : `${what}, expected one of ${names}`);
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    this.#wake();
+  }
+
+  #slots(wanted = this.#wanted): Slots | undefined {
+    return wanted === undefined ? undefined : this.#keyspaces.get(wanted);
+  }
+
+  async #follow(): Promise<void> {
+    for await (const { shards, isCurrent, isComplete } of this.#registry.watch()) {
+      for (const shard of shards) if (shard.slots !== undefined) this.#put(shard, shard.slots);
+      if (!isCurrent) continue;
+      this.#isCurrent = true;
+      this.#isComplete ||= isComplete;
+      // A keyspace that is created later must not break a client that found only one.
+      if (this.#keyspaces.size === 1) this.#wanted ??= this.#keyspaces.keys().next().value;
+      this.#wake();
+    }
+    this.close();
+  }
+
+  #put({ shardId }: RegistryShard, { keyspace, firstSlot, lastSlot }: ShardSlots): void {
+    let slots = this.#keyspaces.get(keyspace);
+    if (slots === undefined) {
+      slots = new Float64Array(SLOTS);
+      this.#keyspaces.set(keyspace, slots);
+    }
+    slots.fill(shardId, firstSlot, lastSlot + 1);
+    this.#byShard.set(shardId, slots);
+  }
+
+  /** Resolves at the next change. Rejects with `#problem` when `signal` aborts. */
+  #changed(signal: AbortSignal): Promise<void> {
+    return new Promise((resolve, reject) => {
+      const stop = (): void => reject(this.#problem());
+      const wake = (): void => {
+        signal.removeEventListener("abort", stop);
+        if (this.#isClosed) reject(new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" }));
+        else resolve();
+      };
+      if (this.#isClosed) wake();
+      else if (signal.aborted) stop();
+      else {
+        this.#onChange.push(wake);
+        signal.addEventListener("abort", stop, { once: true });
+      }
+    });
+  }
+
+  #wake(): void {
+    for (const wake of this.#onChange.splice(0)) wake();
+  }
+}

@@ -1,0 +1,199 @@
+/** Export and import of the objects of a keyspace, page by page. */
+import { detailOf, isOpError, OpError } from "../../errors.js";
+import { LIMITS } from "../../limits.js";
+import { checkKey, checkState, invalid, TIME_MAX_MS } from "../../objects/define.js";
+import { type EncodedRecord, type ObjectRecord, type Operations, PAGE } from "../../objects/operations.js";
+import { decodeValue, EXACT, encodeValue, encodeWith } from "../../objects/value.js";
+import type { ShardId } from "../../types/ids.js";
+import { errorWithOutcome } from "../../wire/grpc-status.js";
+
+export type Operate = <Name extends keyof Operations>(
+  shardId: ShardId,
+  name: Name,
+  argument: Operations[Name][0],
+) => Promise<Operations[Name][1]>;
+
+/** Upper bound of the names and numbers of an encoded record. */
+const RECORD_BYTES = 64;
+
+type Records = AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>;
+
+/** Options of an import. */
+export interface ImportOptions {
+  /** Overwrites objects that exist. Default false. */
+  readonly replace?: boolean;
+  /** Makes all checks and writes nothing, so both counts are 0. Default false. */
+  readonly dryRun?: boolean;
+  /** Names the record that was just read, for errors. `position` counts from 1. Default: "record 7". */
+  readonly placeOf?: (position: number) => string;
+}
+
+/** The result of an import. */
+export interface ImportCounts {
+  readonly imported: number;
+  /** Objects that existed already, or that a command changed while they were replaced. */
+  readonly skipped: number;
+}
+
+export async function* exportShard(
+  operate: Operate,
+  shardId: ShardId,
+  only: string | undefined,
+): AsyncGenerator<ObjectRecord> {
+  const types = only === undefined ? Object.keys((await operate(shardId, "status", undefined)).objects) : [only];
+  for (const type of types.sort()) {
+    let after: string | undefined;
+    do {
+      const page: readonly EncodedRecord[] = await operate(shardId, "export", { type, after, exact: true });
+      for (const record of page) yield { ...record, state: decodeValue(record.state) };
+      after = page.at(-1)?.key;
+    } while (after !== undefined);
+  }
+}
+
+/** Writes a page, and resolves to the number of objects that were written. */
+type WritePage = (shardId: ShardId, page: readonly EncodedRecord[]) => Promise<number>;
+
+interface Page {
+  readonly records: EncodedRecord[];
+  /** Place of the first record. */
+  readonly place: string;
+  bytes: number;
+}
+
+/**
+ * An array is checked completely before anything is written. Other sources can be read only once, so each record is
+ * checked when it is read. An error names its record, and how many objects were written before it.
+ */
+export async function importRecords(
+  records: Records,
+  shardOf: (key: string) => Promise<ShardId>,
+  write: WritePage,
+  { dryRun = false, placeOf = (position) => `record ${position}` }: ImportOptions = {},
+): Promise<ImportCounts> {
+  const run = new Import({ shardOf, write, placeOf });
+  if (dryRun || Array.isArray(records)) await run.pass(records, false);
+  return dryRun ? { imported: 0, skipped: 0 } : await run.pass(records, true);
+}
+
+interface ImportParts {
+  readonly shardOf: (key: string) => Promise<ShardId>;
+  readonly write: WritePage;
+  readonly placeOf: (position: number) => string;
+}
+
+class Import {
+  readonly #parts: ImportParts;
+  readonly #pages = new Map<ShardId, Page>();
+  /** The kinds of records that a shard has accepted. */
+  readonly #accepted = new Set<string>();
+  #imported = 0;
+  /** Number of records in the page that is being written. */
+  #writing = 0;
+
+  constructor(parts: ImportParts) {
+    this.#parts = parts;
+  }
+
+  async pass(records: Records, writes: boolean): Promise<ImportCounts> {
+    let total = 0;
+    try {
+      for await (const given of records) {
+        total += 1;
+        const place = this.#parts.placeOf(total);
+        const { shardId, record } = await this.#check(given).catch((error) => Promise.reject(reworded(error, place)));
+        if (writes) await this.#add(shardId, record, place);
+      }
+      for (const [shardId, page] of this.#pages) await this.#write(shardId, page);
+    } catch (error) {
+      throw this.#withCount(error);
+    }
+    return { imported: this.#imported, skipped: total - this.#imported };
+  }
+
+  async #check(given: ObjectRecord): Promise<{ shardId: ShardId; record: EncodedRecord }> {
+    const record = encodeRecord(given);
+    const shardId = await this.#parts.shardOf(record.key);
+    const kind = `${shardId} ${record.version} ${record.wakeAt === undefined} ${record.type}`;
+    if (!this.#accepted.has(kind)) await this.#askShard(shardId, record);
+    this.#accepted.add(kind);
+    return { shardId, record };
+  }
+
+  /**
+   * Only a host knows whether its module has the type, the version and an alarm. Hosts of all versions check the
+   * records of a page in order before they write any. So a page that ends with a wrong record checks those before it.
+   */
+  async #askShard(shardId: ShardId, record: EncodedRecord): Promise<void> {
+    const last = { type: "", key: record.key === "" ? "last" : "", state: encodeValue({}, "state") };
+    try {
+      await this.#parts.write(shardId, [record, last]);
+    } catch (error) {
+      if (isOpError(error) && detailOf(error).startsWith(` "${last.key}": expected type`)) return;
+      // Whatever became of the call, it has written nothing.
+      throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
+    }
+    throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has accepted an object without a type`);
+  }
+
+  /** A page ends before it passes its size, so only a single large object exceeds it. */
+  async #add(shardId: ShardId, record: EncodedRecord, place: string): Promise<void> {
+    const stateBytes = record.state.length + (record.exact?.length ?? 0);
+    const bytes = stateBytes + Buffer.byteLength(record.type + record.key) + RECORD_BYTES;
+    const open = this.#pages.get(shardId);
+    if (open !== undefined && (open.records.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
+      await this.#write(shardId, open);
+    }
+    const page = this.#pages.get(shardId) ?? { records: [], place, bytes: 0 };
+    this.#pages.set(shardId, page);
+    page.records.push(record);
+    page.bytes += bytes;
+  }
+
+  async #write(shardId: ShardId, { records, place }: Page): Promise<void> {
+    this.#pages.delete(shardId);
+    this.#writing = records.length;
+    try {
+      this.#imported += await this.#parts.write(shardId, records);
+    } catch (error) {
+      throw reworded(error, `the page for shard ${shardId} that begins at ${place}`);
+    }
+    this.#writing = 0;
+  }
+
+  #withCount(error: unknown): unknown {
+    if (!isOpError(error)) return error;
+    const { code, outcome } = error;
+    const unsure = outcome === "unknown" && this.#writing > 0 ? `, and perhaps the ${this.#writing} of this page` : "";
+    const count = this.#imported === 0 && unsure === "" ? "nothing was" : `${this.#imported} objects were`;
+    return new OpError(code, `${detailOf(error)}; ${count} imported${unsure}`, { outcome, cause: error });
+  }
+}
+
+/** Makes the checks that need no definition. A null, as databases give it, means that the field is missing. */
+function encodeRecord(given: ObjectRecord): EncodedRecord {
+  const { type, key, state: value, version = null, wakeAt = null } = Object(given);
+  checkKey(key);
+  const what = `${String(type)} ${JSON.stringify(key)}`;
+  const state = encodeValue(checkState(value, `the state of ${what}`), "state");
+  if (state.length > LIMITS.objectStateBytesMax) {
+    throw new OpError(
+      "DL_ERR_PAYLOAD_TOO_BIG",
+      `${what} has ${state.length} bytes, at most ${LIMITS.objectStateBytesMax}`,
+    );
+  }
+  if (version !== null && typeof version !== "number") throw invalid(`the version of ${what} is no number`);
+  if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
+    throw invalid(`wakeAt of ${what} is ${String(wakeAt)}, expected a number of milliseconds since 1970`);
+  }
+  const exact = encodeWith(value, "state", EXACT);
+  const states = Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
+  return { type, key, ...states, ...(version !== null && { version }), ...(wakeAt !== null && { wakeAt }) };
+}
+
+/** Puts the place before the detail of an error. */
+function reworded(error: unknown, place: string): unknown {
+  if (!isOpError(error)) return error;
+  const detail = detailOf(error);
+  return new OpError(error.code, detail === "" ? place : `${place}: ${detail}`, { outcome: error.outcome });
+}

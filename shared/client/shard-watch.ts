@@ -1,0 +1,54 @@
+/**
+ * A watched query of a ShardClient: goes on with another replica when one ends the watch.
+ *
+ * Invariant: a reader never gets an older value than before. Each new watch names the index of the last value.
+ */
+import { isOpError, type OpError } from "../errors.js";
+import type { Index } from "../types/ids.js";
+import type { WatchedValue } from "../types/watched-value.js";
+import { pause } from "./pause.js";
+
+type Value = WatchedValue<Uint8Array | undefined>;
+
+/** A watch on one replica that has answered. */
+export interface OpenWatch {
+  readonly values: AsyncGenerator<Value>;
+  readonly first: IteratorResult<Value>;
+}
+
+export interface WatchCalls {
+  /** Tries one host after the other until one answers. */
+  open(after: Index): Promise<OpenWatch>;
+  /** True if another replica may serve the watch. */
+  again(error: OpError): boolean;
+}
+
+/** Pause before a watch is opened again, because a replica may end each one at once. */
+const PAUSE_MS = 20;
+
+export async function* watchShard({ open, again }: WatchCalls, signal?: AbortSignal): AsyncGenerator<Value> {
+  const isLeft = (): boolean => signal?.aborted === true;
+  let last: Value | undefined;
+  while (!isLeft()) {
+    let watch: OpenWatch | undefined;
+    try {
+      watch = await open(last?.index ?? 0);
+      for (let next = watch.first; next.done !== true; next = await watch.values.next()) {
+        const isNew = last === undefined || !isSame(next.value.value, last.value);
+        last = next.value;
+        if (isNew) yield last;
+      }
+    } catch (error) {
+      if (isLeft()) return;
+      // `open` has already tried all hosts.
+      if (watch === undefined || !isOpError(error) || !again(error)) throw error;
+    } finally {
+      void watch?.values.return(undefined);
+    }
+    await pause(PAUSE_MS, signal);
+  }
+}
+
+function isSame(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {
+  return a === undefined || b === undefined ? a === b : Buffer.compare(a, b) === 0;
+}

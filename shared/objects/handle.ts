@@ -1,0 +1,65 @@
+/** Makes the object whose methods call a replicated one. It needs no definition: the host checks each name. */
+
+import type { WatchedValue } from "../types/watched-value.js";
+import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch, Refusal } from "./define.js";
+import type { Message } from "./message.js";
+import type { ObjectAnswer } from "./port.js";
+import { decodeValue, encodeValue, isPlain } from "./value.js";
+import { decodeWatchAnswer, encodeWatchQuery } from "./watch-codec.js";
+
+/** Sends the calls of a handle to the hosts. */
+export interface HandleTransport {
+  call(call: Message): Promise<ObjectAnswer>;
+  /** Ends when the signal aborts. */
+  watch(key: string, query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
+}
+
+/** JavaScript asks every object for these, for example `then` when an async function returns it. */
+const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
+
+export function handleOf<Definition extends ObjectDefinition>(
+  type: string,
+  key: string,
+  transport: HandleTransport,
+): ObjectHandle<Definition> {
+  checkKey(key);
+  const callOf = (name: string, args: readonly unknown[]): Message => {
+    return { type, key, name, args: encodeValue(args, `the arguments of ${type}.${name}`) };
+  };
+  // The compiler checks names and arguments with `Definition`.
+  return new Proxy(Object.freeze({}), {
+    get(_, name) {
+      if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
+      if (name === "watch")
+        return (query: unknown, ...args: unknown[]) => watchOf(callOf(String(query), args), transport);
+      return async (...args: unknown[]) => returnedBy(await transport.call(callOf(name, args)));
+    },
+  }) as ObjectHandle<Definition>;
+}
+
+/** Returns what the method returned, or throws its `Refusal`. */
+export function returnedBy({ value: bytes, refusal }: ObjectAnswer): unknown {
+  const value = decodeValue(bytes);
+  if (refusal === undefined) return value;
+  throw new Refusal(refusal, isPlain(value) ? value : {});
+}
+
+function watchOf(query: Message, transport: HandleTransport): ObjectWatch<unknown> {
+  const left = new AbortController();
+  async function* read(): AsyncGenerator<unknown> {
+    for await (const { value, index } of transport.watch(query.key, encodeWatchQuery(query), left.signal)) {
+      yield returnedBy(decodeWatchAnswer(value, index));
+    }
+  }
+  const answers = read();
+  const watch: ObjectWatch<unknown> = {
+    next: () => answers.next(),
+    // Abort first: a generator that waits for a change would not handle `return` until that change arrives.
+    return: () => {
+      left.abort();
+      return answers.return(undefined);
+    },
+    [Symbol.asyncIterator]: () => watch,
+  };
+  return watch;
+}

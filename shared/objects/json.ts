@@ -1,0 +1,130 @@
+/**
+ * Values of objects as JSON, for HTTP and for exports. A value that JSON lacks is an object with one property:
+ * {"$bigint": "12"}, {"$bytes": base64}, {"$map": [[key, value]]}, {"$set": […]}, {"$undefined": true}. A plain object
+ * that looks like one of these is written as {"$object": …}, so every value comes back as it was.
+ *
+ * An object without a prototype is {"$object": [[key, value]]}, and a hole in an array {"$undefined": "hole"}. They have
+ * no tags of their own, because a new tag would change the meaning of existing exports.
+ */
+import { escapeJson, parseJson } from "../codec/json-text.js";
+import { errorText } from "../errors.js";
+import { isBytes } from "../kinds.js";
+import { invalid } from "./define.js";
+import { DEPTH_MAX, isPlain, type Plain } from "./value.js";
+import { isDictionary, isMap, isSet } from "./value-kinds.js";
+
+/** The tags, and what each one holds. */
+const TAGS: ReadonlyMap<string, string> = new Map([
+  ["$bigint", "a string of digits"],
+  ["$bytes", "a string in base64"],
+  ["$map", "a list of [key, value] in which no key occurs twice"],
+  ["$set", "a list in which no value occurs twice"],
+  ["$undefined", "true"],
+  ["$object", "an object, or a list of [name, value] in which no name occurs twice"],
+]);
+const HOLE = "hole";
+/** One extra level, because a line of an export wraps the state in a record. */
+const LEVELS_MAX = DEPTH_MAX + 1;
+/** One level of a Map takes three in JSON: the tag, the list and the pair. */
+const JSON_LEVELS_MAX = 3 * (LEVELS_MAX + 1);
+
+/** Writes a state, argument or answer as one line of JSON. */
+export function valueToJson(value: unknown): string {
+  return escapeJson(jsonOf(value));
+}
+
+function jsonOf(value: unknown): string {
+  const list = (items: Iterable<unknown>): string => `[${Array.from(items, jsonOf).join(",")}]`;
+  if (value === undefined) return '{"$undefined":true}';
+  if (typeof value === "bigint") return `{"$bigint":"${value}"}`;
+  if (isBytes(value)) return `{"$bytes":"${Buffer.from(value).toString("base64")}"}`;
+  if (isMap(value)) return `{"$map":${list(value)}}`;
+  if (isSet(value)) return `{"$set":${list(value)}}`;
+  if (Array.isArray(value)) {
+    return `[${Array.from(value, (item, at) => (at in value ? jsonOf(item) : `{"$undefined":"${HOLE}"}`)).join(",")}]`;
+  }
+  if (!isPlain(value)) return Object.is(value, -0) ? "-0" : JSON.stringify(value);
+  if (isDictionary(value)) return `{"$object":${list(Object.entries(value))}}`;
+  const properties = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${jsonOf(item)}`);
+  return tagOf(value) === undefined ? `{${properties.join(",")}}` : `{"$object":{${properties.join(",")}}}`;
+}
+
+/**
+ * Reads what `valueToJson` writes. Refuses what it would have to alter, such as a number that would be rounded or a
+ * name that occurs twice. `what` names the text in messages. Throws DL_ERR_INVALID_ARGUMENT with the place.
+ */
+export function valueFromJson(text: string, what: string): unknown {
+  try {
+    return revive(parseJson(text, JSON_LEVELS_MAX), []);
+  } catch (error) {
+    throw invalid(`${what} is no valid JSON: ${errorText(error)}`);
+  }
+}
+
+function tagOf(value: Plain): string | undefined {
+  const keys = Object.keys(value);
+  return keys.length === 1 ? keys.find((key) => TAGS.has(key)) : undefined;
+}
+
+/** `path` has the keys from the outermost value to this one. */
+function revive(json: unknown, path: unknown[]): unknown {
+  if (path.length > LEVELS_MAX) throw new Error(`it is nested deeper than ${DEPTH_MAX} levels`);
+  const inner = (item: unknown, key: unknown): unknown => {
+    path.push(key);
+    const value = revive(item, path);
+    path.pop();
+    return value;
+  };
+  if (Array.isArray(json)) {
+    const list = new Array<unknown>(json.length);
+    for (const [at, item] of json.entries()) if (!isHole(item)) list[at] = inner(item, at);
+    return list;
+  }
+  if (!isPlain(json)) return json;
+  const tag = tagOf(json);
+  const content = tag === undefined ? json : json[tag];
+  if ((tag === undefined || tag === "$object") && isPlain(content)) {
+    return Object.fromEntries(Object.entries(content).map(([key, item]) => [key, inner(item, key)]));
+  }
+  if (tag === "$undefined" && content === true) return undefined;
+  const value = typeof content === "string" ? scalarOf(tag, content) : collectionOf(tag, content, inner);
+  if (value !== undefined) return value;
+  const place = path.length === 0 ? "" : ` at ${path.map((key) => `[${JSON.stringify(key)}]`).join("")}`;
+  throw new Error(`${tag}${place} has a wrong value, expected ${TAGS.get(tag ?? "")}`);
+}
+
+function isHole(json: unknown): boolean {
+  return isPlain(json) && json["$undefined"] === HOLE && tagOf(json) !== undefined;
+}
+
+/** Undefined if the text does not fit the tag. */
+function scalarOf(tag: string | undefined, text: string): unknown {
+  if (tag === "$bigint" && /^-?\d+$/.test(text)) return BigInt(text);
+  return tag === "$bytes" && isBase64(text) ? new Uint8Array(Buffer.from(text, "base64")) : undefined;
+}
+
+/** Undefined if the content does not fit the tag, or if one item would replace another. */
+function collectionOf(
+  tag: string | undefined,
+  content: unknown,
+  inner: (item: unknown, at: number) => unknown,
+): unknown {
+  if (!Array.isArray(content)) return undefined;
+  if (tag === "$set") {
+    const set = new Set(content.map(inner));
+    return set.size === content.length ? set : undefined;
+  }
+  if (!content.every((pair) => Array.isArray(pair) && pair.length === 2)) return undefined;
+  const map = new Map(content.map(([key, item], at) => [inner(key, at), inner(item, at)]));
+  if (map.size < content.length) return undefined;
+  if (tag === "$map") return map;
+  const isDictionary = tag === "$object" && content.every(([key]) => typeof key === "string");
+  return isDictionary ? Object.setPrototypeOf(Object.fromEntries(map), null) : undefined;
+}
+
+/** Either alphabet, with or without padding. `Buffer` drops what it cannot read, so the text must come back from it. */
+function isBase64(text: string): boolean {
+  const written = Buffer.from(text, "base64").toString("base64");
+  const standard = text.replaceAll("-", "+").replaceAll("_", "/");
+  return standard === written || standard === written.replaceAll("=", "");
+}

@@ -1,0 +1,150 @@
+/** The arguments and results of operations on a whole shard of objects, which clients and hosts exchange. */
+
+import type { ShardId } from "../types/ids.js";
+
+import type { ObjectCall } from "./port.js";
+import { encodeValue } from "./value.js";
+
+/** One object, as it is exported and imported. */
+export interface ObjectRecord {
+  readonly type: string;
+  readonly key: string;
+  /** Version of the definition that wrote the state. An import without one takes the version of the hosts. */
+  readonly version?: number;
+  readonly state: unknown;
+  /** Time of its alarm, in milliseconds since 1970. */
+  readonly wakeAt?: number;
+}
+
+/** A record on its way to or from a shard. */
+export type EncodedRecord = ObjectRecord & {
+  readonly state: Uint8Array;
+  /** In an import: the state with its dictionaries and holes, if it has any. Hosts of version 0.2 ignore it. */
+  readonly exact?: Uint8Array;
+};
+
+export interface ExportPage {
+  readonly type: string;
+  readonly after: string | undefined;
+  /** The client can read dictionaries and holes. Clients of version 0.2 cannot. */
+  readonly exact?: boolean;
+}
+
+/** An alarm or message whose command has thrown, and runs again. */
+export interface FailingTask {
+  readonly type: string;
+  readonly key: string;
+  /** Name of the command, or "alarm". */
+  readonly name: string;
+  readonly failures: number;
+  readonly error: string;
+  /** Time of the next run, in milliseconds since 1970. */
+  readonly dueMs: number;
+  /** Set if it has ended a host, and runs again only after `retry` or with other code. */
+  readonly isStopped?: true;
+}
+
+/** Messages that wait for something other than their turn. */
+export interface Delay {
+  /** The object that they are for, or the shard. */
+  readonly what: string;
+  readonly messages: number;
+  readonly reason: string;
+}
+
+/** The objects of one shard, and their open work. */
+export interface ObjectShardStatus {
+  readonly shardId: ShardId;
+  /** Number of objects, by type. */
+  readonly objects: Readonly<Record<string, number>>;
+  readonly alarms: number;
+  /** Messages that wait to be delivered or to run. */
+  readonly messages: number;
+  /** The highest version that has written a state, by type. */
+  readonly written: Readonly<Record<string, number>>;
+  /** The versions that the code of each replica has, by replica id and type. */
+  readonly versions: Readonly<Record<string, Readonly<Record<string, number>>>>;
+  readonly failingCount: number;
+  /** The first 100 failing tasks, the stopped ones first. */
+  readonly failing: readonly FailingTask[];
+  /** The first 100 delays that the answering replica knows. Hosts of version 0.2 leave it out. */
+  readonly delays?: readonly Delay[];
+  /** How far the shard's time is ahead of the hosts, in milliseconds. Absent unless that is more than 10 seconds. */
+  readonly aheadMs?: number;
+}
+
+/** The argument and the result of each operation. */
+export interface Operations {
+  readonly deliver: readonly [Uint8Array, Receipt | undefined];
+  readonly status: readonly [undefined, ObjectShardStatus];
+  /** An empty page is the last. */
+  readonly export: readonly [ExportPage, readonly EncodedRecord[]];
+  /** Resolves to the number of objects that were written. */
+  readonly import: readonly [{ readonly records: readonly EncodedRecord[]; readonly replace: boolean }, number];
+  /** Lists keys also if the module lacks the type. An empty page is the last. */
+  readonly keys: readonly [{ readonly type: string; readonly after: string | undefined }, readonly string[]];
+  readonly amend: readonly [Amendment, AmendedPage];
+  /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
+  readonly hold: readonly [{ readonly id: string; readonly forMs: number }, undefined];
+  /** Resolves to true if the hold has lasted unbroken until its release. */
+  readonly release: readonly [{ readonly id: string }, boolean];
+}
+
+/** Maximum number of outcomes in an entry: a position is one byte. */
+export const OUTCOMES_MAX = 255;
+/** A page of an export or import ends when it reaches one of these. One outcome is left for the answer of an import. */
+export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1 } as const;
+
+export function operationCall<Name extends keyof Operations>(
+  shardId: ShardId,
+  name: Name,
+  argument: Operations[Name][0],
+): ObjectCall {
+  return { shardId, type: "", key: "", name, args: encodeValue(argument, name) };
+}
+
+/** Names alarms and messages. A field that is left out matches all. */
+export interface TaskSelection {
+  readonly type?: string | undefined;
+  readonly key?: string | undefined;
+  /** Name of a command, or "alarm". */
+  readonly name?: string | undefined;
+}
+
+export interface Amendment extends TaskSelection {
+  /** `drop` takes failing tasks, `dropAll` also messages that have not run yet, `remove` objects with their tasks. */
+  readonly action: "retry" | "drop" | "dropAll" | "remove";
+  readonly dryRun: boolean;
+  /** `next` of the previous page. */
+  readonly from?: Cursor | undefined;
+}
+
+interface Cursor {
+  readonly afterId: number;
+  /** A task that fails again gets a higher id, and is not taken a second time. */
+  readonly lastId: number;
+  readonly afterKey: string | undefined;
+}
+
+/** What an order has changed, or would change. */
+export interface AmendedCounts {
+  /** Alarms and messages. */
+  readonly tasks: number;
+  readonly objects: number;
+}
+
+export type AmendedPage = AmendedCounts & { readonly next: Cursor | undefined };
+
+/** The answer to a delivery. Hosts of 0.2 answer undefined. */
+export interface Receipt {
+  readonly closed: readonly Closure[];
+  /** The highest message number of the sender that the shard has seen; 0 if it cannot rewind. */
+  readonly last: number;
+}
+
+/** An object, or without `key` a whole type, that takes no messages of senders up to `stops`. */
+export interface Closure {
+  readonly type: string;
+  readonly key?: string;
+  readonly stops: number;
+}

@@ -1,0 +1,103 @@
+/**
+ * The interface between a host's replicated objects and everything that brings calls to them: the gRPC service, the
+ * test kit, and programs that run hosts. Arguments and answers are bytes here (value.ts), so that a service can pass
+ * them on without knowing the objects.
+ */
+import type { Index, ShardId } from "../types/ids.js";
+import type { WatchedValue } from "../types/watched-value.js";
+
+/** Runs a query when there is memory for its answer, and counts the answer. Rejects with DL_ERR_SYSTEM_BUSY. */
+export type LookUp = <T>(find: () => T | Promise<T>) => Promise<T>;
+
+/** Time limit and cancellation of a call. */
+export interface ObjectCallOptions {
+  readonly timeoutMs?: number;
+  readonly signal?: AbortSignal;
+  /** Runs each query, for callers whose answers wait in the memory of this host. @internal */
+  readonly lookUp?: LookUp;
+}
+
+/** Identifies a command over all of its attempts, so that the command is applied once. */
+export interface CallId {
+  /** Unique among all clients, for example a random UUID. At most 64 characters. */
+  readonly client: string;
+  /** Rises with each command of the client, from 1. */
+  readonly number: number;
+  /**
+   * Time of the host in milliseconds since 1970 after which no attempt is accepted. The client sets it at the first
+   * attempt, at most five minutes ahead, and repeats it unchanged.
+   */
+  readonly latestMs: number;
+  /** The client has the answers to all of its commands up to this number, and never repeats them. 0: to none. */
+  readonly confirmed: number;
+  /** Another `client` under which this command may have been sent. Its answer counts, too. @internal */
+  readonly alias?: string;
+}
+
+/** One attempt of a command or query of an object, as it reaches a host that has a replica of the object's shard. */
+export interface ObjectCall {
+  readonly shardId: ShardId;
+  /** Name given to `defineObject`. Empty for operations on the whole shard, which need role admin. */
+  readonly type: string;
+  readonly key: string;
+  /** Name of the command or query. */
+  readonly name: string;
+  /** The encoded list of arguments. */
+  readonly args: Uint8Array;
+  /** Required for commands, ignored for queries. */
+  readonly id?: CallId | undefined;
+  /** Name of the authenticated caller. */
+  readonly caller?: string | undefined;
+  /** Refuses commands, and queries with arguments, that have no schemas. */
+  readonly needsSchema?: boolean | undefined;
+}
+
+/** The answer to a call. Everything it depends on is committed. */
+export interface ObjectAnswer {
+  /** The encoded return value, or the encoded data of the refusal. */
+  readonly value: Uint8Array;
+  /** Code of the `Refusal` that the command or query threw. Absent if it returned. */
+  readonly refusal?: string;
+  /** Log index of the state that the answer was computed from, including the command's own change. */
+  readonly index: Index;
+}
+
+/** Asks for the keys of a shard's objects of one type, in the order in which JavaScript sorts strings. */
+export interface ObjectListing {
+  readonly shardId: ShardId;
+  readonly type: string;
+  /** Only keys after this one. */
+  readonly after?: string;
+  /** Maximum number of keys, at most 1,000. */
+  readonly limit: number;
+  /** Name of the authenticated caller. */
+  readonly caller?: string | undefined;
+}
+
+/** Marks the state machine of an object shard, for code that does not load objects. */
+export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
+
+/** Position and caller for `ObjectCalls.watch`, besides its time limit and cancellation. */
+export interface ObjectWatchOptions extends ObjectCallOptions {
+  /** Index of the last answer that the reader has seen. */
+  readonly after?: Index;
+  /** Returns the caller, given the one that the query names. Default: the one that it names. */
+  readonly callerOf?: (named: string | undefined) => string | undefined;
+}
+
+/**
+ * Calls of the objects whose shards have a replica on one host. The methods reject with an OpError.
+ *
+ * A command must reach the host that runs the commands of the shard, usually its leader, and is refused with
+ * DL_ERR_NOT_LEADER elsewhere. Every host with a replica answers queries and listings. An exception of the
+ * application, other than a `Refusal`, is DL_ERR_COMMAND_FAILED. After an outcome `unknown`, repeat the call with
+ * the same id.
+ */
+export interface ObjectCalls {
+  /** Runs a command or query. Resolves also if the application refused it (`refusal`). */
+  call(call: ObjectCall, options?: ObjectCallOptions): Promise<ObjectAnswer>;
+  /** Resolves to a page of keys; an empty one is the last. */
+  list(listing: ObjectListing, options?: ObjectCallOptions): Promise<readonly string[]>;
+  /** Watches a query of an object. watch-codec.ts has the form of the query and of the values. */
+  watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
+}

@@ -1,0 +1,96 @@
+/**
+ * Checks the arguments of commands and queries. A schema is `Number`, `String`, `Boolean`, or one of a library that
+ * implements Standard Schema, such as zod, valibot or arktype.
+ */
+import { types } from "node:util";
+import { errorText } from "../errors.js";
+
+interface Issue {
+  readonly message: string;
+  readonly path?: readonly (PropertyKey | { readonly key: PropertyKey })[] | undefined;
+}
+
+type Validated<T> = { readonly value: T; readonly issues?: undefined } | { readonly issues: readonly Issue[] };
+
+interface StandardSchema<Input = unknown, Output = unknown> {
+  readonly "~standard": {
+    readonly validate: (value: unknown) => Validated<Output> | Promise<Validated<Output>>;
+    readonly types?: { readonly input: Input; readonly output: Output } | undefined;
+  };
+}
+
+/** Describes one argument: `Number`, `String`, `Boolean`, or a Standard Schema. */
+export type ArgumentSchema = NumberConstructor | StringConstructor | BooleanConstructor | StandardSchema;
+
+type Side = "input" | "output";
+
+type ValueOf<Schema, S extends Side> = Schema extends StandardSchema
+  ? NonNullable<Schema["~standard"]["types"]>[S]
+  : Schema extends (value: never) => infer Primitive
+    ? Primitive
+    : never;
+
+/** The arguments that callers give (`input`), or that the method gets (`output`). */
+export type ArgumentsOf<Schemas, S extends Side> = Extract<
+  { -readonly [I in keyof Schemas]: ValueOf<Schemas[I], S> },
+  unknown[]
+>;
+
+/** Makes arguments at the end optional if they accept `undefined`. */
+export type WithOptional<Args extends unknown[]> = Args extends [...infer First, infer Last]
+  ? undefined extends Last
+    ? Args | WithOptional<First>
+    : Args
+  : Args;
+
+/** Arguments that do not fit their schemas. The message is for the caller, unlike a schema's exception in `cause`. */
+export class WrongArguments extends Error {}
+
+/** The source text of `Number`, `String` and `Boolean` in every realm. */
+const PRIMITIVE = /^function (Number|String|Boolean)\(\) \{ \[native code\] \}$/;
+
+export function isArgumentSchema(value: unknown): value is ArgumentSchema {
+  return "~standard" in Object(value) || (typeof value === "function" && PRIMITIVE.test(String(value)));
+}
+
+/** True for a promise of any realm or library. Its rejection is ignored, because it would end the process. */
+export function isPromised(value: unknown): value is PromiseLike<unknown> {
+  if (typeof value !== "object" || value === null || typeof Reflect.get(value, "then") !== "function") return false;
+  // Other objects with `then` are left alone: a query builder starts its query there.
+  if (types.isPromise(value)) value.catch(() => {});
+  return true;
+}
+
+/** Returns the arguments as the schemas convert them. `what` names the method. Throws WrongArguments. */
+export function checkArguments(args: readonly unknown[], schemas: readonly ArgumentSchema[], what: string): unknown[] {
+  if (args.length > schemas.length) {
+    throw new WrongArguments(`${what} has ${args.length} arguments, expected ${schemas.length}`);
+  }
+  return schemas.map((schema, i) => {
+    const result = validate(args[i], schema);
+    if ("thrown" in result) {
+      throw new WrongArguments(`${what}, argument ${i + 1}: its schema threw an exception`, { cause: result.thrown });
+    }
+    if (result.issues === undefined) return result.value;
+    const [{ message, path = [] } = { message: "it does not fit its schema" }] = result.issues;
+    const place = path.map((step) => `.${String(typeof step === "object" ? step.key : step)}`).join("");
+    throw new WrongArguments(`${what}, argument ${i + 1}${place}: ${message}`);
+  });
+}
+
+function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> | { readonly thrown: unknown } {
+  if (!("~standard" in schema)) {
+    const expected = typeof schema();
+    if (typeof value === expected) return { value };
+    return { issues: [{ message: `expected ${expected}, received ${value === null ? "null" : typeof value}` }] };
+  }
+  const result = schema["~standard"].validate(value);
+  if (!isPromised(result)) return result;
+  // After any exception zod tries again asynchronously. Its own synchronous method tells the two causes apart.
+  try {
+    if ("safeParse" in schema && typeof schema.safeParse === "function") schema.safeParse(value);
+  } catch (thrown) {
+    if (!errorText(thrown).includes("during synchronous parse")) return { thrown };
+  }
+  return { issues: [{ message: "its schema is asynchronous, but commands and queries run at once" }] };
+}

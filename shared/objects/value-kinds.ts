@@ -1,0 +1,109 @@
+/**
+ * Tells the kinds of an application's values apart, and finds what their bytes (value.ts) would lack.
+ *
+ * Invariant: no check depends on the identity of a class or prototype, because a value may come from another realm,
+ * such as the `vm` context of a test runner. A comparison with this realm's class is only a shortcut.
+ */
+import { isDeepStrictEqual, types } from "node:util";
+import { isBytes } from "../kinds.js";
+
+export type Plain = Record<string, unknown>;
+/** A plain object or an array: the parts of a state that are changed in place. */
+export type Tree = Plain | unknown[];
+
+/** What the bytes of a value would lack. */
+export interface Loss {
+  /** The property that is lost; undefined if the value itself is at fault. */
+  readonly key?: string | symbol;
+  readonly reason: string;
+}
+
+/** The last index of an array. A greater number is the name of an ordinary property. */
+const INDEX_MAX = 2 ** 32 - 2;
+/** Steps at each end of a long place, and characters of one step. The text of a failure is cut at its end. */
+const STEPS_SHOWN = 5;
+const STEP_CHARS_MAX = 40;
+
+export function isPlain(value: unknown): value is Plain {
+  if (typeof value !== "object" || value === null) return false;
+  const prototype: object | null = Object.getPrototypeOf(value);
+  if (prototype === Object.prototype || prototype === null) return true;
+  return Object.getPrototypeOf(prototype) === null && classNameOf(prototype) === "Object";
+}
+
+/** True for an object without a prototype, as `Object.create(null)` makes it. */
+export function isDictionary(value: object): boolean {
+  return Object.getPrototypeOf(value) === null;
+}
+
+export function isMap(value: unknown): value is Map<unknown, unknown> {
+  return value instanceof Map || types.isMap(value);
+}
+
+export function isSet(value: unknown): value is Set<unknown> {
+  return value instanceof Set || types.isSet(value);
+}
+
+/** True if the key names an element of an array. */
+export function isIndex(key: string): boolean {
+  const index = Number(key) >>> 0;
+  return index <= INDEX_MAX && String(index) === key;
+}
+
+function classNameOf(prototype: object | null): unknown {
+  return prototype && Object.getOwnPropertyDescriptor(prototype, "constructor")?.value?.name;
+}
+
+/** Looks at the value itself, not at its parts. Undefined if nothing is lost, or the value is of no permitted kind. */
+export function lossOf(value: object): Loss | undefined {
+  if (Array.isArray(value)) return classLoss(value, Array) ?? propertyLoss(value, true);
+  if (isPlain(value)) return propertyLoss(value, false);
+  if (isBytes(value)) return (Buffer.isBuffer(value) ? undefined : classLoss(value, Uint8Array)) ?? bytesLoss(value);
+  const type = isMap(value) ? Map : isSet(value) ? Set : undefined;
+  return type && (classLoss(value, type) ?? extra(Reflect.ownKeys(value)[0], `a ${type.name}`));
+}
+
+function classLoss(value: object, type: { readonly name: string; readonly prototype: unknown }): Loss | undefined {
+  const prototype: object | null = Object.getPrototypeOf(value);
+  if (prototype === type.prototype || classNameOf(prototype) === type.name) return undefined;
+  return { reason: `has a class of its own, which is not stored: use a plain ${type.name}` };
+}
+
+function propertyLoss(value: object, isArray: boolean): Loss | undefined {
+  const names = Object.getOwnPropertyNames(value);
+  // The keys of an array are its indexes, then "length", then all others.
+  if (isArray && names.at(-1) !== "length") return extra(names.at(-1), "an array");
+  if (isArray) names.pop();
+  for (const key of names) {
+    const property = Object.getOwnPropertyDescriptor(value, key) ?? {};
+    if (!("value" in property)) return { key, reason: "is a getter or setter, which is not stored: assign a value" };
+    if (property.enumerable !== true) return { key, reason: "is not enumerable, so it is not stored" };
+  }
+  const [key] = Object.getOwnPropertySymbols(value);
+  return key && { key, reason: "has a symbol as its key, which is not stored: use a string" };
+}
+
+/** Listing the keys makes a string for each byte. The comparison with a bare view finds other keys without that. */
+function bytesLoss(bytes: Uint8Array): Loss | undefined {
+  const bare = new Uint8Array(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (isDeepStrictEqual(bytes, Object.setPrototypeOf(bare, Object.getPrototypeOf(bytes)))) return undefined;
+  return extra(Reflect.ownKeys(bytes)[bytes.byteLength], "a Uint8Array");
+}
+
+function extra(key: string | symbol | undefined, owner: string): Loss | undefined {
+  return key === undefined ? undefined : { key, reason: `is a property of ${owner}, which stores only its elements` };
+}
+
+/** Writes the keys from a value to one of its parts as code would: `.items[2].due`. */
+export function placeOf(keys: readonly unknown[]): string {
+  if (keys.length <= 2 * STEPS_SHOWN + 1) return keys.map(stepOf).join("");
+  return `${placeOf(keys.slice(0, STEPS_SHOWN))}…${placeOf(keys.slice(-STEPS_SHOWN))}`;
+}
+
+function stepOf(key: unknown): string {
+  if (typeof key === "number") return `[${key}]`;
+  if (typeof key === "function" || (typeof key === "object" && key !== null)) return "[an object]";
+  const text = String(key);
+  const shown = text.length > STEP_CHARS_MAX ? `${text.slice(0, STEP_CHARS_MAX)}…` : text;
+  return typeof key === "string" && /^[\w$]+$/.test(shown) ? `.${shown}` : `[${JSON.stringify(shown)}]`;
+}

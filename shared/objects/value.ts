@@ -1,0 +1,547 @@
+/**
+ * The values of replicated objects as bytes: states, arguments, answers, and the data of refusals. Equal values give
+ * equal bytes, so replicas can be compared. Values are trees: a part that occurs twice is written twice.
+ *
+ *   value   u8 tag, then by tag: number: f64 · integer: varint of its magnitude · text: varint length, UTF-8 ·
+ *           text16: the same in UTF-16, for text with half of a surrogate pair · bytes: varint length, bytes ·
+ *           bigint: text of its digits in hexadecimal · array, set: varint count, values · object: varint count, then
+ *           text (without tag) and value · map: varint count, then key and value · dictionary: as an object ·
+ *           hole (only as an element of an array): nothing
+ *
+ * Version 0.2 cannot read the last two tags. They are written only with `exact`; otherwise a dictionary is written as
+ * an object, and a hole as undefined.
+ */
+import { MalformedError } from "../codec/bytes.js";
+import { OpError } from "../errors.js";
+import { isBytes } from "../kinds.js";
+import { FEATURES } from "../types/features.js";
+import { isDictionary, isMap, isPlain, isSet, lossOf, type Plain, placeOf, type Tree } from "./value-kinds.js";
+
+export { isPlain, type Plain, type Tree };
+
+const Tag = {
+  Undefined: 0,
+  Null: 1,
+  False: 2,
+  True: 3,
+  Number: 4,
+  Integer: 5,
+  NegativeInteger: 6,
+  Text: 7,
+  Text16: 8,
+  Bytes: 9,
+  BigInt: 10,
+  NegativeBigInt: 11,
+  Array: 12,
+  Object: 13,
+  Map: 14,
+  Set: 15,
+  Dictionary: 16,
+  Hole: 17,
+} as const;
+
+/** Maximum nesting of a value. It also stops the encoding of a cyclic value. */
+export const DEPTH_MAX = 100;
+/** Up to these lengths a loop is faster than a call into the runtime. */
+const SHORT_TEXT = 24;
+const SHORT_READ = 8;
+
+/** Far above all limits of objects. It ends the encoding of a huge sparse array, or of parts that repeat each other. */
+const VALUE_BYTES_MAX = 64 * 1024 * 1024;
+const ALLOWED =
+  "allowed are plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map and Set; " +
+  "a time is a number";
+
+/** How a value is written. */
+export interface Encoding {
+  /** Keeps dictionaries and the holes of arrays. Only for readers of version 0.3 or later. */
+  readonly exact: boolean;
+  /** Refuses a value of which something else would be lost, such as a getter. Otherwise that is left out. */
+  readonly strict: boolean;
+  /** Gives the present content of an object, which is faster than reading it through a proxy. */
+  readonly draft: { contentOf(value: object): object } | undefined;
+}
+
+/** For arguments, answers and messages, which every version must read. */
+const PORTABLE: Encoding = { exact: false, strict: false, draft: undefined };
+/** For stored states. They hold only what their shard's feature level allows. */
+export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };
+
+/** True if the states of a shard with this feature level keep dictionaries and holes. */
+export function isExactAt(level: number): boolean {
+  return level >= FEATURES.objectsOf03;
+}
+
+/** `what` names the value in the message of an error. Throws DL_ERR_INVALID_ARGUMENT with the path of a wrong part. */
+export function encodeValue(value: unknown, what: string): Uint8Array {
+  return encodeWith(value, what, PORTABLE);
+}
+
+export function encodeWith(value: unknown, what: string, encoding: Encoding): Uint8Array {
+  return new ValueWriter(VALUE_BYTES_MAX).begin(what, encoding).value(value).finish();
+}
+
+/**
+ * Returns a deep copy of a state or of a part of it, for which `structuredClone` fails because it is a proxy. Throws
+ * DL_ERR_INVALID_ARGUMENT for values that a state cannot hold.
+ */
+export function copyValue<Value>(value: Value): Value {
+  return decodeValue(encodeWith(value, "the value to copy", EXACT)) as Value;
+}
+
+/** Throws MalformedError. */
+export function decodeValue(bytes: Uint8Array): unknown {
+  const reader = new ValueReader(bytes);
+  const value = reader.value();
+  reader.end();
+  return value;
+}
+
+/** Reads a state. Throws MalformedError. */
+export function readTree(reader: ValueReader): Tree {
+  const value = reader.value();
+  if (isPlain(value) || Array.isArray(value)) return value;
+  throw new MalformedError("a state is no plain object or array");
+}
+
+export class ValueWriter {
+  #bytes = Buffer.allocUnsafe(256);
+  #length = 0;
+  #depth = 0;
+  #what = "";
+  #encoding = PORTABLE;
+  readonly #bytesMax: number;
+  /** Keys from the outermost value to the present one, and the values that have these keys. */
+  readonly #path: unknown[] = [];
+  readonly #owners: object[] = [];
+
+  /** Writing throws DL_ERR_INVALID_ARGUMENT instead of growing beyond `bytesMax`. */
+  constructor(bytesMax = Number.POSITIVE_INFINITY) {
+    this.#bytesMax = bytesMax;
+  }
+
+  /** Starts anew. `what` names the value in the message of an error. */
+  begin(what: string, encoding = PORTABLE): this {
+    this.#what = what;
+    this.#encoding = encoding;
+    this.#length = 0;
+    this.#depth = 0;
+    return this;
+  }
+
+  get length(): number {
+    return this.#length;
+  }
+
+  /** Removes everything after the first `length` bytes. */
+  cut(length: number): void {
+    this.#length = length;
+  }
+
+  /** A view of everything since `start`, valid until the next write. */
+  since(start: number): Uint8Array {
+    return this.#bytes.subarray(start, this.#length);
+  }
+
+  /** Everything written. The writer must not be used again. */
+  finish(): Uint8Array {
+    return this.#bytes.subarray(0, this.#length);
+  }
+
+  /** A copy of everything written, so that the writer can begin again. */
+  take(): Uint8Array {
+    const bytes = Buffer.allocUnsafe(this.#length);
+    this.#bytes.copy(bytes, 0, 0, this.#length);
+    return bytes;
+  }
+
+  /** Leaves room for a u32 length, and returns the start for `endFrame`. */
+  beginFrame(): number {
+    this.#room(4);
+    this.#length += 4;
+    return this.#length;
+  }
+
+  endFrame(start: number): void {
+    this.#bytes.writeUInt32LE(this.#length - start, start - 4);
+  }
+
+  /** Enters an object or array. Throws if it is nested deeper than `DEPTH_MAX`. */
+  enter(owner: object): void {
+    if (this.#depth === DEPTH_MAX) throw this.#refusal(`is nested deeper than ${DEPTH_MAX} levels`);
+    this.#owners[this.#depth] = owner;
+    this.#depth += 1;
+  }
+
+  leave(): void {
+    this.#depth -= 1;
+  }
+
+  /** Names the part that is written next, for errors. */
+  at(key: unknown): this {
+    this.#path[this.#depth] = key;
+    return this;
+  }
+
+  #room(extra: number): void {
+    const need = this.#length + extra;
+    if (need <= this.#bytes.length) return;
+    if (need > this.#bytesMax) throw this.#refusal(`makes it larger than ${this.#bytesMax} bytes`);
+    const next = Buffer.allocUnsafe(Math.max(need, this.#bytes.length * 2));
+    this.#bytes.copy(next, 0, 0, this.#length);
+    this.#bytes = next;
+  }
+
+  u8(value: number): this {
+    this.#room(1);
+    this.#bytes[this.#length++] = value;
+    return this;
+  }
+
+  /** A safe unsigned integer, seven bits per byte, the lowest first. */
+  varint(value: number): this {
+    this.#room(8);
+    let rest = value;
+    while (rest > 0x7f) {
+      this.#bytes[this.#length++] = (rest % 0x80) | 0x80;
+      rest = Math.floor(rest / 0x80);
+    }
+    this.#bytes[this.#length++] = rest;
+    return this;
+  }
+
+  blob(value: Uint8Array): this {
+    this.varint(value.length).#room(value.length);
+    this.#bytes.set(value, this.#length);
+    this.#length += value.length;
+    return this;
+  }
+
+  /** The total length, then the pieces. */
+  blobs(pieces: readonly Uint8Array[]): this {
+    let length = 0;
+    for (const piece of pieces) length += piece.length;
+    this.varint(length).#room(length);
+    for (const piece of pieces) {
+      this.#bytes.set(piece, this.#length);
+      this.#length += piece.length;
+    }
+    return this;
+  }
+
+  /** Well-formed text. */
+  text(value: string): this {
+    if (value.length <= SHORT_TEXT && this.#ascii(value)) return this;
+    const length = Buffer.byteLength(value);
+    this.varint(length).#room(length);
+    this.#length += this.#bytes.write(value, this.#length);
+    return this;
+  }
+
+  #ascii(value: string): boolean {
+    this.#room(SHORT_TEXT + 1);
+    const at = this.#length;
+    for (let i = 0; i < value.length; i++) {
+      const code = value.charCodeAt(i);
+      if (code > 0x7f) return false;
+      this.#bytes[at + 1 + i] = code;
+    }
+    this.#bytes[at] = value.length;
+    this.#length = at + 1 + value.length;
+    return true;
+  }
+
+  /** A stored state among other fields. */
+  exact(state: Tree): this {
+    const encoding = this.#encoding;
+    this.#encoding = EXACT;
+    this.value(state);
+    this.#encoding = encoding;
+    return this;
+  }
+
+  /** An element of an array, or its hole. */
+  element(list: readonly unknown[], index: number): this {
+    const value = list[index];
+    const isHole = value === undefined && this.#encoding.exact && !(index in list);
+    return isHole ? this.u8(Tag.Hole) : this.at(index).value(value);
+  }
+
+  value(value: unknown): this {
+    switch (typeof value) {
+      case "undefined":
+        return this.u8(Tag.Undefined);
+      case "boolean":
+        return this.u8(value ? Tag.True : Tag.False);
+      case "number":
+        return this.#number(value);
+      case "string":
+        if (value.isWellFormed()) return this.u8(Tag.Text).text(value);
+        return this.u8(Tag.Text16).blob(Buffer.from(value, "utf16le"));
+      case "bigint":
+        return value < 0n
+          ? this.u8(Tag.NegativeBigInt).text((-value).toString(16))
+          : this.u8(Tag.BigInt).text(value.toString(16));
+      case "object":
+        return value === null ? this.u8(Tag.Null) : this.#object(value);
+      default:
+        throw this.#refusal(`is a ${typeof value}; ${ALLOWED}`);
+    }
+  }
+
+  #number(value: number): this {
+    if (Number.isSafeInteger(value) && !Object.is(value, -0)) {
+      return value < 0 ? this.u8(Tag.NegativeInteger).varint(-value) : this.u8(Tag.Integer).varint(value);
+    }
+    if (!Number.isFinite(value)) throw this.#refusal(`is ${value}; ${ALLOWED}`);
+    this.u8(Tag.Number).#room(8);
+    this.#length = this.#bytes.writeDoubleLE(value, this.#length);
+    return this;
+  }
+
+  #object(given: object): this {
+    const { strict, draft } = this.#encoding;
+    const value = draft === undefined ? given : draft.contentOf(given);
+    if (strict) this.checkWhole(value);
+    if (Array.isArray(value)) this.#array(value);
+    else if (isPlain(value)) this.#record(value);
+    else if (isBytes(value)) this.u8(Tag.Bytes).blob(value);
+    else if (isMap(value)) this.#map(value);
+    else if (isSet(value)) this.#set(value);
+    else throw this.#refusal(`is a ${value.constructor?.name ?? "special object"}; ${ALLOWED}`);
+    return this;
+  }
+
+  /** Throws if something of the value that is written next would be lost. */
+  checkWhole(value: object): void {
+    const loss = lossOf(value);
+    if (loss !== undefined) throw this.#refusal(loss.reason, loss.key);
+  }
+
+  #array(list: readonly unknown[]): void {
+    const { length } = list;
+    this.u8(Tag.Array).varint(length).#room(length);
+    this.enter(list);
+    for (let index = 0; index < length; index++) this.element(list, index);
+    this.leave();
+  }
+
+  #set(values: ReadonlySet<unknown>): void {
+    this.u8(Tag.Set).varint(values.size).enter(values);
+    let index = 0;
+    for (const value of values) {
+      this.at(index).value(value);
+      index += 1;
+    }
+    this.leave();
+  }
+
+  #record(value: Plain): void {
+    const keys = Object.keys(value);
+    const tag = this.#encoding.exact && isDictionary(value) ? Tag.Dictionary : Tag.Object;
+    this.u8(tag).varint(keys.length).enter(value);
+    for (const key of keys) this.at(key).key(key).value(value[key]);
+    this.leave();
+  }
+
+  /** The key of a property. */
+  key(key: string): this {
+    if (key === "__proto__") throw this.#refusal("is a reserved name");
+    if (!key.isWellFormed()) throw this.#refusal("has half of a surrogate pair in its name");
+    return this.text(key);
+  }
+
+  #map(value: ReadonlyMap<unknown, unknown>): void {
+    this.u8(Tag.Map).varint(value.size).enter(value);
+    for (const [key, item] of value) this.at(key).value(key).value(item);
+    this.leave();
+  }
+
+  /** A cycle shows as a value that is too deep or too large, so it is looked for first. */
+  #refusal(reason: string, key?: string | symbol): OpError {
+    const path = this.#path.slice(1, this.#depth + 1);
+    const owners = this.#owners.slice(0, this.#depth);
+    const cycle = owners.findIndex((owner, depth) => owners.indexOf(owner) < depth);
+    const text =
+      cycle === -1
+        ? `${placeOf(key === undefined ? path : [...path, key])} ${reason}`
+        : `${placeOf(path.slice(0, cycle))} refers to a value that contains it, which is a cycle: store an id instead`;
+    return new OpError("DL_ERR_INVALID_ARGUMENT", `${this.#what}${text}`);
+  }
+}
+
+export class ValueReader {
+  readonly #bytes: Buffer;
+  #at = 0;
+  #depth = 0;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = Buffer.isBuffer(bytes) ? bytes : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  }
+
+  get offset(): number {
+    return this.#at;
+  }
+
+  seek(offset: number): void {
+    if (offset > this.#bytes.length) throw new MalformedError(`offset ${offset} of a value is after its end`);
+    this.#at = offset;
+  }
+
+  #take(count: number): number {
+    const at = this.#at;
+    if (count > this.#bytes.length - at) throw new MalformedError(`need ${count} bytes at ${at} of a value`);
+    this.#at = at + count;
+    return at;
+  }
+
+  u8(): number {
+    return this.#bytes[this.#take(1)] ?? 0;
+  }
+
+  varint(): number {
+    let byte = this.u8();
+    if (byte < 0x80) return byte;
+    let value = byte & 0x7f;
+    let scale = 0x80;
+    do {
+      byte = this.u8();
+      value += (byte & 0x7f) * scale;
+      scale *= 0x80;
+      if (value > Number.MAX_SAFE_INTEGER) throw new MalformedError("an integer above 2^53 - 1 in a value");
+    } while (byte >= 0x80);
+    return value;
+  }
+
+  /** Number of items, each of which has at least one byte. */
+  #count(): number {
+    const count = this.varint();
+    if (count > this.#bytes.length - this.#at) throw new MalformedError(`${count} items in a value that ends before`);
+    return count;
+  }
+
+  /** A count, then this number of items. */
+  items<T>(read: (reader: this) => T): T[] {
+    const list: T[] = [];
+    for (let left = this.#count(); left > 0; left--) list.push(read(this));
+    return list;
+  }
+
+  /** A view into the input. */
+  blob(): Uint8Array {
+    const length = this.varint();
+    const at = this.#take(length);
+    return this.#bytes.subarray(at, at + length);
+  }
+
+  /** Bytes as characters up to U+00FF. */
+  latin1(): string {
+    const length = this.varint();
+    const at = this.#take(length);
+    return length === 0 ? "" : this.#bytes.toString("latin1", at, at + length);
+  }
+
+  text(): string {
+    const length = this.varint();
+    const at = this.#take(length);
+    if (length > SHORT_READ) return this.#bytes.toString("utf8", at, at + length);
+    let text = "";
+    for (let i = at; i < at + length; i++) {
+      const code = this.#bytes[i] ?? 0;
+      if (code > 0x7f) return this.#bytes.toString("utf8", at, at + length);
+      text += String.fromCharCode(code);
+    }
+    return text;
+  }
+
+  value(): unknown {
+    const tag = this.u8();
+    switch (tag) {
+      case Tag.Undefined:
+        return undefined;
+      case Tag.Null:
+        return null;
+      case Tag.False:
+        return false;
+      case Tag.True:
+        return true;
+      case Tag.Number:
+        return this.#number();
+      case Tag.Integer:
+        return this.varint();
+      case Tag.NegativeInteger:
+        return -this.varint();
+      case Tag.Text:
+        return this.text();
+      case Tag.Text16:
+        return Buffer.from(this.blob()).toString("utf16le");
+      case Tag.Bytes:
+        return new Uint8Array(this.blob());
+      case Tag.BigInt:
+        return this.#bigint();
+      case Tag.NegativeBigInt:
+        return -this.#bigint();
+      default:
+        return this.#container(tag);
+    }
+  }
+
+  #number(): number {
+    const value = this.#bytes.readDoubleLE(this.#take(8));
+    if (!Number.isFinite(value)) throw new MalformedError("a number in a value is not finite");
+    return value;
+  }
+
+  #bigint(): bigint {
+    const digits = this.text();
+    if (!/^[0-9a-f]+$/.test(digits)) throw new MalformedError("a bigint in a value has wrong digits");
+    return BigInt(`0x${digits}`);
+  }
+
+  #container(tag: number): unknown {
+    if (this.#depth === DEPTH_MAX) throw new MalformedError(`a value is nested deeper than ${DEPTH_MAX} levels`);
+    this.#depth += 1;
+    let value: unknown;
+    if (tag === Tag.Object) value = this.#record({});
+    else if (tag === Tag.Array) value = this.#array();
+    else if (tag === Tag.Dictionary) value = this.#record(Object.create(null));
+    else if (tag === Tag.Set) value = new Set(this.items(() => this.value()));
+    else if (tag === Tag.Map) value = new Map(this.items(() => [this.value(), this.value()]));
+    else throw new MalformedError(`tag ${tag} of a value is unknown`);
+    this.#depth -= 1;
+    return value;
+  }
+
+  #array(): unknown[] {
+    const list: unknown[] = [];
+    for (let left = this.#count(); left > 0; left--) this.element(list);
+    return list;
+  }
+
+  /** Appends an element or a hole to the array. */
+  element(list: unknown[]): void {
+    if (this.#bytes[this.#at] === Tag.Hole) {
+      this.#at += 1;
+      list.length += 1;
+    } else list.push(this.value());
+  }
+
+  #record(record: Plain): Plain {
+    for (let left = this.#count(); left > 0; left--) {
+      const key = this.key();
+      record[key] = this.value();
+    }
+    return record;
+  }
+
+  key(): string {
+    const key = this.text();
+    if (key === "__proto__") throw new MalformedError("a value has the key __proto__");
+    return key;
+  }
+
+  end(): void {
+    const left = this.#bytes.length - this.#at;
+    if (left > 0) throw new MalformedError(`${left} bytes after the end of a value`);
+  }
+}

@@ -1,0 +1,40 @@
+/**
+ * A watched query of an object, and its answers, as the bytes that the gRPC call Watch carries.
+ *
+ *   query   text type, text key, text name, bytes of the arguments, text caller, u8 needs schema
+ *   answer  text code of the refusal ("": the query returned), bytes of the value
+ */
+import { MalformedError } from "../codec/bytes.js";
+import { invalid } from "./define.js";
+import { readMessage, writeMessage } from "./message.js";
+import type { ObjectAnswer, ObjectCall } from "./port.js";
+import { ValueReader, ValueWriter } from "./value.js";
+
+type Query = Omit<ObjectCall, "shardId" | "id">;
+
+export function encodeWatchQuery(query: Query): Uint8Array {
+  const { caller = "", needsSchema = false } = query;
+  return writeMessage(new ValueWriter(), query).text(caller).u8(Number(needsSchema)).finish();
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function decodeWatchQuery(bytes: Uint8Array): Query {
+  const r = new ValueReader(bytes);
+  try {
+    return { ...readMessage(r), caller: r.text() || undefined, needsSchema: r.u8() === 1 };
+  } catch (error) {
+    throw error instanceof MalformedError ? invalid("this shard holds objects: watch one of their queries") : error;
+  }
+}
+
+export function encodeWatchAnswer({ refusal = "", value }: ObjectAnswer): Uint8Array {
+  return new ValueWriter().text(refusal).blob(value).finish();
+}
+
+/** Throws MalformedError. */
+export function decodeWatchAnswer(bytes: unknown, index: number): ObjectAnswer {
+  if (!(bytes instanceof Uint8Array)) throw new MalformedError("the answer to a watched query is missing");
+  const r = new ValueReader(bytes);
+  const [refusal, value] = [r.text(), r.blob()];
+  return refusal === "" ? { value, index } : { value, refusal, index };
+}

@@ -1,0 +1,106 @@
+/**
+ * Constants of the block layout (described in block.ts), and the check of blocks from peers and disks. It visits every
+ * entry once, so that later readers need no bounds checks.
+ */
+import { getU64, MalformedError } from "../codec/bytes.js";
+
+export const BLOCK_HEADER_BYTES = 64;
+export const BLOCK_VERSION = 1;
+/** Version of a block with compressed entries. */
+export const BLOCK_VERSION_COMPRESSED = 2;
+export const VERSION_OFFSET = 8;
+/** In a compressed block: length of the uncompressed block. */
+export const PLAIN_LENGTH_OFFSET = 52;
+/** Maximum size of a block, for builders and decoders. */
+export const BLOCK_BYTES_MAX = 8 * 1024 * 1024;
+export const ENTRY_HEADER_BYTES = 6;
+export const FLAG_BLOCK_CONFIG = 1;
+export const FLAG_BLOCK_METADATA = 2;
+export const FLAGS_OFFSET = 9;
+export const FLAG_ENTRY_KEY = 1;
+export const FLAG_ENTRY_SESSION = 2;
+
+/**
+ * Kinds of log entries: empty entries of leaders and barriers, commands, membership changes, and the metadata that a
+ * witness stores instead of a command.
+ */
+export const EntryType = { Noop: 0, Application: 1, ConfigChange: 2, Metadata: 3 } as const;
+export type EntryType = (typeof EntryType)[keyof typeof EntryType];
+
+export interface BlockFacts {
+  readonly count: number;
+  readonly hasConfigChange: boolean;
+  readonly isMetadata: boolean;
+}
+
+/** Checks header and entries. The entries of a compressed block are checked by expandBlock. Throws MalformedError. */
+export function checkHeader(bytes: Uint8Array): BlockFacts {
+  if (bytes.length < BLOCK_HEADER_BYTES) throw new MalformedError(`block of ${bytes.length} bytes`);
+  if (bytes.length > BLOCK_BYTES_MAX)
+    throw new MalformedError(`block of ${bytes.length} bytes, at most ${BLOCK_BYTES_MAX}`);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (view.getUint32(4, true) !== bytes.length) throw new MalformedError("block length does not match");
+  const version = view.getUint8(VERSION_OFFSET);
+  const count = view.getUint32(12, true);
+  if (count === 0) throw new MalformedError("block without entries");
+  const blockFlags = view.getUint8(FLAGS_OFFSET);
+  if (version === BLOCK_VERSION_COMPRESSED) return checkCompressed(view, count, blockFlags);
+  if (version !== BLOCK_VERSION) throw new MalformedError(`block version ${version}, expected ${BLOCK_VERSION}`);
+  const isMetadata = (blockFlags & FLAG_BLOCK_METADATA) !== 0;
+  let at = BLOCK_HEADER_BYTES;
+  let configChanges = 0;
+  for (let i = 0; i < count; i++) {
+    if (at + ENTRY_HEADER_BYTES > bytes.length) throw new MalformedError(`entry ${i} does not fit`);
+    const type = view.getUint8(at + 4);
+    if (type > EntryType.Metadata) throw new MalformedError(`entry ${i} has type ${type}`);
+    const next = entryEnd(view, at);
+    if (next > bytes.length) throw new MalformedError(`entry ${i} does not fit`);
+    if (type === EntryType.ConfigChange) configChanges += 1;
+    else if (isMetadata !== (type === EntryType.Metadata)) throw new MalformedError(`entry ${i} has type ${type}`);
+    else if (isMetadata) checkEmpty(view, at, i);
+    if (view.getUint8(at + 5) !== 0) checkExplicit(view, at, i);
+    at = next;
+  }
+  if (at !== bytes.length) throw new MalformedError("bytes after the last entry");
+  const hasConfigChange = (blockFlags & FLAG_BLOCK_CONFIG) !== 0;
+  if (hasConfigChange !== configChanges > 0) throw new MalformedError("config change flag does not match");
+  return { count, hasConfigChange, isMetadata };
+}
+
+function checkCompressed(view: DataView, count: number, flags: number): BlockFacts {
+  const plainBytes = view.getUint32(PLAIN_LENGTH_OFFSET, true);
+  if (plainBytes > BLOCK_BYTES_MAX || plainBytes < BLOCK_HEADER_BYTES + count * ENTRY_HEADER_BYTES) {
+    throw new MalformedError(`block of ${count} entries and ${plainBytes} bytes when decompressed`);
+  }
+  if (flags !== 0) throw new MalformedError(`compressed block with flags ${flags}`);
+  return { count, hasConfigChange: false, isMetadata: false };
+}
+
+/** A metadata entry only proves that the entry exists: it has no command and no session. */
+function checkEmpty(view: DataView, at: number, ordinal: number): void {
+  const isEmpty = view.getUint32(at, true) === 0 && (view.getUint8(at + 5) & FLAG_ENTRY_SESSION) === 0;
+  if (!isEmpty) throw new MalformedError(`metadata entry ${ordinal} is not empty`);
+}
+
+/** Decodes explicit keys and sessions once, because later readers must not throw. */
+function checkExplicit(view: DataView, at: number, ordinal: number): void {
+  const flags = view.getUint8(at + 5);
+  if (flags > (FLAG_ENTRY_KEY | FLAG_ENTRY_SESSION)) throw new MalformedError(`entry ${ordinal} has flags ${flags}`);
+  let from = at + ENTRY_HEADER_BYTES;
+  if (flags & FLAG_ENTRY_KEY) {
+    getU64(view, from);
+    getU64(view, from + 12);
+    from += 20;
+  }
+  if (flags & FLAG_ENTRY_SESSION) {
+    getU64(view, from + 8);
+    getU64(view, from + 16);
+  }
+}
+
+/** Offset of the end of the entry at `at`. */
+export function entryEnd(view: DataView, at: number): number {
+  const flags = view.getUint8(at + 5);
+  const head = ENTRY_HEADER_BYTES + (flags & FLAG_ENTRY_KEY ? 20 : 0) + (flags & FLAG_ENTRY_SESSION ? 24 : 0);
+  return at + head + view.getUint32(at, true);
+}

@@ -1,0 +1,387 @@
+/**
+ * The block: the entries of one append, encoded once and passed unchanged from the leader's memory through the network
+ * into every log and state machine. Little-endian; docs/internals/formats.md has the types of entries.
+ *
+ *   0 u32 crc of bytes [4, length)   4 u32 length      8 u8 version  9 u8 flags  10 u16 zero   12 u32 count
+ *  16 u64 shardId   24 u64 first index   32 u64 term   40 u64 origin replicaId
+ *  48 u32 origin incarnation   52 u32 zero   56 u64 base sequence   64 entries …
+ *
+ *  entry: u32 cmd length, u8 type, u8 flags, [u64 replicaId, u32 incarnation, u64 sequence] if flag 1,
+ *         [8 bytes client id, u64 series id, u64 responded to] if flag 2, cmd
+ *
+ * An entry without flag 1 has the key (origin replicaId, origin incarnation, base sequence + its ordinal). All entries
+ * of a block have the same term. Block flags: 1 = it has a config change; 2 = all other entries are Metadata, as
+ * witnesses store them (see `metadataBody`); without flag 2 no entry is. Version 2 has compressed entries: see
+ * compressed-block.ts.
+ *
+ * A block may be *clipped* to [first, last]: its bytes and their crc stay the same, but only the entries in that range
+ * count. A BlockBody is a block that has no index and term yet.
+ */
+import { assert } from "../assert.js";
+import { getU64, MalformedError, setU64 } from "../codec/bytes.js";
+import { type Crc32, crc32 } from "../codec/crc32.js";
+import { Slab } from "../codec/slab.js";
+import type { Index, RequestKey, ShardId, Term } from "../types/ids.js";
+import {
+  BLOCK_HEADER_BYTES,
+  BLOCK_VERSION,
+  BLOCK_VERSION_COMPRESSED,
+  checkHeader,
+  ENTRY_HEADER_BYTES,
+  EntryType,
+  entryEnd,
+  FLAG_BLOCK_CONFIG,
+  FLAG_BLOCK_METADATA,
+  FLAG_ENTRY_KEY,
+  FLAG_ENTRY_SESSION,
+  FLAGS_OFFSET,
+  VERSION_OFFSET,
+} from "./block-check.js";
+
+export { BLOCK_BYTES_MAX, BLOCK_HEADER_BYTES, BLOCK_VERSION, EntryType } from "./block-check.js";
+
+const NO_COMMAND = new Uint8Array(0);
+
+/**
+ * Client session of a command: client id, series of the command, and highest series whose result the client has
+ * received.
+ */
+export interface EntrySession {
+  /** 8 random bytes as 16 hexadecimal digits. */
+  readonly clientId: string;
+  readonly seriesId: number;
+  readonly respondedTo: number;
+}
+
+/** A decoded entry. `cmd` is a view into the block. */
+export interface Entry {
+  readonly index: Index;
+  readonly term: Term;
+  readonly type: EntryType;
+  readonly key: RequestKey;
+  readonly session: EntrySession | undefined;
+  readonly cmd: Uint8Array;
+}
+
+/** Encoded entries without index and term. */
+export interface BlockBody {
+  /** Header (index, term, shard and crc are zero) and entries. `sealBlock` takes these bytes over. */
+  readonly bytes: Uint8Array;
+  readonly count: number;
+  readonly hasConfigChange: boolean;
+  /** Key of the first entry. */
+  readonly firstKey: RequestKey;
+}
+
+/** A sealed block, possibly clipped. Immutable. */
+export class EntryBlock {
+  readonly bytes: Uint8Array;
+  readonly term: Term;
+  readonly hasConfigChange: boolean;
+  /** Range of all entries in the bytes. */
+  readonly baseIndex: Index;
+  readonly baseCount: number;
+  /** Range after clipping. */
+  readonly first: Index;
+  readonly last: Index;
+
+  // biome-ignore lint/complexity/useMaxParams: made for every block received; an options object would be garbage
+  constructor(
+    bytes: Uint8Array,
+    term: Term,
+    hasConfigChange: boolean,
+    base: { readonly index: Index; readonly count: number },
+    clip: { readonly first: Index; readonly last: Index },
+  ) {
+    this.bytes = bytes;
+    this.term = term;
+    this.hasConfigChange = hasConfigChange;
+    this.baseIndex = base.index;
+    this.baseCount = base.count;
+    this.first = clip.first;
+    this.last = clip.last;
+  }
+
+  get count(): number {
+    return this.last - this.first + 1;
+  }
+
+  /** True in the form that witnesses store: only config changes are complete. See `metadataBody`. */
+  get isMetadata(): boolean {
+    return ((this.bytes[FLAGS_OFFSET] ?? 0) & FLAG_BLOCK_METADATA) !== 0;
+  }
+
+  /** True if the entries must be expanded before they can be read: see compressed-block.ts. */
+  get isCompressed(): boolean {
+    return this.bytes[VERSION_OFFSET] === BLOCK_VERSION_COMPRESSED;
+  }
+
+  /** Clips the block to [first, last]. At least one entry must remain. */
+  clip(first: Index, last: Index): EntryBlock {
+    const lo = Math.max(first, this.first);
+    const hi = Math.min(last, this.last);
+    assert(lo <= hi, "clip leaves no entry");
+    if (lo === this.first && hi === this.last) return this;
+    const base = { index: this.baseIndex, count: this.baseCount };
+    return new EntryBlock(this.bytes, this.term, this.hasConfigChange, base, { first: lo, last: hi });
+  }
+}
+
+/** Encodes entries into a body. Can be reused after `finish`. */
+export class BlockBuilder {
+  #bytes = new Uint8Array(1024);
+  #view = new DataView(this.#bytes.buffer);
+  readonly #slab = new Slab();
+  #length = BLOCK_HEADER_BYTES;
+  #count = 0;
+  #hasConfigChange = false;
+  #firstKey: RequestKey = { replicaId: 0, incarnation: 0, sequence: 0 };
+
+  get count(): number {
+    return this.#count;
+  }
+
+  get byteLength(): number {
+    return this.#length;
+  }
+
+  add(type: EntryType, key: RequestKey, cmd: Uint8Array, session?: EntrySession): void {
+    if (this.#count === 0) this.#firstKey = key;
+    const base = this.#firstKey;
+    const implicit =
+      key.replicaId === base.replicaId &&
+      key.incarnation === base.incarnation &&
+      key.sequence === base.sequence + this.#count;
+    this.#grow(ENTRY_HEADER_BYTES + 44 + cmd.length);
+    const view = this.#view;
+    let at = this.#length;
+    view.setUint32(at, cmd.length, true);
+    view.setUint8(at + 4, type);
+    view.setUint8(at + 5, (implicit ? 0 : FLAG_ENTRY_KEY) | (session === undefined ? 0 : FLAG_ENTRY_SESSION));
+    at += ENTRY_HEADER_BYTES;
+    if (!implicit) {
+      setU64(view, at, key.replicaId);
+      view.setUint32(at + 8, key.incarnation, true);
+      setU64(view, at + 12, key.sequence);
+      at += 20;
+    }
+    if (session !== undefined) {
+      setHex8(view, at, session.clientId);
+      setU64(view, at + 8, session.seriesId);
+      setU64(view, at + 16, session.respondedTo);
+      at += 24;
+    }
+    this.#bytes.set(cmd, at);
+    this.#length = at + cmd.length;
+    this.#count += 1;
+    if (type === EntryType.ConfigChange) this.#hasConfigChange = true;
+  }
+
+  /** Returns the body in bytes of its own, and empties the builder. */
+  finish(): BlockBody {
+    assert(this.#count > 0, "a block has at least one entry");
+    const view = this.#view;
+    view.setUint32(4, this.#length, true);
+    view.setUint8(8, BLOCK_VERSION);
+    view.setUint8(FLAGS_OFFSET, this.#hasConfigChange ? FLAG_BLOCK_CONFIG : 0);
+    view.setUint32(12, this.#count, true);
+    setU64(view, 40, this.#firstKey.replicaId);
+    view.setUint32(48, this.#firstKey.incarnation, true);
+    setU64(view, 56, this.#firstKey.sequence);
+    const body: BlockBody = {
+      bytes: this.#slab.copy(this.#bytes.subarray(0, this.#length)),
+      count: this.#count,
+      hasConfigChange: this.#hasConfigChange,
+      firstKey: this.#firstKey,
+    };
+    this.#length = BLOCK_HEADER_BYTES;
+    this.#count = 0;
+    this.#hasConfigChange = false;
+    return body;
+  }
+
+  #grow(extra: number): void {
+    const need = this.#length + extra;
+    if (need <= this.#bytes.length) return;
+    const next = new Uint8Array(Math.max(need, this.#bytes.length * 2));
+    next.set(this.#bytes.subarray(0, this.#length));
+    this.#bytes = next;
+    this.#view = new DataView(next.buffer);
+  }
+}
+
+/** A body with one entry. */
+export function singleBody(type: EntryType, key: RequestKey, cmd: Uint8Array, session?: EntrySession): BlockBody {
+  const builder = new BlockBuilder();
+  builder.add(type, key, cmd, session);
+  return builder.finish();
+}
+
+/**
+ * Returns what a witness stores for all entries of `block`, whether clipped or not: complete config changes with their
+ * keys, and Metadata without command, key and session for all others. Seal the result at `block.baseIndex` with the
+ * block's term.
+ */
+export function metadataBody(block: EntryBlock): BlockBody {
+  const builder = new BlockBuilder();
+  const { bytes, term, hasConfigChange, baseIndex: index, baseCount: count } = block;
+  const whole = new EntryBlock(
+    bytes,
+    term,
+    hasConfigChange,
+    { index, count },
+    { first: index, last: index + count - 1 },
+  );
+  const addMetadata = (): void =>
+    builder.add(EntryType.Metadata, { replicaId: 0, incarnation: 0, sequence: builder.count }, NO_COMMAND);
+  if (block.isCompressed) {
+    // Compressed blocks have no config changes.
+    for (let i = 0; i < count; i++) addMetadata();
+  } else {
+    for (const { type, key, cmd } of entriesOf(whole)) {
+      if (type === EntryType.ConfigChange) builder.add(type, key, cmd);
+      else addMetadata();
+    }
+  }
+  const body = builder.finish();
+  const view = new DataView(body.bytes.buffer, body.bytes.byteOffset, body.bytes.byteLength);
+  view.setUint8(FLAGS_OFFSET, view.getUint8(FLAGS_OFFSET) | FLAG_BLOCK_METADATA);
+  return body;
+}
+
+/** Writes index, term and checksum into a body. The block takes over the body's bytes. */
+export function sealBlock(
+  body: BlockBody,
+  at: { readonly shardId: ShardId; readonly firstIndex: Index; readonly term: Term },
+  crc: Crc32 = crc32,
+): EntryBlock {
+  const { bytes } = body;
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  setU64(view, 16, at.shardId);
+  setU64(view, 24, at.firstIndex);
+  setU64(view, 32, at.term);
+  view.setUint32(0, crc(bytes.subarray(4)), true);
+  const base = { index: at.firstIndex, count: body.count };
+  const clip = { first: at.firstIndex, last: at.firstIndex + body.count - 1 };
+  return new EntryBlock(bytes, at.term, body.hasConfigChange, base, clip);
+}
+
+/**
+ * Verifies a block from a peer or a disk: format, checksum, and that it belongs to `shardId`. Visits every entry once,
+ * so that later readers need no bounds checks. Throws MalformedError.
+ */
+export function openBlock(bytes: Uint8Array, shardId: ShardId, crc: Crc32 = crc32): EntryBlock {
+  const header = checkHeader(bytes);
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  if (view.getUint32(0, true) !== crc(bytes.subarray(4))) throw new MalformedError("block checksum does not match");
+  if (getU64(view, 16) !== shardId) throw new MalformedError(`block of shard ${getU64(view, 16)}, expected ${shardId}`);
+  const firstIndex = getU64(view, 24);
+  const term = getU64(view, 32);
+  if (firstIndex < 1 || term < 1) throw new MalformedError("block without index or term");
+  checkOrigin(view);
+  const base = { index: firstIndex, count: header.count };
+  const clip = { first: firstIndex, last: firstIndex + header.count - 1 };
+  return new EntryBlock(bytes, term, header.hasConfigChange, base, clip);
+}
+
+/** Verifies a forwarded body. Throws MalformedError. */
+export function openBody(bytes: Uint8Array): BlockBody {
+  const header = checkHeader(bytes);
+  if (header.isMetadata) throw new MalformedError("metadata cannot be proposed");
+  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
+  const firstKey = { replicaId: getU64(view, 40), incarnation: view.getUint32(48, true), sequence: getU64(view, 56) };
+  return { bytes, count: header.count, hasConfigChange: header.hasConfigChange, firstKey };
+}
+
+/** Decodes the origin fields once, because EntryCursor must not throw when it derives the keys from them. */
+function checkOrigin(view: DataView): void {
+  getU64(view, 40);
+  getU64(view, 56);
+}
+
+/**
+ * Reads the entries of a block's clipped range, in order. The block must come from `openBlock` or `sealBlock`, and must
+ * not be compressed. Not a generator, for speed: every replica runs it for every entry.
+ */
+export class EntryCursor {
+  readonly #block: EntryBlock;
+  readonly #view: DataView;
+  /** Buffer and offset of the block's bytes, kept because their getters are too slow to call for each entry. */
+  readonly #buffer: ArrayBufferLike;
+  readonly #offset: number;
+  /** Key of the first entry. The keys of the others are derived from it, unless they have their own. */
+  readonly #origin: RequestKey;
+  #index: Index;
+  #at = BLOCK_HEADER_BYTES;
+
+  constructor(block: EntryBlock) {
+    assert(!block.isCompressed, "entries of a compressed block");
+    const { bytes, baseIndex, first } = block;
+    this.#buffer = bytes.buffer;
+    this.#offset = bytes.byteOffset;
+    const view = new DataView(this.#buffer, this.#offset, bytes.length);
+    this.#block = block;
+    this.#view = view;
+    this.#origin = { replicaId: getU64(view, 40), incarnation: view.getUint32(48, true), sequence: getU64(view, 56) };
+    this.#index = first;
+    for (let index = baseIndex; index < first; index++) this.#at = entryEnd(view, this.#at);
+  }
+
+  /** Returns undefined after the last entry. */
+  next(): Entry | undefined {
+    const block = this.#block;
+    const index = this.#index;
+    if (index > block.last) return undefined;
+    const view = this.#view;
+    const start = this.#at;
+    const end = entryEnd(view, start);
+    this.#index = index + 1;
+    this.#at = end;
+    const flags = view.getUint8(start + 5);
+    let at = start + ENTRY_HEADER_BYTES;
+    let key: RequestKey;
+    if (flags & FLAG_ENTRY_KEY) {
+      key = { replicaId: getU64(view, at), incarnation: view.getUint32(at + 8, true), sequence: getU64(view, at + 12) };
+      at += 20;
+    } else {
+      const { replicaId, incarnation, sequence } = this.#origin;
+      key = { replicaId, incarnation, sequence: sequence + index - block.baseIndex };
+    }
+    let session: EntrySession | undefined;
+    if (flags & FLAG_ENTRY_SESSION) {
+      session = { clientId: getHex8(view, at), seriesId: getU64(view, at + 8), respondedTo: getU64(view, at + 16) };
+      at += 24;
+    }
+    const type = view.getUint8(start + 4) as EntryType;
+    // Takes half the time of `subarray`.
+    const cmd = new Uint8Array(this.#buffer, this.#offset + at, end - at);
+    return { index, term: block.term, type, key, session, cmd };
+  }
+}
+
+/** The entries that an EntryCursor reads, as an iterable. */
+export function* entriesOf(block: EntryBlock): Generator<Entry> {
+  const cursor = new EntryCursor(block);
+  for (let entry = cursor.next(); entry !== undefined; entry = cursor.next()) yield entry;
+}
+
+/** Sequence in the key of the block's first entry: the request with which the block began when it was encoded. */
+export function originSequence({ bytes }: EntryBlock): number {
+  return getU64(new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength), 56);
+}
+
+function setHex8(view: DataView, at: number, hex: string): void {
+  view.setUint32(at, Number.parseInt(hex.slice(0, 8), 16), false);
+  view.setUint32(at + 4, Number.parseInt(hex.slice(8, 16), 16), false);
+}
+
+function getHex8(view: DataView, at: number): string {
+  const high = view.getUint32(at, false).toString(16).padStart(8, "0");
+  return (
+    high +
+    view
+      .getUint32(at + 4, false)
+      .toString(16)
+      .padStart(8, "0")
+  );
+}

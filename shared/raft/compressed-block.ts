@@ -1,0 +1,78 @@
+/**
+ * Blocks with compressed entries, version 2. The header equals that of the uncompressed block, except version, length,
+ * and at offset 52 the u32 length of the uncompressed block. The checksum covers the compressed bytes, which are sent
+ * and stored as they are; blocks are expanded only when they are applied.
+ *
+ * Blocks with a config change or with metadata are never compressed, because the Raft core reads them. Callers pass the
+ * compression functions, because this folder must not import packages.
+ */
+
+import { MalformedError } from "../codec/bytes.js";
+import { type BlockBody, EntryBlock } from "./block.js";
+import {
+  BLOCK_HEADER_BYTES,
+  BLOCK_VERSION,
+  BLOCK_VERSION_COMPRESSED,
+  checkHeader,
+  PLAIN_LENGTH_OFFSET,
+  VERSION_OFFSET,
+} from "./block-check.js";
+
+export type Compress = (bytes: Uint8Array) => Uint8Array;
+/** Throws MalformedError if the input is invalid, or would be longer than `bytesMax`. */
+export type Uncompress = (bytes: Uint8Array, bytesMax: number) => Uint8Array;
+
+/**
+ * Compresses the entries of a body. Returns `body` itself if it has a config change or would save less than
+ * `savedBytesMin`.
+ */
+export function compressBody(body: BlockBody, compress: Compress, savedBytesMin = 1): BlockBody {
+  if (body.hasConfigChange || body.bytes[VERSION_OFFSET] !== BLOCK_VERSION) return body;
+  const packed = compress(body.bytes.subarray(BLOCK_HEADER_BYTES));
+  if (BLOCK_HEADER_BYTES + packed.length > body.bytes.length - savedBytesMin) return body;
+  const bytes = new Uint8Array(BLOCK_HEADER_BYTES + packed.length);
+  bytes.set(body.bytes.subarray(0, BLOCK_HEADER_BYTES));
+  bytes.set(packed, BLOCK_HEADER_BYTES);
+  const view = new DataView(bytes.buffer);
+  view.setUint32(4, bytes.length, true);
+  view.setUint8(VERSION_OFFSET, BLOCK_VERSION_COMPRESSED);
+  view.setUint32(PLAIN_LENGTH_OFFSET, body.bytes.length, true);
+  return { ...body, bytes };
+}
+
+export function isCompressed(bytes: Uint8Array): boolean {
+  return bytes[VERSION_OFFSET] === BLOCK_VERSION_COMPRESSED;
+}
+
+/**
+ * The same block with uncompressed entries and the same clipping, but without a valid checksum. `block` must come from
+ * `openBlock` or `sealBlock`. Throws MalformedError.
+ */
+export function expandBlock(block: EntryBlock, uncompress: Uncompress): EntryBlock {
+  if (!block.isCompressed) return block;
+  const { term, hasConfigChange, baseIndex: index, baseCount: count, first, last } = block;
+  const bytes = expandBytes(block.bytes, uncompress);
+  return new EntryBlock(bytes, term, hasConfigChange, { index, count }, { first, last });
+}
+
+/** Uncompressed bytes of a compressed block or body, with every entry checked. Throws MalformedError. */
+export function expandBytes(compressed: Uint8Array, uncompress: Uncompress): Uint8Array {
+  const { count } = checkHeader(compressed);
+  const head = new DataView(compressed.buffer, compressed.byteOffset, compressed.byteLength);
+  const length = head.getUint32(PLAIN_LENGTH_OFFSET, true);
+  const entries = uncompress(compressed.subarray(BLOCK_HEADER_BYTES), length - BLOCK_HEADER_BYTES);
+  if (entries.length !== length - BLOCK_HEADER_BYTES) {
+    throw new MalformedError(`block of ${entries.length} bytes of entries, announced were ${length}`);
+  }
+  const bytes = new Uint8Array(length);
+  bytes.set(compressed.subarray(0, BLOCK_HEADER_BYTES));
+  bytes.set(entries, BLOCK_HEADER_BYTES);
+  const view = new DataView(bytes.buffer);
+  view.setUint32(0, 0, true);
+  view.setUint32(4, length, true);
+  view.setUint8(VERSION_OFFSET, BLOCK_VERSION);
+  view.setUint32(PLAIN_LENGTH_OFFSET, 0, true);
+  const plain = checkHeader(bytes);
+  if (plain.count !== count || plain.hasConfigChange) throw new MalformedError("compressed block with other entries");
+  return bytes;
+}

@@ -1,0 +1,270 @@
+/**
+ * Runs the compiled tests in two concurrent groups. The e2e and chaos tests mostly wait for their processes, so one of
+ * them at a time runs beside the other tests and uses the idle CPU time of two processors.
+ *
+ *   test [word…]        lint, then all tests; with words only the files whose path contains one of them, no lint
+ *   test:long [word…]   x.long.test.ts, and the files that import test/kit/volume.ts, with their long volume
+ *   test:root           x.root.test.ts: tests that need root, strace or network namespaces
+ *   test:package        x.registry.test.ts: tests that need the npm registry
+ *   test:node <major>   unit tests (without pure calculations) and smoke tests with another Node, taken from the
+ *                       npm package node-<os>-<arch>
+ *
+ * Test files are listed one by one (Node 20 has no globs), based on the sources, so that the output of a deleted test
+ * cannot run. With DRUMLINE_TEST_NO_SKIP=1 a skipped test fails the run. `--minutes N` ends and fails a run that takes
+ * longer, including installation and build. `--node <major>` runs any of these with another Node.
+ */
+import { execFile, spawn } from "node:child_process";
+import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
+import { delimiter, dirname, join } from "node:path";
+import { parseArgs, promisify } from "node:util";
+import { Failure, listFiles, npmCommand, root } from "../../deploy/build/build.mjs";
+
+/** Limit for a whole file: ends a hanging test, and is far longer than any machine needs. */
+const FILE_TIMEOUT_MS = 1_800_000;
+/** Number of files of a group that run at the same time, for two processors. */
+const AT_ONCE = 3;
+const GROUPS = [
+  { name: "tests", has: (path) => !isProcessTest(path), atOnce: AT_ONCE },
+  { name: "e2e", has: isProcessTest, atOnce: 1 },
+];
+/**
+ * Tests that take minutes of calculation and behave the same with every Node, simulated disks included, and tests of
+ * texts. Masters are still covered by the process tests of deploy/cli.
+ */
+const ANY_NODE = /^(master\/(plan|db|detect|loop|api|views)|nodehost\/(raft|engine)|test\/tidy)\/|-crash\.test\.ts$/;
+
+/** The import by which a file uses test/kit/volume.ts. */
+const VOLUME = /^import .* from "[./]+\/kit\/volume\.js";$/m;
+const SLOWEST = 10;
+
+export async function runTests(verb, args) {
+  const { words, budget, major } = optionsOf(verb, args);
+  const all = listFiles(["shared", "nodehost", "master", "deploy", "test"], ".test.ts");
+  const ordinary = all.filter((path) => !/\.(root|soak|registry|long)\.test\.ts$/.test(path));
+  const named = (path) => words.length === 0 || words.some((word) => path.includes(word));
+  let groups;
+  if (verb === "test:root" || verb === "test:package") {
+    const [name, ending] = verb === "test:root" ? ["root", ".root.test.ts"] : ["package", ".registry.test.ts"];
+    groups = [{ name, atOnce: AT_ONCE, files: all.filter((path) => path.endsWith(ending) && named(path)) }];
+  } else if (verb === "test:long") {
+    const long = all.filter((path) => path.endsWith(".long.test.ts") || (ordinary.includes(path) && hasVolume(path)));
+    groups = [{ name: "long", atOnce: AT_ONCE, files: long.filter(named) }];
+  } else if (verb === "test:node") {
+    const chosen = ordinary.filter(
+      (path) => (isUnitTest(path) && !ANY_NODE.test(path)) || /\.smoke\.test\.ts$/.test(path),
+    );
+    groups = groupsOf(chosen);
+  } else {
+    if (words.length === 0 && !(await lint())) return 1;
+    groups = groupsOf(ordinary.filter(named));
+  }
+  const node = major === undefined ? process.execPath : await otherNode(major);
+  const options = { node, budget, verb };
+  const results = await Promise.all(
+    groups.filter(({ files }) => files.length > 0).map((group) => runGroup(group, options)),
+  );
+  endBySignal(...results);
+  return summarize(verb, results);
+}
+
+function groupsOf(paths) {
+  return GROUPS.map((group) => ({ ...group, files: paths.filter(group.has) }));
+}
+
+/** `budget` is the number of seconds from the start of this process until the run is ended. */
+function optionsOf(verb, args) {
+  const { values, positionals } = parsed(args);
+  const minutes = Number(values.minutes ?? Number.POSITIVE_INFINITY);
+  if (!(minutes > 0)) throw new Failure(`--minutes is ${values.minutes}, expected a number above 0`, 2);
+  const major = values.node ?? (verb === "test:node" ? (positionals[0] ?? "24") : undefined);
+  return { words: positionals, budget: minutes * 60, major };
+}
+
+function parsed(args) {
+  try {
+    const options = { minutes: { type: "string" }, node: { type: "string" } };
+    return parseArgs({ args, options, allowPositionals: true });
+  } catch (error) {
+    throw new Failure(error.message, 2);
+  }
+}
+
+function hasVolume(path) {
+  return VOLUME.test(readFileSync(join(root, path), "utf8"));
+}
+
+function isUnitTest(path) {
+  return !path.startsWith("test/") || path.startsWith("test/tidy/");
+}
+
+function isProcessTest(path) {
+  return path.startsWith("test/e2e/") || path.startsWith("test/chaos/");
+}
+
+async function lint() {
+  print("== lint");
+  const biome = join(root, "node_modules", "@biomejs", "biome", "bin", "biome");
+  const colors = process.stdout.isTTY ? [] : ["--colors=off"];
+  const result = await run(process.execPath, [biome, "ci", ".", ...colors], process.env);
+  endBySignal(result);
+  const { code } = result;
+  if (code !== 0) print("lint failed: `npm run fix` corrects most of it");
+  return code === 0;
+}
+
+async function runGroup({ name, files, atOnce }, { node, budget, verb }) {
+  print(`== ${name}: ${files.length} files`);
+  const folder = join(root, ".build", "test");
+  mkdirSync(folder, { recursive: true });
+  const summary = join(folder, `summary-${name}-${process.pid}.json`);
+  rmSync(summary, { force: true });
+  const env = testEnvironment({
+    DRUMLINE_TEST_SUMMARY: summary,
+    DRUMLINE_TEST_FILES: `${files.length}`,
+    DRUMLINE_TEST_LONG: verb === "test:long" ? "1" : "",
+  });
+  // Scripts that begin with `#!/usr/bin/env node` must run with the same Node as the tests.
+  if (node !== process.execPath) env.PATH = [dirname(node), env.PATH].join(delimiter);
+  // Only the npm registry may need the machine's extra certificates. Node 20 parses them at every start (60 ms).
+  if (verb !== "test:package") delete env.NODE_EXTRA_CA_CERTS;
+  const flags = ["--test", `--test-concurrency=${atOnce}`, `--test-timeout=${FILE_TIMEOUT_MS}`];
+  const reporter = ["--test-reporter=./test/run/reporter.mjs", "--test-reporter-destination=stdout"];
+  const compiled = files.map((path) => `dist/${path.replace(/ts$/, "js")}`);
+  const startedMs = performance.now();
+  const { code, ended, signal } = await run(node, [...flags, ...reporter, ...compiled], env, budget * 1000 - startedMs);
+  const counts = existsSync(summary) ? JSON.parse(readFileSync(summary, "utf8")) : emptyCounts("the runner crashed");
+  rmSync(summary, { force: true });
+  if (ended) {
+    counts.failed += 1;
+    counts.failures.push(overBudget(budget, counts));
+  } else if (code !== 0 && counts.failed === 0) {
+    Object.assign(counts, { failed: 1, failures: [`runner: exit code ${code}`] });
+  }
+  if (counts.skipped > 0 && process.env.DRUMLINE_TEST_NO_SKIP === "1") {
+    counts.failed += counts.skipped;
+    counts.failures.push(...counts.skips.map((text) => `skipped, which is not allowed here: ${text}`));
+  }
+  return { ...counts, name, signal, seconds: (performance.now() - startedMs) / 1000 };
+}
+
+function overBudget(budget, { files, running }) {
+  const slowest = slowestOf(files).map(({ path, seconds }) => `${path} (${seconds.toFixed(0)} s)`);
+  return `over its budget of ${budget / 60} minutes; running: ${running.join(", ")}; slowest: ${slowest.join(", ")}`;
+}
+
+function slowestOf(files) {
+  return [...files].sort((a, b) => b.seconds - a.seconds).slice(0, SLOWEST);
+}
+
+function emptyCounts(failure) {
+  return { passed: 0, failed: 1, skipped: 0, failures: [failure], skips: [], files: [], running: [] };
+}
+
+/** The environment of the tests, without Drumline settings and without an outer test runner. */
+function testEnvironment(extra) {
+  const env = { ...process.env, ...extra };
+  delete env.NODE_TEST_CONTEXT;
+  // Hundreds of processes load the same modules, so they share compiled code (from Node 22 on).
+  env.NODE_COMPILE_CACHE ??= join(root, ".build", "compile-cache");
+  for (const name of Object.keys(env)) {
+    if (name.startsWith("DRUMLINE_") && !name.startsWith("DRUMLINE_TEST_")) delete env[name];
+  }
+  return env;
+}
+
+function summarize(verb, results) {
+  const sum = (key) => results.reduce((total, result) => total + result[key], 0);
+  const slowest = slowestOf(results.flatMap(({ files }) => files));
+  if (slowest.length > 1) print("== slowest files");
+  for (const { path, seconds } of slowest) print(`${seconds.toFixed(1).padStart(8)} s ${path}`);
+  print(`== ${verb}: ${(performance.now() / 1000).toFixed(0)} s`);
+  for (const { name, passed, failed, skipped, seconds } of results) {
+    print(`   ${name}: ${passed} passed, ${failed} failed, ${skipped} skipped (${seconds.toFixed(0)} s)`);
+  }
+  for (const { failures } of results) for (const failure of failures) print(`   FAIL ${failure}`);
+  if (results.length === 0) print("   no test files of this kind");
+  print(`${sum("passed")} passed, ${sum("failed")} failed, ${sum("skipped")} skipped`);
+  return sum("failed") === 0 ? 0 : 1;
+}
+
+/**
+ * Path of a Node with this major version: the newest one on npm at first use, afterwards the one in .build, without
+ * network. The npm package contains only the binary.
+ */
+export async function otherNode(major) {
+  if (!/^\d+$/.test(major)) throw new Failure(`the version of Node is ${major}, expected a major version such as 24`);
+  const folder = join(root, ".build", `node-${major}`);
+  const name = `node-${process.platform}-${process.arch}`;
+  const binary = join(folder, "node_modules", name, "bin", "node");
+  if (!existsSync(binary)) {
+    mkdirSync(folder, { recursive: true });
+    const version = await newestVersion(name, major);
+    print(`== fetching ${name}@${version}`);
+    const flags = ["--no-save", "--no-package-lock", "--ignore-scripts", "--no-audit", "--no-fund"];
+    await npm(["install", "--prefix", folder, ...flags, `${name}@${version}`]);
+  }
+  const { stdout } = await promisify(execFile)(binary, ["--version"]);
+  print(`== with Node ${stdout.trim()}`);
+  return binary;
+}
+
+async function newestVersion(name, major) {
+  const text = await npm(["view", `${name}@${major}`, "version", "--json"]);
+  const versions = [JSON.parse(text)].flat();
+  const newest = versions.sort((a, b) => a.localeCompare(b, "en", { numeric: true })).at(-1);
+  if (newest === undefined) throw new Failure(`npm has no ${name} of version ${major}`);
+  return newest;
+}
+
+async function npm(args) {
+  const [command, first] = npmCommand();
+  const { stdout } = await promisify(execFile)(command, [...first, ...args], { cwd: join(root, ".build") });
+  return stdout;
+}
+
+/**
+ * Runs a child in its own process group, so that SIGTERM and SIGINT reach it and all test processes below it exactly
+ * once; `signal` of the result is the one that came. Ends the group after `limitMs`.
+ */
+function run(command, args, env, limitMs = Number.POSITIVE_INFINITY) {
+  return new Promise((done, fail) => {
+    const child = spawn(command, args, { cwd: root, stdio: ["ignore", 1, 2], env, detached: true });
+    let received;
+    let ended = false;
+    const signalGroup = (signal) => {
+      if (child.pid !== undefined) process.kill(-child.pid, signal);
+    };
+    const pass = (signal) => {
+      received = signal;
+      signalGroup(signal);
+    };
+    const limit = Number.isFinite(limitMs)
+      ? setTimeout(
+          () => {
+            ended = true;
+            signalGroup("SIGKILL");
+          },
+          Math.max(0, limitMs),
+        )
+      : undefined;
+    process.on("SIGTERM", pass);
+    process.on("SIGINT", pass);
+    child.on("error", fail);
+    child.on("exit", (code, signal) => {
+      clearTimeout(limit);
+      process.off("SIGTERM", pass);
+      process.off("SIGINT", pass);
+      done({ code: code ?? `of signal ${signal}`, ended, signal: received });
+    });
+  });
+}
+
+/** Ends this process by the signal that its children were sent, once all of them have ended. */
+function endBySignal(...results) {
+  const signal = results.find((result) => result.signal !== undefined)?.signal;
+  if (signal !== undefined) process.kill(process.pid, signal);
+}
+
+function print(text) {
+  process.stdout.write(`${text}\n`);
+}
