@@ -72,7 +72,7 @@ describe("commands for shards and hosts", () => {
     await eventually("nothing is led there", async () => (await led()) === 0);
     await assert.rejects(
       () => order(ids.slice(1, 2), "maintenance", { durationMs: 60_000 }),
-      codeIs("DL_ERR_UNSAFE"),
+      codeIs("DL_ERR_UNSAFE", /without these hosts \d+ shards? \(.*\) would have no quorum/),
       "the one that is in maintenance counts",
     );
     const { hosts } = await d.call(MASTER_SERVICE.listHosts, {});
