@@ -48,6 +48,7 @@ const OTHER_VERBS = [
   "lint",
   "fix",
   "test",
+  "test:more",
   "test:long",
   "test:root",
   "test:node",

@@ -14,20 +14,16 @@ import { Failure, listFiles, root } from "../../deploy/build/build.mjs";
 
 /** Minimum share of covered branches, in percent. */
 const BARS = [
-  { name: "nodehost/raft and nodehost/raft/log", has: (path) => /^nodehost\/(raft|log)\//.test(path), percent: 98 },
+  { name: "nodehost/raft", has: (path) => /^nodehost\/raft\//.test(path), percent: 98 },
   { name: "pure part of nodehost/rsm", has: (path) => /^nodehost\/rsm\//.test(path), percent: 98 },
 ];
-const INCLUDED = [
-  "nodehost/raft/**",
-  "nodehost/raft/log/**",
-  "nodehost/rsm/{apply,apply-queue,hash,members,sessions}.ts",
-];
+const INCLUDED = ["nodehost/raft/**", "nodehost/rsm/{apply,apply-queue,hash,members,sessions}.ts"];
 const EXCLUDED = ["**/*.test.ts", "**/test-*.ts", "**/suite*.ts"];
 
 /** The unit tests of the folders, without those that run the same branches thousands of times. */
 function testFiles() {
   const slow = /(worlds|snapshot-crash)\.test\.ts$/;
-  return listFiles(["nodehost/raft", "nodehost/raft/log", "nodehost/rsm", "test/golden"], ".test.ts")
+  return listFiles(["nodehost/raft", "nodehost/rsm", "test/golden"], ".test.ts")
     .filter((path) => !slow.test(path))
     .map((path) => `dist/${path.replace(/ts$/, "js")}`);
 }

@@ -2,11 +2,13 @@
  * Runs the compiled tests in two concurrent groups. The e2e and chaos tests mostly wait for their processes, so one of
  * them at a time runs beside the other tests and uses the idle CPU time of two processors.
  *
- *   test [word…]        lint, then all tests; with words only the files whose path contains one of them, no lint
+ *   test                lint, then the quick tests (`QUICK`)
+ *   test word…          the files of `test` and `test:more` whose path contains one of the words; no lint
+ *   test:more [word…]   all other files that have no suffix of the suites below
  *   test:long [word…]   x.long.test.ts, and the files that import test/kit/volume.ts, with their long volume
  *   test:root           x.root.test.ts: tests that need root, strace or network namespaces
  *   test:package        x.registry.test.ts: tests that need the npm registry
- *   test:node <major>   unit tests (without pure calculations) and smoke tests with another Node, taken from the
+ *   test:node <major>   unit tests (without pure calculations) with another Node, taken from the
  *                       npm package node-<os>-<arch>
  *
  * Test files are listed one by one (Node 20 has no globs), based on the sources, so that the output of a deleted test
@@ -33,6 +35,20 @@ const GROUPS = [
  */
 const ANY_NODE = /^(master\/(plan|db|detect|loop|api|views)|nodehost\/(raft|engine)|test\/tidy)\/|-crash\.test\.ts$/;
 
+/**
+ * What a developer waits for: pure code, golden traces, the rules of the repository, a few seeds of each simulator, and
+ * one repair on real processes. A pattern is the beginning of a path.
+ */
+const QUICK = [
+  "shared/(types|codec|raft|config|env|registry|objects)/",
+  "nodehost/raft/",
+  "master/(db|detect)/",
+  "test/(golden|drafts)/",
+  "test/(sim/sim|hosts/hosts|system-sim/smoke-1)\\.test",
+  "test/tidy/(tidy|docs|errors)",
+  "test/e2e/repair",
+];
+
 /** The import by which a file uses test/kit/volume.ts. */
 const VOLUME = /^import .* from "[./]+\/kit\/volume\.js";$/m;
 const SLOWEST = 10;
@@ -50,13 +66,11 @@ export async function runTests(verb, args) {
     const long = all.filter((path) => path.endsWith(".long.test.ts") || (ordinary.includes(path) && hasVolume(path)));
     groups = [{ name: "long", atOnce: AT_ONCE, files: long.filter(named) }];
   } else if (verb === "test:node") {
-    const chosen = ordinary.filter(
-      (path) => (isUnitTest(path) && !ANY_NODE.test(path)) || /\.smoke\.test\.ts$/.test(path),
-    );
-    groups = groupsOf(chosen);
-  } else {
+    groups = groupsOf(ordinary.filter((path) => isUnitTest(path) && !ANY_NODE.test(path)));
+  } else if (verb === "test:more") groups = groupsOf(ordinary.filter((path) => !isQuick(path) && named(path)));
+  else {
     if (words.length === 0 && !(await lint())) return 1;
-    groups = groupsOf(ordinary.filter(named));
+    groups = groupsOf(ordinary.filter(words.length === 0 ? isQuick : named));
   }
   const node = major === undefined ? process.execPath : await otherNode(major);
   const options = { node, budget, verb };
@@ -91,6 +105,10 @@ function parsed(args) {
 
 function hasVolume(path) {
   return VOLUME.test(readFileSync(join(root, path), "utf8"));
+}
+
+function isQuick(path) {
+  return QUICK.some((pattern) => new RegExp(`^${pattern}`).test(path));
 }
 
 function isUnitTest(path) {
