@@ -128,6 +128,5 @@ export {
   type SurvivorOptions,
   shrinkToSurvivors,
 } from "./tools/index.js";
-export type { AddressBook, Transport } from "./transport/index.js";
-export { type TransportFactory, type TransportSetup } from "./transport/index.js";
+export type { AddressBook, Transport, TransportFactory, TransportSetup } from "./transport/index.js";
 export { type WorkerMachineOptions, workerMachine } from "./workers/index.js";

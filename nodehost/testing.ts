@@ -7,7 +7,7 @@
 export type { Env, Logger, Metrics, Random, TimerHandle, Timers } from "../shared/env/env.js";
 export type { FileHandle, Files, OpenOptions } from "../shared/files/port.js";
 export type { LogDb, LogUpdate, RecoveredReplica, Recovery, ReplicaKey } from "./logdb/port.js";
-export { type KitDisk } from "./rsm/index.js";
+export type { KitDisk } from "./rsm/index.js";
 export {
   NO_FAULTS,
   SimBroker,
@@ -24,7 +24,7 @@ export { type LogDbUnderTest, logDbSuite } from "./testkit/logdb/suite.js";
 export { checkStateMachine, type MachineProblem } from "./testkit/machine-kit.js";
 export { SimNetwork, type SimTransportOptions } from "./testkit/transport/sim-network.js";
 export { SimTransport } from "./testkit/transport/sim-transport.js";
-export { type SimKnobs, type SimNetworkOptions } from "./testkit/transport/sim-world.js";
+export type { SimKnobs, SimNetworkOptions } from "./testkit/transport/sim-world.js";
 export { transportSuite } from "./testkit/transport/suite.js";
 export type { TestedTransport, TransportHarness } from "./testkit/transport/test-cluster.js";
-export { type AddressBook, type Hello, type Transport, type TransportHandler } from "./transport/index.js";
+export type { AddressBook, Hello, Transport, TransportHandler } from "./transport/index.js";

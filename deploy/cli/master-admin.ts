@@ -59,7 +59,7 @@ export async function replaceMaster(
     await change(call, add);
     if (removesFirst) await change(call, remove);
     if (dry && !removesFirst) {
-      await tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is taken out for ever`] });
+      await tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is removed permanently`] });
     }
     call.output.note(`start the new one: drumline master --raft-address ${next} --data <an empty directory>`);
     if (!dry) {

@@ -5,7 +5,7 @@ import { type ClusterInfo, CONTROL_LEVEL, type MemberProgress, type NodeHostInfo
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { TimeMs } from "../../shared/types/ids.js";
 import { VERSION } from "../../shared/version.js";
-import { type HostInfoOptions, type NodeHostState } from "../api/info.js";
+import type { HostInfoOptions, NodeHostState } from "../api/info.js";
 import type { NodeHostOptions } from "../api/options.js";
 import type { FullestDisk } from "./fullest-disk.js";
 import type { LoadMeter } from "./load-meter.js";

@@ -1,5 +1,5 @@
 /** Information about a host and its replicas, for callers and for reports to masters. */
-import { type ClusterInfo, type LogInfo, type MemberProgress } from "../../shared/types/control.js";
+import type { ClusterInfo, LogInfo, MemberProgress } from "../../shared/types/control.js";
 import type { Target, TimeMs } from "../../shared/types/ids.js";
 import { roleOf, targetOf } from "../../shared/types/membership.js";
 import type { HostIdentity } from "../datadir/host-dir.js";

@@ -11,8 +11,7 @@ import { type HostId, isSafeUint, type ReplicaId, type Target } from "../../shar
 import { type DirectoryLock, isHostId } from "../datadir/host-dir.js";
 import type { LogDb } from "../logdb/port.js";
 import type { App } from "../rsm/index.js";
-import type { AddressBook } from "../transport/index.js";
-import { type TransportFactory } from "../transport/index.js";
+import type { AddressBook, TransportFactory } from "../transport/index.js";
 import type { CallOptions } from "./call-options.js";
 import type { HostListeners } from "./event-hub.js";
 import type { MasterClientFactory } from "./imaster-client.js";

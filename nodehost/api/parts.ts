@@ -1,15 +1,15 @@
 /** The parts of an open host, as its calls and services see them. `openParts` creates them. */
-import { type Env } from "../../shared/env/env.js";
-import { TextMetrics } from "../../shared/env/text-metrics.js";
+import type { Env } from "../../shared/env/env.js";
+import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import type { Files } from "../../shared/files/port.js";
-import { type HostIdentity } from "../datadir/host-dir.js";
-import { type DirectoryRefusal, Engine } from "../engine/index.js";
+import type { HostIdentity } from "../datadir/host-dir.js";
+import type { DirectoryRefusal, Engine } from "../engine/index.js";
 import type { LogDb } from "../logdb/port.js";
-import { HostLevel } from "../peers/host-level.js";
-import { PeerContacts } from "../peers/peer-contacts.js";
-import { type AddressBook, type Transport } from "../transport/index.js";
-import { EventHub } from "./event-hub.js";
-import { LeaderHub } from "./leader-hub.js";
+import type { HostLevel } from "../peers/host-level.js";
+import type { PeerContacts } from "../peers/peer-contacts.js";
+import type { AddressBook, Transport } from "../transport/index.js";
+import type { EventHub } from "./event-hub.js";
+import type { LeaderHub } from "./leader-hub.js";
 
 export interface Parts {
   readonly env: Env;

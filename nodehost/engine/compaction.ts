@@ -4,7 +4,7 @@
  */
 import { OpError } from "../../shared/errors.js";
 import type { Index } from "../../shared/types/ids.js";
-import { type ReplicaConfig } from "../../shared/types/replica-config.js";
+import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { ReplicaKey } from "../logdb/port.js";
 import { completeConfig } from "./common/config.js";
 import type { ReplicaPorts } from "./common/ports.js";

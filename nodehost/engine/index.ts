@@ -1,6 +1,6 @@
 /** Public interface of nodehost/engine. */
 
-export { type AutoPromote, type ReplicaConfig } from "../../shared/types/replica-config.js";
+export type { AutoPromote, ReplicaConfig } from "../../shared/types/replica-config.js";
 export { checkLag, completeConfig, completePolicy, type FullReplicaConfig, managedError } from "./common/config.js";
 export type {
   ConnectionEvent,

@@ -4,7 +4,7 @@
  * promises that depend on them.
  */
 import { OpError } from "../../shared/errors.js";
-import { type ReplicaConfig } from "../../shared/types/replica-config.js";
+import type { ReplicaConfig } from "../../shared/types/replica-config.js";
 import type { RaftCore } from "../raft/types.js";
 import { completeConfig, type FullReplicaConfig } from "./common/config.js";
 import type { ReplicaPorts } from "./common/ports.js";

@@ -17,7 +17,7 @@ import { findDeployment } from "../agent/find-deployment.js";
 import { EventHub } from "../api/event-hub.js";
 import { LeaderHub } from "../api/leader-hub.js";
 import { CLOSE_PATIENCE_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
-import { type Parts } from "../api/parts.js";
+import type { Parts } from "../api/parts.js";
 import { SessionExpiry } from "../api/session-expiry.js";
 import { DurableAddressBook } from "../datadir/address-book.js";
 import { dataPaths } from "../datadir/data-paths.js";

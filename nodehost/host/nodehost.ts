@@ -9,7 +9,7 @@ import type { CallOptions } from "../api/call-options.js";
 import { checkOptions } from "../api/check-options.js";
 import { HostCalls } from "../api/host-calls.js";
 import { CLOSE_PATIENCE_MS, type NodeHostOptions, timeoutOf } from "../api/options.js";
-import { type Parts } from "../api/parts.js";
+import type { Parts } from "../api/parts.js";
 import { Readiness } from "../api/readiness.js";
 import { noLongerThan } from "../api/waiting.js";
 import { openParts } from "./compose.js";

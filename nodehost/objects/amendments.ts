@@ -3,7 +3,7 @@
  * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
  */
 
-import { type AmendedPage, type Amendment } from "../../shared/objects/operations.js";
+import type { AmendedPage, Amendment } from "../../shared/objects/operations.js";
 import { amendEntry } from "./entry.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { ALARM, type Task } from "./tasks.js";

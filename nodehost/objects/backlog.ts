@@ -7,8 +7,8 @@
  */
 
 import { LIMITS } from "../../shared/limits.js";
-import { type Message } from "../../shared/objects/message.js";
-import { type Closure } from "../../shared/objects/operations.js";
+import type { Message } from "../../shared/objects/message.js";
+import type { Closure } from "../../shared/objects/operations.js";
 import { ALARM, bytesOf, objectOf, type Task } from "./tasks.js";
 
 /**

@@ -7,7 +7,7 @@
  */
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { type Message } from "../../shared/objects/message.js";
+import type { Message } from "../../shared/objects/message.js";
 import type { Receipt } from "../../shared/objects/operations.js";
 import { type Closure, type Delay, operationCall } from "../../shared/objects/operations.js";
 import { decodeValue } from "../../shared/objects/value.js";

@@ -11,7 +11,7 @@ import { type ErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkNotTooFar } from "../../shared/objects/deadline.js";
 import { invalid } from "../../shared/objects/define.js";
-import { type Message } from "../../shared/objects/message.js";
+import type { Message } from "../../shared/objects/message.js";
 import { OUTCOMES_MAX } from "../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { CallOptions } from "../api/call-options.js";

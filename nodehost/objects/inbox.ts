@@ -3,7 +3,7 @@
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { invalid } from "../../shared/objects/define.js";
-import { type Closure, type Receipt } from "../../shared/objects/operations.js";
+import type { Closure, Receipt } from "../../shared/objects/operations.js";
 import { ValueReader } from "../../shared/objects/value.js";
 import { closuresOf, Sender, type WaitList } from "./backlog.js";
 import { EntryKind, holdEntry, LEVEL_3, readKind } from "./entry.js";

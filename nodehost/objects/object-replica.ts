@@ -5,7 +5,7 @@
 import { type ErrorCode, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
-import { type Delay } from "../../shared/objects/operations.js";
+import type { Delay } from "../../shared/objects/operations.js";
 import type {
   ObjectAnswer,
   ObjectCall,

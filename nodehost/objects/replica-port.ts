@@ -8,7 +8,7 @@ import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { RequestResult } from "../engine/index.js";
 import type { Result } from "../rsm/state-machine.js";
-import { type ObjectMachine } from "./machine.js";
+import type { ObjectMachine } from "./machine.js";
 
 /** Time limit of the requests that a replica makes by itself, and repeats. */
 export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };

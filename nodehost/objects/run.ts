@@ -17,7 +17,7 @@ import {
   storedForm,
   TIME_MAX_MS,
 } from "../../shared/objects/define.js";
-import { type Message } from "../../shared/objects/message.js";
+import type { Message } from "../../shared/objects/message.js";
 import { type ArgumentSchema, checkArguments, isPromised, WrongArguments } from "../../shared/objects/schemas.js";
 import {
   copyValue,

@@ -34,7 +34,7 @@ import { bindingOf, checkId, storedResult } from "./answers.js";
 import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
 import { HoldState } from "./holds.js";
 import type { Inbox } from "./inbox.js";
-import { type ObjectMachine } from "./machine.js";
+import type { ObjectMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { alarmOf } from "./run.js";

@@ -8,7 +8,7 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import { errorText } from "../../shared/errors.js";
 import { type Entry, type EntryBlock, EntryCursor, entriesOf } from "../../shared/raft/block.js";
 import { expandBlock } from "../../shared/raft/compressed-block.js";
-import { type Compression } from "../../shared/types/replica-config.js";
+import type { Compression } from "../../shared/types/replica-config.js";
 
 export function isCompression(value: unknown): value is Compression {
   return value === "none" || value === "snappy";

@@ -1,5 +1,5 @@
 /** How a host creates its transport. */
-import { type HostId } from "../../shared/types/ids.js";
+import type { HostId } from "../../shared/types/ids.js";
 import type { Transport } from "./port.js";
 import type { TcpTransportOptions } from "./tcp-transport.js";
 

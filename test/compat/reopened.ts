@@ -9,7 +9,7 @@ import { builtinApps } from "../../nodehost/apps/index.js";
 import { type App, exportedIds, importSnapshot, NodeHost } from "../../nodehost/index.js";
 import * as objects from "../../nodehost/objects.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
-import { type Bus } from "../../shared/bus/index.js";
+import type { Bus } from "../../shared/bus/index.js";
 import { HostClient } from "../../shared/client/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { createSteadyEnv, steadyNow } from "../kit/steady.js";

@@ -25,8 +25,8 @@ import {
   MemoryLogStore,
 } from "../../nodehost/testkit/logdb/memory-logdb.js";
 import { SimNetwork } from "../../nodehost/testkit/transport/sim-network.js";
-import { type SimTransport } from "../../nodehost/testkit/transport/sim-transport.js";
-import { type SimKnobs } from "../../nodehost/testkit/transport/sim-world.js";
+import type { SimTransport } from "../../nodehost/testkit/transport/sim-transport.js";
+import type { SimKnobs } from "../../nodehost/testkit/transport/sim-world.js";
 import { type Env, type Logger, silentLogger } from "../../shared/env/env.js";
 import { SimCheckpointDisk } from "../kit/logdb/sim-checkpoint.js";
 import { VirtualWorld } from "./virtual-world.js";

@@ -14,7 +14,7 @@ import { Master, type MasterMember } from "../../master/loop/index.js";
 import { decodeKvAnswer, encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../../nodehost/apps/index.js";
 import { type App, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
-import { type Bus } from "../../shared/bus/index.js";
+import type { Bus } from "../../shared/bus/index.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { portAbove } from "../../shared/codec/host-port.js";
 import { isOpError } from "../../shared/errors.js";

@@ -23,7 +23,7 @@ const SYSTEM_SEEDS = 40;
 /**
  * For these files 2,000 seeds of the core simulator test more than 60 seeds of hosts, so the layer `hosts` is skipped.
  */
-const CORE = /^nodehost\/(raft|log)\//;
+const CORE = /^nodehost\/raft\//;
 
 export type LayerName = "simulation" | "hosts" | "system" | "tests";
 

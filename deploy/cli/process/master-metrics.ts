@@ -21,13 +21,13 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   const set = (name: string, help: string, value: number): void => {
     metrics.gauge(`drumline_master_${name}`, help).set(value);
   };
-  set("leading", "1 if this master leads", Number(leading));
+  set("leading", "1 if this master is the leader", Number(leading));
   set("term", "Raft term of shard 0", term);
   set("feature_level", "Feature level in force in shard 0, as this master knows it", master.store.view().featureLevel);
   set("bus_connected", "1 if this master is connected to NATS", Number(master.options.bus.status().connected));
   set(
     "planning",
-    "1 if this master leads and may change what is not well",
+    "1 if this master is the leader and scheduling is enabled",
     Number(view !== undefined && mayPlan(view)),
   );
   set("shards_healthy", "Shards at strength", plan?.healthyShards ?? 0);
@@ -35,12 +35,12 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   set("shards_unavailable", "Shards without a leader or a quorum", plan?.unavailableShards ?? 0);
   set("operations_open", "Open operations", view?.db.operations.size ?? 0);
   const { moves, again } = view === undefined ? { moves: 0, again: 0 } : thrashOf(view.db);
-  set("moves", "Moves for balance among the last operations", moves);
-  set("moves_again", "Those of a shard that was moved within the hour before", again);
+  set("moves", "Balancing moves among the recent operations", moves);
+  set("moves_again", "Recent balancing moves of a shard already moved in the previous hour", again);
   const heldMs = view === undefined ? 0 : master.clock.heldMs;
   set("clock_step_seconds", "Step of the hosts' clocks that the time of objects has not followed yet", heldMs / 1000);
-  set("hosts_up", "Hosts that are heard", up);
-  set("hosts_away", "Hosts that are silent for long, not reached by their peers, or with a wrong directory", away);
+  set("hosts_up", "Hosts that are reporting", up);
+  set("hosts_away", "Hosts that are long silent, unreachable for their peers, or on a wrong directory", away);
 }
 
 function mayPlan({ detector, db, observeOnly }: PlanView): boolean {

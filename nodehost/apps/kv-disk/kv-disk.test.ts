@@ -8,7 +8,7 @@ import { type TestContext, test } from "node:test";
 import fc from "fast-check";
 import { open } from "lmdb";
 import { tempDir } from "../../../test/kit/temp.js";
-import { type Result } from "../../rsm/index.js";
+import type { Result } from "../../rsm/index.js";
 import { kitDirectories } from "../../testkit/kit-directories.js";
 import { checkStateMachine } from "../../testkit/machine-kit.js";
 import { KvMachine } from "../kv/kv.js";

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import fc from "fast-check";
-import { type SnapshotSink } from "../../rsm/index.js";
+import type { SnapshotSink } from "../../rsm/index.js";
 import { checkStateMachine } from "../../testkit/machine-kit.js";
 import { KvMachine, kvApp } from "./kv.js";
 import {

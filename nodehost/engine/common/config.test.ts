@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
-import { type ReplicaConfig } from "../../../shared/types/replica-config.js";
+import type { ReplicaConfig } from "../../../shared/types/replica-config.js";
 import { completeConfig } from "./config.js";
 
 const IDS = { shardId: 1, replicaId: 2 };

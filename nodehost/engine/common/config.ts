@@ -2,7 +2,7 @@
 
 import { OpError } from "../../../shared/errors.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
-import { type AutoPromote, type ReplicaConfig } from "../../../shared/types/replica-config.js";
+import type { AutoPromote, ReplicaConfig } from "../../../shared/types/replica-config.js";
 import type { PromotionPolicy } from "../../raft/types.js";
 import { isCompression } from "../../rsm/index.js";
 
