@@ -12,6 +12,8 @@ import { checkStateMachine, kitDirectories } from "../../nodehost/testing.js";
 import { runProgram } from "../kit/child.js";
 import { tempDir } from "../kit/temp.js";
 import { findTrees } from "../mutants/build.js";
+// The example of a test for objects, whose tests run here.
+import "../../examples/limiter.test.js";
 
 /** Lines that must be printed, in this order. */
 const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
