@@ -12,22 +12,9 @@ import { seededRun } from "./seeded-run.js";
 import { STORAGE_FAULTS } from "./storage-faults.js";
 import { drawShape } from "./witness.js";
 
-const SEEDS = volume(3, 20);
 const SESSION_SEEDS = volume(2, 12);
 const WITNESS_SEEDS = volume(3, 10);
 const STORAGE_SEEDS = volume(1, 6);
-
-test(`${SEEDS} seeded clusters keep every promise and converge`, async () => {
-  let acknowledged = 0;
-  let reads = 0;
-  for (let seed = 1; seed <= SEEDS; seed++) {
-    const result = await seededRun({ seed });
-    assert.deepEqual(result.problems, [], `seed ${seed}\n${result.log.join("\n")}`);
-    acknowledged += result.acknowledged;
-    reads += result.reads;
-  }
-  assert.ok(acknowledged > 100 * SEEDS && reads > 50 * SEEDS, `${acknowledged} appends, ${reads} reads`);
-});
 
 test("with sessions every proposal is applied once, and no watching reader goes back (P36, P37, P38)", async () => {
   let acknowledged = 0;

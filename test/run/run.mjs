@@ -41,10 +41,10 @@ const ANY_NODE = /^(master\/(plan|db|detect|loop|api|views)|nodehost\/(raft|engi
  */
 const QUICK = [
   "shared/(types|codec|raft|config|env|registry|objects)/",
-  "nodehost/raft/",
+  "nodehost/raft/(?!worlds|log/exhaustive)",
   "master/(db|detect)/",
   "test/(golden|drafts)/",
-  "test/(sim/sim|hosts/hosts|system-sim/smoke-1)\\.test",
+  "test/(sim/regress|hosts/seeds|system-sim/smoke-1)\\.test",
   "test/tidy/(tidy|docs|errors)",
   "test/e2e/repair",
 ];

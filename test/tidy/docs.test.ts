@@ -5,10 +5,10 @@ import assert from "node:assert/strict";
 import { existsSync } from "node:fs";
 import { join, posix } from "node:path";
 import { test } from "node:test";
-import { codeFiles, ROOT, read, textFiles } from "./scan.js";
+import { ROOT, read, textFiles } from "./scan.js";
 
 const documents = textFiles().filter((path) => path.endsWith(".md"));
-const files = codeFiles();
+const files = textFiles();
 
 function exists(path: string): boolean {
   return existsSync(join(ROOT, path));
