@@ -202,7 +202,7 @@ test("a leadership is refused where the planner would take it away again", () =>
   world.leaderOrders = new Map([[2, [...m].find(([, hostId]) => hostId === other)?.[0] ?? 0]]);
   world.run(10_000);
   assert.notEqual(leaderHost(world, 2), other);
-  assert.ok(world.lastPlan?.notDone.some(({ text }) => /as ordered: the host is in maintenance/.test(text)));
+  assert.ok(world.lastPlan?.notDone.some(({ text }) => /as requested: the host is in maintenance/.test(text)));
 });
 
 test("a leadership that is ordered back and forth moves without a retry each time", () => {

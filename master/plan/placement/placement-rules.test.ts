@@ -85,7 +85,7 @@ test("rules as text: valid ones are parsed, errors in the others are named", () 
     assert.equal(parseRules([twice, twice]).problems.length, 1, twice);
   }
   const problem = (placement: string[], nonVotings = 0) => rulesProblem({ voters: 3, nonVotings, placement });
-  assert.match(problem(["member=5"]) ?? "", /wants 5 members, the shard has 3 voters/);
+  assert.match(problem(["member=5"]) ?? "", /requires 5 members, the shard has 3 voters/);
   assert.match(problem(["replica:r=2"], 1) ?? "", /groups have 2 members, expected 1/);
   assert.equal(problem(["member=3;zone=a", "replica:r=2"], 2), undefined);
 });

@@ -140,7 +140,7 @@ test("another master continues it, even if paused; a repeated command creates no
   world.lose = (what) => what === "request";
   const loss = lossOf(world);
   const operationId = recover(world, loss);
-  assert.throws(() => recover(world, loss), /operation \d+ is already recovering shard 1/);
+  assert.throws(() => recover(world, loss), /operation \d+ recovers shard 1/);
   world.run(2_000);
   world.failover(1);
   world.lose = () => false;
