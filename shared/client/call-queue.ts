@@ -11,6 +11,11 @@ import type { ShardId } from "../types/ids.js";
 
 /** A new call is accepted until the first waiting call of its shard has waited for this share of the new timeout. */
 const WAIT_SHARE = 0.25;
+/**
+ * After that, it is accepted if its expected wait is at most this share of the longest possible wait. Without the margin,
+ * a lasting overload keeps the queue at the limit, and most calls are refused only after they have waited.
+ */
+const EXPECTED_SHARE = 0.75;
 /** A queued call is refused unless this much of its timeout is left for the host, or half of it if that is less. */
 const HOST_MS = 250;
 /** An overload has ended when no call of its shard was refused for this long. */
@@ -186,7 +191,8 @@ export class CallQueue<Call extends QueuedCall> {
   #isTooLate(shard: Shard<Call>, first: Call, call: Call): boolean {
     const waitedMs = this.#nowMs - first.askedMs;
     if (waitedMs <= call.timeoutMs * WAIT_SHARE) return false;
-    return waitedMs * (shard.open + shard.waitingWeight) > waitMaxMs(call) * Math.max(1, first.ahead ?? 0);
+    const expectedMs = (waitedMs * (shard.open + shard.waitingWeight)) / Math.max(1, first.ahead ?? 0);
+    return expectedMs > waitMaxMs(call) * EXPECTED_SHARE;
   }
 
   /**
