@@ -26,7 +26,6 @@ export type {
   TaskSelection,
 } from "../shared/objects/operations.js";
 /** @internal */
-export { operationCall } from "../shared/objects/operations.js";
 export type {
   CallId,
   ObjectAnswer,

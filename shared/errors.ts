@@ -1,12 +1,13 @@
 /**
  * All failures that callers, operators and peers can meet, with stable codes. There are three types of errors:
  * AssertionError (a bug in Drumline), FatalStorageError (this host stops) and OpError (the answer to a call).
- *
- * `outcome` says what is known about the request. `rejected`: it certainly had no effect. `unknown`: it may have had an
- * effect, or may still have one. `applied`: it had its effect, but its result is lost.
  */
 import { isError } from "./kinds.js";
 
+/**
+ * What is known about a failed request. `rejected`: it certainly had no effect. `unknown`: it may have had an effect,
+ * or may still have one. `applied`: it had its effect, but its result is lost.
+ */
 export type Outcome = "rejected" | "unknown" | "applied";
 
 interface CodeFacts {

@@ -70,7 +70,7 @@ test("several viewers share one query; errors keep their code", async () => {
   assert.deepEqual(await statusAndCode("/api/bug"), [500, "DL_ERR_INTERNAL"]);
 });
 
-test("every master of a deployment shows the same hosts and shards, by their addresses", async (t) => {
+test("every master of a deployment shows the same hosts and shards, by their names", async (t) => {
   const d = await Deployment.open(t, 3);
   await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 3, key: "k", count: 2 });
   await d.allHealthy();
@@ -78,11 +78,14 @@ test("every master of a deployment shows the same hosts and shards, by their add
     const { shards } = await d.call(MASTER_SERVICE.listShards, {});
     return shards.every(({ load }) => (load?.sizeBytes ?? 0) > 0);
   });
-  const addresses = [...d.hosts.values()].map((host) => host.raftAddress).sort();
   for (const { api } of d.masters.values()) {
     const ask = (question: string) => eventually(question, async () => JSON.parse(await api.look(question)));
     const { hosts, names, shardCounts, events } = await ask("overview");
-    assert.deepEqual(hosts.map((host: { readonly hostId: string }) => names[host.hostId]).sort(), addresses);
+    assert.deepEqual(hosts.map((host: { readonly hostId: string }) => names[host.hostId]).sort(), [
+      "host-0",
+      "host-1",
+      "host-2",
+    ]);
     assert.equal(shardCounts.healthy, 2);
     assert.ok(events.length > 0);
     const { shard, operations } = await ask("shard/1");

@@ -1,8 +1,9 @@
 /** The calls of one backup to the hosts: chooses a replica for each, and keeps one connection to each host. */
 
-import { decodeValue, type ObjectCall, operationCall } from "../../nodehost/objects.js";
+import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { OpError } from "../../shared/errors.js";
+import { operationCall } from "../../shared/objects/operations.js";
 import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
 import type { PlanView } from "../plan/index.js";
 import type { CutPort, Pin } from "./keyspace-cut.js";

@@ -8,8 +8,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type NodeHost, OpError } from "../../nodehost/index.js";
-import { decodeValue, defineObject, type ObjectCall, objectApp, operationCall } from "../../nodehost/objects.js";
+import { decodeValue, defineObject, type ObjectCall, objectApp } from "../../nodehost/objects.js";
 import { returnedBy } from "../../shared/objects/handle.js";
+import { operationCall } from "../../shared/objects/operations.js";
 import { SHARDS, SimObjects } from "../../test/hosts/sim-objects.js";
 import { volume } from "../../test/kit/volume.js";
 import { type CutPort, cutKeyspace } from "./keyspace-cut.js";

@@ -109,7 +109,7 @@ export interface HostLimits {
 export interface MasterLink {
   /**
    * URLs of NATS servers, or a bus, which the caller must close. With `client` it is optional and may be any text: the
-   * host does not connect to it, and passes it to the client's methods as `url`.
+   * host does not connect to it, and passes it to the client's methods as `url`. There is no default.
    */
   readonly nats?: string | readonly string[] | Bus;
   /** Creates the client for the masters. Default: a client on NATS. */

@@ -263,6 +263,13 @@ test("Watch: the present answer first, then the next one", async () => {
   assert.deepEqual(seen, ["1", "2"]);
 });
 
+test("PinState refuses a shard that holds no objects", async () => {
+  await ready(1);
+  const { path: at, requestSerialize, responseDeserialize } = method("PinState");
+  const stream = client.makeServerStreamRequest(at, requestSerialize, responseDeserialize, { shardId: 1 });
+  await assert.rejects(stream.toArray(), /shard 1 holds no objects/);
+});
+
 test("Ping replies; WatchRegistry begins with the host's own knowledge, which is empty without masters", async () => {
   assert.deepEqual(await call("Ping", {}), {});
   const { path: at, requestSerialize, responseDeserialize } = method("WatchRegistry");
@@ -329,6 +336,7 @@ const REFUSALS: readonly (readonly [string, Fields, string, grpc.status])[] = [
     grpc.status.INVALID_ARGUMENT,
   ],
   ["MarkState", { shardId: 9 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],
+  ["ExportPinned", { shardId: 1, index: 1, exportPath: "x" }, "DL_ERR_REJECTED", grpc.status.FAILED_PRECONDITION],
   ["GetStateHash", { shardId: 9, index: 1 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],
   ["GetShardMembership", { shardId: 9 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],
   ["RequestDeleteReplica", { shardId: 1, replicaId: 0 }, "DL_ERR_INVALID_ARGUMENT", grpc.status.INVALID_ARGUMENT],
@@ -366,7 +374,15 @@ test("a call that times out ends as unknown, and says so", async () => {
 
 test("every method of the service was called in this file", () => {
   const called = new Set([...REFUSALS.map(([name]) => name), "Propose", "Read", "GetNodeHostInfo", "LeaderUpdates"]);
-  for (const name of ["RequestAddReplica", "RequestAddNonVoting", "Ping", "WatchRegistry", "Watch", "Calls"])
+  for (const name of [
+    "RequestAddReplica",
+    "RequestAddNonVoting",
+    "Ping",
+    "WatchRegistry",
+    "Watch",
+    "Calls",
+    "PinState",
+  ])
     called.add(name);
   assert.deepEqual([...called].sort(), Object.keys(service()).sort());
 });

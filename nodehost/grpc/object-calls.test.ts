@@ -48,7 +48,7 @@ test("a call arrives as it was sent, and so do answer, refusal and error", async
   assert.deepEqual(await client.callObject(CALL, PATIENT), { value, index: 7 });
   assert.deepEqual(
     { ...seen[0], args: new Uint8Array(seen[0]?.args ?? []), id: { ...seen[0]?.id } },
-    { ...CALL, caller: undefined, needsSchema: false },
+    { ...CALL, id: { ...id, alias: "" }, caller: undefined, needsSchema: false },
   );
   const refused = await client.callObject({ ...CALL, name: "refused" }, PATIENT);
   assert.deepEqual(refused, { value, refusal: "insufficient", index: 8 });

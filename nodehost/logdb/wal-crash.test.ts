@@ -6,8 +6,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Machine } from "../../test/kit/logdb/log-machine.js";
-import { BOOTSTRAP, generator, hard, LogModel, logText, makeBlock, Workload } from "../../test/kit/logdb/support.js";
 import { volume } from "../../test/kit/volume.js";
+import { BOOTSTRAP, generator, hard, LogModel, logText, makeBlock, Workload } from "../testkit/logdb/support.js";
 import type { LogUpdate } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
 

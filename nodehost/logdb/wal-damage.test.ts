@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, C, damages, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { hard, makeSnapshot, settle } from "../../test/kit/logdb/support.js";
+import { hard, makeSnapshot, settle } from "../testkit/logdb/support.js";
 import { FrameKind, frameLayout, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { segmentFileName } from "./wal-segments.js";
 

@@ -7,8 +7,8 @@ import { test } from "node:test";
 import { FatalStorageError } from "../../shared/errors.js";
 import { readWhole } from "../../shared/files/port.js";
 import { A, B, C, create, entry, Host, SEGMENT_BYTES, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { generator, hard, logText, makeBlock, makeSnapshot, settle } from "../../test/kit/logdb/support.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
+import { generator, hard, logText, makeBlock, makeSnapshot, settle } from "../testkit/logdb/support.js";
 
 test("P45: a write error stops the log permanently; acknowledged entries are found again", async () => {
   const host = new Host();

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, Host } from "../../test/kit/logdb/log-host.js";
-import { BOOTSTRAP, hard, makeBlock } from "../../test/kit/logdb/support.js";
+import { BOOTSTRAP, hard, makeBlock } from "../testkit/logdb/support.js";
 import type { LogUpdate } from "./port.js";
 
 /** Appends entry `index` of B, large enough that a few fill a segment, and compacts everything before it. */

@@ -4,7 +4,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { crc32 } from "../../shared/codec/crc32.js";
-import { BOOTSTRAP, hard, makeBlock, makeSnapshot } from "../../test/kit/logdb/support.js";
+import { BOOTSTRAP, hard, makeBlock, makeSnapshot } from "../testkit/logdb/support.js";
 import { FrameBuilder, FrameKind, FrameParser, segmentSeed, WAL_BLOCK_BYTES } from "./wal-format.js";
 import { decodeBootstrap, decodeSnapshot, decodeUpdate, encodeUpdate, writeUpdate } from "./wal-record.js";
 

@@ -4,8 +4,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, B, create, entry, Host } from "../../test/kit/logdb/log-host.js";
-import { hard, LogModel, logText, makeBlock, makeSnapshot, settle } from "../../test/kit/logdb/support.js";
 import { SimDisk } from "../testkit/files/sim-files.js";
+import { hard, LogModel, logText, makeBlock, makeSnapshot, settle } from "../testkit/logdb/support.js";
 import type { ReplicaKey } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
 

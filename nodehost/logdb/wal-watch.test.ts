@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { A, entry, Host, sixFrames } from "../../test/kit/logdb/log-host.js";
-import { ManualEnv, settle } from "../../test/kit/logdb/support.js";
+import { ManualEnv, settle } from "../testkit/logdb/support.js";
 import { Watch } from "./wal-watch.js";
 
 const DEADLINE_MS = 10_000;

@@ -178,7 +178,9 @@ test("a definition of another realm works", async () => {
 });
 
 test("refusals and errors of another copy of the package count, and errors that resemble them do not", async () => {
-  const copy: { Refusal: typeof Refusal } = await import(new URL("./define.js?copy", import.meta.url).href);
+  const copy: { Refusal: typeof Refusal } = await import(
+    new URL("../../shared/objects/define.js?copy", import.meta.url).href
+  );
   class Locked extends copy.Refusal {
     override message = "it is locked";
   }

@@ -211,7 +211,7 @@ test("commands and queries may be strings", async (t) => {
     assert.match(String(error), /no such page: 7/);
     return true;
   });
-  const list = [1] as unknown as string;
+  const list = [256] as unknown as string;
   await assert.rejects(client.propose(SHARD, list), code("DL_ERR_INVALID_ARGUMENT"));
   await assert.rejects(host.syncPropose(host.getNoOPSession(SHARD), list), code("DL_ERR_INVALID_ARGUMENT"));
 });

@@ -86,10 +86,13 @@ test("leaders move, a host dies and is replaced, masters and NATS are gone: the 
   await session.propose(kvPut("key", "3"), PATIENT);
   const isReplaced = (hostIds: readonly string[]): true | undefined =>
     (hostIds.length === 3 && !hostIds.includes(lostHostId)) || undefined;
-  const replicasNow = async () => (await d.call(MASTER_SERVICE.getShard, { shardId })).replicas;
   await eventually(
     "its replica is on another host",
-    async () => isReplaced((await replicasNow()).map((replica) => replica.hostId ?? "")),
+    async () => {
+      const { state, replicas } = await d.call(MASTER_SERVICE.getShard, { shardId });
+      // The lost voter is removed first, and the shard survives another loss only when its successor votes.
+      return state === "healthy" ? isReplaced(replicas.map((replica) => replica.hostId ?? "")) : undefined;
+    },
     120_000,
   );
   await eventually("the registry knows it, too", () => isReplaced(hostIdsOf(registry.shards.get(shardId))));

@@ -40,6 +40,7 @@ export class DetailedMasterCalls {
     this.#link = link;
   }
 
+  /** Also has the spare masters, the feature level and the state of the scrub. */
   async status(options?: ClientCallOptions): Promise<DetailedStatus> {
     const s = await this.#link.ask(options)(MASTER_SERVICE.status, {});
     return {
@@ -89,6 +90,7 @@ export class DetailedMasterCalls {
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
   }
 
+  /** `deleted` is false in a dry run. */
   async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<Planned<{ shardId: ShardId; deleted: boolean }>> {
     const ask = this.#link.order(options, NAMES.order);
     const shardId = await idOfShard(ask, shard);
@@ -157,6 +159,7 @@ export class DetailedMasterCalls {
     return { keyspace: keyspaceFromWire(keyspace ?? {}), created, plan };
   }
 
+  /** `deleted` is false in a dry run. */
   async deleteKeyspace(
     name: string,
     options?: OrderOptions & { readonly deleteShards?: boolean },

@@ -129,7 +129,7 @@ interface Table {
 const TABLES: readonly Table[] = [
   {
     owner: "ReplicaConfig",
-    file: "nodehost/engine/common/config.ts",
+    file: "shared/types/replica-config.ts",
     fields: REPLICA,
     check: (field, value) => completeConfig(Object.assign({ shardId: 1, replicaId: 1 }, { [field]: value })),
   },

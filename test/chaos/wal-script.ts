@@ -10,9 +10,9 @@ import { lmdbCheckpointFactory } from "../../nodehost/logdb/lmdb-checkpoint.js";
 import type { LogUpdate } from "../../nodehost/logdb/port.js";
 import type { WalLogDb } from "../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../nodehost/logdb/wal-open.js";
+import { generator, LogModel, Workload } from "../../nodehost/testkit/logdb/support.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { generator, LogModel, Workload } from "../kit/logdb/support.js";
 
 const COMMAND_BYTES_MAX = 3000;
 /** After this many appends the log is idle long enough to seal its last frame. */

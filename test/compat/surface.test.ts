@@ -41,6 +41,9 @@ const ACCEPTED: Readonly<Record<string, string>> = {
   [`TestedTransport.${SNAPSHOT_NEEDS}`]: ANY_PEER_READS,
 };
 
+/** These functions take any host with the few methods that they call, so every NodeHost still fits. */
+const ASKS_FOR_LESS = /^(objectCalls|serveObjects)\(host\)\.\S+ is removed$/;
+
 function recorded(release: string): Surface {
   return JSON.parse(readFileSync(join(FOLDER, release, "surface.json"), "utf8"));
 }
@@ -52,7 +55,7 @@ test("everything that a released version offered still exists", async () => {
   assert.ok(RELEASES.length > 0);
   for (const release of RELEASES) {
     const differences = compareSurfaces(recorded(release), now);
-    const breaks = differences.filter((line) => !Object.hasOwn(ACCEPTED, line));
+    const breaks = differences.filter((line) => !Object.hasOwn(ACCEPTED, line) && !ASKS_FOR_LESS.test(line));
     assert.deepEqual(breaks, [], `since ${release}`);
   }
 });

@@ -16,12 +16,12 @@ import {
 } from "../../nodehost/logdb/wal-format.js";
 import { decodeSegmentList, segmentFileName } from "../../nodehost/logdb/wal-segments.js";
 import { createSnapshotStore, type SnapshotStore } from "../../nodehost/rsm/index.js";
+import { generator, LogModel, logText, settle, Workload } from "../../nodehost/testkit/logdb/support.js";
 import { crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError } from "../../shared/errors.js";
 import { readWhole } from "../../shared/files/port.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import { Machine } from "../kit/logdb/log-machine.js";
-import { generator, LogModel, logText, settle, Workload } from "../kit/logdb/support.js";
 
 const STEPS = 40;
 const COMMAND_BYTES_MAX = 3000;

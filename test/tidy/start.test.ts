@@ -19,7 +19,7 @@ const NOT_NEEDED = {
 function loadedBy(entry: string): ReadonlyMap<string, string> {
   const from = new Map([[entry, ""]]);
   for (const path of from.keys()) {
-    if (!/^(shared|nodehost|master)\//.test(path)) continue;
+    if (!/^(shared|nodehost|master|deploy)\//.test(path)) continue;
     const code = readFileSync(join(DIST, path), "utf8");
     for (const [, specifier = ""] of code.matchAll(/^(?:import|export)\b[^;]*?"([^"]+)";/gm)) {
       const target = specifier.startsWith(".") ? posix.join(posix.dirname(path), specifier) : specifier;

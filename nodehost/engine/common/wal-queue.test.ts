@@ -5,9 +5,9 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { FatalStorageError, OpError } from "../../../shared/errors.js";
-import { BOOTSTRAP, hard, logText, makeBlock, makeSnapshot, settle } from "../../../test/kit/logdb/support.js";
 import type { LogDb, LogUpdate } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
+import { BOOTSTRAP, hard, logText, makeBlock, makeSnapshot, settle } from "../../testkit/logdb/support.js";
 import { mergeUpdates, WalQueue } from "./wal-queue.js";
 
 const KEY = { shardId: 7, replicaId: 3 };

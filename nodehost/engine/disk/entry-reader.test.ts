@@ -3,9 +3,9 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { OpError } from "../../../shared/errors.js";
 import type { EntryBlock } from "../../../shared/raft/block.js";
-import { BOOTSTRAP, hard, makeBlock, settle } from "../../../test/kit/logdb/support.js";
 import type { LogDb } from "../../logdb/port.js";
 import { createMemoryLogDb } from "../../testkit/logdb/memory-logdb.js";
+import { BOOTSTRAP, hard, makeBlock, settle } from "../../testkit/logdb/support.js";
 import { AsyncLogReader } from "./entry-reader.js";
 
 const KEY = { shardId: 7, replicaId: 3 };

@@ -2,17 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { entriesOf } from "../../../shared/raft/block.js";
-import {
-  BOOTSTRAP,
-  generator,
-  hard,
-  LogModel,
-  logText,
-  makeBlock,
-  makeSnapshot,
-  Workload,
-} from "../../../test/kit/logdb/support.js";
 import type { LogDb, LogUpdate } from "../../logdb/port.js";
+import { BOOTSTRAP, generator, hard, LogModel, logText, makeBlock, makeSnapshot, Workload } from "./support.js";
 
 /** An implementation that can be closed and opened again. */
 export interface LogDbUnderTest {

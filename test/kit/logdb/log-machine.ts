@@ -7,8 +7,8 @@
 import type { WalLogDb } from "../../../nodehost/logdb/wal-logdb.js";
 import { openWalLogDb } from "../../../nodehost/logdb/wal-open.js";
 import { SimDisk } from "../../../nodehost/testkit/files/sim-files.js";
+import { ManualEnv } from "../../../nodehost/testkit/logdb/support.js";
 import { SimCheckpointDisk } from "./sim-checkpoint.js";
-import { ManualEnv } from "./support.js";
 
 export class Machine {
   readonly disk = new SimDisk();

@@ -3,14 +3,14 @@
  * log with random appends that fit it. The model is deliberately naive: one map entry per log entry.
  */
 import * as zlib from "node:zlib";
-import type { BootstrapRecord, LogDb, LogUpdate, ReplicaKey } from "../../../nodehost/logdb/port.js";
-import { seededRandom } from "../../../nodehost/testkit/seeded-random.js";
 import { type Env, noMetrics, silentLogger } from "../../../shared/env/env.js";
 import { BlockBuilder, type EntryBlock, EntryType, entriesOf, sealBlock } from "../../../shared/raft/block.js";
 import { encodeMembership } from "../../../shared/raft/membership-codec.js";
 import type { HardState, SnapshotMeta } from "../../../shared/raft/message.js";
 import type { Index, Term } from "../../../shared/types/ids.js";
 import { emptyMembership } from "../../../shared/types/membership.js";
+import type { BootstrapRecord, LogDb, LogUpdate, ReplicaKey } from "../../logdb/port.js";
+import { seededRandom } from "../seeded-random.js";
 
 /** Random numbers in [0, 1) that depend only on the seed. */
 export function generator(seed: number): () => number {
