@@ -16,6 +16,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import protobuf from "protobufjs";
+import { freePortTriples } from "../../dist/deploy/cli/demo/demo-ports.js";
 
 const [checkout = ".", target] = process.argv.slice(2);
 const root = resolve(checkout);
@@ -147,7 +148,7 @@ async function metrics() {
   try {
     const at = await portOf(silent);
     const place = (kind) => ["--data", join(folder, kind), "--deployment-id", "7", "--nats", `nats://127.0.0.1:${at}`];
-    const raft = `127.0.0.1:${await freePort()}`;
+    const raft = `127.0.0.1:${(await freePortTriples(1))[0]}`;
     const texts = await Promise.all([
       scrape("master", [...place("master"), "--masters", raft, "--raft-address", raft]),
       scrape("nodehost", [...place("nodehost"), "--raft-address", "127.0.0.1:0"]),
@@ -164,14 +165,6 @@ async function portOf(server) {
   server.listen(0, "127.0.0.1");
   await once(server, "listening");
   return server.address().port;
-}
-
-async function freePort() {
-  const server = createServer();
-  const port = await portOf(server);
-  server.close();
-  await once(server, "close");
-  return port;
 }
 
 async function scrape(kind, args) {

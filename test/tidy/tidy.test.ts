@@ -159,9 +159,10 @@ test("P51: hosts do not depend on the wall clock; masters use it for maintenance
   const asks = /\bwallClockMs\b/;
   const places = product.filter((path) => asks.test(codeOnly(read(path))));
   assert.ok(places.length > 0);
-  // An export contains its date, certificates expire, and hosts agree on a time (host-clock.ts).
+  // An export contains its date, certificates expire, and hosts agree on a time (host-clock.ts). Test kits
+  // supply a clock.
   const may =
-    /^(shared\/(env|tls|client\/masters)\/|master\/|nodehost\/.*\/(exporter|host-clock)\.ts$|.*suite-kit\.ts$)/;
+    /^(shared\/(env|tls|client\/masters)\/|master\/|nodehost\/.*\/(exporter|host-clock)\.ts$|nodehost\/testkit\/)/;
   none(places.filter((path) => !may.test(path)).map((path) => `${path}: asks for the wall clock`));
 });
 
