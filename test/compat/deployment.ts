@@ -7,7 +7,6 @@ import { execFile } from "node:child_process";
 import { readFileSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import { statusAt } from "../../deploy/cli/demo/demo-cluster.js";
 import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
@@ -16,6 +15,7 @@ import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
 import { HostClient, MasterClient } from "../../shared/client/index.js";
 import { tempDir } from "../kit/temp.js";
 import { writeBankModule } from "./bank-app.js";
+import { exportUrl } from "./build.js";
 
 /** With this value hosts report twice a second, and a new leading master begins to plan after 3 seconds. */
 const DOWN_AFTER = "5s";
@@ -171,7 +171,7 @@ export class MixedDeployment {
     const ports = String(this.#ports.get(name));
     const args = [program, verb, "--data", name, "--ports", ports, "--json"];
     if (this.#withBank && isHost(name)) {
-      const objectsUrl = new URL("../../nodehost/objects.js", pathToFileURL(program)).href;
+      const objectsUrl = exportUrl(join(program, "../../../.."), "drumline/objects");
       args.push("--app-module", writeBankModule(join(this.#dir, `${name}-app`), objectsUrl));
     }
     return this.#spawn(name, args);
