@@ -3,6 +3,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { HANG_MS } from "../kit/wait.js";
 import { sweep } from "./crash-sweep.js";
 import { missing } from "./needs.js";
 
@@ -10,7 +11,7 @@ const APPENDS = 200;
 
 test("P08, P30, P45: kill -9 at any write, sync, rename or removal of the log loses no acknowledged write", {
   skip: missing("strace"),
-  timeout: 120_000,
+  timeout: HANG_MS,
 }, async (t) => {
   const { counts, points } = await sweep({ points: 28, seed: 1, appends: APPENDS });
   t.diagnostic(`${points.length} points: ${[...counts].map(([call, count]) => `${call} of ${count}`).join(", ")}`);
