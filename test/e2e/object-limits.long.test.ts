@@ -1,5 +1,5 @@
 /**
- * Every limit in the manual of objects, at its value and just above it, on real processes and on every route. The
+ * Limits in the manual of objects, at their values and just above them, on real processes and on every route. The
  * numbers are written out, because they are promises: a change of shared/limits.ts must not change them unnoticed.
  */
 import assert from "node:assert/strict";
