@@ -151,7 +151,7 @@ class Recorder {
 
 async function metrics() {
   const { NodeHost } = await load("nodehost/index.js");
-  const { updateMasterMetrics } = await load("deploy/cli/process/master-metrics.js");
+  const { updateMasterMetrics } = await load("deploy/server/master-metrics.js");
   const dataDir = mkdtempSync(join(tmpdir(), "drumline-metrics-"));
   const host = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: join(dataDir, "host"), shardMetrics: true });
   const text = host.writeHealthMetrics();

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { after, before, describe, it } from "node:test";
 import type { Browser, Page } from "playwright-core";
-import { startHttpServer } from "../../deploy/cli/process/http-server.js";
+import { startHttpServer } from "../../deploy/server/http-server.js";
 import { look } from "../../master/api/dashboard/dashboard-queries.js";
 import { createDashboard, type MasterPage } from "../../master/dashboard/index.js";
 import type { ObservationImage } from "../../master/detect/index.js";

@@ -128,16 +128,22 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: "master/dashboard/", may: ["shared/", "master/"], packages: NODE },
   {
+    // A whole deployment in one process.
+    folder: "deploy/server/",
+    may: ["shared/", ...NODEHOST_EXPORTS, "master/"],
+    packages: [...NODE, "prom-client"],
+  },
+  {
     // Commands and the demo reach masters and hosts only through the public clients.
     folder: "deploy/cli/",
-    may: ["shared/", ...NODEHOST_EXPORTS, "master/"],
+    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/"],
     mayNot: ["shared/wire/", "shared/client/masters/"],
     packages: [...NODE, "commander", "cli-progress", "yaml"],
   },
   {
     // Runs the servers.
     folder: "deploy/cli/process/",
-    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/cli/common/"],
+    may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", "deploy/cli/common/"],
     packages: [...NODE, ...PROTOBUF, ...GRPC, "prom-client"],
   },
 ];
@@ -147,7 +153,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk)\/[\w-]+\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
-  "prom-client": /^(shared\/env\/prom-metrics|deploy\/cli\/.+)\.ts$/,
+  "prom-client": /^(shared\/env\/prom-metrics|deploy\/(cli|server)\/.+)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,
 };
 

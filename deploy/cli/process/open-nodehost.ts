@@ -12,10 +12,10 @@ import {
 import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
+import { startHttp } from "../../server/http-server.js";
 import { securityOf } from "../common/access.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "./apps.js";
-import { startHttp } from "./http-server.js";
 import { joinMasters } from "./join-masters.js";
 import type { ProcessLife } from "./process-life.js";
 import { listenOption, processEnv } from "./process-setup.js";

@@ -3,12 +3,12 @@
  * that the sum over all masters is correct.
  */
 
-import type { HostState } from "../../../master/detect/index.js";
-import type { Master } from "../../../master/loop/index.js";
-import { type PlanView, thrashOf } from "../../../master/plan/index.js";
-import { VERSION } from "../../../nodehost/index.js";
-import { setBuildInfo } from "../../../shared/env/build-info.js";
-import type { Metrics } from "../../../shared/env/env.js";
+import type { HostState } from "../../master/detect/index.js";
+import type { Master } from "../../master/loop/index.js";
+import { type PlanView, thrashOf } from "../../master/plan/index.js";
+import { VERSION } from "../../nodehost/index.js";
+import { setBuildInfo } from "../../shared/env/build-info.js";
+import type { Metrics } from "../../shared/env/env.js";
 
 const AWAY: ReadonlySet<HostState> = new Set<HostState>(["Disconnected", "Down", "Isolated", "Wiped", "Refused"]);
 

@@ -4,11 +4,10 @@
  */
 import { createServer, type IncomingMessage, type ServerResponse } from "node:http";
 import type { Registry } from "prom-client";
-import type { Page } from "../../../master/dashboard/index.js";
-import { checkAddress } from "../../../nodehost/index.js";
-import { type HttpServer, isOwnName, listen } from "../../../shared/access/http.js";
-import { errorText } from "../../../shared/errors.js";
-import type { ProcessLife } from "./process-life.js";
+import type { Page } from "../../master/dashboard/index.js";
+import { checkAddress } from "../../nodehost/index.js";
+import { type HttpServer, isOwnName, listen } from "../../shared/access/http.js";
+import { errorText } from "../../shared/errors.js";
 
 export interface HttpOptions {
   /** `host:port`; port 0 = any free port. */
@@ -26,6 +25,14 @@ export interface HttpOptions {
 
 export type Pages = (request: IncomingMessage) => Promise<Page | undefined>;
 
+/** The state of whatever runs the server, and its list of things to close. */
+export interface Life {
+  readonly ready: boolean;
+  /** Aborted when it stops. */
+  readonly signal: AbortSignal;
+  defer(step: () => Promise<void>): void;
+}
+
 export interface ProcessHttp {
   /** Undefined: no HTTP server. */
   readonly address: string | undefined;
@@ -41,7 +48,7 @@ export interface ProcessHttp {
  * Starts the HTTP server of a process, which runs until everything else is closed. Resolves to the bound address, or ""
  * if there is no server.
  */
-export async function startHttp(life: ProcessLife, options: ProcessHttp): Promise<string> {
+export async function startHttp(life: Life, options: ProcessHttp): Promise<string> {
   const { address, registry, onScrape, names = [] } = options;
   if (address === undefined) return "";
   const notReady = (): string =>

@@ -1,9 +1,9 @@
 /** Tests the metrics of the leading master on which alerts are based. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import type { Master } from "../../../master/loop/index.js";
-import type { Metrics } from "../../../shared/env/env.js";
-import { TIMING, World } from "../../../test/planner/planner-world.js";
+import type { Master } from "../../master/loop/index.js";
+import type { Metrics } from "../../shared/env/env.js";
+import { TIMING, World } from "../../test/planner/planner-world.js";
 import { updateMasterMetrics } from "./master-metrics.js";
 
 test("a host that its peers cannot reach counts as away, although the masters hear it", () => {
