@@ -43,7 +43,7 @@ export async function soleMember(
 ): Promise<SoleMember> {
   const { shardId, replicaId, hardState, last } = replica;
   const before = await membershipAtLast(logDb, replica);
-  checkSurvivor(before, replicaId);
+  checkSurvivor(before, replicaId, target);
   const expectedConfigChangeIndex = before.configChangeIndex;
   const change = { kind: "shrink", replicaId, target, expectedConfigChangeIndex, bootstrap: false } as const;
   const index = last + 1;
@@ -58,12 +58,13 @@ export async function soleMember(
   return { before, after, update };
 }
 
-function checkSurvivor(membership: Membership, replicaId: number): void {
+function checkSurvivor(membership: Membership, replicaId: number, target: Target): void {
   if (membership.removed.has(replicaId)) {
     throw new OpError("DL_ERR_REJECTED", `replica ${replicaId} was removed from its shard: it must not come back`);
   }
   const alone = membership.voters.size === 1 && quorumSize(membership) === 1 && membership.nonVotings.size === 0;
-  if (alone && roleOf(membership, replicaId) === "voter") {
+  const moves = target !== "" && target !== membership.voters.get(replicaId);
+  if (alone && !moves && roleOf(membership, replicaId) === "voter") {
     throw new OpError("DL_ERR_REJECTED", `replica ${replicaId} is the only member already`);
   }
 }

@@ -47,6 +47,24 @@ test("two of three permanently lost: the survivor continues with all its data, a
   assert.equal((await survivor.syncGetShardMembership(SHARD)).voters.size, 2);
 });
 
+test("the only member moves to another address, once, and a new member that replays the log finds it", async (t) => {
+  const cluster = await Hosts.open(t, 2);
+  const [target = "", joiner = ""] = cluster.addresses;
+  await cluster.host(0).startApp(new Map([[1, "127.0.0.1:1"]]), false, KV, { shardId: SHARD, replicaId: 1 });
+  await cluster.put(0, "before", "1");
+  await cluster.close();
+  const place = { dataDir: cluster.dataDir(0), shardId: SHARD, target };
+  assert.deepEqual([...(await shrinkToSurvivors(place)).after.voters], [[1, target]]);
+  await assert.rejects(shrinkToSurvivors(place), { code: "DL_ERR_REJECTED" });
+
+  const moved = await cluster.openHost(0);
+  await moved.restartReplica(SHARD, 1, APPS);
+  await insist(() => moved.syncRequestAddNonVoting(SHARD, 2, joiner, 0));
+  await (await cluster.openHost(1)).startApp(new Map(), true, KV, { shardId: SHARD, replicaId: 2 });
+  await insist(() => moved.syncRequestAddReplica(SHARD, 2, joiner, 0));
+  assert.equal(await cluster.get(1, "before"), "1");
+});
+
 test("an outdated copy that peers refused cannot be the survivor, because no replica would start in it", async (t) => {
   const cluster = await Hosts.open(t, 3);
   await cluster.startKv(3);
