@@ -1,11 +1,11 @@
-/** `keyspace create`, `keyspace list`, `keyspace show` and `keyspace delete`; the verbs of `object`. */
+/** `keyspace create|list|show|change|delete`; the verbs of `object`. */
 import type { Command } from "commander";
 import type { MasterClient } from "../../shared/client/index.js";
 import type { Call, Run } from "./call.js";
 import { type Output, stateCell } from "./common/output.js";
 import type { RepairFlags } from "./object-repair.js";
 import type { TransferFlags } from "./object-transfer.js";
-import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./orders.js";
+import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
 import { withMemberFlags } from "./shard-defaults.js";
 import { countIfGiven, given, type MemberFlags, membersOfFlags } from "./words.js";
 
@@ -16,6 +16,10 @@ interface CreateFlags extends MemberFlags {
   readonly dryRun?: boolean;
 }
 
+interface ChangeFlags extends MemberFlags, OrderFlags {
+  readonly force?: boolean;
+}
+
 interface DeleteFlags extends OrderFlags {
   readonly shards?: boolean;
 }
@@ -23,7 +27,7 @@ interface DeleteFlags extends OrderFlags {
 export function addKeyspaceVerbs(program: Command, run: Run): void {
   const keyspace = program
     .command("keyspace")
-    .description("create, show and delete keyspaces, which spread objects over shards");
+    .description("create, show, change and delete keyspaces, which spread objects over shards");
   withMemberFlags(keyspace.command("create <name>"))
     .description("create a keyspace with its shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that defines the objects")
@@ -39,6 +43,18 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .command("show <name>")
     .description("show the shards of a keyspace with their slots, states and problems")
     .action((name: string) => run(({ output, admin }) => showKeyspace(output, admin, name))());
+  keyspace
+    .command("change <name>")
+    .description("change the members or the placement of all its shards; the masters apply it step by step")
+    .option("--voters <number>", "voters per shard")
+    .option("--non-voters <number>", "non-voting replicas per shard")
+    .option("--witnesses <number>", "members per shard that vote and hold no data")
+    .option("--place <rule...>", "new placement rules, which replace the existing ones")
+    .option("--no-place", "remove the placement rules")
+    .option("--force", "even if there are not enough hosts")
+    .option("--reason <text>", "reason, which is recorded and shown to other operators")
+    .option("--dry-run", "only show the effect")
+    .action((name: string, flags: ChangeFlags) => run((call) => changeKeyspace(call, name, flags))());
   keyspace
     .command("delete <name>")
     .description("delete a keyspace; without --shards, its shards and their objects stay")
@@ -160,6 +176,11 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
       return [`${firstSlot}-${lastSlot}`, shardId === 0 ? "-" : shardId, stateCell(state), reason];
     }),
   );
+}
+
+async function changeKeyspace({ output, admin }: Call, name: string, flags: ChangeFlags): Promise<void> {
+  const change = { ...membersOfFlags(flags), force: flags.force === true, ...orderOf(flags) };
+  await tell(output, { name, dryRun: flags.dryRun === true, plan: await admin.changeKeyspace(name, change) });
 }
 
 /** Without --yes this is a dry run, and a failure unless --dry-run was given, as for `shard delete`. */

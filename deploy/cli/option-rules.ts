@@ -92,6 +92,7 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
   "shard defaults": [PLACE],
   "shard export": [DIRECT, notEmpty("to", "expected the absolute path of a new directory")],
   "keyspace create": [PLACE, notZero("shards", "expected at least 1")],
+  "keyspace change": [PLACE],
   "kv get": [DIRECT, notWith("raw", "json", warning)],
   ...Object.fromEntries(["list", "put", "append", "delete", "cas"].map((verb) => [`kv ${verb}`, [DIRECT]])),
   "data inspect": DATA,

@@ -17,6 +17,7 @@ export const MASTER_ROLES: RoleTable<typeof MASTER_SERVICE> = {
   listKeyspaces: "read",
   createShard: "operate",
   createKeyspace: "operate",
+  changeKeyspace: "operate",
   updateShard: "operate",
   holdShard: "operate",
   moveReplica: "operate",

@@ -24,7 +24,7 @@ import type { Looking } from "./dashboard/dashboard-overview.js";
 import { look } from "./dashboard/dashboard-queries.js";
 import { Forwarder } from "./forward.js";
 import { acknowledgeLoss, type OrderContext, setHostState } from "./host-orders.js";
-import { createKeyspace, deleteKeyspace, listKeyspaces } from "./keyspaces.js";
+import { changeKeyspace, createKeyspace, deleteKeyspace, listKeyspaces } from "./keyspaces.js";
 import { setLimits } from "./limits.js";
 import { changeMasters } from "./master-orders.js";
 import { moveLeader, moveReplica } from "./move-orders.js";
@@ -163,6 +163,7 @@ type Orders =
   | "scrub"
   | "releaseQuarantine"
   | "createKeyspace"
+  | "changeKeyspace"
   | "deleteKeyspace";
 
 /** Calls that change something. */
@@ -217,6 +218,9 @@ function orders(
     ),
     createKeyspace: forwarder.atLeader(MASTER_SERVICE.createKeyspace, leading, (r, own) =>
       createKeyspace(sure(own), own, settings, r),
+    ),
+    changeKeyspace: forwarder.atLeader(MASTER_SERVICE.changeKeyspace, leading, (r, own) =>
+      changeKeyspace(sure(own), own, r),
     ),
     deleteKeyspace: forwarder.atLeader(MASTER_SERVICE.deleteKeyspace, leading, (r, own) =>
       deleteKeyspace(sure(own), own, r),

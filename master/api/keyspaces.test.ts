@@ -38,6 +38,19 @@ test("a keyspace gets its shards, clients learn its slots from any host, and it 
     assert.deepEqual(slotsOf(shardId), { keyspace: "accounts", firstSlot, lastSlot });
   }
 
+  const wanted = async () => (await masters.shards(PATIENT)).map(({ voters, placement }) => [voters, placement]);
+  const change = (options: object) => masters.changeKeyspace("accounts", { ...options, ...PATIENT });
+  await eventually("all hosts know the change", async () => (await masters.status(PATIENT)).featureLevel >= 3);
+  await assert.rejects(change({ voters: 5 }), codeIs("DL_ERR_UNSAFE", /nothing was changed: shard 1: .*; and 1 more/));
+  await assert.rejects(change({}), codeIs("DL_ERR_INVALID_ARGUMENT", /nothing to change/));
+  await assert.rejects(change({ place: ["far"] }), codeIs("DL_ERR_INVALID_ARGUMENT", /rule "far"/));
+  await assert.rejects(masters.changeKeyspace("b", { voters: 1, ...PATIENT }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND"));
+  assert.match((await change({ voters: 1, dryRun: true })).join("\n"), /shard 4: 2 of 3 members of role voter leave/);
+  assert.deepEqual(await wanted(), new Array(4).fill([3, []]));
+  await change({ place: ["vary=zone"] });
+  assert.deepEqual(await wanted(), new Array(4).fill([3, ["vary=zone"]]));
+  assert.deepEqual((await masters.keyspace("accounts", PATIENT)).placement, ["vary=zone"]);
+
   const [first = 0] = shards.map(({ shardId }) => shardId);
   await assert.rejects(masters.deleteShard(first, PATIENT), codeIs("DL_ERR_REJECTED", /keyspace accounts/));
   const existing = { app: request.app, existingShards: [first], nonVoters: 1, ...PATIENT };

@@ -1,5 +1,5 @@
 /**
- * Calls for keyspaces: create, list, delete. Creating one only records it; the planner then creates the shards, so that
+ * Calls for keyspaces: create, list, change, delete. Creating one only records it; the planner then creates the shards, so that
  * an interrupted call leaves nothing to clean up.
  */
 
@@ -7,7 +7,15 @@ import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
 import { SLOTS } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
-import { type KeyspaceRecord, type MasterView, type ShardSpec, slotsByShard, slotsOf } from "../db/index.js";
+import {
+  type KeyspaceRecord,
+  type MasterView,
+  type ShardDefaults,
+  type ShardSpec,
+  slotsByShard,
+  slotsOf,
+} from "../db/index.js";
+import { placeChange } from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { stateOfShard } from "../views/shard-views.js";
 import { type Audit, auditText, invalid } from "./audit.js";
@@ -100,6 +108,57 @@ export function listKeyspaces(leading: Leading, { name }: { readonly name: strin
   const records = name === "" ? [...keyspaces.values()] : [keyspaceOf(leading, name)];
   const byName = (a: KeyspaceRecord, b: KeyspaceRecord): number => (a.name < b.name ? -1 : 1);
   return { keyspaces: records.sort(byName).map((record) => shown(leading, record)) };
+}
+
+interface ChangeRequest extends Audit, ShardDefaults {
+  readonly name: string;
+  readonly fields: readonly string[];
+  readonly dryRun: boolean;
+  readonly force: boolean;
+}
+
+/** Number of shards whose objections a refusal quotes. */
+const OBJECTIONS_SHOWN = 3;
+
+/**
+ * Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_INVALID_ARGUMENT, DL_ERR_UNSAFE if there are not enough hosts (unless
+ * forced), or DL_ERR_VERSION below feature level 3.
+ */
+export async function changeKeyspace({ env, master, view }: OrderContext, leading: Leading, request: ChangeRequest) {
+  const { name, dryRun, force } = request;
+  const record = keyspaceOf(leading, name);
+  const members = namedMembers(request);
+  const spec = { ...record.spec, ...members };
+  checkSpec(spec);
+  const lines: string[] = [];
+  const objections: string[] = [];
+  for (const shard of record.ranges.flatMap(({ shardId }) => view.db.shards.get(shardId) ?? [])) {
+    checkSpec({ ...shard.spec, ...members });
+    const forecast = placeChange(view, shard, { ...shard.spec, ...members });
+    lines.push(`shard ${shard.shardId}: ${forecast.lines.join("; ")}`);
+    if (forecast.against !== "") objections.push(`shard ${shard.shardId}: ${forecast.against}`);
+  }
+  const more = objections.length > OBJECTIONS_SHOWN ? [`and ${objections.length - OBJECTIONS_SHOWN} more`] : [];
+  const against = [...objections.slice(0, OBJECTIONS_SHOWN), ...more].join("; ");
+  if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", `nothing was changed: ${against}`);
+  const risk = against === "" ? [] : [`${force ? "forced despite this risk" : "refused"}: ${against}`];
+  const what = Object.entries(members).map(([field, value]) => `${field} ${JSON.stringify(value)}`);
+  const plan = [`keyspace ${name} gets ${what.join(", ")}`, ...lines, ...risk, ...quorumAdvice(spec)];
+  if (dryRun) return { plan };
+  const reason = `${what.join(", ")}: ${auditText(request)}`;
+  await master.store.commit({ kind: "changeKeyspace", keyspace: name, members, reason, atMs: env.wallClockMs() });
+  master.loop.poke();
+  return { plan };
+}
+
+function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
+  const { fields } = request;
+  const expected = `expected some of ${MEMBER_FIELDS.join(", ")}`;
+  const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
+  if (unknown !== undefined) invalid(`field ${JSON.stringify(unknown)}, ${expected}`);
+  if (fields.length === 0) invalid(`nothing to change is named, ${expected}`);
+  const named = MEMBER_FIELDS.filter((field) => fields.includes(field));
+  return Object.fromEntries(named.map((field) => [field, request[field]]));
 }
 
 interface DeleteRequest extends Audit {

@@ -190,6 +190,7 @@ const KINDS: readonly Kind[] = [
   "deleteKeyspace",
   "setShardDefaults",
   "setSnapshotRate",
+  "changeKeyspace",
 ];
 
 export function encodeCommand(command: Command): Uint8Array {

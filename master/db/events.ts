@@ -110,6 +110,10 @@ function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult): NewEvent | un
       const text = `of keyspace ${c.keyspace}, from slot ${c.firstSlot} on`;
       return event(c.atMs, "info", "shard.created", { subject: `shard:${id}`, text });
     }
+    case "changeKeyspace": {
+      const text = `keyspace ${c.keyspace}: ${c.reason}`;
+      return event(c.atMs, "info", "keyspace.changed", { subject: "", text });
+    }
     case "deleteKeyspace": {
       const text = `keyspace ${c.keyspace}, ${c.deletesShards ? "with" : "without"} its shards: ${c.reason}`;
       return event(c.atMs, "warning", "keyspace.deleted", { subject: "", text });

@@ -99,3 +99,31 @@ test("keyspaces need the feature level of 0.2", () => {
   applyCommand(state, made([0]));
   assert.equal(state.events.at(-1)?.kind, "keyspace.created");
 });
+
+test("a change reaches all shards, also later ones, or none; what it does not name stays", () => {
+  const state = fresh();
+  const changed = (members: Partial<typeof spec>): CommandResult =>
+    apply(state, { kind: "changeKeyspace", keyspace: "accounts", members, reason: "growth", atMs: 8 });
+  const specs = () => [...state.shards.values()].map(({ spec: s }) => [s.voters, s.witnesses, s.placement]);
+  assert.equal(changed({ voters: 5 }).code, "DL_ERR_KEYSPACE_NOT_FOUND");
+  apply(state, made([0, 0, 0, 0]));
+  apply(state, shardOf(0));
+  const { id: shardId } = apply(state, shardOf(SLOTS / 4));
+  apply(state, { kind: "updateSpec", shardId, spec: { ...spec, name: "accounts-2", witnesses: 2 }, atMs: 7 });
+
+  assert.equal(changed({ voters: 1 }).code, "DL_ERR_INVALID_ARGUMENT");
+  assert.deepEqual(specs(), [
+    [3, 0, []],
+    [3, 2, []],
+  ]);
+  assert.equal(state.keyspaces.get("accounts")?.spec.voters, 3);
+
+  assert.equal(changed({ voters: 5, placement: ["vary=zone"] }).code, "ok");
+  assert.deepEqual(specs(), [
+    [5, 0, ["vary=zone"]],
+    [5, 2, ["vary=zone"]],
+  ]);
+  assert.equal(state.keyspaces.get("accounts")?.spec.voters, 5);
+  assert.equal(state.events.at(-1)?.kind, "keyspace.changed");
+  assert.throws(() => checkSupported({ featureLevel: 2 }, "changeKeyspace"), { code: "DL_ERR_VERSION" });
+});

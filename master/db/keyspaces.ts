@@ -9,9 +9,18 @@ import type { ByteReader, ByteWriter } from "../../shared/codec/bytes.js";
 import { firstSlotOf, SLOTS } from "../../shared/codec/slots.js";
 import type { ShardSlots } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import { readList, readPlace, readSpec, writeList, writePlace, writeSpec } from "./records.js";
+import {
+  readDefaults,
+  readList,
+  readPlace,
+  readSpec,
+  writeDefaults,
+  writeList,
+  writePlace,
+  writeSpec,
+} from "./records.js";
 import type { ReadonlyTable } from "./table.js";
-import type { ReplicaPlace, ShardSpec } from "./types.js";
+import type { ReplicaPlace, ShardDefaults, ShardSpec } from "./types.js";
 
 export interface KeyspaceRecord {
   readonly name: string;
@@ -46,6 +55,14 @@ export type KeyspaceCommand =
       readonly places: readonly ReplicaPlace[];
       readonly atMs: number;
     }
+  /** Changes the keyspace and all its shards, or nothing. Fields that are absent stay as each shard has them. */
+  | {
+      readonly kind: "changeKeyspace";
+      readonly keyspace: string;
+      readonly members: Partial<ShardDefaults>;
+      readonly reason: string;
+      readonly atMs: number;
+    }
   | {
       readonly kind: "deleteKeyspace";
       readonly keyspace: string;
@@ -58,6 +75,7 @@ export type KeyspaceCommand =
 const KEYSPACE_KINDS: ReadonlySet<string> = new Set<KeyspaceCommand["kind"]>([
   "createKeyspace",
   "createKeyspaceShard",
+  "changeKeyspace",
   "deleteKeyspace",
 ]);
 
@@ -103,6 +121,10 @@ export function writeKeyspaceCommand(w: ByteWriter, c: KeyspaceCommand): void {
     case "createKeyspaceShard":
       writeList(w.text(c.keyspace).u32(c.firstSlot), c.places, writePlace);
       break;
+    case "changeKeyspace":
+      writeSomeMembers(w.text(c.keyspace), c.members);
+      w.text(c.reason);
+      break;
     case "deleteKeyspace":
       w.text(c.keyspace)
         .u8(c.deletesShards ? 1 : 0)
@@ -110,6 +132,20 @@ export function writeKeyspaceCommand(w: ByteWriter, c: KeyspaceCommand): void {
       break;
   }
   w.u64(c.atMs);
+}
+
+/** The order on disk. */
+const FIELDS = ["voters", "nonVotings", "witnesses", "placement"] as const;
+
+/** All fields, and then one byte for each that says whether it is given. */
+function writeSomeMembers(w: ByteWriter, members: Partial<ShardDefaults>): void {
+  writeDefaults(w, { voters: 0, nonVotings: 0, witnesses: 0, placement: [], ...members });
+  for (const field of FIELDS) w.u8(field in members ? 1 : 0);
+}
+
+function readSomeMembers(r: ByteReader): Partial<ShardDefaults> {
+  const all = readDefaults(r);
+  return Object.fromEntries(FIELDS.filter(() => r.bool()).map((field) => [field, all[field]]));
 }
 
 type Readers = {
@@ -129,6 +165,13 @@ export const KEYSPACE_READERS: Readers = {
     keyspace: r.text(),
     firstSlot: r.u32(),
     places: readList(r, readPlace),
+    atMs: r.u64(),
+  }),
+  changeKeyspace: (r) => ({
+    kind: "changeKeyspace",
+    keyspace: r.text(),
+    members: readSomeMembers(r),
+    reason: r.text(),
     atMs: r.u64(),
   }),
   deleteKeyspace: (r) => ({

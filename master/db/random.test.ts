@@ -142,6 +142,18 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     atMs: small,
   }),
   fc.record({
+    kind: fc.constant("changeKeyspace" as const),
+    keyspace: fc.constantFrom("a", "x"),
+    members: fc.constantFrom(
+      {},
+      { voters: 0 },
+      { voters: 5, placement: ["vary=zone"] },
+      { witnesses: 2, nonVotings: 1 },
+    ),
+    reason: text,
+    atMs: small,
+  }),
+  fc.record({
     kind: fc.constant("deleteKeyspace" as const),
     keyspace: fc.constantFrom("a", "x"),
     deletesShards: fc.boolean(),

@@ -10,7 +10,7 @@ import { equalRanges, type KeyspaceCommand, type KeyspaceRecord } from "./keyspa
 import { type CommandResult, ok, refused } from "./result.js";
 import type { MasterState } from "./state.js";
 import type { ShardSpec } from "./types.js";
-import { createShard, sameSpec, tombstoneShard } from "./update-shards.js";
+import { createShard, sameSpec, tombstoneShard, updateSpec } from "./update-shards.js";
 
 const SHARDS_MAX = 1_024;
 
@@ -22,6 +22,8 @@ export function applyKeyspaceCommand(state: MasterState, c: KeyspaceCommand): Co
       return createKeyspace(state, c);
     case "createKeyspaceShard":
       return createKeyspaceShard(state, c);
+    case "changeKeyspace":
+      return changeKeyspace(state, c);
     case "deleteKeyspace":
       return deleteKeyspace(state, c);
   }
@@ -85,6 +87,19 @@ function createKeyspaceShard(state: MasterState, c: Of<"createKeyspaceShard">): 
   const ranges = keyspace.ranges.with(at, { ...range, shardId: made.id });
   state.keyspaces.set(c.keyspace, { ...keyspace, ranges } satisfies KeyspaceRecord);
   return made;
+}
+
+function changeKeyspace(state: MasterState, c: Of<"changeKeyspace">): CommandResult {
+  const keyspace = state.keyspaces.get(c.keyspace);
+  if (keyspace === undefined) return refused("DL_ERR_KEYSPACE_NOT_FOUND", c.keyspace);
+  const shards = keyspace.ranges.flatMap(({ shardId }) => state.shards.get(shardId) ?? []);
+  for (const { spec } of [keyspace, ...shards]) {
+    const problem = specProblem({ ...spec, ...c.members });
+    if (problem !== undefined) return refused("DL_ERR_INVALID_ARGUMENT", `${spec.name}: ${problem}`);
+  }
+  state.keyspaces.set(c.keyspace, { ...keyspace, spec: { ...keyspace.spec, ...c.members } });
+  for (const { shardId, spec } of shards) updateSpec(state, shardId, { ...spec, ...c.members });
+  return ok();
 }
 
 function deleteKeyspace(state: MasterState, c: Of<"deleteKeyspace">): CommandResult {

@@ -383,6 +383,16 @@ export class MasterClient {
     });
   }
 
+  /**
+   * Changes the desired members or placement of all shards of a keyspace, or of none if one change would be refused.
+   * Resolves to a description of what will happen. Rejects with DL_ERR_VERSION below feature level 3.
+   */
+  async changeKeyspace(name: string, options: ChangeShardsOptions): Promise<readonly string[]> {
+    const ask = this.#link.order(options, NAMES.changeKeyspace);
+    const { name: _ofShard, ...change }: ChangeShardOptions = options;
+    return (await ask(MASTER_SERVICE.changeKeyspace, { ...changeOf(change), name })).plan;
+  }
+
   /** Deletes a keyspace. Its shards stay as ordinary shards, unless `deleteShards` is true. */
   async deleteKeyspace(
     name: string,

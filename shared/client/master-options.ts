@@ -42,6 +42,7 @@ export const NAMES = {
   acknowledge: { ...AUDIT, undo: true },
   cancel: { ...AUDIT, holdMs: true },
   plan: { ...CALL_OPTIONS, shard: true, dryRun: true },
+  changeKeyspace: { ...FORCED, ...MEMBERS } satisfies Names<Client.ChangeShardsOptions>,
   deleteKeyspace: { ...ORDER, deleteShards: true },
   shards: { ...CALL_OPTIONS, unhealthy: true, host: true },
   operations: { ...CALL_OPTIONS, shard: true, finished: true },

@@ -149,6 +149,10 @@ export const MASTER_SERVICE = {
     reply: v1.CreateKeyspaceReply,
   }),
   listKeyspaces: unary("Master/ListKeyspaces", { request: v1.ListKeyspacesRequest, reply: v1.ListKeyspacesReply }),
+  changeKeyspace: unary("Master/ChangeKeyspace", {
+    request: v1.ChangeKeyspaceRequest,
+    reply: v1.ChangeKeyspaceReply,
+  }),
   deleteKeyspace: unary("Master/DeleteKeyspace", {
     request: v1.DeleteKeyspaceRequest,
     reply: v1.DeleteKeyspaceReply,
