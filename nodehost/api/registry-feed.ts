@@ -68,6 +68,19 @@ export class RegistryFeed {
     return this.#table.hostsOf(shardId);
   }
 
+  /** API addresses of all hosts that this one has heard of. */
+  apiAddresses(): string[] {
+    return [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []);
+  }
+
+  /** The keyspace of a shard; "" if it has none. Undefined if the shard is unknown: then the masters are asked. */
+  keyspaceOf(shardId: ShardId): string | undefined {
+    const shard = this.#table.shards.get(shardId);
+    if (shard !== undefined) return shard.slots?.keyspace ?? "";
+    void this.hostsOf(shardId);
+    return this.#table.isComplete ? "" : undefined;
+  }
+
   /** Takes an update that the masters have published. */
   take(view: RegistryView): void {
     if (!this.#isWanted && this.#table.shards.size >= UNASKED_SHARDS_MAX) return;

@@ -89,6 +89,14 @@ export class Courier {
     return refusalOf(link.closed, message, sender);
   }
 
+  /** The used share of the budget for callers' messages, of the fullest link or of the whole outbox. */
+  get fullness(): number {
+    const { bytes } = this.#replica.machine.outbox;
+    let most = this.#links.size === 0 ? bytes : bytes / FULL_LINKS_MAX;
+    for (const link of this.#links.values()) most = Math.max(most, link.bytes);
+    return most / LIMITS.objectMessagesBytesMax;
+  }
+
   /** The links whose last delivery failed. */
   *delays(): Iterable<Delay> {
     for (const { target, queue, error } of this.#links.values()) {

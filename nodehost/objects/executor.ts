@@ -25,6 +25,7 @@ import { ObjectRun } from "./object-run.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "./outcome.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import { type Application, failure, type Method, tooNew } from "./run.js";
+import type { RunMeter } from "./run-meter.js";
 import type { RunnerRole } from "./runner-role.js";
 import { ALARM, methodOf, type Task } from "./tasks.js";
 
@@ -50,6 +51,7 @@ interface Command {
   readonly id: CallId;
   readonly method: Method;
   readonly binding: Binding;
+  readonly arrivedMs: number;
 }
 
 export interface ExecutorParts {
@@ -57,6 +59,7 @@ export interface ExecutorParts {
   readonly application: Application;
   readonly courier: Pick<Courier, "refusalOf">;
   readonly crashes: Pick<Crashes, "refusalOf" | "begin">;
+  readonly meter: Pick<RunMeter, "count">;
 }
 
 /** A command or task that waits, or whose outcome is proposed. */
@@ -96,6 +99,7 @@ export class Executor {
   readonly #application: Application;
   readonly #courier: ExecutorParts["courier"];
   readonly #crashes: ExecutorParts["crashes"];
+  readonly #meter: ExecutorParts["meter"];
   /** Tasks of the present slice that found no room for their messages, or come after such a task. */
   #obstacles = new Map<Task, Obstacle>();
   /** By type and key. Idle ones stay for a while: removing each at once costs more memory management than it saves. */
@@ -107,12 +111,13 @@ export class Executor {
   #openCount = 0;
   #sweeping = false;
 
-  constructor(replica: ReplicaPort, { role, application, courier, crashes }: ExecutorParts) {
+  constructor(replica: ReplicaPort, { role, application, courier, crashes, meter }: ExecutorParts) {
     this.#replica = replica;
     this.#role = role;
     this.#application = application;
     this.#courier = courier;
     this.#crashes = crashes;
+    this.#meter = meter;
   }
 
   /** Throws an OpError if the command is not accepted. */
@@ -125,8 +130,9 @@ export class Executor {
     if (this.#openCount >= LIMITS.objectCallsMax) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId}`);
     }
-    const command = { call, id, method, binding: bindingOf(call, id, now) };
-    return this.#enqueue(this.#queueOf(call), command, this.#replica.env.now() + timeoutMs, signal);
+    const arrivedMs = this.#replica.env.now();
+    const command = { call, id, method, binding: bindingOf(call, id, now), arrivedMs };
+    return this.#enqueue(this.#queueOf(call), command, arrivedMs + timeoutMs, signal);
   }
 
   /**
@@ -303,7 +309,9 @@ export class Executor {
   /** Undefined if the task must wait for room. */
   #runTask(task: Task, run: ObjectRun): Answer | undefined {
     const answer = this.#answerOfTask(task, run);
-    if (answer !== undefined) run.addTask(task, answer);
+    if (answer === undefined) return undefined;
+    const keepsDetails = hasFailed(answer) && run.machine.level >= LEVEL_3;
+    run.addTask(task, answer, keepsDetails ? this.#application.failures.textOfTask(answer, run.now) : answer.code);
     return answer;
   }
 
@@ -340,18 +348,35 @@ export class Executor {
 
   #applied(groups: readonly Group[], settled: RequestResult): void {
     const result = appliedOf(settled);
+    const nowMs = this.#replica.env.now();
     for (const [position, group] of groups.entries()) {
       if (result instanceof OpError) this.#fail(group, result);
       else if (result.value > 0 && result.data?.includes(position) === true) this.#again(group);
-      else for (const pending of group.calls) this.#answer(pending, settled.index);
+      else for (const pending of group.calls) this.#answer(pending, settled.index, nowMs);
     }
   }
 
-  #answer(pending: Pending, index: number): void {
+  #answer(pending: Pending, index: number, nowMs: number): void {
     const { work, answer } = pending;
     if (answer === undefined) return;
     this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
-    if ("call" in work || answer.kind === AnswerKind.Returned) return;
+    if ("call" in work) this.#meter.count(work.method, work.call.key, answer.kind, nowMs - work.arrivedMs);
+    else {
+      // Nobody can correct the arguments of a message, so wrong ones are a failure like any other.
+      const kind = hasFailed(answer) ? AnswerKind.Failed : answer.kind;
+      this.#meter.count(work, work.key, kind, nowMs - (pending.deadlineMs - OWN_REQUEST.timeoutMs));
+    }
+    if (answer.kind !== AnswerKind.Returned) this.#report(work, answer);
+  }
+
+  #report(work: Command | Task, answer: Answer): void {
+    const { shardId, machine } = this.#replica;
+    const isRemembered =
+      "call" in work ? answer.kind === AnswerKind.Failed : hasFailed(answer) && machine.level < LEVEL_3;
+    if (isRemembered) {
+      this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
+    }
+    if ("call" in work) return;
     const what = answer.kind === AnswerKind.Refused ? "was refused, and is done" : "failed, and runs again later";
     const fields = { type: work.type, key: work.key, command: work.name || "alarm", reason: answer.code };
     this.#replica.env.logger.warn(fields, `an alarm or message ${what}`);
@@ -403,6 +428,10 @@ export class Executor {
       if (this.#openCount > 0) this.#sweepLater();
     });
   }
+}
+
+function hasFailed({ kind }: Answer): boolean {
+  return kind !== AnswerKind.Returned && kind !== AnswerKind.Refused;
 }
 
 /** A second attempt of a call waits until the first one is applied, and gets its answer. */

@@ -2,11 +2,12 @@
 import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
-import type { Env } from "../../shared/env/env.js";
+import type { Env, MetricFamily } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
+import { operationCall } from "../../shared/objects/operations.js";
 import type {
   ObjectAnswer,
   ObjectCall,
@@ -15,15 +16,20 @@ import type {
   ObjectWatchOptions,
 } from "../../shared/objects/port.js";
 import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
+import { decodeValue, encodeValue, isPlain } from "../../shared/objects/value.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { App } from "../rsm/state-machine.js";
 import { HostPeers } from "./host-peers.js";
+import { KeyspaceMeter } from "./keyspace-meter.js";
 import { ObjectMachine } from "./machine.js";
 import type { ObjectHost } from "./object-host.js";
+import { objectMetrics } from "./object-metrics.js";
 import { ObjectReplica } from "./object-replica.js";
 import type { ObjectPeers, ReplicaPort } from "./replica-port.js";
+import { type MethodNames, Rollout, UnknownMethod } from "./rollout.js";
 import { Application } from "./run.js";
 import { TaskNote } from "./task-note.js";
 import { Watchdog } from "./watchdog.js";
@@ -43,6 +49,8 @@ export interface ObjectCallsOptions {
    * turns this off. Default 10,000, and 0 if the process was started with a debugger.
    */
   readonly commandLimitMs?: number;
+  /** Reports the keys of the busiest objects to the masters, whose dashboard shows them without a login. Default false. */
+  readonly showKeys?: boolean;
   /** Routes the messages of `send`. Default: by the keyspaces of the masters; without masters, within each shard. */
   readonly peers?: ObjectPeers;
 }
@@ -101,11 +109,14 @@ class HostObjects implements ObjectCalls {
   readonly #peers: ObjectPeers;
   /** By state machine, because a replica that is started again gets a new one. */
   readonly #replicas = new Map<unknown, ObjectReplica>();
+  readonly #meter: KeyspaceMeter;
+  readonly #rollout: Rollout;
   #isClosed = false;
 
   constructor(host: ObjectHost, options: ObjectCallsOptions) {
     const defaultMs = inspectorUrl() === undefined ? LIMITS.objectCommandMs : 0;
     const { showErrors = false, commandLimitMs = defaultMs } = options;
+    const showsKeys = options.showKeys === true;
     const { dataDir } = host.options;
     this.#env = envOf(host);
     const note = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
@@ -113,7 +124,27 @@ class HostObjects implements ObjectCalls {
     const peers = new HostPeers(host);
     this.#host = host;
     this.#note = note;
-    this.#application = new Application(this.#env, { showErrors, watchdog });
+    this.#application = new Application(this.#env, {
+      showErrors,
+      watchdog,
+      hostId: host.hostId,
+      countsKeys: showsKeys,
+    });
+    this.#meter = new KeyspaceMeter({
+      now: () => this.#env.now(),
+      replicas: () => this.#replicas.values(),
+      keyspaceOf: (shardId) => (host.registry === undefined ? "" : host.registry.keyspaceOf(shardId)),
+      showsKeys,
+    });
+    this.#rollout = new Rollout({
+      env: this.#env,
+      others: () => host.registry?.apiAddresses().filter((address) => address !== host.apiAddress) ?? [],
+      ask: async (address, app, timeoutMs) => {
+        const other = (await peers.connection()).shards.host(address);
+        const { value } = await other.callObject(operationCall(0, "methods", { app }), { timeoutMs });
+        return decodeValue(value) as MethodNames;
+      },
+    });
     this.#peers = options.peers ?? peers;
     const closing = host.observe({ types: ["hostShuttingDown"] });
     void closing.next().then(() => {
@@ -129,18 +160,60 @@ class HostObjects implements ObjectCalls {
 
   call(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
     try {
+      const own = call.type === "" ? this.#answerOfHost(call) : undefined;
+      if (own !== undefined) return Promise.resolve({ value: encodeValue(own, call.name), index: 0 });
       return this.#replica(call.shardId).call(call, options);
     } catch (error) {
-      return Promise.reject(error);
+      return this.#refuse(call.shardId, error);
     }
   }
 
   async list(listing: ObjectListing, options: CallOptions = {}): Promise<readonly string[]> {
-    return await this.#replica(listing.shardId).list(listing, options);
+    try {
+      return await this.#replica(listing.shardId).list(listing, options);
+    } catch (error) {
+      return await this.#refuse(listing.shardId, error);
+    }
   }
 
   watch(shardId: ShardId, query: Uint8Array, options: ObjectWatchOptions = {}): AsyncIterable<WatchedValue<unknown>> {
-    return this.#replica(shardId).watch(query, options);
+    try {
+      return this.#replica(shardId).watch(query, options);
+    } catch (error) {
+      if (!(error instanceof UnknownMethod) || this.#host.registry === undefined) throw error;
+      return { [Symbol.asyncIterator]: () => ({ next: () => this.#refuse(shardId, error) }) };
+    }
+  }
+
+  reports(): readonly KeyspaceReport[] {
+    return this.#replicas.size === 0 ? [] : this.#meter.reports();
+  }
+
+  metrics(): readonly MetricFamily[] {
+    return objectMetrics(this.#meter.measure());
+  }
+
+  /** The result of an operation that asks the host and not one of its replicas; undefined for other operations. */
+  #answerOfHost({ name, args }: ObjectCall): unknown {
+    if (name !== "failedCalls" && name !== "methods") return undefined;
+    const argument = decodeValue(args);
+    const { shardIds, app } = isPlain(argument) ? argument : {};
+    if (name === "failedCalls") return this.#application.failures.recent(Array.isArray(shardIds) ? shardIds : []);
+    for (const replica of this.#replicas.values())
+      if (this.#appOf(replica.shardId) === app) return replica.methodNames();
+    return new Map();
+  }
+
+  #appOf(shardId: ShardId): string {
+    return this.#host.getShardInfo(shardId, { skipStateHash: true }).app;
+  }
+
+  #refuse(shardId: ShardId, error: unknown): Promise<never> {
+    return error instanceof UnknownMethod ? this.#refuseUnknown(shardId, error) : Promise.reject(error);
+  }
+
+  async #refuseUnknown(shardId: ShardId, error: UnknownMethod): Promise<never> {
+    throw await this.#rollout.explain(this.#appOf(shardId), error);
   }
 
   /** Alarms and messages must run without any call, so each replica is found when it learns of a leader. */

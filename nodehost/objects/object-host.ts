@@ -7,6 +7,7 @@ export interface ObjectHost
     HostCalls,
     | "attachObjects"
     | "options"
+    | "hostId"
     // Events of the host and its replicas
     | "observe"
     | "leaderUpdates"
@@ -28,4 +29,8 @@ export interface ObjectHost
   > {
   /** Messages and HTTP find the other shards through this address. */
   readonly apiAddress: string;
+  /** What the masters have published; undefined on a host without masters. @internal */
+  readonly registry?:
+    | { keyspaceOf(shardId: number): string | undefined; apiAddresses(): readonly string[] }
+    | undefined;
 }

@@ -15,6 +15,7 @@ import type {
 } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "../../shared/objects/watch-codec.js";
+import type { ShardId } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { WaitList } from "./backlog.js";
@@ -23,12 +24,15 @@ import { Crashes } from "./crashes.js";
 import { Executor } from "./executor.js";
 import { Inbox } from "./inbox.js";
 import type { ObjectMachine } from "./machine.js";
-import { resultOf } from "./outcome.js";
+import { AnswerKind, resultOf } from "./outcome.js";
 import { type ReplicaPort, shardTime } from "./replica-port.js";
-import { type Application, type Method, stateOf, tooNew } from "./run.js";
+import { type MethodNames, UnknownMethod } from "./rollout.js";
+import { type Application, AuthorizeFailure, type Method, stateOf, tooNew } from "./run.js";
+import { RunMeter, type TakenRuns } from "./run-meter.js";
 import { RunnerRole } from "./runner-role.js";
 import { Scheduler } from "./scheduler.js";
 import { ShardClock } from "./shard-clock.js";
+import { type ShardFigures, ShardGauge } from "./shard-figures.js";
 import { type Operated, runOperation } from "./shard-operations.js";
 import type { TaskNote } from "./task-note.js";
 import { ALARM } from "./tasks.js";
@@ -38,6 +42,7 @@ const NO_ARGUMENTS = encodeValue([], "arguments");
 type Call = Omit<ObjectCall, "shardId">;
 
 export class ObjectReplica {
+  readonly shardId: ShardId;
   readonly #replica: ReplicaPort;
   readonly #application: Application;
   readonly #role: RunnerRole;
@@ -48,10 +53,14 @@ export class ObjectReplica {
   readonly #crashes: Crashes;
   readonly #waiting = new WaitList();
   readonly #operated: Operated;
+  readonly #meter: RunMeter;
+  readonly #gauge: ShardGauge;
 
   constructor(replica: ReplicaPort, application: Application, onClosed: () => void, note?: TaskNote) {
     this.#replica = replica;
     this.#application = application;
+    this.shardId = replica.shardId;
+    this.#meter = new RunMeter(application.countsKeys);
     this.#role = new RunnerRole(replica, () => {
       this.#scheduler.loop.wake();
       this.#courier.loop.wake();
@@ -64,8 +73,13 @@ export class ObjectReplica {
     const crashes = new Crashes(replica, note, () => this.#scheduler.loop.wake());
     this.#crashes = crashes;
     this.#courier = new Courier(replica, role, inbox);
-    this.#executor = new Executor(running, { role, application, courier: this.#courier, crashes });
+    this.#executor = new Executor(running, { role, application, courier: this.#courier, crashes, meter: this.#meter });
     this.#scheduler = new Scheduler(running, { role, executor: this.#executor, crashes, waiting: this.#waiting });
+    this.#gauge = new ShardGauge(replica, {
+      scheduler: this.#scheduler,
+      courier: this.#courier,
+      waiting: this.#waiting,
+    });
     this.#operated = { replica, inbox, delays: () => this.#delays() };
     replica.machine.listener = {
       onTask: (task) => this.#scheduler.onTask(task),
@@ -93,7 +107,10 @@ export class ObjectReplica {
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
     if (call.type === "") return runOperation(this.#operated, call, options);
     const method = this.#admit(call);
-    if (method.kind === "query") return this.#read(options, (machine) => this.#query(machine, call, method));
+    if (method.kind === "query") {
+      const arrivedMs = this.#replica.env.now();
+      return this.#read(options, (machine) => this.#query(machine, call, method, arrivedMs));
+    }
     if (this.#role.check()) return this.#executor.command(call, method, options);
     return this.#role.catchUp(options).then(() => this.#executor.command(call, method, options));
   }
@@ -114,8 +131,23 @@ export class ObjectReplica {
       const revision = machine.find(call.type, call.key)?.revision ?? 0;
       if (revision === seen) return UNCHANGED;
       seen = revision;
-      return encodeWatchAnswer(this.#query(machine, call, method));
+      return encodeWatchAnswer(this.#query(machine, call, method, this.#replica.env.now()));
     }, options);
+  }
+
+  /** What has run here since the last call. */
+  takeRuns(): TakenRuns {
+    return this.#meter.take();
+  }
+
+  /** Undefined unless this replica leads. */
+  figures(): ShardFigures | undefined {
+    return this.#gauge.measure();
+  }
+
+  methodNames(): MethodNames {
+    const all = [...this.#replica.machine.definitions.values()];
+    return new Map(all.map(({ name, commands, queries }) => [name, new Set(Object.keys({ ...commands, ...queries }))]));
   }
 
   /** Stops all background work, and ends open calls with this code. */
@@ -138,30 +170,46 @@ export class ObjectReplica {
     }
   }
 
-  #definition(type: string): ObjectDefinition {
+  #definition(type: string, name?: string): ObjectDefinition {
     const { definitions } = this.#replica.machine;
     const definition = definitions.get(type);
     if (definition !== undefined) return definition;
-    throw invalid(`there is no object "${type}", expected ${[...definitions.keys()].join(" or ")}`);
+    throw new UnknownMethod(
+      `there is no object "${type}", expected ${[...definitions.keys()].join(" or ")}`,
+      type,
+      name,
+    );
   }
 
   /** Returns the method of a call that may run. */
-  #admit({ type, key, name, args, caller, needsSchema }: Call): Method {
+  #admit(call: Call): Method {
+    const { type, key, name, args, needsSchema } = call;
     checkKey(key);
-    const definition = this.#definition(type);
+    const definition = this.#definition(type, name);
     const method = this.#application.methods(definition).get(name);
     if (method === undefined || method.kind === "alarm") {
       const names = Object.keys({ ...definition.commands, ...definition.queries }).join(", ");
-      throw invalid(`"${type}" has no command or query "${name}", expected one of ${names}`);
+      throw new UnknownMethod(`"${type}" has no command or query "${name}", expected one of ${names}`, type, name);
     }
     if (args.length > LIMITS.objectCallBytesMax) {
       const what = `${args.length} bytes of arguments of ${method.what}, at most ${LIMITS.objectCallBytesMax}`;
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
     }
-    this.#application.authorize(definition, caller, key, name);
+    this.#authorize(call, method);
     if (needsSchema !== true || method.schemas !== undefined) return method;
     if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return method;
     throw invalid(`${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`);
+  }
+
+  #authorize(call: Call, method: Method): void {
+    try {
+      this.#application.authorize(method.definition, call.caller, call.key, call.name);
+    } catch (error) {
+      const hasFailed = error instanceof AuthorizeFailure;
+      this.#meter.count(method, call.key, hasFailed ? AnswerKind.Failed : AnswerKind.WrongArguments, 0);
+      if (hasFailed) this.#application.failures.remember(this.shardId, call, error.answer, shardTime(this.#replica));
+      throw error;
+    }
   }
 
   async #read<T>(options: ObjectCallOptions, read: (machine: ObjectMachine) => T): Promise<T> {
@@ -173,14 +221,17 @@ export class ObjectReplica {
     return options.lookUp === undefined ? find() : options.lookUp(find);
   }
 
-  #query(machine: ObjectMachine, call: Call, method: Method): ObjectAnswer {
+  #query(machine: ObjectMachine, call: Call, method: Method, arrivedMs: number): ObjectAnswer {
     const stored = machine.find(call.type, call.key);
     const state = () => stateOf(stored, method.definition, machine.level);
     const subject = { machine, now: shardTime(this.#replica), state };
     const refusal = tooNew(stored, method.definition);
     // DL_ERR_VERSION makes the client try the other replicas.
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
-    const result = resultOf(this.#application.run(method, call, subject).answer, machine.index);
+    const { answer } = this.#application.run(method, call, subject);
+    this.#meter.count(method, call.key, answer.kind, this.#replica.env.now() - arrivedMs);
+    if (answer.kind === AnswerKind.Failed) this.#application.failures.remember(this.shardId, call, answer, subject.now);
+    const result = resultOf(answer, machine.index);
     if (result instanceof OpError) throw result;
     return result;
   }

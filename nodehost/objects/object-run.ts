@@ -89,12 +89,12 @@ export class ObjectRun implements Subject {
     this.#bytes += CALL_BYTES + answer.value.length + answer.code.length;
   }
 
-  /** A task is done if it returned or refused. */
-  addTask({ id, failures }: Task, { kind, code }: Answer): void {
+  /** A task is done if it returned or refused. Otherwise it keeps `error`. */
+  addTask({ id, failures }: Task, { kind }: Answer, error: string): void {
     const isDone = kind === AnswerKind.Returned || kind === AnswerKind.Refused;
     const retryMs = this.now + Math.min(RETRY_MS * 2 ** failures, RETRY_MAX_MS);
-    this.#tasks.push(isDone ? { id, retryMs: 0, error: "" } : { id, retryMs, error: code });
-    this.#bytes += CALL_BYTES + code.length;
+    this.#tasks.push(isDone ? { id, retryMs: 0, error: "" } : { id, retryMs, error });
+    this.#bytes += CALL_BYTES + error.length;
   }
 
   outcome(): Outcome {

@@ -50,6 +50,11 @@ export class Outbox {
   }
 }
 
+/** About the time at which the message was sent, in milliseconds since 1970. */
+export function sentAtMs({ number }: SentMessage): number {
+  return number / NUMBERS_PER_MS;
+}
+
 export function writeSent(w: ValueWriter, message: SentMessage): ValueWriter {
   return writeMessage(w.varint(message.number), message);
 }

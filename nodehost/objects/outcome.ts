@@ -26,6 +26,8 @@ export interface Answer {
   /** Code of a refusal, or the text of a failure. */
   readonly code: string;
   readonly value: Uint8Array;
+  /** The exception of the application, for operators. It is no part of an entry. */
+  readonly thrown?: { readonly text: string; readonly stack: string };
 }
 
 /** A command that has run. */

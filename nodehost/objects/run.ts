@@ -30,6 +30,7 @@ import {
 import { placeOf } from "../../shared/objects/value-kinds.js";
 import { Draft } from "./draft.js";
 import { Mistake } from "./draft-part.js";
+import { cut, Failures } from "./failures.js";
 import type { ObjectMachine } from "./machine.js";
 import { type Answer, AnswerKind } from "./outcome.js";
 import type { Stored } from "./snapshot.js";
@@ -39,6 +40,7 @@ import type { Watchdog } from "./watchdog.js";
 const NOTHING = new Uint8Array(0);
 /** Length of the text of a failure. */
 const ERROR_CHARS_MAX = 1000;
+const STACK_CHARS_MAX = 2000;
 /** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
 const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 /** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */
@@ -46,6 +48,8 @@ const QUERIES_PER_CHECK = 100;
 
 export interface Method {
   readonly definition: ObjectDefinition;
+  readonly type: string;
+  readonly name: string;
   /** Type and name, for messages. */
   readonly what: string;
   readonly run: (...args: never[]) => unknown;
@@ -83,11 +87,31 @@ export interface ApplicationOptions {
   /** Tells callers the text of the application's exceptions. For development. Default false. */
   readonly showErrors?: boolean;
   readonly watchdog?: Pick<Watchdog, "begin" | "end" | "close"> | undefined;
+  /** The host, which failures name. */
+  readonly hostId?: string;
+  /** Replicas count the runs of single objects. Default false. */
+  readonly countsKeys?: boolean;
+}
+
+/** `authorize` has thrown. The answer is a private field, so that nothing passes its details on to the caller. */
+export class AuthorizeFailure extends OpError {
+  readonly #answer: Answer;
+
+  constructor(answer: Answer) {
+    super("DL_ERR_COMMAND_FAILED", answer.code);
+    this.#answer = answer;
+  }
+
+  get answer(): Answer {
+    return this.#answer;
+  }
 }
 
 const NO_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
 
 export class Application {
+  readonly failures: Failures;
+  readonly countsKeys: boolean;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
   readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
@@ -98,6 +122,8 @@ export class Application {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
+    this.failures = new Failures(options.hostId ?? "");
+    this.countsKeys = options.countsKeys === true;
   }
 
   /** The methods of a type by name, with its alarm under `ALARM`. */
@@ -118,7 +144,7 @@ export class Application {
     try {
       if (atOnce(definition.authorize(caller, key, name), what) === true) return;
     } catch (error) {
-      if (!isRefusal(error)) throw new OpError("DL_ERR_COMMAND_FAILED", this.#failed(error, what, key).code);
+      if (!isRefusal(error)) throw new AuthorizeFailure(this.#failed(error, what, key));
     } finally {
       this.#options.watchdog?.end();
     }
@@ -180,13 +206,16 @@ export class Application {
     }
     if (error instanceof WrongArguments) {
       const text = "cause" in error ? `${error.message}, ${this.#logged(error.cause, what, key)}` : error.message;
-      return failure(text, AnswerKind.WrongArguments);
+      return {
+        ...failure(text, AnswerKind.WrongArguments),
+        ...("cause" in error && { thrown: detailsOf(error.cause) }),
+      };
     }
     if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
       return failure(errorText(error));
     const isClone = isError(error) && error.name === "DataCloneError";
     const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
-    return failure(`${what}, ${this.#logged(error, what, key)}${hint}`);
+    return { ...failure(`${what}, ${this.#logged(error, what, key)}${hint}`), thrown: detailsOf(error) };
   }
 
   /** Logs an exception of the application, and returns what its caller may know of it. */
@@ -210,7 +239,15 @@ function methodsOf(definition: ObjectDefinition): ReadonlyMap<string, Method> {
   const methods = new Map<string, Method>();
   const add = (kind: Method["kind"], name: string, run: Method["run"]): void => {
     const schemas = Object.hasOwn(args, name) ? args[name] : undefined;
-    methods.set(name, { definition, what: `${definition.name}.${name || kind}`, run, kind, schemas });
+    methods.set(name, {
+      definition,
+      type: definition.name,
+      name,
+      what: `${definition.name}.${name || kind}`,
+      run,
+      kind,
+      schemas,
+    });
   };
   for (const [name, run] of Object.entries(commands)) add("command", name, run);
   for (const [name, run] of Object.entries(queries)) add("query", name, run);
@@ -348,6 +385,18 @@ function textOf(thrown: unknown): string {
     return String(thrown);
   } catch {
     return "a value without a text";
+  }
+}
+
+function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
+  const text = cut(textOf(thrown), ERROR_CHARS_MAX);
+  try {
+    const frames = (isError(thrown) ? String(thrown.stack) : "").match(/(?<=^ +)at .*/gm) ?? [];
+    // The frames from here on are those of the host.
+    const own = frames.findIndex((frame) => frame.includes(import.meta.url) && frame.startsWith("at Application."));
+    return { text, stack: cut(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX) };
+  } catch {
+    return { text, stack: "" };
   }
 }
 

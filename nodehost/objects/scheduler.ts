@@ -47,6 +47,11 @@ export class Scheduler {
     this.loop = new WorkerLoop(replica, "alarms and messages of objects cannot run", () => this.#step());
   }
 
+  /** Time of the task that runs next. Undefined if there is none, or if another replica runs the tasks. */
+  get nextDueMs(): number | undefined {
+    return this.#heap?.first?.dueMs;
+  }
+
   onTask(task: Task): void {
     if (this.#heap === undefined) return;
     this.#heap.push(this.#scheduled(task));

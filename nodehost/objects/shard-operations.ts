@@ -1,5 +1,5 @@
 /**
- * Operations on a whole object shard: delivery of messages, status, export, import, holds and an operator's changes.
+ * Operations on a whole object shard: delivery of messages, status, inspection, export, import, holds and an operator's changes.
  * They travel as calls without a type, and every replica serves them. They bypass `authorize`, so the gRPC service
  * demands role admin for them.
  */
@@ -32,8 +32,10 @@ import type { CallOptions } from "../api/call-options.js";
 import { amend } from "./amendments.js";
 import { bindingOf, checkId, storedResult } from "./answers.js";
 import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
+import { readTaskError } from "./failures.js";
 import { HoldState } from "./holds.js";
 import type { Inbox } from "./inbox.js";
+import { failingPage, inspect } from "./inspection.js";
 import type { ObjectMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
@@ -72,7 +74,9 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
     return { ...statusOf(replica), delays, ...(ahead > NOTABLE_AHEAD_MS && { aheadMs: ahead }) };
   }
   if (name === "export") return pageOf(machine, { type: String(type), after, exact: fields["exact"] === true });
-  if (name === "keys") return machine.keys(String(type), after, LIMITS.objectListMax);
+  if (name === "keys") return keysOf(machine, String(type), after, String(fields["prefix"] ?? ""));
+  if (name === "inspect") return inspect(replica, String(type), String(fields["key"]));
+  if (name === "failing") return failingPage(replica, fields);
   if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
     // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
     if (replica.level() >= LEVEL_3 && records.some((record) => isPlain(record) && "exact" in record)) {
@@ -87,6 +91,14 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
   await demandLevel(replica, options);
   if (name === "amend") return await amend(replica, amendmentOf(fields), options.timeoutMs);
   return await hold(replica, name, fields, options);
+}
+
+/** Keys with the same beginning are neighbours, and follow the key that is only this beginning. */
+function keysOf(machine: ObjectMachine, type: string, after: string | undefined, prefix: string): readonly string[] {
+  if (prefix === "") return machine.keys(type, after, LIMITS.objectListMax);
+  const exact = after === undefined && machine.find(type, prefix) !== undefined ? [prefix] : [];
+  const longer = machine.keys(type, after ?? prefix, LIMITS.objectListMax - exact.length);
+  return [...exact, ...longer.filter((key) => key.startsWith(prefix))];
 }
 
 async function demandLevel(replica: ReplicaPort, { timeoutMs }: CallOptions): Promise<void> {
@@ -179,7 +191,8 @@ export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "ma
 }
 
 function failingOf(task: Task): FailingTask {
-  const { type, key, name, failures, error, dueMs } = task;
+  const { type, key, name, failures, dueMs } = task;
+  const { error } = readTaskError(task.error);
   return { type, key, name: name || "alarm", failures, error, dueMs, ...(isStopped(task) && { isStopped: true }) };
 }
 

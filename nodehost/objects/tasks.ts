@@ -24,6 +24,12 @@ export interface TaskResult {
   readonly error: string;
 }
 
+/** The tasks of one method whose last run has thrown. */
+export interface FailingMethod extends Pick<Message, "type" | "name"> {
+  readonly all: Set<Task>;
+  stopped: number;
+}
+
 /** No command can have this name. */
 export const ALARM = "";
 /** The time of a task that runs only after an operator's order or a change of its code: the last one of a Date. */
@@ -38,6 +44,7 @@ export class Tasks {
   readonly #alarms = new Map<string, Task>();
   readonly #onAdded: (task: Task) => void;
   readonly #stopped = new Set<Task>();
+  readonly #failing = new Map<string, FailingMethod>();
   /** Tasks that were running when a process ended, with the id of the first such process (crashes.ts). */
   suspects = new Map<number, number>();
   #messageBytes = 0;
@@ -72,6 +79,11 @@ export class Tasks {
     return this.#stopped;
   }
 
+  /** The failing tasks, by type and name. */
+  get failing(): ReadonlyMap<string, FailingMethod> {
+    return this.#failing;
+  }
+
   alarmOf(type: string, key: string): Task | undefined {
     return this.#alarms.get(`${type} ${key}`);
   }
@@ -97,6 +109,7 @@ export class Tasks {
     if (task.name === ALARM) this.#alarms.delete(`${task.type} ${task.key}`);
     else this.#count(task, -bytesOf(task));
     if (isStopped(task)) this.#stopped.delete(task);
+    if (task.failures > 0) this.#countFailing(task, -1);
     return task;
   }
 
@@ -115,6 +128,18 @@ export class Tasks {
     if (task.name === ALARM) this.#alarms.set(`${task.type} ${task.key}`, task);
     else this.#count(task, bytesOf(task));
     if (isStopped(task)) this.#stopped.add(task);
+    if (task.failures > 0) this.#countFailing(task, 1);
+  }
+
+  #countFailing(task: Task, change: 1 | -1): void {
+    const { type, name } = task;
+    const id = `${type} ${name}`;
+    const method = this.#failing.get(id) ?? { type, name, all: new Set(), stopped: 0 };
+    if (change > 0) method.all.add(task);
+    else method.all.delete(task);
+    if (isStopped(task)) method.stopped += change;
+    if (method.all.size > 0) this.#failing.set(id, method);
+    else this.#failing.delete(id);
   }
 
   #count({ failures }: Task, bytes: number): void {

@@ -84,6 +84,20 @@ export interface Histogram {
 }
 /** Labels of a metric and their values. */
 export type MetricLabels = Readonly<Record<string, string>>;
+/** One series of a metric, with its present value. */
+export interface MetricSample {
+  /** For the series of a histogram: "_bucket", "_sum" or "_count". */
+  readonly suffix?: string;
+  readonly labels: MetricLabels;
+  readonly value: number;
+}
+/** A metric with all its series. Durations are in seconds. */
+export interface MetricFamily {
+  readonly name: string;
+  readonly help: string;
+  readonly kind: "counter" | "gauge" | "histogram";
+  readonly samples: readonly MetricSample[];
+}
 /**
  * Creates the metrics of a host. A metric is created once per name and then updated often. `writeHealthMetrics` shows
  * the names.
@@ -98,6 +112,11 @@ export interface Metrics {
   gauge(name: string, help: string, labels?: MetricLabels): Gauge;
   /** A distribution of values. Durations are in milliseconds. */
   histogram(name: string, help: string): Histogram;
+  /**
+   * Replaces all series of a metric whose labels come and go, such as those of objects. `writeHealthMetrics` calls it.
+   * Without this method, these metrics are only in the text that `writeHealthMetrics` returns.
+   */
+  family?(family: MetricFamily): void;
 }
 
 /**

@@ -4,7 +4,7 @@
  */
 import { Counter, Gauge, Histogram, Registry } from "prom-client";
 import { AssertionError } from "../assert.js";
-import type { MetricLabels, Metrics } from "./env.js";
+import type { MetricFamily, MetricLabels, Metrics } from "./env.js";
 import { BUCKETS, MS_PER_SECOND, secondsName } from "./metric-units.js";
 
 type Values = Awaited<ReturnType<Histogram["get"]>>;
@@ -41,6 +41,22 @@ class InSeconds extends Histogram {
   }
 }
 
+/** A metric whose series were counted elsewhere. A registry only reads what `get` returns, whatever its class. */
+class Counted extends Gauge {
+  readonly #family: MetricFamily;
+
+  constructor(family: MetricFamily, registry: Registry) {
+    super({ name: family.name, help: family.help, registers: [registry] });
+    this.#family = family;
+  }
+
+  override async get(): ReturnType<Gauge["get"]> {
+    const { name, kind, samples } = this.#family;
+    const values = samples.map(({ suffix = "", labels, value }) => ({ metricName: `${name}${suffix}`, labels, value }));
+    return Object.assign(await super.get(), { type: kind, values });
+  }
+}
+
 export function createRegistry(): Registry {
   return new Registry();
 }
@@ -71,6 +87,10 @@ export function createPromMetrics(registry: Registry): Metrics {
       const inSeconds = secondsName(name);
       if (known === undefined && inSeconds !== undefined) new InSeconds(inSeconds, metric, { help, registry });
       return { observe: (value) => metric.observe(value) };
+    },
+    family(family) {
+      registry.removeSingleMetric(family.name);
+      new Counted(family, registry);
     },
   };
 }

@@ -3,7 +3,7 @@
  * the same metric.
  */
 import { AssertionError } from "../assert.js";
-import type { Counter, Gauge, Histogram, MetricLabels, Metrics } from "./env.js";
+import type { Counter, Gauge, Histogram, MetricFamily, MetricLabels, Metrics } from "./env.js";
 import { BUCKETS, MS_PER_SECOND, secondsName } from "./metric-units.js";
 
 interface Kept {
@@ -60,6 +60,12 @@ export class TextMetrics implements Metrics {
     return made;
   }
 
+  family({ name, help, kind, samples }: MetricFamily): void {
+    const lines = (): string[] =>
+      samples.map(({ suffix = "", labels, value }) => `${name}${suffix}${labelText(labels)} ${value}`);
+    this.#kept.set(name, { kind, help, lines });
+  }
+
   /** Number and sum of the values that a histogram has observed; both 0 if there is none of this name. */
   totals(name: string): { readonly count: number; readonly sum: number } {
     const { counts = [], sum = 0 } = this.#buckets.get(name) ?? {};
@@ -102,7 +108,9 @@ export class TextMetrics implements Metrics {
 }
 
 function labelText(labels: MetricLabels): string {
-  const pairs = Object.entries(labels).map(([key, value]) => `${key}=${JSON.stringify(value)}`);
+  // Prometheus knows only these three escapes.
+  const escaped = (value: string): string => value.replace(/["\\]/g, "\\$&").replaceAll("\n", "\\n");
+  const pairs = Object.entries(labels).map(([key, value]) => `${key}="${escaped(String(value))}"`);
   return `{${pairs.join(",")}}`;
 }
 
@@ -150,6 +158,10 @@ export function bothMetrics(one: Metrics, other: Metrics): Metrics {
         b.observe(value);
       };
       return { observe };
+    },
+    family(family) {
+      one.family?.(family);
+      other.family?.(family);
     },
   };
 }

@@ -73,6 +73,95 @@ export interface ObjectShardStatus {
   readonly aheadMs?: number;
 }
 
+/** What only an operator learns about a run that has failed. */
+export interface FailureDetails {
+  /** Time of the run, in milliseconds since 1970. */
+  readonly timeMs: number;
+  /** The host that ran it. Its log has the whole stack trace, under the id in `error`. */
+  readonly hostId: string;
+  /** The exception, such as "TypeError: …". Empty if the application threw none, and `error` says it all. */
+  readonly text: string;
+  /** The frames of the stack, one per line. An alarm or message keeps only the first one. */
+  readonly stack: string;
+}
+
+/** A run that has failed. The details are missing if a host of version 0.2 ran it, or if it has ended its host. */
+export interface ObjectFailure extends Partial<FailureDetails> {
+  readonly kind: "call" | "message" | "alarm";
+  readonly shardId: ShardId;
+  readonly type: string;
+  readonly key: string;
+  /** Name of the command or query, or "alarm". */
+  readonly name: string;
+  /** Absent for an alarm, and for a call whose arguments have more than 4 KiB. */
+  readonly args?: readonly unknown[];
+  /** Name of the authenticated caller of a call. */
+  readonly caller?: string;
+  /** What a caller is told: the method and the id of the exception, or the rule that the run has broken. */
+  readonly error: string;
+  /** Of an alarm or message: the number of its failed runs, and the time of the next one unless it is stopped. */
+  readonly failures?: number;
+  readonly dueMs?: number;
+  readonly isStopped?: true;
+}
+
+/** A failure on its way from a host. */
+export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
+  readonly args?: Uint8Array | undefined;
+  readonly caller?: string | undefined;
+};
+
+/** Some of the failing alarms and messages of a shard, and the number of all. */
+export interface FailingPage {
+  readonly count: number;
+  readonly failing: readonly EncodedFailure[];
+}
+
+/** The failures in a keyspace. Both lists begin with the oldest. */
+export interface FailureReport {
+  /** Alarms and messages whose last run has thrown: up to 100 of each shard, and the number of all. */
+  readonly failing: readonly ObjectFailure[];
+  readonly failingCount: number;
+  /** Calls that have failed. Each host remembers its last 100, until it stops. */
+  readonly calls: readonly ObjectFailure[];
+  /** The shards and hosts that did not answer, each with the reason. */
+  readonly unanswered: readonly string[];
+}
+
+/** Number of failed calls that a host remembers. */
+export const FAILED_CALLS_KEPT = 100;
+
+/** One object as it is stored, with its open work. */
+export interface ObjectInspection {
+  readonly type: string;
+  readonly key: string;
+  readonly shardId: ShardId;
+  /** Without a state it does not exist, but messages for it may wait or fail. */
+  readonly exists: boolean;
+  /** The state as `version` of the definition has written it, not migrated. */
+  readonly state?: unknown;
+  readonly version?: number;
+  /** Log index of its last change. */
+  readonly revision?: number;
+  /** Size of the encoded state. */
+  readonly sizeBytes?: number;
+  /** Time of its alarm, in milliseconds since 1970. */
+  readonly wakeAt?: number;
+  /** The first 100 messages that have arrived and not run yet, and the number of all. */
+  readonly waiting: readonly { readonly name: string; readonly args: readonly unknown[] }[];
+  readonly waitingCount: number;
+  /** The first 100 of its messages, and its alarm, whose last run has thrown, and the number of all. */
+  readonly failing: readonly ObjectFailure[];
+  readonly failingCount: number;
+}
+
+/** An inspection on its way from a host. */
+export type EncodedInspection = Omit<ObjectInspection, "type" | "key" | "exists" | "state" | "waiting" | "failing"> & {
+  readonly state?: Uint8Array;
+  readonly waiting: readonly { readonly name: string; readonly args: Uint8Array }[];
+  readonly failing: readonly EncodedFailure[];
+};
+
 /** The argument and the result of each operation. */
 export interface Operations {
   readonly deliver: readonly [Uint8Array, Receipt | undefined];
@@ -82,7 +171,16 @@ export interface Operations {
   /** Resolves to the number of objects that were written. */
   readonly import: readonly [{ readonly records: readonly EncodedRecord[]; readonly replace: boolean }, number];
   /** Lists keys also if the module lacks the type. An empty page is the last. */
-  readonly keys: readonly [{ readonly type: string; readonly after: string | undefined }, readonly string[]];
+  readonly keys: readonly [
+    { readonly type: string; readonly after: string | undefined; readonly prefix?: string },
+    readonly string[],
+  ];
+  readonly inspect: readonly [{ readonly type: string; readonly key: string }, EncodedInspection];
+  readonly failing: readonly [TaskSelection, FailingPage];
+  /** The next two ask a host, which needs no replica of the shard that the call names. */
+  readonly failedCalls: readonly [{ readonly shardIds: readonly ShardId[] }, readonly EncodedFailure[]];
+  /** The commands and queries of an app, by type. Empty if the host runs no replica of it. */
+  readonly methods: readonly [{ readonly app: string }, ReadonlyMap<string, ReadonlySet<string>>];
   readonly amend: readonly [Amendment, AmendedPage];
   /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
   readonly hold: readonly [{ readonly id: string; readonly forMs: number }, undefined];

@@ -101,3 +101,6 @@ export interface ObjectCalls {
   /** Watches a query of an object. watch-codec.ts has the form of the query and of the values. */
   watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
 }
+
+/** Begins the detail of the error for a command or query that only some hosts have. */
+export const DEPLOYING = "a rolling deployment is in progress";

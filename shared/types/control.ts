@@ -6,6 +6,7 @@
  */
 import type { DataSetId, HostId, Incarnation, Index, ReplicaId, ShardId, Target, Term } from "./ids.js";
 import type { Membership, Role } from "./membership.js";
+import type { KeyspaceReport } from "./object-reports.js";
 
 /** One replica in a report of its host. */
 export interface ClusterInfo {
@@ -159,6 +160,8 @@ export interface NodeHostInfo {
   /** Time since the start of the host; 0 or undefined if unknown. */
   readonly uptimeMs?: number | undefined;
   readonly load: HostLoad;
+  /** The keyspaces that have a replica on the host. Absent if there are none, and for version 0.2. */
+  readonly keyspaces?: readonly KeyspaceReport[];
 }
 
 /**

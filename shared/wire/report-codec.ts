@@ -20,6 +20,7 @@ import type { Incarnation } from "../types/ids.js";
 import { REPORT_BUCKETS } from "../types/report-sums.js";
 import { cut, hex8, list, name, optionalName, positive, present, text, uint } from "./check.js";
 import { membershipFromWire, membershipToWire, roleFromWire, roleToWire } from "./membership-codec.js";
+import { keyspaceReportFromWire, keyspaceReportToWire } from "./object-report-codec.js";
 import { decodeMessage, splitMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -100,6 +101,7 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     timeMs: info.timeMs ?? 0,
     uptimeMs: info.uptimeMs ?? 0,
     load: { ...info.load, writeMicros: info.load.writeMicros ?? 0 },
+    keyspaces: (info.keyspaces ?? []).map(keyspaceReportToWire),
   };
 }
 
@@ -144,6 +146,9 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     timeMs: uint(m.timeMs, "timeMs"),
     uptimeMs: uint(m.uptimeMs, "uptimeMs"),
     load: loadFromWire(m.load ?? {}),
+    ...(m.keyspaces.length > 0 && {
+      keyspaces: list(m.keyspaces, LIMITS.wireListMax, "keyspaces").map(keyspaceReportFromWire),
+    }),
   };
 }
 

@@ -1,0 +1,82 @@
+/** Answers an operator's questions about one object, and about failing alarms and messages. It runs no application. */
+import {
+  type EncodedFailure,
+  type EncodedInspection,
+  type FailingPage,
+  PAGE,
+  type TaskSelection,
+} from "../../shared/objects/operations.js";
+import { EXACT, encodeWith } from "../../shared/objects/value.js";
+import { readTaskError } from "./failures.js";
+import type { ReplicaPort } from "./replica-port.js";
+import { ALARM, isStopped, type Task } from "./tasks.js";
+
+type Shard = Pick<ReplicaPort, "shardId" | "machine">;
+
+/** Tasks in one answer. Large arguments end it sooner. */
+const TASKS_MAX = 100;
+
+/** The stored state, not migrated, with the alarm and the messages that have arrived. */
+export function inspect(shard: Shard, type: string, key: string): EncodedInspection {
+  const { machine, shardId } = shard;
+  const stored = machine.find(type, key);
+  const alarm = machine.tasks.alarmOf(type, key);
+  const waiting: Task[] = [];
+  const failing: Task[] = [];
+  for (const task of machine.tasks.all.values()) {
+    if (task.key !== key || task.type !== type) continue;
+    if (task.failures > 0) failing.push(task);
+    else if (task.name !== ALARM) waiting.push(task);
+  }
+  const state = stored && encodeWith(stored.state, "state", EXACT);
+  return {
+    shardId,
+    ...(stored && state && { state, version: stored.version, revision: stored.revision, sizeBytes: state.length }),
+    ...(alarm && !isStopped(alarm) && { wakeAt: alarm.dueMs }),
+    waitingCount: waiting.length,
+    waiting: pageOf(waiting).map(({ name, args }) => ({ name, args })),
+    failingCount: failing.length,
+    failing: pageOf(failing).map((task) => failureOf(shard, task)),
+  };
+}
+
+/** Takes tasks of all methods in turn, so that one with many failures hides no other. */
+export function failingPage(shard: Shard, { type, key, name }: TaskSelection): FailingPage {
+  const ranked: { readonly rank: number; readonly task: Task }[] = [];
+  let count = 0;
+  for (const method of shard.machine.tasks.failing.values()) {
+    if ((type ?? method.type) !== method.type || (name !== undefined && name !== (method.name || "alarm"))) continue;
+    let rank = 0;
+    for (const task of method.all) {
+      if (key === undefined && rank === TASKS_MAX) break;
+      if ((key ?? task.key) !== task.key) continue;
+      if (rank < TASKS_MAX) ranked.push({ rank, task });
+      rank += 1;
+    }
+    count += key === undefined ? method.all.size : rank;
+  }
+  const tasks = ranked.sort((a, b) => a.rank - b.rank).map(({ task }) => task);
+  return { count, failing: pageOf(tasks).map((task) => failureOf(shard, task)) };
+}
+
+function pageOf(tasks: readonly Task[]): Task[] {
+  let bytes = 0;
+  return tasks.slice(0, TASKS_MAX).filter(({ args }) => {
+    const fits = bytes < PAGE.bytes;
+    bytes += args.length;
+    return fits;
+  });
+}
+
+function failureOf({ shardId }: Shard, task: Task): EncodedFailure {
+  const { type, key, name, args, failures, dueMs } = task;
+  return {
+    shardId,
+    type,
+    key,
+    ...(name === ALARM ? { kind: "alarm", name: "alarm" } : { kind: "message", name, args }),
+    ...readTaskError(task.error),
+    failures,
+    ...(isStopped(task) ? { isStopped: true } : { dueMs }),
+  };
+}

@@ -1,0 +1,89 @@
+/**
+ * The metrics of a host's objects. Gauges cover the shards that the host leads, so their sum over all hosts is right.
+ *
+ * Invariant: labels hold names of keyspaces, types and methods, never keys.
+ */
+import type { MetricFamily, MetricLabels, MetricSample } from "../../shared/env/env.js";
+import { MS_PER_SECOND } from "../../shared/env/metric-units.js";
+import { DURATION_BOUNDS_MS, RUN_OUTCOMES } from "../../shared/types/object-reports.js";
+import type { LedShards, Measurement, Row } from "./keyspace-meter.js";
+import type { TimedRuns } from "./run-meter.js";
+
+/** All metrics, also those without any series. */
+export function objectMetrics({ keyspaces, objects, failing, runs }: Measurement): MetricFamily[] {
+  const gauge = (name: string, help: string, samples: readonly MetricSample[]): MetricFamily => {
+    return { name: `drumline_${name}`, help, kind: "gauge", samples };
+  };
+  const ofKeyspaces = (read: (led: LedShards) => number): MetricSample[] =>
+    [...keyspaces].map(([keyspace, led]) => ({ labels: { keyspace }, value: read(led) }));
+  return [
+    gauge(
+      "objects",
+      "Objects, by keyspace and type",
+      objects.map(({ keyspace, type, count }) => ({ labels: { keyspace, type }, value: count })),
+    ),
+    gauge(
+      "object_alarms",
+      "Alarms that are set, by keyspace",
+      ofKeyspaces(({ alarms }) => alarms),
+    ),
+    gauge(
+      "object_messages",
+      "Messages that wait to be delivered or to run, failing ones included, by keyspace",
+      ofKeyspaces(({ messages }) => messages),
+    ),
+    gauge(
+      "object_failing",
+      "Alarms and messages whose last run has thrown, by keyspace, type and method",
+      failing.map((row) => ({ labels: labelsOf(row), value: row.count })),
+    ),
+    gauge(
+      "object_stopped",
+      "Failing alarms and messages that have ended hosts and are not tried again, by keyspace, type and method",
+      failing.map((row) => ({ labels: labelsOf(row), value: row.stopped })),
+    ),
+    gauge(
+      "object_waiting_seconds",
+      "Longest time for which an alarm or message has been overdue, by keyspace",
+      ofKeyspaces(({ waitingMs }) => waitingMs.value / MS_PER_SECOND),
+    ),
+    gauge(
+      "object_budget_ratio",
+      "Used share of a budget in the fullest shard, by keyspace and budget: answers, inbox, outbox or failed",
+      [...keyspaces].flatMap(([keyspace, { budgets }]) =>
+        Object.entries(budgets).map(([budget, { value }]) => ({ labels: { keyspace, budget }, value })),
+      ),
+    ),
+    {
+      name: "drumline_object_runs_total",
+      help: "Runs of commands, queries and alarms, by keyspace, type, method and outcome: returned, refused, failed or rejected",
+      kind: "counter",
+      samples: runs.flatMap((row) =>
+        RUN_OUTCOMES.map((outcome, at) => ({ labels: { ...labelsOf(row), outcome }, value: row.outcomes[at] ?? 0 })),
+      ),
+    },
+    {
+      name: "drumline_object_run_seconds",
+      help: "Time from the arrival of a call, or the turn of an alarm or message, to its answer, by keyspace, type and method",
+      kind: "histogram",
+      samples: runs.flatMap(histogramOf),
+    },
+  ];
+}
+
+function labelsOf({ keyspace, type, method }: Row<object>): MetricLabels {
+  return { keyspace, type, method };
+}
+
+function histogramOf(row: Row<TimedRuns>): MetricSample[] {
+  const labels = labelsOf(row);
+  let count = 0;
+  const buckets = row.durations.map((runs, at) => {
+    const bound = DURATION_BOUNDS_MS[at];
+    count += runs;
+    const le = bound === undefined ? "+Inf" : String(bound / MS_PER_SECOND);
+    return { suffix: "_bucket", labels: { ...labels, le }, value: count };
+  });
+  const sum = { suffix: "_sum", labels, value: row.sumMs / MS_PER_SECOND };
+  return [...buckets, sum, { suffix: "_count", labels, value: count }];
+}

@@ -1,0 +1,95 @@
+/**
+ * Tells a mistake of a caller from a rolling deployment. A host whose module lacks a type or method asks the other
+ * hosts for theirs. If one has it, the caller gets an error that clients retry, instead of one that blames the call.
+ *
+ * Invariant: however many unknown names arrive, a host asks at most `HOSTS_MAX` others once per `ROUND_MS` and app.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import { DEPLOYING } from "../../shared/objects/port.js";
+
+/** The commands and queries of a module, by type. */
+export type MethodNames = ReadonlyMap<string, ReadonlySet<string>>;
+
+/** The module of this host has no such type, or no such command or query. */
+export class UnknownMethod extends OpError {
+  readonly #type: string;
+  readonly #name: string | undefined;
+
+  /** Without `name`, only the type was asked for. */
+  constructor(detail: string, type: string, name?: string) {
+    super("DL_ERR_INVALID_ARGUMENT", detail);
+    this.#type = type;
+    this.#name = name;
+  }
+
+  get what(): string {
+    return this.#name === undefined ? `the type ${this.#type}` : `${this.#type}.${this.#name}`;
+  }
+
+  isAmong(names: MethodNames): boolean {
+    return this.#name === undefined ? names.has(this.#type) : names.get(this.#type)?.has(this.#name) === true;
+  }
+}
+
+export interface RolloutOptions {
+  readonly env: Pick<Env, "now" | "timers" | "random">;
+  /** API addresses of the other hosts. */
+  readonly others: () => readonly string[];
+  readonly ask: (address: string, app: string, timeoutMs: number) => Promise<MethodNames>;
+}
+
+/** Shorter than one attempt of a client, which would take this host for a silent one. */
+const ROUND_MS = 1_000;
+const HOSTS_MAX = 64;
+
+interface Survey {
+  startedMs: number;
+  done: Promise<void>;
+  /** The last answer of each host. It stays while the host is silent, for example because it restarts. */
+  readonly names: Map<string, MethodNames>;
+}
+
+export class Rollout {
+  readonly #options: RolloutOptions;
+  /** By app. */
+  readonly #surveys = new Map<string, Survey>();
+
+  constructor(options: RolloutOptions) {
+    this.#options = options;
+  }
+
+  /** Resolves to the error for the caller. */
+  async explain(app: string, unknown: UnknownMethod): Promise<OpError> {
+    const { env } = this.#options;
+    const survey = this.#surveys.get(app) ?? { startedMs: -Infinity, done: Promise.resolve(), names: new Map() };
+    this.#surveys.set(app, survey);
+    if (env.now() - survey.startedMs >= ROUND_MS) {
+      survey.startedMs = env.now();
+      survey.done = this.#round(app, survey.names);
+    }
+    await survey.done;
+    const [address] = [...survey.names].find(([, names]) => unknown.isAmong(names)) ?? [];
+    if (address === undefined) return unknown;
+    return new OpError(
+      "DL_ERR_SHARD_NOT_READY",
+      `${DEPLOYING}: ${address} has ${unknown.what}, and this host does not`,
+    );
+  }
+
+  #round(app: string, names: Map<string, MethodNames>): Promise<void> {
+    const { env, others, ask } = this.#options;
+    const all = others();
+    for (const address of names.keys()) if (!all.includes(address)) names.delete(address);
+    const first = all.length > HOSTS_MAX ? env.random.int(all.length) : 0;
+    const asked = [...all.slice(first), ...all.slice(0, first)].slice(0, HOSTS_MAX);
+    const answers = asked.map(async (address) => names.set(address, await ask(address, app, ROUND_MS)));
+    return new Promise((resolve) => {
+      const timer = env.timers.after(ROUND_MS, resolve);
+      void Promise.allSettled(answers).then(() => {
+        timer.cancel();
+        resolve();
+      });
+    });
+  }
+}

@@ -1,0 +1,166 @@
+/** An operator's view of objects: one object as it is stored, and the runs that have failed. */
+import { errorText, isOpError, OpError } from "../../errors.js";
+import {
+  type EncodedFailure,
+  type FailureReport,
+  type ObjectFailure,
+  type ObjectInspection,
+  operationCall,
+  type TaskSelection,
+} from "../../objects/operations.js";
+import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
+import { decodeValue } from "../../objects/value.js";
+import type { ShardId } from "../../types/ids.js";
+import type { ShardClient, ShardRegistry } from "../index.js";
+import type { Operate } from "./transfer.js";
+
+/** The connections of a client. */
+export interface Links {
+  readonly registry: Pick<ShardRegistry, "addressesOf">;
+  readonly shards: Pick<ShardClient, "callObject" | "host">;
+  readonly timeoutMs: number;
+}
+
+/** A host takes an operation that it does not know for a call of an object without a type. */
+function isUnknownOperation(error: unknown): boolean {
+  return isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && error.message.includes('object is ""');
+}
+
+/** Sends an operation to its shard. If the host that answers is too old for it, the other replicas are asked. */
+export async function sendOperation({ registry, shards, timeoutMs }: Links, call: ObjectCall): Promise<ObjectAnswer> {
+  try {
+    return await shards.callObject(call, { timeoutMs });
+  } catch (error) {
+    if (!isUnknownOperation(error)) throw error;
+  }
+  const what = `the hosts of shard ${call.shardId} have version 0.2, and this needs version 0.3`;
+  let failure: unknown = new OpError("DL_ERR_VERSION", what);
+  for (const address of registry.addressesOf(call.shardId)) {
+    try {
+      return await shards.host(address).callObject(call, { timeoutMs });
+    } catch (error) {
+      if (!isUnknownOperation(error)) failure = error;
+    }
+  }
+  throw failure;
+}
+
+/** Reads one object of a shard. */
+export async function inspectObject(
+  operate: Operate,
+  shardId: ShardId,
+  object: { readonly type: string; readonly key: string },
+): Promise<ObjectInspection> {
+  const { state, waiting, failing, ...rest } = await operate(shardId, "inspect", object);
+  return {
+    ...object,
+    exists: state !== undefined,
+    ...rest,
+    ...(state !== undefined && { state: decodeValue(state) }),
+    waiting: waiting.map(({ name, args }) => ({ name, args: argumentsOf(args) })),
+    failing: failing.map(decoded),
+  };
+}
+
+/** A shard or host that does not answer is named in the report. Rejects only if no shard answers. */
+export async function findFailures(
+  links: Links,
+  operate: Operate,
+  shardIds: readonly ShardId[],
+  selection: TaskSelection,
+): Promise<FailureReport> {
+  const addresses = [...new Set(shardIds.flatMap((shardId) => links.registry.addressesOf(shardId)))];
+  const [pages, lists] = await Promise.all([
+    Promise.allSettled(shardIds.map((shardId) => failingOf(operate, shardId, selection))),
+    Promise.allSettled(addresses.map((address) => recentOf(links, address, shardIds))),
+  ]);
+  const [first] = pages;
+  if (first?.status === "rejected" && pages.every(({ status }) => status === "rejected")) throw first.reason;
+  const recent = valuesOf(lists)
+    .flat()
+    .filter((failure) => isSelected(failure, selection));
+  const failing = valuesOf(pages).flatMap((page) => page.failing);
+  // Below feature level 3 a task has no details, but the host that ran it may remember them.
+  const completed = failing.map((task) => {
+    const isSame = ({ kind, key, error }: EncodedFailure): boolean =>
+      kind === task.kind && key === task.key && error === task.error;
+    return task.hostId === undefined ? { ...recent.findLast(isSame), ...task } : task;
+  });
+  const byTime = (a: ObjectFailure, b: ObjectFailure): number => (a.timeMs ?? 0) - (b.timeMs ?? 0);
+  return {
+    failing: completed.map(decoded).sort(byTime),
+    failingCount: valuesOf(pages).reduce((sum, { count }) => sum + count, 0),
+    calls: recent
+      .filter(({ kind }) => kind === "call")
+      .map(decoded)
+      .sort(byTime),
+    unanswered: [
+      ...reasonsOf(pages, (at) => `shard ${shardIds[at]}`),
+      ...reasonsOf(lists, (at) => `host ${addresses[at]}`),
+    ],
+  };
+}
+
+async function failingOf(
+  operate: Operate,
+  shardId: ShardId,
+  selection: TaskSelection,
+): Promise<{ readonly count: number; readonly failing: readonly EncodedFailure[] }> {
+  try {
+    return await operate(shardId, "failing", selection);
+  } catch (error) {
+    if (!isOpError(error) || error.code !== "DL_ERR_VERSION") throw error;
+  }
+  // Hosts of version 0.2 tell the id of an error, but neither its text nor the arguments.
+  const status = await operate(shardId, "status", undefined);
+  const failing = status.failing
+    .filter((task) => isSelected(task, selection))
+    .map((task): EncodedFailure => ({ kind: task.name === "alarm" ? "alarm" : "message", shardId, ...task }));
+  const isAll = Object.values(selection).every((value) => value === undefined);
+  return { count: isAll ? status.failingCount : failing.length, failing };
+}
+
+async function recentOf(
+  { shards, timeoutMs }: Links,
+  address: string,
+  shardIds: readonly ShardId[],
+): Promise<readonly EncodedFailure[]> {
+  try {
+    const call = operationCall(shardIds[0] ?? 0, "failedCalls", { shardIds });
+    return decodeValue((await shards.host(address).callObject(call, { timeoutMs })).value) as EncodedFailure[];
+  } catch (error) {
+    // A host of this version answers also without a replica of the shard.
+    const isOld = isUnknownOperation(error) || (isOpError(error) && error.code === "DL_ERR_SHARD_NOT_FOUND");
+    throw isOld
+      ? new OpError("DL_ERR_VERSION", "it has version 0.2, which writes failed calls only to its log")
+      : error;
+  }
+}
+
+function isSelected(run: Pick<ObjectFailure, "type" | "key" | "name">, { type, key, name }: TaskSelection): boolean {
+  return (type ?? run.type) === run.type && (key ?? run.key) === run.key && (name ?? run.name) === run.name;
+}
+
+function decoded({ args, caller, ...rest }: EncodedFailure): ObjectFailure {
+  return { ...rest, ...(caller !== undefined && { caller }), ...(args !== undefined && { args: argumentsOf(args) }) };
+}
+
+/** The arguments of a failed call may be the reason of its failure, and no value at all. */
+function argumentsOf(bytes: Uint8Array): readonly unknown[] {
+  try {
+    const args = decodeValue(bytes);
+    return Array.isArray(args) ? args : [bytes];
+  } catch {
+    return [bytes];
+  }
+}
+
+function valuesOf<T>(results: readonly PromiseSettledResult<T>[]): T[] {
+  return results.flatMap((result) => (result.status === "fulfilled" ? [result.value] : []));
+}
+
+function reasonsOf(results: readonly PromiseSettledResult<unknown>[], nameOf: (at: number) => string): string[] {
+  return results.flatMap((result, at) =>
+    result.status === "rejected" ? `${nameOf(at)}: ${errorText(result.reason)}` : [],
+  );
+}
