@@ -12,9 +12,9 @@ import { Application } from "../../nodehost/objects/run.js";
 import { readObject, writeObject } from "../../nodehost/objects/snapshot.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../shared/env/env.js";
-import { type CommandContext, defineObject } from "../../shared/objects/define.js";
+import { type CommandContext, defineObject, type ObjectDefinition } from "../../shared/objects/define.js";
 import { encodeValue, ValueReader, ValueWriter } from "../../shared/objects/value.js";
-import { describe, isSame, stored, UNSTORABLE } from "./model.js";
+import { describe, differenceOf, isSame, stored, UNSTORABLE } from "./model.js";
 import { Command } from "./program.js";
 
 const COMMANDS_MAX = 5;
@@ -22,10 +22,26 @@ const OBJECT = { type: "t", key: "k" };
 const CALL = { key: OBJECT.key, args: encodeValue([], "arguments") };
 const PLACE = /state\b.*[.[]|state (would|is|has|refers)|context\.state|after remove\(\)/;
 
+const PRESENT = {
+  Application,
+  defineObject,
+  encodeEntry,
+  encodeValue,
+  ObjectMachine,
+  ObjectRun,
+  readObject,
+  ValueReader,
+  ValueWriter,
+  writeObject,
+};
+/** The code that is tested. */
+export type Subject = typeof PRESENT;
+
 /** What a command must do, by its run on the plain value. */
 interface Expected {
   readonly command: Command;
-  readonly mustFail: boolean;
+  /** Why its effect cannot be stored; undefined if it can. */
+  readonly mustFail: string | undefined;
   readonly mayFail: boolean;
   /** Undefined if the object is removed. */
   readonly state: object | undefined;
@@ -36,13 +52,26 @@ export class Differential {
   readonly counts = { stored: 0, failed: 0 };
   #initial: object = {};
   #command = new Command(0);
-  readonly #application = new Application({ random: seededRandom(0), logger: silentLogger }, { showErrors: true });
-  readonly #definition = defineObject(OBJECT.type, {
-    // One constant for all runs, which no command may change.
-    initial: () => this.#initial,
-    commands: { run: (context: CommandContext<object>) => this.#command.run(context, false) },
-    alarm() {},
-  });
+  readonly #subject: Subject;
+  readonly #onHuge: (() => void) | undefined;
+  readonly #application: Application;
+  readonly #definition: ObjectDefinition;
+
+  /** `onHuge` is called before a command that exhausts the heap unless the subject refuses it. */
+  constructor(subject: Subject = PRESENT, onHuge?: () => void) {
+    this.#subject = subject;
+    this.#onHuge = onHuge;
+    this.#application = new subject.Application(
+      { random: seededRandom(0), logger: silentLogger },
+      { showErrors: true },
+    );
+    this.#definition = subject.defineObject(OBJECT.type, {
+      // One constant for all runs, which no command may change.
+      initial: () => this.#initial,
+      commands: { run: (context: CommandContext<object>) => this.#command.run(context, false) },
+      alarm() {},
+    });
+  }
 
   /** Throws an error that names the seed. */
   check(seed: number): void {
@@ -54,6 +83,7 @@ export class Differential {
   }
 
   #check(seed: number): void {
+    const { ObjectMachine, ObjectRun } = this.#subject;
     const random = seededRandom(seed);
     const exact = seed % 4 !== 0;
     const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]), { giveWay: async () => {} });
@@ -70,7 +100,7 @@ export class Differential {
         checkSame(run.state(this.#definition), plain, "the state within a batch");
         continue;
       }
-      checkSame(commit(machine, run) ?? first, plain, "the stored state");
+      checkSame(commit(this.#subject, machine, run) ?? first, plain, "the stored state");
       run = new ObjectRun(machine, OBJECT, 1);
     }
     checkSame(stored(this.#initial, exact), first, "the constant of the initial state");
@@ -80,22 +110,23 @@ export class Differential {
   #onDraft(seed: number, run: ObjectRun, { command, mustFail, mayFail }: Expected): boolean {
     const method = this.#application.methods(this.#definition).get("run") ?? assert.fail();
     this.#command = new Command(seed);
+    if (command.isHuge) this.#onHuge?.();
     const { kind, code } = run.keep(this.#application.run(method, CALL, run));
     if (kind === AnswerKind.Returned) {
-      assert.ok(!mustFail, "a command was accepted although its effect cannot be stored");
-      assert.deepEqual(this.#command.seen, command.seen);
+      if (mustFail !== undefined) assert.fail(`a command was accepted although ${mustFail}`);
+      checkSame(this.#command.seen, command.seen, "what the command saw", "seen");
       this.counts.stored += 1;
       return true;
     }
-    assert.ok(mustFail || mayFail, `a command failed without a reason: ${code}`);
+    assert.ok(mustFail !== undefined || mayFail, `a command failed without a reason: ${code}`);
     assert.match(code, PLACE);
     this.counts.failed += 1;
     return false;
   }
 }
 
-function checkSame(found: unknown, expected: unknown, what: string): void {
-  if (!isSame(found, expected)) assert.fail(`${what} is ${describe(found)}, expected ${describe(expected)}`);
+function checkSame(found: unknown, expected: unknown, what: string, root?: string): void {
+  if (!isSame(found, expected)) assert.fail(`${what} differs: ${differenceOf(found, expected, root)}`);
 }
 
 function onPlain(seed: number, state: object, exact: boolean): Expected {
@@ -116,13 +147,20 @@ function onPlain(seed: number, state: object, exact: boolean): Expected {
   command.run(context, true);
   const text = describe(state);
   const isRemoved = atRemoval !== undefined;
-  const isLost = losesAlarm || context.state !== state || (isRemoved && asStored(text) !== atRemoval);
-  const mustFail = isLost || command.isHuge || UNSTORABLE.test(text);
+  const reasons = [
+    [command.isHuge, "it makes a huge array"],
+    [context.state !== state, "it replaces context.state"],
+    [losesAlarm, "it sets the alarm after remove()"],
+    [isRemoved && asStored(text) !== atRemoval, "it changes the state after remove()"],
+    [UNSTORABLE.test(text), `it leaves ${text}`],
+  ] as const;
+  const mustFail = reasons.find(([applies]) => applies)?.[1];
   return { command, mustFail, mayFail: command.isDoubtful || isRemoved, state: isRemoved ? undefined : state };
 }
 
 /** Applies the outcome, and returns the state as a snapshot holds it. */
-function commit(machine: ObjectMachine, run: ObjectRun): unknown {
+function commit(subject: Subject, machine: ObjectMachine, run: ObjectRun): unknown {
+  const { encodeEntry, encodeValue, readObject, writeObject, ValueReader, ValueWriter } = subject;
   const [result] = machine.update([{ index: machine.index + 1, cmd: encodeEntry(1, [run.outcome()]) }]);
   assert.equal(result?.value, 0, "the outcome is applied");
   const object = machine.find(OBJECT.type, OBJECT.key);

@@ -73,6 +73,19 @@ export function stored(value: unknown, exact: boolean): unknown {
   return copy;
 }
 
+/** Says where and how two values differ for which `isSame` is false. */
+export function differenceOf(found: unknown, expected: unknown, place = "state"): string {
+  const whole = `${place} is ${describe(found)}, expected ${describe(expected)}`;
+  if (typeof found !== "object" || found === null || typeof expected !== "object" || expected === null) return whole;
+  if (kindOf(found) !== kindOf(expected)) return whole;
+  const [keys, wanted] = [Object.keys(found), Object.keys(expected)];
+  if (!isSame(keys.toSorted(), wanted.toSorted())) return whole;
+  if (!isSame(keys, wanted)) return `${place} has its keys in the order ${keys}, expected ${wanted}`;
+  const key = keys.find((one) => !isSame((found as Loose)[one], (expected as Loose)[one]));
+  if (key === undefined) return whole;
+  return differenceOf((found as Loose)[key], (expected as Loose)[key], `${place}[${JSON.stringify(key)}]`);
+}
+
 /** Compares two results of `stored` or of decoding, with the order of keys. Much faster than describing both. */
 export function isSame(a: unknown, b: unknown): boolean {
   if (typeof a !== "object" || a === null || typeof b !== "object" || b === null) return Object.is(a, b);

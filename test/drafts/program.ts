@@ -244,7 +244,7 @@ export class Command {
     const text = describe(part);
     this.seen.push(key in part, Object.hasOwn(part, key), part === this.#pick(this.#held), text);
     // Node does not notice a cycle that leads through a proxy.
-    if (this.#one(10) && !text.includes("<cycle>")) this.seen.push(inspect(part, { depth: 1 }));
+    if (this.#one(10) && !text.includes("<cycle>")) this.seen.push(`printed ${inspect(part, { depth: 1 })}`);
   }
 
   #misuse(part: object): void {
