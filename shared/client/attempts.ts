@@ -35,7 +35,7 @@ export interface Attempt<T> {
   readonly from?: ReadFrom;
   /** Share of the remaining time that one host gets while there are others to try. Default 1. */
   readonly share?: number;
-  /** Time limit of each attempt. */
+  /** Time limit of each attempt. It grows for a call that does not get through the client's own queue in this time. */
   readonly limitMs?: number;
 }
 
@@ -62,6 +62,8 @@ export class Attempts<T> {
   #last: OpError | undefined;
   #rounds = 0;
   #busyRounds = 0;
+  /** Attempts that ended in this client's queue. */
+  #backlogs = 0;
   /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access. */
   #isBusy = false;
   #isDenied = false;
@@ -111,7 +113,8 @@ export class Attempts<T> {
       this.#ask(hosts, i + 1, leftMs);
       return;
     }
-    const { share = 1, limitMs = leftMs } = attempt;
+    const { share = 1 } = attempt;
+    const limitMs = this.#limitMs(leftMs);
     const givenMs = Math.ceil(Math.min(limitMs, i === hosts.length - 1 ? leftMs : leftMs * share));
     attempt.call(host, givenMs).then(
       (answer) => {
@@ -126,12 +129,25 @@ export class Attempts<T> {
     );
   }
 
+  /**
+   * The limit includes the wait in this client's queue. If it stayed the same, all calls of a large burst would leave
+   * the queue and join it again every few seconds, at a cost that grows with the square of their number. Half of the
+   * remaining time is kept for another host.
+   */
+  #limitMs(leftMs: number): number {
+    const { limitMs = leftMs } = this.#attempt;
+    return this.#backlogs === 0 ? limitMs : Math.max(limitMs, Math.min(limitMs * 2 ** this.#backlogs, leftMs / 2));
+  }
+
   #mayRetry(host: HostClient, error: unknown, hadAllTime: boolean): boolean {
     if (!isOpError(error)) return false;
     if (error.code === "DL_ERR_UNREACHABLE") this.#hosts.onUnreachable(host.address);
     if (!this.#attempt.again(error)) return false;
-    // A retry would join the same queue with less time, and multiply the overload.
-    if (hadAllTime && error instanceof BacklogError) return false;
+    if (error instanceof BacklogError) {
+      // A retry would join the same queue with less time, and multiply the overload.
+      if (hadAllTime) return false;
+      this.#backlogs += 1;
+    }
     // An error of a replica of the shard says more than an error of a host without a replica.
     if (this.#last === undefined || isOfShard(error) || !isOfShard(this.#last)) this.#last = error;
     this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED";

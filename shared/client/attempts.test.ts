@@ -1,0 +1,37 @@
+/** Tests the time that each attempt of a call gets. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { HANG_MS } from "../../test/kit/wait.js";
+import { OpError } from "../errors.js";
+import { Attempts, type Hosts } from "./attempts.js";
+import { BacklogError } from "./call-stream.js";
+import type { HostClient } from "./host-client.js";
+
+const HOSTS: Hosts = {
+  isClosed: () => false,
+  of: () => [{ address: "a" } as HostClient],
+  onAnswer() {},
+  onUnreachable() {},
+  forget() {},
+};
+
+/** The time limits of the attempts of a call that fails with these errors, and then succeeds. */
+async function limitsOf(errors: readonly OpError[], limitMs: number): Promise<number[]> {
+  const limits: number[] = [];
+  const call = async (_: HostClient, timeoutMs: number): Promise<void> => {
+    const error = errors[limits.push(timeoutMs) - 1];
+    if (error !== undefined) throw error;
+  };
+  await new Attempts(HOSTS, 1, undefined, { call, again: () => true, limitMs }).run(100 * HANG_MS);
+  return limits;
+}
+
+test("a call that the client's own queue refuses may wait twice as long the next time", async () => {
+  const errors = [new BacklogError(), new OpError("DL_ERR_TIMEOUT"), new BacklogError()];
+  assert.deepEqual(await limitsOf(errors, 2_000), [2_000, 4_000, 4_000, 8_000]);
+});
+
+test("such a call keeps half of its time for another host", async () => {
+  const [, second = 0] = await limitsOf([new BacklogError()], 40 * HANG_MS);
+  assert.ok(second > 40 * HANG_MS && second <= 50 * HANG_MS, String(second));
+});
