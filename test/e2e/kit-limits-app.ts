@@ -1,4 +1,5 @@
 /** The objects of object-limits.long.test.ts. They make values of any size and depth on the host. */
+import { existsSync } from "node:fs";
 import { defineObject, Refusal } from "../../nodehost/objects.js";
 
 /** A value without its content: `chars` characters within `levels` arrays. */
@@ -26,12 +27,31 @@ function refuse(code: string, shape: Shape): never {
   throw new Refusal(code, { value: make(shape) });
 }
 
+function sleep(ms: number): void {
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ms);
+}
+
+/** The key to which an object passes messages on: "b>c" for "a>b>c". */
+function nextOf(key: string): string {
+  return key.slice(key.indexOf(">") + 1);
+}
+
+export const LONG_NAME = "t".repeat(64);
+
+export const LongNamed = defineObject(LONG_NAME, {
+  initial: () => ({ count: 0 }),
+  args: { add: [] },
+  commands: { add: ({ state }) => ++state.count },
+  queries: { count: ({ state }) => state.count },
+});
+
 export const Box = defineObject("box", {
   initial: () => ({ value: null as unknown }),
   args: {
     fill: [SHAPE],
     lengthen: [],
     deepen: [],
+    stretch: [Number],
     count: [ANY],
     give: [SHAPE],
     refuse: [String, SHAPE],
@@ -56,6 +76,31 @@ export const Box = defineObject("box", {
       state.value = Number(state.value) + 1;
       return state.value;
     },
+    /** Makes the stored array long, and empty again: so many elements never fit into a state. */
+    stretch({ state }, length) {
+      const list = state.value as unknown[];
+      list[length - 1] = 1;
+      list.length = 0;
+    },
+    sleep: (_, ms: number) => sleep(ms),
+    /** Slow as long as the file exists, so that calls pile up. */
+    dawdle({ state }, file: string) {
+      if (existsSync(file)) sleep(20);
+      state.value = Number(state.value) + 1;
+    },
+    /** Sends a message that is no larger than its own. */
+    relay({ key, send }, value: unknown) {
+      send(Box, nextOf(key), nextOf(key).includes(">") ? "relay" : "count", value);
+    },
+    /** Sends messages that are larger than its own. */
+    burst({ key, send }, shapes: readonly Shape[]) {
+      for (const shape of shapes) send(Box, nextOf(key), "relay", make(shape));
+    },
+    postBurst({ send }, to: string, shapes: readonly Shape[]) {
+      send(Box, to, "burst", shapes);
+    },
+    wake: ({ now, wakeAt }) => wakeAt(now),
+    postLong: ({ send }, to: string) => send(LongNamed, to, "add"),
     give: (_, shape) => make(shape),
     refuse: (_, code, shape) => refuse(code, shape),
     post({ send }, to, name, shapes) {
@@ -64,6 +109,9 @@ export const Box = defineObject("box", {
     fail(_, _value: unknown) {
       throw new Error("a bug");
     },
+  },
+  alarm({ key, send }) {
+    send(Box, nextOf(key), "relay", 0);
   },
   queries: {
     counted: ({ state }) => Number(state.value),

@@ -5,19 +5,34 @@ import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { DemoCluster, type Member } from "../../deploy/cli/demo/demo-cluster.js";
 import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
-import { connect, isRefusal, type ObjectClient, valueFromJson, valueToJson } from "../../nodehost/objects.js";
-import { MasterClient, ShardRegistry } from "../../shared/client/index.js";
+import {
+  connect,
+  encodeValue,
+  isRefusal,
+  type ObjectClient,
+  valueFromJson,
+  valueToJson,
+} from "../../nodehost/objects.js";
+import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
 import { slotOf } from "../../shared/codec/slots.js";
 import { isOpError } from "../../shared/errors.js";
+import { type ObjectShardStatus, operationCall } from "../../shared/objects/operations.js";
+import { decodeValue } from "../../shared/objects/value.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { MAIN, tempDir } from "./kit.js";
+import { make } from "./kit-limits-app.js";
 
 const APP = "kit-limits-app";
 const HOSTS = 3;
 const PATIENT = { timeoutMs: HANG_MS };
-/** Each shard of `main` is on all hosts. Each shard of `single` is on one host, so that it can be taken away. */
-const VOTERS = { main: 3, single: 1 } as const;
-export type Keyspace = keyof typeof VOTERS;
+/** Each shard of `main` is on all hosts. Each shard of the others is on one host, so that it can be taken away. */
+const KEYSPACES = {
+  main: { shards: HOSTS, voters: 3 },
+  single: { shards: HOSTS, voters: 1 },
+  wide: { shards: 6 * HOSTS, voters: 1 },
+} as const;
+export type Keyspace = keyof typeof KEYSPACES;
+export const APP_MODULE = fileURLToPath(new URL(`./${APP}.js`, import.meta.url));
 
 /** What a caller gets, in the same form on all routes. */
 export interface Result {
@@ -42,10 +57,10 @@ export class LimitsDeployment {
   readonly #ports: readonly number[];
   readonly #clients = new Map<Keyspace, ObjectClient>();
   #registry: ShardRegistry | undefined;
+  #shards: ShardClient | undefined;
 
   private constructor(directory: string, ports: readonly number[]) {
-    const module = fileURLToPath(new URL(`./${APP}.js`, import.meta.url));
-    const hostFlags = (host: number) => ["--app-module", module, "--objects-port", String(ports[host - 1])];
+    const hostFlags = (host: number) => ["--app-module", APP_MODULE, "--objects-port", String(ports[host - 1])];
     this.cluster = new DemoCluster({ directory, downAfterMs: HANG_MS, program: MAIN, hostFlags, fixedHostPorts: true });
     this.directory = directory;
     this.#ports = ports;
@@ -57,7 +72,7 @@ export class LimitsDeployment {
     return new LimitsDeployment(directory, await freePortTriples(HOSTS));
   }
 
-  async start(): Promise<void> {
+  async start(keyspaces: readonly Keyspace[] = ["main", "single"]): Promise<void> {
     const { cluster } = this;
     await cluster.startBroker();
     await cluster.startMasters(1);
@@ -66,8 +81,8 @@ export class LimitsDeployment {
     const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
     try {
       await eventually("all hosts are known", async () => (await masters.hosts()).length === HOSTS, HANG_MS);
-      for (const keyspace of ["main", "single"] as const) {
-        const wanted = { app: APP, shards: HOSTS, voters: VOTERS[keyspace], ...PATIENT };
+      for (const keyspace of keyspaces) {
+        const wanted = { app: APP, ...KEYSPACES[keyspace], ...PATIENT };
         await eventually("the keyspace is accepted", () => masters.createKeyspace(keyspace, wanted), HANG_MS);
         await masters.waitForKeyspace(keyspace, PATIENT);
         this.#clients.set(keyspace, await connect(addresses, { keyspace, ...PATIENT }));
@@ -80,6 +95,7 @@ export class LimitsDeployment {
 
   async stop(): Promise<void> {
     for (const client of this.#clients.values()) client.close();
+    this.#shards?.close();
     this.#registry?.close();
     for (const { process } of this.cluster.hosts) process.signal("SIGCONT");
     await this.cluster.stop();
@@ -92,6 +108,17 @@ export class LimitsDeployment {
   /** The first host with the shard of this key. */
   hostOf(keyspace: Keyspace, key: string): Member {
     return this.cluster.host(this.#shardOf(keyspace, key).replicas[0]?.hostId ?? "") ?? assert.fail("no host");
+  }
+
+  shardIdOf(keyspace: Keyspace, key: string): number {
+    return this.#shardOf(keyspace, key).shardId;
+  }
+
+  /** The status of the one shard with this key, which also works while other hosts are away. */
+  async status(keyspace: Keyspace, key: string): Promise<ObjectShardStatus> {
+    const call = operationCall(this.shardIdOf(keyspace, key), "status", undefined);
+    this.#shards ??= new ShardClient(this.#registry ?? assert.fail("not started"));
+    return decodeValue((await this.#shards.callObject(call, PATIENT)).value) as ObjectShardStatus;
   }
 
   /** A key that begins with `prefix`, in another shard than `key`, and in `single` also on another host. */
@@ -171,6 +198,19 @@ export class LimitsDeployment {
     );
     return found ?? assert.fail(`no shard has ${key}`);
   }
+}
+
+/** The number of characters with which `wrap(text)` has exactly `bytes`. */
+export function charsFor(bytes: number, wrap: (text: unknown) => unknown): number {
+  const sizeOf = (chars: number): number => encodeValue(wrap(make({ chars })), "value").length;
+  const chars = 2 * bytes - 100 - sizeOf(bytes - 100);
+  assert.equal(sizeOf(chars), bytes);
+  return chars;
+}
+
+/** What a message counts besides its arguments. */
+export function overheadOf(key: string): number {
+  return 300 + 3 * key.length;
 }
 
 async function resultOf(call: () => Promise<unknown>): Promise<Result> {

@@ -1,22 +1,33 @@
 /**
  * Limits in the manual of objects, at their values and just above them, on real processes and on every route. The
  * numbers are written out, because they are promises: a change of shared/limits.ts must not change them unnoticed.
+ * Those that take minutes or hundreds of megabytes are in object-limits.soak.test.ts.
  */
 import assert from "node:assert/strict";
-import { readFileSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { readFileSync, rmSync, writeFileSync } from "node:fs";
+import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
 import type { Member } from "../../deploy/cli/demo/demo-cluster.js";
 import { encodeValue, type ObjectRecord } from "../../nodehost/objects.js";
+import { HostClient } from "../../shared/client/index.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
-import { type Keyspace, LimitsDeployment, type Result, type Route, resultOfHttp } from "./kit-limits.js";
-import { make, type Shape } from "./kit-limits-app.js";
+import {
+  charsFor,
+  type Keyspace,
+  LimitsDeployment,
+  overheadOf,
+  type Result,
+  type Route,
+  resultOfHttp,
+} from "./kit-limits.js";
+import { LONG_NAME, type LongNamed, make, type Shape } from "./kit-limits-app.js";
+import { CrowdStream } from "./kit-limits-crowd.js";
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
 const DONE = { value: null };
-/** What a message counts besides its arguments. */
-const overheadOf = (key: string): number => 300 + 3 * key.length;
 
 const deployment = await LimitsDeployment.create();
 const { cluster } = deployment;
@@ -26,14 +37,6 @@ after(() => deployment.stop());
 const node = deployment.node();
 const callRoutes = (): Route[] => [node, ...cluster.hosts.map((host) => deployment.http(host))];
 const watchRoutes = (): Route[] => [deployment.watch(), ...cluster.hosts.map((host) => deployment.events(host))];
-
-/** The number of characters with which `wrap(text)` has exactly `bytes`. */
-function charsFor(bytes: number, wrap: (text: unknown) => unknown): number {
-  const sizeOf = (chars: number): number => encodeValue(wrap(make({ chars })), "value").length;
-  const chars = 2 * bytes - 100 - sizeOf(bytes - 100);
-  assert.equal(sizeOf(chars), bytes);
-  return chars;
-}
 
 const STATE = charsFor(MIB, (value) => ({ value }));
 const ARGUMENT = charsFor(64 * KIB, (value) => [value]);
@@ -153,6 +156,34 @@ test("a key has 0 to 1,024 characters, of any width", async () => {
   await assert.rejects(deployment.client().import([{ type: "box", key, state: {} }]), /up to 1024 characters/);
 });
 
+test("the name of a type has up to 64 characters", async () => {
+  const handle = deployment.client().object<typeof LongNamed>(LONG_NAME, "named");
+  let count = await handle.add();
+  for (const host of cluster.hosts) {
+    const url = deployment.url(host, "main", "named", "add").replace("/box/", `/${LONG_NAME}/`);
+    const request = { method: "POST", headers: { "content-type": "application/json" }, body: "[]" };
+    same(await resultOfHttp(await fetch(url, request)), { value: ++count }, host.name);
+  }
+  same(await node.call(deployment.keyAwayFrom("named", "sender"), "postLong", "named"), DONE, "a message");
+  for await (const seen of handle.watch("count")) if (seen > count) break;
+  const module = join(deployment.directory, "too-long.mjs");
+  const objects = JSON.stringify(new URL("../../nodehost/objects.js", import.meta.url));
+  const definition = `defineObject("${LONG_NAME}t", { initial: () => ({}), commands: {} })`;
+  writeFileSync(module, `import { defineObject } from ${objects};\nexport const Type = ${definition};\n`);
+  const host = ["nodehost", "--data", "too-long", "--ports", "0", "--app-module", module];
+  await assert.rejects(cluster.run(host), /expected up to 64 letters/);
+});
+
+test("an array has up to 1,048,576 elements while a command runs", async () => {
+  same(await node.call("array", "fill", { levels: 1 }), DONE, "an array");
+  for (const { name, call } of callRoutes()) {
+    same(await call("array", "stretch", MIB), DONE, name);
+    for (const length of [MIB + 1, 1e9]) {
+      fails(await call("array", "stretch", length), "DL_ERR_COMMAND_FAILED", /state\.value would have \d+ elem/, name);
+    }
+  }
+});
+
 test("a command sends up to 512 KiB of messages, each with arguments as a call may have them", async () => {
   for (const keyspace of ["main", "single"] as const) {
     const { call } = deployment.node(keyspace);
@@ -252,6 +283,112 @@ test("of more than 16,384 open commands of one object each is applied once", asy
   );
   assert.equal(new Set(results.map(({ value }) => value)).size, count);
   await counts("crowd", count);
+});
+
+test("a host accepts 16,384 open commands of a shard, and refuses the next one", async (t) => {
+  const brake = join(deployment.directory, "brake");
+  writeFileSync(brake, "");
+  // The answers stay unconfirmed, and must not count in the test of stored answers.
+  const key = deployment.keyAwayFrom("keyed", "full");
+  const call = { shardId: deployment.shardIdOf("single", key), type: "box", key, name: "dawdle" };
+  const { apiAddress } = deployment.hostOf("single", key);
+  // A client keeps most of its calls to itself, so it takes many to fill a host.
+  const streams: CrowdStream[] = [];
+  t.after(() => {
+    for (const stream of streams) stream.close();
+  });
+  const sum = (of: (stream: CrowdStream) => number): number => streams.reduce((all, one) => all + of(one), 0);
+  while (sum(({ window }) => window) < 16_384) {
+    streams.push(await CrowdStream.open(apiAddress, { ...call, args: encodeValue([brake], "arguments") }));
+  }
+  const refusals = (): string[] => streams.flatMap(({ errors }) => errors);
+  for (const stream of streams) stream.keepOpen(Math.min(stream.window, 16_384 - sum(({ wanted }) => wanted)));
+  await Promise.all(streams.map((stream) => stream.arrived()));
+  same(refusals(), [], "16,384 commands");
+  streams[0]?.keepOpen(streams[0].wanted + 1);
+  await eventually("a command is refused", () => refusals().length > 0, HANG_MS);
+  for (const stream of streams) stream.keepOpen(0);
+  rmSync(brake);
+  await eventually("all are answered", () => sum(({ open }) => open) === 0, HANG_MS);
+  for (const refusal of refusals()) assert.match(refusal, /^DL_ERR_SYSTEM_BUSY rejected: .*too many calls of shard/);
+  await counts(
+    key,
+    sum(({ done }) => done),
+    "single",
+  );
+});
+
+test("a host keeps 4,096 idle connections, and 64 MiB of incomplete bodies; then it closes the oldest", async (t) => {
+  const [host = assert.fail("no host")] = cluster.hosts;
+  // A new process has no connections of earlier tests.
+  await host.process.stop();
+  await cluster.restartHost(host);
+  const { port, pathname } = new URL(deployment.url(host, "main", "idle", "takes"));
+  const sockets: Socket[] = [];
+  const closeAll = (): void => {
+    for (const socket of sockets.splice(0)) socket.destroy();
+  };
+  t.after(closeAll);
+  const open = async (): Promise<Socket> => {
+    const socket = connect(Number(port), "127.0.0.1").on("error", () => {});
+    sockets.push(socket);
+    await once(socket, "connect");
+    return socket.resume();
+  };
+  const answerTo = (socket: Socket | undefined, text: string): Promise<string> =>
+    new Promise((resolve) => {
+      if (socket?.writable !== true) return resolve("closed");
+      socket
+        .once("data", (data) => resolve(String(data)))
+        .once("close", () => resolve("closed"))
+        .write(text);
+    });
+  const closed = (): number[] => sockets.flatMap((socket, i) => (socket.destroyed ? [i] : []));
+  const get = `GET ${pathname}?args=[1] HTTP/1.1\r\nHost: 127.0.0.1\r\n\r\n`;
+
+  for (let count = 1; count <= 4_096; count++) {
+    const socket = await open();
+    // The answer shows that the host has accepted all so far, so its queue of connections never overflows.
+    if (count % 128 === 0) assert.match(await answerTo(socket, get), /^HTTP\/1.1 200.*timeout=620/s);
+  }
+  assert.match(await answerTo(sockets[0], get), /^HTTP\/1.1 200/);
+  assert.match(await answerTo(await open(), get), /^HTTP\/1.1 200/);
+  await eventually("a connection is closed", () => closed().length > 0, HANG_MS);
+  assert.deepEqual(closed(), [1]);
+  closeAll();
+
+  const head = `POST ${pathname} HTTP/1.1\r\nHost: 127.0.0.1\r\nContent-Type: application/json\r\n`;
+  const upload = async (bytes: number): Promise<void> => {
+    const socket = await open();
+    const text = `${head}Content-Length: ${512 * KIB}\r\n\r\n${"[1]".padEnd(bytes).slice(0, bytes)}`;
+    await new Promise((resolve) => socket.write(text, resolve));
+  };
+  for (let count = 0; count < 256; count++) await upload(256 * KIB);
+  assert.match(await answerTo(await open(), get), /^HTTP\/1.1 200/);
+  assert.deepEqual(closed(), []);
+  await upload(1);
+  await eventually("an upload is closed", () => closed().length > 0, HANG_MS);
+  const kept = sockets.slice(0, 256).findLast((socket) => !socket.destroyed);
+  assert.equal(closed().length, 1);
+  assert.match(await answerTo(kept, " ".repeat(256 * KIB)), /^HTTP\/1.1 200/);
+});
+
+test("a command may run for 9 s; after 10 s its host ends and names it", async (t) => {
+  const [slow, endless] = ["slow", deployment.keyAwayFrom("slow", "endless")] as const;
+  const sleep = (key: string, ms: number): Promise<unknown> => {
+    const client = new HostClient(deployment.hostOf("single", key).apiAddress);
+    t.after(() => client.close());
+    const id = { client: key, number: 1, latestMs: Date.now() + 270_000, confirmed: 0 };
+    const call = { shardId: deployment.shardIdOf("single", key), type: "box", key, name: "sleep", id };
+    return client.callObject({ ...call, args: encodeValue([ms], "arguments") }, { timeoutMs: HANG_MS });
+  };
+  for (const key of [slow, endless]) await counts(key, 0, "single");
+  await Promise.all([sleep(slow, 9_000), assert.rejects(sleep(endless, HANG_MS), { outcome: "unknown" })]);
+  const ended = deployment.hostOf("single", endless);
+  assert.equal((await ended.process.exited).signal, "SIGKILL");
+  assert.match(readFileSync(ended.process.logPath, "utf8"), /box\.sleep has not returned for 10000 ms/);
+  await cluster.restartHost(ended);
+  await counts(endless, 0, "single");
 });
 
 test("a host has up to 1,024 HTTP calls in progress", async () => {
