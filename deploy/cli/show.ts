@@ -4,6 +4,7 @@ import type { DetailedStatus, MasterClient, MasterOperation } from "../../shared
 import { pick } from "../../shared/codec/pick.js";
 import { OpError } from "../../shared/errors.js";
 import type { Call } from "./call.js";
+import { escaped } from "./common/escape.js";
 import { EXIT } from "./common/failure.js";
 import { ageText, type Output, stateCell, UNTIL_DONE } from "./common/output.js";
 import { hostNames, namesOf } from "./host-names.js";
@@ -18,7 +19,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
-    output.object({ ...rest, ...counts, ...levels, unverifiedSenders: status.unverifiedSenders, masters });
+    output.object({ ...rest, ...counts, ...levels, ...pick(status, "unverifiedSenders", "keyspaces"), masters });
     return;
   }
   await output.learnNames(status.reason);
@@ -39,6 +40,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   if (status.scrub !== "") output.line(`scrub      ${status.scrub}`);
   // Only the leader knows their state. If another master answers, no leader could be asked.
   output.line(`shards     ${shards}: ${mode === "following" ? "their state is known to a leader only" : known}`);
+  for (const keyspace of status.keyspaces) showObjects(output, keyspace);
   output.line(`operations ${operationsOpen} open; a host is replaced after ${ageText(downAfterMs)} of silence`);
   output.line("");
   output.table(
@@ -52,6 +54,15 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
       buildText(m),
     ]),
   );
+}
+
+function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][number]): void {
+  const { name, shards, shardsReported, objects, problems } = keyspace;
+  const gap = shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${shards} shards` : "";
+  output.line(`objects    ${objects} in keyspace ${name}${gap}`);
+  for (const problem of problems) output.line(`           ${output.paint("yellow", escaped(problem))}`);
+  if (problems.length > 0)
+    output.line(`           see: drumline object errors ${name}, drumline object status ${name}`);
 }
 
 const SENDERS_SHOWN = 5;

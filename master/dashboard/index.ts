@@ -59,6 +59,7 @@ const FILES: Readonly<Record<string, string>> = {
   "overview.js": "text/javascript; charset=utf-8",
   "curves.js": "text/javascript; charset=utf-8",
   "load.js": "text/javascript; charset=utf-8",
+  "keyspaces.js": "text/javascript; charset=utf-8",
   "lists.js": "text/javascript; charset=utf-8",
   "details.js": "text/javascript; charset=utf-8",
 };

@@ -187,6 +187,17 @@ export interface DetailedStatus extends MastersStatus {
   readonly spares: readonly { readonly raftAddress: string; readonly state: string }[];
   /** What the replacement of a master by a spare waits for. */
   readonly replacement: string;
+  /** The objects of each keyspace. The figures cover `shardsReported` shards: hosts of version 0.2 report none. */
+  readonly keyspaces: readonly {
+    readonly name: string;
+    readonly shards: number;
+    readonly shardsReported: number;
+    readonly objects: number;
+    /** Alarms and messages whose last run has thrown. */
+    readonly failing: number;
+    /** What fails, waits or is nearly full, one sentence each. */
+    readonly problems: readonly string[];
+  }[];
   readonly masters: readonly (MastersStatus["masters"][number] & {
     readonly raftAddress: string;
     /** "voter", or "nonVoting" while it catches up. */

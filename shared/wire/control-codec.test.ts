@@ -107,6 +107,25 @@ const clusterRow = fc
     return { ...row, logEnd: end, ...(measured === null ? {} : { load: measured }) };
   });
 
+const method = { type: name, method: optionalName };
+const keyspaceReport = fc.record({
+  keyspace: name,
+  shards: uint,
+  objects: fc.array(fc.record({ type: name, count: uint }), few),
+  alarms: uint,
+  messages: uint,
+  failing: fc.array(fc.record({ ...method, count: uint, stopped: uint }), few),
+  waitingMs: uint,
+  waitingShardId: uint,
+  budget: name,
+  budgetPercent: uint,
+  budgetShardId: uint,
+  windowMs: uint,
+  runs: fc.array(fc.record({ ...method, outcomes: fc.array(uint, few), durations: fc.array(uint, few) }), few),
+  showsKeys: fc.boolean(),
+  hotKeys: fc.array(fc.record({ type: name, key: optionalName, runs: uint }), few),
+});
+
 const nodeHostInfo: fc.Arbitrary<NodeHostInfo> = fc.record({
   deploymentId: positive,
   hostId: name,
@@ -122,6 +141,7 @@ const nodeHostInfo: fc.Arbitrary<NodeHostInfo> = fc.record({
     .uniqueArray(fc.tuple(name, optionalName), { selector: ([key]) => key, maxLength: 4 })
     .map(Object.fromEntries),
   apps: fc.array(name, few),
+  keyspaces: fc.array(keyspaceReport, { minLength: 1, maxLength: 2 }),
   clusterInfo: fc.array(clusterRow, few),
   logInfoIncluded: fc.boolean(),
   logInfo: fc.array(fc.record({ shardId: uint, replicaId: positive }), few),

@@ -3,6 +3,7 @@ import type { Env } from "../../../shared/env/env.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
+import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
 import { shardCounts, stateOf } from "../../views/shard-views.js";
 import type { Sliced } from "../../views/time-slices.js";
@@ -49,8 +50,10 @@ export function* overview(looking: Looking): Sliced<object> {
   const notes = plan.notDone.filter((reason) => reason.shardId === 0).map((reason) => reason.text);
   const hosts = yield* hostCells(view, HOSTS_MAX);
   const shards = known <= SHARDS_MAX ? allShards(looking) : worstShards(looking);
+  const troubled = (yield* keyspaceFigures(view)).filter(({ problems }) => problems.length > 0);
   yield;
   return {
+    troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
     shardCounts: counts,
     hostCounts: hostCounts(view),
     notes: [...new Set(notes)].slice(0, NOTES_MAX),

@@ -9,6 +9,7 @@
  *   shards?state=&search=&host=&after=&limit=  rows of shards with ids above `after`
  *   shards?sort=writes|reads|size&…            the shards with the highest load or size
  *   shard/<id>                                 one shard: output of `shard show` and `plan --shard`, and its history
+ *   keyspaces?name=                            all keyspaces in short, and the objects, runs and open work of one
  *   settings                                   limits and times of repair and balancing
  *   operations                                 open and recently finished operations
  *   events                                     the latest events
@@ -17,6 +18,7 @@ import { OpError } from "../../../shared/errors.js";
 import { inSlices, type Sliced } from "../../views/time-slices.js";
 import { eventList } from "../../views/views.js";
 import { hostLook, hostPage } from "./dashboard-hosts.js";
+import { keyspaceLook } from "./dashboard-keyspaces.js";
 import { loadLook } from "./dashboard-load.js";
 import { operationLook } from "./dashboard-operations.js";
 import { headOf, type Looking, overview } from "./dashboard-overview.js";
@@ -24,14 +26,14 @@ import { settingsLook } from "./dashboard-settings.js";
 import { shardLook, shardPage } from "./dashboard-shards.js";
 import { wholeNumber } from "./query-params.js";
 
-const QUERIES = "overview, load, hosts, host/<id>, shards, shard/<id>, operations, settings, events";
+const QUERIES = "overview, load, hosts, host/<id>, shards, shard/<id>, keyspaces, operations, settings, events";
 const QUESTION_LENGTH_MAX = 500;
 const EVENTS_MAX = 300;
 const NAMES_MAX = 2_000;
 const NAMES_PER_SLICE = 256;
 const HOST_ID = /[0-9a-f]{8}(?:-[0-9a-f]{4}){3}-[0-9a-f]{12}/g;
 
-/** Resolves to JSON. Rejects with DL_ERR_INVALID_ARGUMENT, DL_ERR_HOST_NOT_FOUND or DL_ERR_SHARD_NOT_FOUND. */
+/** Resolves to JSON. Rejects with DL_ERR_INVALID_ARGUMENT, or if a host, shard or keyspace is not found. */
 export async function look(looking: Looking, question: string): Promise<string> {
   if (question.length > QUESTION_LENGTH_MAX || !URL.canParse(question, "look:/")) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected a path of at most ${QUESTION_LENGTH_MAX} characters`);
@@ -64,6 +66,8 @@ function* answer(looking: Looking, path: string, params: URLSearchParams): Slice
       return yield* shardPage(looking, params);
     case "shard":
       return shardLook(looking, wholeNumber("the shard", id));
+    case "keyspaces":
+      return yield* keyspaceLook(looking, params.get("name"));
     case "settings":
       return { settings: settingsLook(looking.view) };
     case "operations":

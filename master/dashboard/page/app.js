@@ -6,6 +6,7 @@
 import { readCurve } from "./curves.js";
 import { hostPage, shardPage } from "./details.js";
 import { h, show } from "./dom.js";
+import { keyspacesPage } from "./keyspaces.js";
 import { eventsPage, hostsPage, operationsPage, shardsPage } from "./lists.js";
 import { loadPage } from "./load.js";
 import { masters, mastersPage } from "./masters.js";
@@ -23,6 +24,7 @@ const PAGES = {
   host: hostPage,
   shards: shardsPage,
   shard: shardPage,
+  keyspaces: keyspacesPage,
   load: loadPage,
   operations: operationsPage,
   events: eventsPage,
@@ -79,7 +81,7 @@ async function refresh() {
       location.replace(`${other}/${location.hash}`);
       return;
     }
-    showTrouble(error);
+    showTrouble(error, page);
   }
   if (!document.hidden) state.timer = setTimeout(refresh, EVERY_MS);
 }
@@ -114,13 +116,13 @@ function showHead({ mode, reason, masters: all, masterId }) {
 }
 
 /** Keeps the old content, and shows its age. */
-function showTrouble(error) {
+function showTrouble(error, page) {
   const age = state.heardAtMs === 0 ? "" : ` What you see is from ${ago(performance.now() - state.heardAtMs)}.`;
   if (error.status === 404 || error.status === 400) {
     show(
       main,
       h("h1", {}, "Not found"),
-      h("p", {}, error.message),
+      h("p", {}, (error.message.includes(" is asked, ") && page.unknown) || error.message),
       h("p", {}, h("a", { href: "#/" }, "To the overview")),
     );
     return;

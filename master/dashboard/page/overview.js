@@ -1,5 +1,6 @@
 /** The overview page: whether everything works, and if not, what is wrong, what is being done, and why not more. */
 import { h } from "./dom.js";
+import { objectProblems } from "./keyspaces.js";
 import {
   bar,
   bytes,
@@ -35,6 +36,7 @@ export const overviewPage = {
         icon(level),
         h("div", {}, h("h1", {}, text), more),
       ),
+      objectProblems(answer.troubledKeyspaces ?? [], names),
       notes.length > 0 && whyNot(notes, names),
       h("section", {}, h("h2", {}, "Hosts"), hostSummary(answer), hostMap(answer)),
       h("section", {}, h("h2", {}, "Shards"), shardSummary(answer), shardMap(answer)),
@@ -56,7 +58,7 @@ export const overviewPage = {
 };
 
 /** A summary of the deployment in one sentence. */
-function verdict({ head, shardCounts, hostCounts, writesPerSecond }) {
+function verdict({ head, shardCounts, hostCounts, writesPerSecond, troubledKeyspaces = [] }) {
   const { healthy, creating, degraded, unavailable } = shardCounts;
   const all = healthy + creating + degraded + unavailable;
   const away = Object.entries(hostCounts).filter(([state]) => levelOf(state) === "bad" || levelOf(state) === "warn");
@@ -73,6 +75,7 @@ function verdict({ head, shardCounts, hostCounts, writesPerSecond }) {
   if (creating > 0) return { level: "busy", text: `${plural(creating, "shard")} being created`, more };
   if (all === 0) return { level: "idle", text: "There are no shards yet", more };
   const text = `All ${plural(all, "shard")} at strength`;
+  if (troubledKeyspaces.length > 0) return { level: "warn", text: `${text}, but objects need attention`, more };
   return { level: awayCount > 0 || head.mode !== "running" ? "warn" : "ok", text, more };
 }
 

@@ -1,0 +1,106 @@
+/**
+ * Dashboard query about keyspaces: a summary of each, and the objects, runs and open work of one.
+ *
+ * Invariant: it has no state, arguments or error text, because reports have none; and keys only of hosts that allow it.
+ */
+import { OpError } from "../../../shared/errors.js";
+import { DURATION_BOUNDS_MS, type KeyspaceReport, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
+import {
+  budgetText,
+  type KeyspaceFigures,
+  keyspaceFigures,
+  type MethodFigures,
+  rateOf,
+  summaryOf,
+  sumOf,
+} from "../../views/keyspace-views.js";
+import type { Leading } from "../../views/leading.js";
+import { stateOfShard } from "../../views/shard-views.js";
+import type { Sliced } from "../../views/time-slices.js";
+
+const KEYSPACES_MAX = 200;
+const ROWS_MAX = 200;
+const HOT_KEYS_MAX = 10;
+
+/** Without a name it shows the first keyspace that has problems, or else the first of all. */
+export function* keyspaceLook(leading: Leading, name: string | null): Sliced<object> {
+  const all = yield* keyspaceFigures(leading.view);
+  const troubled = all.filter(({ problems }) => problems.length > 0);
+  const chosen = name === null ? (troubled[0] ?? all[0]) : all.find((one) => one.name === name);
+  if (name !== null && chosen === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name));
+  const listed = all.length <= KEYSPACES_MAX ? all : [...new Set([...troubled, ...all])].slice(0, KEYSPACES_MAX);
+  return {
+    keyspaces: listed.map(summaryOf),
+    more: all.length - listed.length,
+    keyspace: chosen && detailsOf(leading, chosen),
+  };
+}
+
+function detailsOf(leading: Leading, figures: KeyspaceFigures): object {
+  const { name, reports, failingMethods, methods, slowest, fullest } = figures;
+  const record = leading.view.db.keyspaces.get(name);
+  const types = new Map<string, number>(methods.map(({ type }) => [type, 0]));
+  for (const { type, count } of reports.flatMap(({ objects }) => objects))
+    types.set(type, (types.get(type) ?? 0) + count);
+  return {
+    ...summaryOf(figures),
+    app: record?.spec.app ?? "",
+    alarms: sumOf(reports, ({ alarms }) => alarms),
+    messages: sumOf(reports, ({ messages }) => messages),
+    perSecond: sumOf(methods, ({ perSecond }) => perSecond),
+    waitingMs: slowest?.waitingMs ?? 0,
+    budget: fullest && { text: budgetText(fullest), percent: fullest.budgetPercent, shardId: fullest.budgetShardId },
+    types: [...types]
+      .map(([type, count]) => ({
+        type,
+        count,
+        perSecond: sumOf(methods, (one) => (one.type === type ? one.perSecond : 0)),
+      }))
+      .sort((a, b) => b.count - a.count || (a.type < b.type ? -1 : 1))
+      .slice(0, ROWS_MAX),
+    failingMethods: failingMethods.slice(0, ROWS_MAX),
+    methods: methods.slice(0, ROWS_MAX).map(methodRow),
+    moreMethods: Math.max(0, methods.length - ROWS_MAX),
+    showsKeys: reports.some(({ showsKeys }) => showsKeys),
+    hotKeys: hotKeysOf(reports),
+    shardStates: (record?.ranges ?? []).flatMap(({ shardId }) =>
+      shardId === 0 ? [] : { shardId, state: stateOfShard(leading, shardId).state },
+    ),
+  };
+}
+
+function methodRow({ type, method, perSecond, outcomes, durations }: MethodFigures): object {
+  const counts = Object.fromEntries(RUN_OUTCOMES.map((outcome, at) => [outcome, outcomes[at]]));
+  return {
+    type,
+    method,
+    perSecond,
+    ...counts,
+    medianMs: quantileOf(durations, 0.5),
+    p99Ms: quantileOf(durations, 0.99),
+  };
+}
+
+/** Interpolates within the bucket, as Prometheus does. The last bucket has no end, and gives its beginning. */
+export function quantileOf(durations: readonly number[], share: number): number {
+  let rank = share * sumOf(durations, Number);
+  for (const [at, count] of durations.entries()) {
+    if (count > 0 && rank <= count) {
+      const fromMs = DURATION_BOUNDS_MS[at - 1] ?? 0;
+      return fromMs + (((DURATION_BOUNDS_MS[at] ?? fromMs) - fromMs) * rank) / count;
+    }
+    rank -= count;
+  }
+  return 0;
+}
+
+function hotKeysOf(reports: readonly KeyspaceReport[]): object[] {
+  const sums = new Map<string, { readonly type: string; readonly key: string; readonly perSecond: number }>();
+  for (const report of reports) {
+    for (const { type, key, runs } of report.hotKeys) {
+      const before = sums.get(`${type} ${key}`)?.perSecond ?? 0;
+      sums.set(`${type} ${key}`, { type, key, perSecond: before + rateOf(runs, report) });
+    }
+  }
+  return [...sums.values()].sort((a, b) => b.perSecond - a.perSecond).slice(0, HOT_KEYS_MAX);
+}

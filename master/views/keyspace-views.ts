@@ -1,0 +1,144 @@
+/**
+ * Adds up what the hosts report about the objects of each keyspace, for `status` and the dashboard. Each host reports
+ * the shards that it leads, so for a moment after a leader has moved, its shard may count twice or not at all.
+ */
+import {
+  addRuns,
+  type FailingCounts,
+  type KeyspaceReport,
+  type KeyspaceSummary,
+  type MethodName,
+  noRuns,
+  RUN_OUTCOMES,
+  type RunCounts,
+  SHARD_BUDGETS,
+} from "../../shared/types/object-reports.js";
+import type { KeyspaceRecord } from "../db/index.js";
+import type { PlanView } from "../plan/index.js";
+import type { Sliced } from "./time-slices.js";
+
+/** Shorter waits are usual while a shard elects a leader. */
+const NOTABLE_WAIT_MS = 30_000;
+const NOTABLE_PERCENT = 80;
+const NAMES_MAX = 3;
+const FAILED = RUN_OUTCOMES.indexOf("failed");
+
+/** The runs of one method on all hosts, during about the last minute. */
+export interface MethodFigures extends MethodName, RunCounts {
+  perSecond: number;
+}
+
+export interface KeyspaceFigures extends KeyspaceSummary {
+  /** The last reports of the hosts that are up. */
+  readonly reports: readonly KeyspaceReport[];
+  /** Sorted by their counts, the highest first. */
+  readonly failingMethods: readonly (MethodName & FailingCounts)[];
+  readonly methods: readonly MethodFigures[];
+  /** The reports with the longest wait, and with the fullest budget. */
+  readonly slowest: KeyspaceReport | undefined;
+  readonly fullest: KeyspaceReport | undefined;
+}
+
+/** All keyspaces, sorted by name. */
+export function* keyspaceFigures(view: PlanView): Sliced<KeyspaceFigures[]> {
+  if (view.db.keyspaces.size === 0) return [];
+  const reports = new Map<string, KeyspaceReport[]>([...view.db.keyspaces.values()].map(({ name }) => [name, []]));
+  for (const { hostId, keyspaces = [] } of view.image.reports()) {
+    if (view.detector.hosts.get(hostId)?.fresh !== true) continue;
+    for (const report of keyspaces) reports.get(report.keyspace)?.push(report);
+  }
+  const all: KeyspaceFigures[] = [];
+  for (const record of [...view.db.keyspaces.values()])
+    all.push(yield* figuresOf(record, reports.get(record.name) ?? []));
+  return all.sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** The part of the figures that `status` shows. */
+export function summaryOf({ name, shards, shardsReported, objects, failing, problems }: KeyspaceFigures) {
+  return { name, shards, shardsReported, objects, failing, problems: [...problems] };
+}
+
+/** Runs per second of a count in this report. */
+export function rateOf(runs: number, { windowMs }: KeyspaceReport): number {
+  return (1_000 * runs) / Math.max(windowMs, 1_000);
+}
+
+export function sumOf<T>(items: readonly T[], read: (item: T) => number): number {
+  return items.reduce((sum, item) => sum + read(item), 0);
+}
+
+/** What the fullest budget of a report holds. */
+export function budgetText({ budget }: KeyspaceReport): string {
+  return Object.entries(SHARD_BUDGETS).find(([name]) => name === budget)?.[1] ?? budget;
+}
+
+function* figuresOf(record: KeyspaceRecord, reports: readonly KeyspaceReport[]): Sliced<KeyspaceFigures> {
+  const failing = new Map<string, MethodName & FailingCounts>();
+  const methods = new Map<string, MethodFigures>();
+  for (const report of reports) {
+    for (const { type, method, count, stopped } of report.failing) {
+      const before = failing.get(`${type} ${method}`) ?? { count: 0, stopped: 0 };
+      failing.set(`${type} ${method}`, {
+        type,
+        method,
+        count: before.count + count,
+        stopped: before.stopped + stopped,
+      });
+    }
+    for (const runs of report.runs) {
+      const { type, method } = runs;
+      const sum = methods.get(`${type} ${method}`) ?? { type, method, perSecond: 0, ...noRuns() };
+      methods.set(`${type} ${method}`, sum);
+      addRuns(sum, runs);
+      sum.perSecond += rateOf(sumOf(runs.outcomes, Number), report);
+    }
+    yield;
+  }
+  const failingMethods = [...failing.values()].sort((a, b) => b.count - a.count);
+  const shards = record.ranges.length;
+  const figures = {
+    name: record.name,
+    shards,
+    shardsReported: Math.min(
+      shards,
+      sumOf(reports, (report) => report.shards),
+    ),
+    objects: sumOf(reports, ({ objects }) => sumOf(objects, ({ count }) => count)),
+    failing: sumOf(failingMethods, ({ count }) => count),
+    reports,
+    failingMethods,
+    methods: [...methods.values()].sort((a, b) => b.perSecond - a.perSecond),
+    slowest: reports.toSorted((a, b) => b.waitingMs - a.waitingMs)[0],
+    fullest: reports.toSorted((a, b) => b.budgetPercent - a.budgetPercent)[0],
+  };
+  return { ...figures, problems: [...problemsOf(figures)] };
+}
+
+function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<string> {
+  const { failing, failingMethods, methods, slowest, fullest } = figures;
+  if (failing > 0) {
+    const stopped = sumOf(failingMethods, (row) => row.stopped);
+    const what = failing === 1 ? "1 alarm or message is failing" : `${failing} alarms or messages are failing`;
+    yield `${what}: ${namesOf(failingMethods)}${stopped === 0 ? "" : `; ${stopped} stopped after ending hosts`}`;
+  }
+  const thrown = methods
+    .map(({ type, method, outcomes }) => ({ type, method, count: outcomes[FAILED] ?? 0 }))
+    .filter((row) => row.count > 0 && !failingMethods.some((one) => one.type === row.type && one.method === row.method))
+    .sort((a, b) => b.count - a.count);
+  if (thrown.length > 0) yield `runs have failed in the last minute: ${namesOf(thrown)}`;
+  if (slowest !== undefined && slowest.waitingMs >= NOTABLE_WAIT_MS) {
+    const seconds = Math.round(slowest.waitingMs / 1_000);
+    yield `alarms or messages of shard ${slowest.waitingShardId} have been waiting for ${seconds} s`;
+  }
+  if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
+    yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its room for ${budgetText(fullest)}`;
+  }
+}
+
+/** For example "order.pay (2), order.alarm (1)". */
+function namesOf(rows: readonly (MethodName & { readonly count: number })[]): string {
+  const named = rows
+    .slice(0, NAMES_MAX)
+    .map(({ type, method, count }) => `${type}${method && `.${method}`} (${count})`);
+  return [...named, ...(rows.length > NAMES_MAX ? [`${rows.length - NAMES_MAX} more`] : [])].join(", ");
+}
