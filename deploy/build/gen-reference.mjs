@@ -165,6 +165,8 @@ async function metrics() {
   const listed = all.filter(({ name }) => !names.has(name.replace(/_ms$/, "_seconds")) || !name.endsWith("_ms"));
   const ofReplicas = listed.filter(({ name }) => name.startsWith("drumline_raftnode_"));
   const ofHosts = listed.filter((metric) => !ofReplicas.includes(metric));
+  const { objectMetrics } = await load("nodehost/objects/object-metrics.js");
+  const ofObjects = objectMetrics({ keyspaces: new Map(), objects: [], failing: [], runs: [] });
   const recorder = new Recorder();
   updateMasterMetrics(
     {
@@ -190,6 +192,13 @@ ${table(head, rows(ofHosts))}
 
 \`drumline_directory_refused\` appears, with value 1, on a host whose data directory peers or masters refuse.
 \`drumline_object_stray_errors_total\` counts the rejections and exceptions that objects left unhandled.
+
+## Objects
+
+A host counts the runs of all its replicas. Its gauges cover the shards that it leads, so add them up over all hosts, or
+take the highest time or ratio. [Seeing objects](guide/seeing-objects.md#metrics-and-alerts) explains the labels.
+
+${table(head, rows(ofObjects))}
 
 ## Replicas
 

@@ -83,3 +83,42 @@ groups:
         annotations:
           summary: "Durable writes on {{ $labels.instance }} take {{ $value | humanizeDuration }}"
           runbook: "RUNBOOK.md#writes-are-slow"
+  # Each host exports the shards that it leads. max_over_time bridges the scrapes that miss a shard while its leader moves.
+  - name: drumline-objects
+    rules:
+      - alert: DrumlineObjectsFailing
+        expr: max by (keyspace, type, method) (max_over_time(drumline_object_failing[1m])) > 0
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Alarms or messages of {{ $labels.type }}.{{ $labels.method }} keep failing in keyspace {{ $labels.keyspace }}"
+          runbook: "RUNBOOK.md#objects-fail"
+      - alert: DrumlineObjectsStopped
+        expr: max by (keyspace, type, method) (max_over_time(drumline_object_stopped[1m])) > 0
+        labels: { severity: page }
+        annotations:
+          summary: "{{ $labels.type }}.{{ $labels.method }} has ended hosts, and is stopped in keyspace {{ $labels.keyspace }}"
+          runbook: "RUNBOOK.md#objects-fail"
+      - alert: DrumlineObjectRunsFailing
+        expr: >-
+          sum by (keyspace, type, method) (rate(drumline_object_runs_total{outcome="failed"}[5m]))
+          / sum by (keyspace, type, method) (rate(drumline_object_runs_total[5m])) > 0.05
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value | humanizePercentage }} of the runs of {{ $labels.type }}.{{ $labels.method }} throw in keyspace {{ $labels.keyspace }}"
+          runbook: "RUNBOOK.md#objects-fail"
+      - alert: DrumlineObjectsWaiting
+        expr: max by (keyspace) (max_over_time(drumline_object_waiting_seconds[2m])) > 60
+        for: 5m
+        labels: { severity: ticket }
+        annotations:
+          summary: "Alarms or messages in keyspace {{ $labels.keyspace }} are overdue by {{ $value | humanizeDuration }}"
+          runbook: "RUNBOOK.md#messages-wait"
+      - alert: DrumlineObjectShardNearLimit
+        expr: max by (keyspace, budget) (max_over_time(drumline_object_budget_ratio[1m])) >= 0.8
+        for: 2m
+        labels: { severity: page }
+        annotations:
+          summary: "A shard of keyspace {{ $labels.keyspace }} has used {{ $value | humanizePercentage }} of its budget {{ $labels.budget }}"
+          runbook: "RUNBOOK.md#a-shard-of-objects-is-near-a-limit"

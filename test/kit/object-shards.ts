@@ -50,6 +50,10 @@ export class ObjectShards {
     return this.#shard(shardId).machine;
   }
 
+  replica(shardId = 1): ObjectReplica {
+    return this.#shard(shardId).replica;
+  }
+
   /** Calls an object of the first type, as a client that confirms its answers, unless `fields` has another id. */
   call(key: string, name: string, args: unknown[] = [], fields: Partial<ObjectCall> = {}) {
     const type = this.definitions[0]?.name ?? "";
