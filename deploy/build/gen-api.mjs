@@ -21,6 +21,7 @@ const ENTRIES = [
   ["drumline/kv", "nodehost/kv.d.ts"],
   ["drumline/objects", "nodehost/objects.d.ts"],
   ["drumline/objects/testing", "nodehost/testkit/test-objects.d.ts"],
+  ["drumline/server", "deploy/server/index.d.ts"],
   ["drumline/testing", "nodehost/testing.d.ts"],
 ];
 const FORMAT = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope;

@@ -1,10 +1,12 @@
 /**
  * Determines which masters a command asks. Priority: --master or DRUMLINE_MASTER, DRUMLINE_MASTERS, the configuration
- * file, the default address.
+ * file, the default address. A deployment in one process is also found by its data directory.
  */
-import { parseHostPort, parseMasterList, portAbove, splitList } from "../../shared/codec/host-port.js";
+import { existsSync } from "node:fs";
+import { isApiAddress, parseMasterList, portAbove, splitList } from "../../shared/codec/host-port.js";
 import type { FileEntry } from "../../shared/config/file.js";
 import { OpError } from "../../shared/errors.js";
+import { hasMasterSocket, masterSocketOf } from "../server/sockets.js";
 import { configFileKeys } from "./common/config-file.js";
 
 const DEFAULT_MASTER = "127.0.0.1:7401";
@@ -21,6 +23,8 @@ export function masterAddresses(
   if (flag !== undefined) return listedHere(flag);
   const entries = configFileKeys(configPath);
   const listed = listedMasters(entries);
+  const data = process.env["DRUMLINE_DATA"] ?? entries.get("data")?.value;
+  if (listed === undefined && typeof data === "string" && hasMasterSocket(data)) return [masterSocketOf(data)];
   if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
   return listed ?? [DEFAULT_MASTER];
 }
@@ -31,8 +35,9 @@ export function masterAddresses(
  */
 function listedHere(flag: string): readonly string[] {
   const addresses = splitList(flag);
-  const wrong = addresses.length === 0 ? flag : addresses.find((address) => parseHostPort(address) === undefined);
+  const wrong = addresses.length === 0 ? flag : addresses.find((address) => !isApiAddress(address));
   if (wrong === undefined) return addresses;
+  if (existsSync(flag) || /^\.{0,2}\//.test(flag)) return [masterSocketOf(flag)];
   throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
 }
 

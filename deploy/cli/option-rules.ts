@@ -74,6 +74,7 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
   init: unused("master", "timeout"),
   master: PROCESS,
   nodehost: PROCESS,
+  serve: PROCESS,
   "config print": PROCESS,
   "master backup": [notZero("keep", "so all backups are kept", warning)],
   "master recover": [
@@ -103,7 +104,7 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
 };
 
 /** Commands that run a process, or show its settings. */
-const PROCESSES: ReadonlySet<string> = new Set(["master", "nodehost", "broker", "config print"]);
+const PROCESSES: ReadonlySet<string> = new Set(["master", "nodehost", "serve", "broker", "config print"]);
 
 /** Options that choose what a command acts on. Whoever gives one twice means both, and would get only the last. */
 const SELECTORS: ReadonlySet<string> = new Set([

@@ -26,6 +26,7 @@ import { checkOptionsOf } from "./option-rules.js";
 import type { BrokerFlags } from "./process/run-broker.js";
 import { addMasterVerbs } from "./program-master.js";
 import { addOperateVerbs, addShardOrderVerbs } from "./program-operate.js";
+import { addServeVerb } from "./serve/program-serve.js";
 import { type CreateFlags, createShard, type ListFlags, listShards, showShard } from "./shard.js";
 import { withMemberFlags } from "./shard-defaults.js";
 
@@ -59,7 +60,7 @@ export async function runCli(args: readonly string[]): Promise<number> {
  * Commands with an option for each setting. Only these load the table of settings, as its validator takes a fifth of
  * the start time.
  */
-const WITH_SETTINGS: ReadonlySet<string> = new Set(["master", "nodehost", "config", "completion"]);
+const WITH_SETTINGS: ReadonlySet<string> = new Set(["master", "nodehost", "serve", "config", "completion"]);
 
 async function settingsFor(args: readonly string[]): Promise<AddSettings> {
   if (!args.some((word) => WITH_SETTINGS.has(word))) return (command) => command;
@@ -79,7 +80,10 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
       new Option("--config <file>", "configuration file (default: drumline.yaml, if it exists)").env("DRUMLINE_CONFIG"),
     )
     .addOption(
-      new Option("--master <host:port>", "API addresses of the masters, separated by commas").env("DRUMLINE_MASTER"),
+      new Option(
+        "--master <host:port>",
+        "API addresses of the masters, separated by commas, or the data directory of serve or open()",
+      ).env("DRUMLINE_MASTER"),
     )
     .addOption(new Option("--timeout <duration>", "timeout of each call").default("10s"))
     .showSuggestionAfterError(true)
@@ -88,6 +92,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
     // failure.ts writes all errors, in one format.
     .configureOutput({ writeErr: () => {} });
   const run = (action: Action) => async () => done((await perform(program, action)) ?? EXIT.ok);
+  addServeVerb(program, run, addSettings);
   addRunVerbs(program, run, addSettings);
   addOperateVerbs(program, run);
   addConfigVerbs(program, run, addSettings);

@@ -44,6 +44,7 @@ interface Clock {
 export class DeploymentClock {
   readonly #clocks = new Map<HostId, Clock>();
   readonly #onStep: (step: ClockStep) => void;
+  readonly #patienceMs: number;
   #offsetMs: number | undefined;
   /** The time rests on so few clocks that further hosts may outvote it. */
   #isProvisional = true;
@@ -51,8 +52,10 @@ export class DeploymentClock {
   #dueMs: TimeMs = 0;
   #firstHeardMs: TimeMs = Number.POSITIVE_INFINITY;
 
-  constructor(onStep: (step: ClockStep) => void = () => {}) {
+  /** `isAlone`: there is only one host, so no other clock is worth waiting for. */
+  constructor(onStep: (step: ClockStep) => void = () => {}, isAlone = false) {
     this.#onStep = onStep;
+    this.#patienceMs = isAlone ? 0 : PATIENCE_MS;
   }
 
   /** The step that is held back; 0 if there is none. */
@@ -69,7 +72,7 @@ export class DeploymentClock {
 
   /** Milliseconds since 1970; 0 while too few hosts have reported their clocks. Only the leader calls it. */
   time(nowMs: TimeMs): number {
-    if (this.#clocks.size < CLOCKS_MIN && nowMs < this.#firstHeardMs + PATIENCE_MS) return 0;
+    if (this.#clocks.size < CLOCKS_MIN && nowMs < this.#firstHeardMs + this.#patienceMs) return 0;
     if (this.#offsetMs === undefined || nowMs >= this.#dueMs) {
       this.#review(nowMs);
       this.#dueMs = nowMs + MEDIAN_EVERY_MS;

@@ -164,6 +164,13 @@ export class FailureDetector {
     this.#leading = isLeader;
   }
 
+  /** Ends the warm-up of this leadership, for a caller who knows that every host that can report has done so. */
+  endWarmUp(): void {
+    if (!this.#leading) return;
+    this.#warm = true;
+    this.#leadSinceMs = Math.min(this.#leadSinceMs, this.#clock.nowMs - this.#timing.warmUpMs);
+  }
+
   tick(nowMs: number): void {
     this.#advance(nowMs);
     this.#listen(nowMs);

@@ -56,6 +56,11 @@ export interface MasterOptions {
    * without them. If they did run, they and the hosts remember it, and these masters do not act (BootstrapGuard).
    */
   readonly assumeNew?: boolean | undefined;
+  /**
+   * The bus connects this master with one host of its own process, and with nobody else. So it does not listen for other
+   * masters before it founds the deployment, nor wait for the clocks of other hosts.
+   */
+  readonly isAlone?: boolean;
   readonly timing: DetectTiming;
   readonly rttMs?: number;
   /** Listen address, if it differs from `raftAddress`. */
@@ -72,8 +77,8 @@ export interface MasterOptions {
   readonly onFatal?: (error: unknown) => void;
   /** For tests: overrides values that are derived from `timing`. */
   readonly tuning?: Partial<PlanConfig>;
-  /** For tests: replaces disk, log and network. */
-  readonly host?: Pick<NodeHostOptions, "files" | "factories">;
+  /** Replaces disk, log, network and metrics of the replica of shard 0. */
+  readonly host?: Pick<NodeHostOptions, "files" | "factories" | "metrics">;
   /** For tests: replaces the gRPC calls that read state hashes. */
   readonly states?: StateSource;
   /** For tests: called at the end of each step of the leader loop. */
@@ -138,7 +143,7 @@ export class Master {
   }
 
   private constructor(options: MasterOptions, store: Store) {
-    const { env, deploymentId, timing, mutualTls, controlSignatures: signatures } = options;
+    const { env, deploymentId, timing, mutualTls, isAlone, controlSignatures: signatures } = options;
     const { replicaId } = store;
     this.unverified = new UnverifiedSenders({ env, deploymentId, reportIntervalMs: timing.reportIntervalMs });
     const onRefused = (message: BusMessage): string => this.unverified.onRefused(message);
@@ -153,7 +158,7 @@ export class Master {
     const config = { ...derivePlanConfig(timing), ...options.tuning };
     const cycleMs = Math.max(50, Math.min(1_000, timing.reportIntervalMs / 2));
     const onCycle = (): void => this.#afterCycle();
-    const listenMs = LISTEN_INTERVALS * timing.reportIntervalMs;
+    const listenMs = isAlone ? 0 : LISTEN_INTERVALS * timing.reportIntervalMs;
     const bootstrapGuard = new BootstrapGuard({ env, bus, image, deploymentId, listenMs });
     const parts = { env, store, detector, image, dispatcher, bootstrapGuard };
     this.spares = new SpareMasters({
@@ -178,7 +183,7 @@ export class Master {
     const masterId = `${replicaId}-${env.random.hex(4)}`;
     const onDown = (): void => this.loop.poke();
     this.#watch = new SelfWatch({ env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown });
-    this.clock = new DeploymentClock((step) => reportClockStep(store, env, step));
+    this.clock = new DeploymentClock((step) => reportClockStep(store, env, step), isAlone);
     this.#ingest = new Ingest({
       clock: this.clock,
       downAfterMs: timing.downMs,

@@ -2,6 +2,7 @@
  * Validates the options of NodeHost.open before anything is opened. Each error names the field, its value and the valid
  * values. A field that is no option only gets a warning, because callers may pass an object that holds more.
  */
+import { isSocketAddress } from "../../shared/codec/host-port.js";
 import { ignoredText, type Names, type UnknownField, unknownFields } from "../../shared/codec/option-names.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -80,7 +81,7 @@ export function checkOptions(options: NodeHostOptions): void {
   checkAddress("raftAddress", options.raftAddress);
   for (const name of ["listenAddress", "apiAddress", "apiListenAddress"] as const) {
     const address = options[name];
-    if (address !== undefined) checkAddress(name, address);
+    if (address !== undefined && !(name === "apiAddress" && isSocketAddress(address))) checkAddress(name, address);
   }
   if (!isName(options.dataDir)) bad("dataDir", options.dataDir, "a directory");
   if (options.walDir !== undefined && !isName(options.walDir)) bad("walDir", options.walDir, "a directory");

@@ -662,6 +662,17 @@ export abstract class HostCalls {
     return replicaInfo(this.calls.found(shardId), this.parts.env.now(), options);
   }
 
+  /** Lets each replica that is the only voter of its shard campaign now, not after an election timeout. @internal */
+  campaignAlone(): void {
+    for (const replica of this.parts.engine.replicas()) {
+      const { raft } = replica;
+      const { voters, witnesses } = raft.membership;
+      if (!replica.serving || raft.role !== "follower" || voters.size + witnesses.size !== 1) continue;
+      raft.campaign(this.parts.env.now());
+      replica.ready();
+    }
+  }
+
   /** @internal Applied index of the local replica. DL_ERR_SHARD_NOT_FOUND. */
   appliedIndex(shardId: ShardId): Index {
     return this.calls.found(shardId).rsm.applied;

@@ -4,6 +4,7 @@
  */
 import { Server, ServerCredentials } from "@grpc/grpc-js";
 import { CallLimits, demandRole, type Guard } from "../../shared/access/index.js";
+import { isSocketAddress } from "../../shared/codec/host-port.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import type { NodeHostInfo, ReplicaSettings } from "../../shared/types/control.js";
@@ -83,11 +84,12 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
 
 /** Binds a gRPC server, with TLS if there is a guard. Resolves to `host:port` with the port that is actually bound. */
 export function bindServer(server: Server, address: string, guard?: Guard): Promise<string> {
-  checkAddress("apiAddress", address);
+  const isSocket = isSocketAddress(address);
+  if (!isSocket) checkAddress("apiAddress", address);
   return new Promise((resolve, reject) => {
     server.bindAsync(address, guard?.credentials() ?? ServerCredentials.createInsecure(), (error, port) => {
       if (error !== null) return reject(bindError(address, error));
-      const bound = `${address.slice(0, address.lastIndexOf(":"))}:${port}`;
+      const bound = isSocket ? address : `${address.slice(0, address.lastIndexOf(":"))}:${port}`;
       guard?.serves(server, bound);
       resolve(bound);
     });

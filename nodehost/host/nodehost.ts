@@ -74,6 +74,11 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
     return this.#services?.apiAddress ?? "";
   }
 
+  /** Reports to the masters now, and not only when the interval has passed. @internal */
+  reportNow(): void {
+    this.#services?.report();
+  }
+
   /** Begins to watch whether the replicas with data on this host have started and caught up. @internal */
   watchReadiness(): Readiness {
     const { engine, logDb, env } = this.parts;

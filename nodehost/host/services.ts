@@ -55,6 +55,8 @@ export interface Services {
   readonly apiAddress: string;
   /** Why the replica of a shard was not restarted when the host opened. */
   readonly startFailures: ReadonlyMap<ShardId, string>;
+  /** Sends a report to the masters now, if there are any. */
+  report(): void;
   close(): Promise<void>;
 }
 
@@ -94,11 +96,12 @@ export async function startServices(context: ServicesContext): Promise<Services>
       apiAddress = withPortOf(options.apiAddress, service.address);
     }
     const { master } = options;
+    const reporter: Reporter = { agent: undefined };
     if (master !== undefined) {
-      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry };
+      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
     }
-    return { apiAddress, startFailures, close };
+    return { apiAddress, startFailures, report: () => reporter.agent?.poke(), close };
   } catch (error) {
     await close();
     throw error;
@@ -197,7 +200,13 @@ const MOVE_RETRY_MS = 5_000;
 const KEEPS_DEFAULT =
   "this host has had replicas of deployment 1: to join them, give it an empty directory and their deploymentId";
 
+/** The agent, once it has sent its first report. */
+interface Reporter {
+  agent: MasterAgent | undefined;
+}
+
 interface AgentContext {
+  readonly reporter: Reporter;
   readonly openedMs: number;
   readonly apps: ReadonlyMap<string, App>;
   readonly apiAddress: string;
@@ -261,7 +270,9 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
   // The first report must already include whether peers have refused this directory.
   const state = { closed: false };
   void context.asked().then(() => {
-    if (!state.closed) agent.start();
+    if (state.closed) return;
+    agent.start();
+    rest.reporter.agent = agent;
   });
   const close = async (): Promise<void> => {
     state.closed = true;

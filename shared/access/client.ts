@@ -2,7 +2,7 @@
 import { isIP } from "node:net";
 import { checkServerIdentity } from "node:tls";
 import { type ChannelCredentials, type ChannelOptions, credentials, experimental, Metadata } from "@grpc/grpc-js";
-import { parseHostPort } from "../codec/host-port.js";
+import { isSocketAddress, parseHostPort } from "../codec/host-port.js";
 import type { Names } from "../codec/option-names.js";
 import { createRealEnv } from "../env/real-env.js";
 import { OpError } from "../errors.js";
@@ -74,7 +74,10 @@ export class Access {
 
   channel(address: string): Channel {
     const certificates = this.#certificates;
-    if (certificates === undefined) return { credentials: credentials.createInsecure(), options: {} };
+    // The permissions of its directory protect a socket.
+    if (certificates === undefined || isSocketAddress(address)) {
+      return { credentials: credentials.createInsecure(), options: {} };
+    }
     const host = parseHostPort(address)?.host ?? address;
     const provider = new GrpcCertificates(certificates);
     const identity = certificates.current.pem.cert === undefined ? null : provider;

@@ -3,7 +3,7 @@
  * calls, roles and errors are the same there.
  */
 import { Access, type ClientAccess } from "../access/index.js";
-import { parseHostPort, splitList } from "../codec/host-port.js";
+import { isApiAddress, splitList } from "../codec/host-port.js";
 import { pick } from "../codec/pick.js";
 import { OpError } from "../errors.js";
 import type { ShardId } from "../types/ids.js";
@@ -85,7 +85,7 @@ export class MasterClient {
     options?: { readonly timeoutMs?: number },
   ) {
     const list = typeof addresses === "string" ? splitList(addresses) : addresses;
-    const wrong = list.length === 0 ? "" : list.find((address) => parseHostPort(address) === undefined);
+    const wrong = list.length === 0 ? "" : list.find((address) => !isApiAddress(address));
     if (wrong !== undefined) {
       throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
     }

@@ -19,6 +19,23 @@ export function parseHostPort(text: string): HostPort | undefined {
   return { host: host.startsWith("[") ? host.slice(1, -1) : host, port };
 }
 
+const SOCKET = "unix:";
+
+/** The address of a gRPC API on the Unix socket with this absolute path. */
+export function socketAddress(path: string): string {
+  return `${SOCKET}${path}`;
+}
+
+/** True for the address of a Unix socket, `unix:/path`. */
+export function isSocketAddress(text: string): boolean {
+  return typeof text === "string" && text.startsWith(`${SOCKET}/`);
+}
+
+/** True for what a gRPC API can have as its address: `host:port` or a socket. */
+export function isApiAddress(text: string): boolean {
+  return isSocketAddress(text) || parseHostPort(text) !== undefined;
+}
+
 /** Joins a host and a port. IPv6 gets its brackets. */
 export function hostPortText(host: string, port: number | string): string {
   return `${host.includes(":") ? `[${host}]` : host}:${port}`;

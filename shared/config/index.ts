@@ -1,7 +1,9 @@
 /** Exports of this folder: the configuration of masters and NodeHosts. */
+
+export { newDeploymentId } from "../types/ids.js";
 export { addressesOf, describeConfig, listenAddressesOf } from "./describe.js";
 export type { ConfigFile } from "./file.js";
-export { initFileText, newDeploymentId } from "./init-file.js";
+export { initFileText } from "./init-file.js";
 export { type LoadedConfig, loadConfig } from "./load.js";
 export {
   DEFAULT_APPS,
@@ -9,6 +11,7 @@ export {
   type NodeHostConfig,
   type ProcessKind,
   SCHEMAS,
+  type ServeConfig,
   settingsOf,
 } from "./schema.js";
 export { DOWN_AFTER_MIN_MS, deriveControlTiming } from "./timing.js";

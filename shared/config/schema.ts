@@ -27,7 +27,7 @@ import {
   word,
 } from "./values.js";
 
-export type ProcessKind = "master" | "nodehost";
+export type ProcessKind = "master" | "nodehost" | "serve";
 
 /** Apps that every host offers by default. */
 export const DEFAULT_APPS: readonly string[] = ["kv", "kv-disk"];
@@ -159,13 +159,29 @@ const nodehost = {
     .describe("time after which unused client sessions are closed, the same on all hosts; without it they stay"),
 };
 
-export const SCHEMAS = { master: z.strictObject(master), nodehost: z.strictObject(nodehost) };
+/** `serve` runs a master and a host, and so has the settings of both. */
+const serve = {
+  ...master,
+  ...nodehost,
+  data: common.data.describe("directory for all data of this machine; never share it"),
+  ports: integer(0, 65_533)
+    .default(7500)
+    .describe("base port: gRPC API one above, HTTP two above; in one process the admin API three above; 0 = any"),
+};
+
+export const SCHEMAS = {
+  master: z.strictObject(master),
+  nodehost: z.strictObject(nodehost),
+  serve: z.strictObject(serve),
+};
 
 export type MasterConfig = z.infer<typeof SCHEMAS.master>;
 export type NodeHostConfig = z.infer<typeof SCHEMAS.nodehost>;
+export type ServeConfig = z.infer<typeof SCHEMAS.serve>;
 export interface Configs {
   readonly master: MasterConfig;
   readonly nodehost: NodeHostConfig;
+  readonly serve: ServeConfig;
 }
 
 /** Settings that protect access or data. An empty value is an error, such as an unset variable in a template. */
@@ -194,6 +210,7 @@ export const NO_EFFECT: Readonly<Record<ProcessKind, Readonly<Record<string, str
     snapshotEntries: OF_SHARDS,
     compactionOverhead: OF_SHARDS,
   },
+  serve: {},
 };
 
 export interface Setting {

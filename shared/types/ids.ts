@@ -47,3 +47,9 @@ export function isUuid(text: string): boolean {
 export function isSafeUint(value: unknown): value is number {
   return typeof value === "number" && Number.isSafeInteger(value) && value >= 0;
 }
+
+/** Returns a random id from 1 to 2^53 − 1, so that two deployments do not get the same one. */
+export function newDeploymentId(random: { hex(bytes: number): string }): number {
+  const id = Number.parseInt(random.hex(7).slice(0, 13), 16);
+  return Math.max(1, id);
+}

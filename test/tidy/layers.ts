@@ -32,6 +32,7 @@ const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost
 /** A host without its services. */
 const API = ["shared/", ...ENGINE, "nodehost/datadir/", "nodehost/peers/", "nodehost/api/"];
 const NODEHOST_EXPORTS = ["nodehost/index.ts", "nodehost/apps/index.ts", "nodehost/objects.ts"];
+const HOST_HELPERS = ["nodehost/datadir/host-dir.ts", "nodehost/host/cleanup-stack.ts", "nodehost/api/warn.ts"];
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
 const NODE = ["node:*"];
 const PROTOBUF = ["protobufjs", "#gen"];
@@ -130,7 +131,7 @@ export const LAYERS: readonly Layer[] = [
   {
     // A whole deployment in one process.
     folder: "deploy/server/",
-    may: ["shared/", ...NODEHOST_EXPORTS, "master/"],
+    may: ["shared/", ...NODEHOST_EXPORTS, ...HOST_HELPERS, "master/"],
     packages: [...NODE, "prom-client"],
   },
   {

@@ -15,3 +15,8 @@ export function escaped(text: string): string {
     return NAMES[character] ?? `\\u${digits}`;
   });
 }
+
+/** Quotes a text where a shell needs it, for commands that people copy. */
+export function shellWord(text: string): string {
+  return /^[\w./:=@%+,-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
+}

@@ -1,5 +1,5 @@
 /**
- * Generates the options of `master` and `nodehost` from the settings in shared/config, and loads the settings of a
+ * Generates the options of `master`, `nodehost` and `serve` from the settings in shared/config, and loads the settings of a
  * process.
  */
 import { type Command, Option } from "commander";
@@ -25,7 +25,7 @@ export function addSettings(command: Command, kind: ProcessKind): Command {
     command.addOption(new Option(`${flag} <value>`, shown));
   }
   command.option("--http <address>", "same as --http-address");
-  if (kind === "nodehost") {
+  if (kind !== "master") {
     command.option(
       "--label <key=value>",
       "adds one label to `labels`, or replaces it there; may be given several times",
@@ -63,12 +63,12 @@ export function loadSettings<Kind extends ProcessKind>(
   if (Array.isArray(appModule)) added["apps"] = [long["apps"] ?? DEFAULT_APPS.join(","), ...appModule].join(",");
   const loaded = loadConfig(kind, { ...sources, flags: { ...long, ...added } });
   if (kind === "master" || Object.keys(added).length === 0) return loaded;
-  return addedTo(loadConfig("nodehost", { ...sources, flags: long }), loaded);
+  return addedTo(loadConfig(kind === "serve" ? "serve" : "nodehost", { ...sources, flags: long }), loaded);
 }
 
 /** Merges labels by key, where the flag wins, and the lists of apps. */
 function addedTo<Kind extends ProcessKind>(
-  below: LoadedConfig<"nodehost">,
+  below: LoadedConfig<"nodehost" | "serve">,
   loaded: LoadedConfig<Kind>,
 ): LoadedConfig<Kind> {
   const { labels, apps = [] }: Partial<NodeHostConfig> = loaded.values;

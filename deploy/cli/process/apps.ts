@@ -4,9 +4,17 @@ import { resolve } from "node:path";
 import { pathToFileURL } from "node:url";
 import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
 import type { App } from "../../../nodehost/index.js";
-import { isObjectDefinition } from "../../../nodehost/objects.js";
+import { isObjectApp, isObjectDefinition } from "../../../nodehost/objects.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { MAIN } from "../../server/names.js";
 import { objectAppOf, withOwnObjects } from "./object-module.js";
+
+const AS_MAIN = `${MAIN}=`;
+
+/** The word for `loadApps` that offers the objects of a module as the app of `drumline serve`. */
+export function asMain(path: string): string {
+  return `${AS_MAIN}${path}`;
+}
 
 /** Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
 export async function loadApps(wanted: readonly string[]): Promise<App[]> {
@@ -14,7 +22,10 @@ export async function loadApps(wanted: readonly string[]): Promise<App[]> {
   const apps = new Map<string, App>();
   // A module may be listed in the configuration file and given as a flag, too.
   for (const word of new Map(wanted.map((word) => [builtin.has(word) ? word : resolve(word), word])).values()) {
-    const app = builtin.get(word) ?? (await appOfFile(word, [...builtin.keys()]));
+    const isMain = word.startsWith(AS_MAIN) && !existsSync(word);
+    const app = isMain
+      ? await mainApp(word.slice(AS_MAIN.length))
+      : (builtin.get(word) ?? (await appOfFile(word, [...builtin.keys()])));
     if (apps.has(app.name)) throw new OpError("DL_ERR_APP_INVALID", `${word}: app "${app.name}" is there already`);
     apps.set(app.name, app);
   }
@@ -27,7 +38,15 @@ function giveWay(): Promise<void> {
   });
 }
 
-async function appOfFile(word: string, builtin: readonly string[]): Promise<App> {
+async function mainApp(path: string): Promise<App> {
+  if (!existsSync(path)) throw new OpError("DL_ERR_APP_UNKNOWN", `module ${path} not found`);
+  const app = await appOfFile(path, [], MAIN);
+  if (isObjectApp(app)) return { ...app, name: MAIN };
+  throw new OpError("DL_ERR_APP_INVALID", `${path} exports no objects: give a state machine with --app-module`);
+}
+
+/** `name` is for the app of a module of objects, whatever the module calls it. */
+async function appOfFile(word: string, builtin: readonly string[], name?: string): Promise<App> {
   const path = resolve(word);
   if (!existsSync(path)) {
     throw new OpError("DL_ERR_APP_UNKNOWN", `${word} is neither a file nor one of ${builtin.join(", ")}`);
@@ -42,7 +61,7 @@ async function appOfFile(word: string, builtin: readonly string[]): Promise<App>
   // A module with objects among its named exports may use the member `app` of its default export for something else.
   const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
   const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
-  const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, named);
+  const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, name ?? named);
   return objects ?? withOwnObjects(appFromModule(exported, word), Reflect.get(exported, "app"));
 }
 

@@ -1,0 +1,33 @@
+/** `drumline serve`: runs a module of objects with everything that it needs. On one machine that is one process. */
+import type { ServeConfig } from "../../../shared/config/index.js";
+import { OpError } from "../../../shared/errors.js";
+import { SHARDS_MAX } from "../../server/names.js";
+import type { Output } from "../common/output.js";
+import { type Flags, loadSettings } from "../common/settings.js";
+
+/** Runs until the process is told to stop, and then ends it. */
+export async function runServe(
+  output: Output,
+  module: string | undefined,
+  flags: Flags,
+  configPath: string | undefined,
+): Promise<never> {
+  const { shards, ...settings } = flags;
+  const config = loadSettings("serve", settings, configPath);
+  const serving = { output, module, shards: shardsOf(shards), config };
+  refuseMasters(config.values);
+  const { runSingle } = await import("./run-single.js");
+  return await runSingle(serving);
+}
+
+function refuseMasters({ masters }: ServeConfig): void {
+  if (masters !== undefined)
+    throw new OpError("DL_ERR_INVALID_CONFIG", "masters is set, but serve runs its own master");
+}
+
+function shardsOf(flag: unknown): number | undefined {
+  if (flag === undefined) return undefined;
+  const count = Number(flag);
+  if (/^\d+$/.test(String(flag)) && count >= 1 && count <= SHARDS_MAX) return count;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `shards is ${JSON.stringify(flag)}, expected 1 to ${SHARDS_MAX}`);
+}

@@ -1,0 +1,62 @@
+/** `drumline serve` on one machine: what `open` runs, as a process of its own with signals, a log and ports. */
+import { isObjectApp } from "../../../nodehost/objects.js";
+import { MAIN } from "../../server/names.js";
+import { SINGLE_KEYS } from "../../server/settings.js";
+import { type Single, startSingle } from "../../server/single.js";
+import { shellWord } from "../common/escape.js";
+import { asMain, loadApps } from "../process/apps.js";
+import { loggerOf } from "../process/logger.js";
+import { ProcessLife } from "../process/process-life.js";
+import { surviveStrayErrors } from "../process/stray-errors.js";
+import type { Serving } from "./serving.js";
+
+const USED: ReadonlySet<string> = new Set([...SINGLE_KEYS, "apps", "logLevel", "shutdownTimeout", "tlsDir"]);
+
+/** Runs until the process is told to stop, and then ends it. */
+export async function runSingle(serving: Serving): Promise<never> {
+  const { output, module, shards, config } = serving;
+  const { values } = config;
+  const logger = loggerOf(output, values.logLevel);
+  const life = new ProcessLife(output.json);
+  return await life.run(values.shutdownTimeout, async () => {
+    const apps = await loadApps(module === undefined ? values.apps : [...values.apps, asMain(module)]);
+    const hasMain = apps.some(({ name }) => name === MAIN);
+    for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
+    const calls = { showErrors: process.env["NODE_ENV"] === "development" };
+    const { signal, fatal: onFatal } = life;
+    const starting = startSingle({ settings: values, apps, shards, calls, logger, signal, onFatal });
+    // A signal may come while it starts.
+    life.defer(async () => await (await starting.catch(() => undefined))?.close());
+    const single = await starting;
+    if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(single.env));
+    life.becomeReady();
+    tell(serving, single, hasMain);
+  });
+}
+
+function warningsOf({ config: { origins, warnings }, shards }: Serving, hasMain: boolean): string[] {
+  const unused = Object.entries(origins).filter(([key, origin]) => origin !== "default" && !USED.has(key));
+  return [
+    ...warnings,
+    ...unused.map(([key, origin]) => `${key} (from ${origin}) has no effect in a deployment of one process`),
+    ...(shards === undefined || hasMain ? [] : ["--shards has no effect without a module of objects"]),
+  ];
+}
+
+function tell({ output, config }: Serving, { addresses, deploymentId, hostId }: Single, hasMain: boolean): void {
+  const { api, admin, http, objects } = addresses;
+  if (output.json) {
+    const bound = { apiAddress: api, httpAddress: http, masterAddress: admin, objectsAddress: objects };
+    const ids = { keyspace: hasMain ? MAIN : undefined, hostId, deploymentId, pid: process.pid };
+    output.object({ event: "ready", kind: "serve", ...bound, ...ids });
+    return;
+  }
+  const { data } = config.values;
+  const master = `--master ${shellWord(data.includes("/") ? data : `./${data}`)}`;
+  output.line(`deployment ${deploymentId} ready, with one copy of its data in ${data}`);
+  if (hasMain) output.line(`Programs:  connect(${JSON.stringify(api)})`);
+  else output.line(`A shard:   npx drumline shard create --app kv --voters 1 ${master}`);
+  if (objects !== undefined) output.line(`Over HTTP: http://${objects}/${MAIN}/TYPE/KEY/METHOD`);
+  output.line(`Dashboard: http://${http}/`);
+  output.line(`Commands:  npx drumline status ${master}`);
+}

@@ -1,0 +1,12 @@
+/** What `drumline serve` is asked to run, on one machine or on several. */
+import type { LoadedConfig } from "../../../shared/config/index.js";
+import type { Output } from "../common/output.js";
+
+/** A start of `serve`, with its checked settings. */
+export interface Serving {
+  readonly output: Output;
+  /** Path of the module of objects. */
+  readonly module: string | undefined;
+  readonly shards: number | undefined;
+  readonly config: LoadedConfig<"serve">;
+}

@@ -1,0 +1,87 @@
+/**
+ * The data directory of `open` and `drumline serve`. It holds the ordinary directories of a master and of a host, and a
+ * file that says which deployment they belong to, and whether that has grown beyond one process.
+ *
+ * Invariant: the file is durable before those directories are created. So a first start that is interrupted anywhere
+ * goes on with the same deployment id.
+ */
+import { existsSync } from "node:fs";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import {
+  type DirectoryLock,
+  IDENTITY,
+  lockDirectory,
+  withOwner,
+  writeDurably,
+} from "../../nodehost/datadir/host-dir.js";
+import { isOpError, OpError, systemCode, typedDiskError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
+import { isSafeUint } from "../../shared/types/ids.js";
+
+const SERVE_FILE = "serve.json";
+
+/** The content of serve.json. */
+export interface ServeFile {
+  readonly deploymentId: number;
+  /** "cluster" once the directory is part of a deployment of several machines. */
+  readonly mode: "single" | "cluster";
+  /** The master has run. If its directory is missing now, it is lost. */
+  readonly hadMaster?: boolean;
+  /** The keyspace has been created once. If it is missing now, an operator has deleted it. */
+  readonly hadKeyspace?: boolean;
+}
+
+/** The data directories of the master and of the host. */
+export function servePaths(data: string): { readonly master: string; readonly host: string } {
+  return { master: join(data, "master"), host: join(data, "host") };
+}
+
+/**
+ * Creates the directory if it is missing, and locks it. Rejects with DL_ERR_DIRECTORY_LOCKED, DL_ERR_STORAGE_FAILED, or
+ * DL_ERR_INVALID_CONFIG for the directory of a master or host.
+ */
+export async function lockServeDirectory(data: string): Promise<DirectoryLock> {
+  if (existsSync(join(data, IDENTITY))) {
+    const what = `data is ${data}, the directory of one master or host: run it as before, or give another directory`;
+    throw new OpError("DL_ERR_INVALID_CONFIG", what);
+  }
+  try {
+    return await lockDirectory(data);
+  } catch (error) {
+    const explained = await withOwner(error);
+    throw isOpError(explained) ? explained : typedDiskError(error, data);
+  }
+}
+
+/** Undefined if the directory is new. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
+export async function readServeFile(data: string): Promise<ServeFile | undefined> {
+  const path = join(data, SERVE_FILE);
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(await readFile(path, "utf8"));
+  } catch (error) {
+    if (systemCode(error) === "ENOENT") return undefined;
+    if (!(error instanceof SyntaxError)) throw await withOwner(error);
+  }
+  const { version, deploymentId, mode, hadMaster, hadKeyspace } = Object(parsed);
+  if (isSafeUint(version) && version > 1) {
+    throw new OpError("DL_ERR_VERSION", `${path} has version ${version}, expected 1`);
+  }
+  if (version !== 1 || !isSafeUint(deploymentId) || deploymentId < 1 || (mode !== "single" && mode !== "cluster")) {
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${path} is not readable`);
+  }
+  return { deploymentId, mode, hadMaster: hadMaster === true, hadKeyspace: hadKeyspace === true };
+}
+
+/** Replaces the file durably. The caller holds the lock. */
+export function writeServeFile(data: string, file: ServeFile): Promise<void> {
+  const text = `${JSON.stringify({ version: 1, ...file }, null, 2)}\n`;
+  return writeDurably(createRealFiles(), data, SERVE_FILE, Buffer.from(text));
+}
+
+/** Records a step of the first start, unless it is recorded. The caller holds the lock. */
+export async function markServeFile(data: string, step: "hadMaster" | "hadKeyspace"): Promise<void> {
+  const file = await readServeFile(data);
+  if (file?.[step] === false) await writeServeFile(data, { ...file, [step]: true });
+}

@@ -1,0 +1,69 @@
+/** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
+import { resolve } from "node:path";
+import { objectApp } from "../../nodehost/objects.js";
+import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
+import { MAIN } from "./names.js";
+import { checkOptions, type OpenOptions } from "./open-options.js";
+import { securityOf } from "./settings.js";
+import { type SingleAddresses, startSingle } from "./single.js";
+
+export type { OpenOptions, OpenSettings } from "./open-options.js";
+export type { SingleAddresses } from "./single.js";
+
+/** The client of a deployment that runs in this process. Made by `open`. */
+export interface OpenDeployment extends ObjectClient {
+  /** Where other clients reach the deployment. */
+  readonly addresses: SingleAddresses;
+  /**
+   * Stops the deployment and releases its directory; until then it keeps the process alive. Open calls end with outcome
+   * `unknown`. Idempotent. No acknowledged call is lost if the process ends without it.
+   */
+  close(): Promise<void>;
+  /** Calls `close`, for `await using`. */
+  [Symbol.asyncDispose](): Promise<void>;
+}
+
+/**
+ * Runs a master and a host in this process, with all data in one directory, and resolves to a client for the objects.
+ * The first start creates the keyspace `main`. Every shard has one voter: an acknowledged call survives a crash, but not
+ * the loss of the disk. The directory can later grow to several machines.
+ *
+ * Rejects with DL_ERR_DIRECTORY_LOCKED if the directory is in use, DL_ERR_INVALID_CONFIG, DL_ERR_APP_INVALID,
+ * DL_ERR_ADDRESS_IN_USE, or an error of the storage.
+ */
+export async function open(options: OpenOptions): Promise<OpenDeployment> {
+  const settings = await checkOptions(options);
+  const { shards, logger, commandLimitMs, timeoutMs, onFatal = throwUncaught } = options;
+  const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;
+  const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
+  const single = await startSingle({
+    // The application may change its working directory later.
+    settings: { ...settings, data: resolve(settings.data) },
+    apps: [objectApp(MAIN, [...new Set(options.objects)])],
+    calls: { showErrors, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
+    needsObjects: true,
+    shards,
+    logger,
+    onFatal,
+  });
+  const { addresses } = single;
+  const access = { keyspace: MAIN, tls: securityOf(settings)?.mutualTls };
+  try {
+    const client = await connect([addresses.api], { ...access, ...(timeoutMs === undefined ? {} : { timeoutMs }) });
+    const closeClient = client.close.bind(client);
+    const close = (): Promise<void> => {
+      closeClient();
+      return single.close();
+    };
+    return Object.assign(client, { addresses, close, [Symbol.asyncDispose]: close });
+  } catch (error) {
+    await single.close().catch(() => {});
+    throw error;
+  }
+}
+
+function throwUncaught(error: unknown): void {
+  setImmediate(() => {
+    throw error;
+  });
+}

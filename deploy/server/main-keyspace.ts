@@ -1,0 +1,156 @@
+/**
+ * Brings a deployment of one process from its open directories to shards that answer. Each step looks at the state and
+ * not at what this start has done, so it also completes a first start that was interrupted.
+ */
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Master } from "../../master/loop/index.js";
+import type { NodeHost } from "../../nodehost/index.js";
+import { MasterClient } from "../../shared/client/index.js";
+import { OpError } from "../../shared/errors.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { markServeFile, readServeFile } from "./directory.js";
+import { DEFAULT_SHARDS, MAIN } from "./names.js";
+
+/** The pause between two looks grows with the time that has passed, between these values. */
+const PAUSE_MS = { min: 4, max: 100, share: 0.05 };
+/** Limit for a step of the master. Loading data has none, because it takes as long as the data is large. */
+const STEP_LIMIT_MS = 120_000;
+
+/** Master and host of the process, while it starts. */
+export interface Starting {
+  readonly master: Master;
+  readonly host: NodeHost;
+  readonly data: string;
+  readonly signal: AbortSignal;
+  readonly warn: (text: string) => void;
+}
+
+/** Resolves when the master leads shard 0 and the deployment is initialised. */
+export async function untilMasterLeads(master: Master, signal: AbortSignal): Promise<void> {
+  await until("the master to lead", { signal, limitMs: Number.POSITIVE_INFINITY }, () => {
+    const fault = master.store.fault();
+    if (fault !== undefined) throw fault;
+    master.store.host.campaignAlone();
+    return master.loop.fence !== undefined && master.store.view().deploymentId !== 0;
+  });
+}
+
+/** Resolves when the master knows this start of the host, or has refused its directory. */
+export async function untilHostKnown({ master, host, signal }: Starting): Promise<void> {
+  await until("the master to register the host", { signal }, () => {
+    host.campaignAlone();
+    const { hosts, featureLevel, scheduler } = master.store.view();
+    const record = hosts.get(host.hostId);
+    const isKnown = record?.incarnation.nonce === host.identity.incarnation.nonce;
+    // No other host can report. Before this one has, the master would take its shards for lost.
+    if (isKnown && master.loop.view()?.detector.mode === "warming") {
+      master.detector.endWarmUp();
+      master.loop.poke();
+      return false;
+    }
+    if (faultOf(host) !== "" || record?.removed === true) return true;
+    const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
+    return isKnown && (featureLevel >= FEATURE_LEVEL || isHeld);
+  });
+}
+
+/** Creates the keyspace at the first start. `address` is that of the admin API. */
+export async function ensureMain(starting: Starting, address: string, shards: number | undefined): Promise<void> {
+  const { master, data, warn } = starting;
+  const file = await readServeFile(data);
+  const found = master.store.view().keyspaces.get(MAIN)?.ranges.length;
+  if (found === undefined && file?.hadKeyspace === true) {
+    const create = `drumline keyspace create ${MAIN} --app ${MAIN} --voters 1`;
+    warn(`keyspace ${MAIN} was deleted: restore it from a backup, or begin anew with ${create}`);
+  } else if (found === undefined) await createMain(address, shards);
+  else if (shards !== undefined && shards !== found) {
+    warn(`shards is ${shards}, but keyspace ${MAIN} keeps the ${found} shards of its first start`);
+  }
+  await markServeFile(data, "hadKeyspace");
+}
+
+async function createMain(address: string, shards: number | undefined): Promise<void> {
+  const admin = new MasterClient([address], {}, { timeoutMs: STEP_LIMIT_MS });
+  try {
+    await admin.createKeyspace(MAIN, { app: MAIN, shards: shards ?? DEFAULT_SHARDS, voters: 1 });
+  } finally {
+    admin.close();
+  }
+}
+
+/**
+ * Waits until each shard of the keyspace has applied all its data, or is known not to start. Resolves to the number of
+ * those that answer. Warns about the others, which need an operator.
+ */
+export async function untilMainAnswers(starting: Starting): Promise<number> {
+  const { master, host, signal, warn } = starting;
+  const readiness = host.watchReadiness();
+  const stored = new Set(host.getNodeHostInfo({ skipStateHash: true }).logInfo.map(({ shardId }) => shardId));
+  const shardIds = (): ShardId[] =>
+    master.store
+      .view()
+      .keyspaces.get(MAIN)
+      ?.ranges.map((range) => range.shardId) ?? [];
+  const [answering, asked, problems] = [new Set<ShardId>(), new Set<ShardId>(), new Map<ShardId, string>()];
+  const isSettled = (shardId: ShardId): boolean => {
+    if (answering.has(shardId)) return true;
+    const isRunning = shardId !== 0 && host.machineOf(shardId) !== undefined;
+    const isBroken = isRunning ? host.getShardInfo(shardId, { skipStateHash: true }).fault !== "" : stored.has(shardId);
+    const problem = faultOf(host) || (isBroken ? readiness.why : isRunning ? "" : whyNotStarted(starting, shardId));
+    if (problem !== "") problems.set(shardId, problem);
+    else if (isRunning && !asked.has(shardId) && (host.getLeaderId(shardId)?.leaderId ?? 0) !== 0) {
+      asked.add(shardId);
+      host
+        .readIndex(shardId)
+        .onSettled(({ code }) => (code === "completed" ? answering.add(shardId) : asked.delete(shardId)));
+    }
+    return problem !== "";
+  };
+  const limitMs = shardIds().every((id) => stored.has(id)) ? Number.POSITIVE_INFINITY : STEP_LIMIT_MS;
+  await until(`the shards of keyspace ${MAIN}`, { signal, limitMs }, () => {
+    host.campaignAlone();
+    problems.clear();
+    return shardIds().map(isSettled).every(Boolean);
+  });
+  for (const problem of new Set(problems.values())) warn(`keyspace ${MAIN}: ${problem}`);
+  // Otherwise the master would show shards without leaders until the next report.
+  host.reportNow();
+  return answering.size;
+}
+
+/** Why the master will not start a shard that has no data on the host; empty if it will. */
+function whyNotStarted({ master, host }: Starting, shardId: ShardId): string {
+  const { scheduler, hosts } = master.store.view();
+  const record = master.store.shard(shardId);
+  const voters =
+    record?.confirmed === undefined
+      ? record?.bootstrap.map((place) => place.hostId)
+      : [...record.confirmed.voters.values()];
+  if (voters !== undefined && !voters.includes(host.hostId)) {
+    return "its data was in a directory of the host that is gone: put that back, or restore a backup";
+  }
+  if (hosts.get(host.hostId)?.removed === true) return "the only host was removed";
+  if (scheduler.paused) return "shards are missing, and the scheduler is paused: drumline scheduler resume";
+  return master.loop.view()?.observeOnly ?? "";
+}
+
+/** Why the host's directory is refused; empty if it is not. */
+export function faultOf(host: NodeHost): string {
+  return host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault;
+}
+
+async function until(
+  what: string,
+  limits: { signal: AbortSignal; limitMs?: number },
+  isDone: () => boolean,
+): Promise<void> {
+  const { signal, limitMs = STEP_LIMIT_MS } = limits;
+  for (const startMs = performance.now(); ; ) {
+    signal.throwIfAborted();
+    if (isDone()) return;
+    const passedMs = performance.now() - startMs;
+    if (passedMs > limitMs) throw new OpError("DL_ERR_TIMEOUT", `waited ${limitMs / 1_000} s for ${what}`);
+    await sleep(Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, passedMs * PAUSE_MS.share)));
+  }
+}

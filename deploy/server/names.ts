@@ -1,0 +1,10 @@
+/** Names and numbers that `open` and `drumline serve` share, on one machine and on several. */
+
+/** Name of the keyspace, and of the app that its shards run. */
+export const MAIN = "main";
+/** Spreads evenly over one to four hosts, and over six and twelve. */
+export const DEFAULT_SHARDS = 12;
+/** The most shards that a keyspace can have. */
+export const SHARDS_MAX = 1_024;
+/** Raft address of the master and the host of one process. They bind no Raft port, and nobody can connect to this. */
+export const SINGLE_RAFT_ADDRESS = "127.0.0.1:0";

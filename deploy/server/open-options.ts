@@ -1,0 +1,169 @@
+/** The options of `open`, and their checks. */
+import type { Names } from "../../shared/codec/option-names.js";
+import { unknownFields } from "../../shared/codec/option-names.js";
+import type { Logger } from "../../shared/env/env.js";
+import { OpError } from "../../shared/errors.js";
+import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
+import { SHARDS_MAX } from "./names.js";
+import type { SingleSettings } from "./settings.js";
+
+/** Options of `open` that are settings of `drumline serve`, too, with the same names and meanings. */
+export interface OpenSettings {
+  /**
+   * Opens TCP ports: the API for `connect` one above this number, the dashboard and metrics two above, the admin API
+   * three above. 0 = any free ports. Default: none.
+   */
+  readonly ports?: number | undefined;
+  /** Name or address under which others reach the ports. Default 127.0.0.1. */
+  readonly host?: string | undefined;
+  /** Address to bind the ports to, if it differs from `host`. */
+  readonly listenHost?: string | undefined;
+  /** Port on which objects are called over HTTP with JSON; 0 = any. Default: none. */
+  readonly objectsPort?: number | undefined;
+  /** Additional host names to accept on `objectsPort`, such as a proxy's. */
+  readonly objectsHosts?: readonly string[] | undefined;
+  /** Origins of the pages that may call `objectsPort`. */
+  readonly objectsOrigins?: readonly string[] | undefined;
+  /** PEM file of the CA. With `tlsCert` and `tlsKey` it turns mutual TLS on. Needs `ports`. */
+  readonly tlsCa?: string | undefined;
+  /** PEM file of a host's certificate that names `host`. */
+  readonly tlsCert?: string | undefined;
+  /** PEM file of its private key. */
+  readonly tlsKey?: string | undefined;
+  /** File of tokens for callers without a certificate. Needs TLS. */
+  readonly tokenFile?: string | undefined;
+  /** Absolute path of a directory for scheduled backups. Default: none are made. */
+  readonly backupDir?: string | undefined;
+  /** When backups are made: a cron expression in local time. Default "0 3 * * *". */
+  readonly backupSchedule?: string | undefined;
+  /** Number of backups to keep. Default 7. */
+  readonly backupKeep?: number | undefined;
+}
+
+/** What `open` runs, and where it keeps the data. */
+export interface OpenOptions extends OpenSettings {
+  /** The definitions of all types of objects. */
+  readonly objects: readonly ObjectDefinition[];
+  /** Directory for all data. It is created if it is missing. Only one process can use it at a time. */
+  readonly data: string;
+  /** Number of shards, 1 to 1,024. It is fixed at the first start. Default 12, which suits three machines. */
+  readonly shards?: number | undefined;
+  /**
+   * If a command or query runs longer, the whole process is killed, with the application in it. Its last line on stderr
+   * names the command. Milliseconds, 0 turns this off. Default 10,000, and 0 under a debugger.
+   */
+  readonly commandLimitMs?: number | undefined;
+  /**
+   * Tells callers the text of exceptions in commands and queries. Default: true without TCP ports, or if NODE_ENV is
+   * "development".
+   */
+  readonly showErrors?: boolean | undefined;
+  /** Time limit of each call, in milliseconds. Default 10,000. */
+  readonly timeoutMs?: number | undefined;
+  /** Gets the log of master and host; a pino logger fits. Default: nothing is logged. */
+  readonly logger?: Logger | undefined;
+  /**
+   * Called when the data cannot be written any more; all calls fail from then on. Default: the error is thrown as an
+   * uncaught exception, which ends the process.
+   */
+  readonly onFatal?: ((error: unknown) => void) | undefined;
+}
+
+const SETTINGS: Names<OpenSettings> = {
+  ...{ ports: true, host: true, listenHost: true, objectsPort: true, objectsHosts: true, objectsOrigins: true },
+  ...{
+    tlsCa: true,
+    tlsCert: true,
+    tlsKey: true,
+    tokenFile: true,
+    backupDir: true,
+    backupSchedule: true,
+    backupKeep: true,
+  },
+};
+const OPTIONS: Names<OpenOptions> = {
+  ...SETTINGS,
+  ...{ objects: true, data: true, shards: true, commandLimitMs: true, showErrors: true, timeoutMs: true },
+  ...{ logger: true, onFatal: true },
+};
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
+/** Resolves to the settings among the options. Rejects with DL_ERR_INVALID_CONFIG, which lists all problems. */
+export async function checkOptions(options: OpenOptions): Promise<SingleSettings> {
+  if (typeof options !== "object" || options === null) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", 'open needs options: open({ objects: [Account], data: "./data" })');
+  }
+  const problems = problemsOf(options);
+  const settings: Record<string, unknown> = {};
+  const given = Object.keys(SETTINGS).filter((key) => Reflect.get(options, key) !== undefined);
+  // Loaded only if needed, because the schemas take a tenth of the time to start.
+  const { SCHEMAS } = given.length > 0 ? await import("../../shared/config/schema.js") : { SCHEMAS: undefined };
+  for (const [key, schema] of Object.entries({ ...SCHEMAS?.master.shape, ...SCHEMAS?.nodehost.shape })) {
+    if (!given.includes(key)) continue;
+    const value: unknown = Reflect.get(options, key);
+    const { data, error } = schema.safeParse(value);
+    if (error === undefined) settings[key] = data;
+    else problems.push(`${key} is ${shown(value)}, ${error.issues[0]?.message}`);
+  }
+  problems.push(...mismatchesOf(new Set(given)));
+  if (problems.length > 0) throw new OpError("DL_ERR_INVALID_CONFIG", problems.join("; "));
+  return { ...settings, data: options.data };
+}
+
+function problemsOf(options: OpenOptions): string[] {
+  const problems = unknownFields("", options, OPTIONS).map(({ name, meant }) => {
+    return `${name} is not an option${meant === undefined ? "" : `, did you mean ${meant}?`}`;
+  });
+  const expect = (key: keyof OpenOptions, expected: string, fits: (value: unknown) => boolean): void => {
+    const value: unknown = options[key];
+    if (value === undefined && key !== "objects" && key !== "data") return;
+    if (!fits(value))
+      problems.push(`${key} is ${value === undefined ? "missing" : shown(value)}, expected ${expected}`);
+  };
+  const integer = (key: keyof OpenOptions, min: number, max: number): void =>
+    expect(key, `an integer from ${min} to ${max}`, (n) => Number.isInteger(n) && Number(n) >= min && Number(n) <= max);
+  const isList = (value: unknown): boolean =>
+    Array.isArray(value) && value.length > 0 && value.every(isObjectDefinition);
+  expect("objects", "an array of one or more definitions made by defineObject", isList);
+  expect("data", "the path of a directory", (path) => typeof path === "string" && /^[^\0]*[^\s\0][^\0]*$/.test(path));
+  integer("shards", 1, SHARDS_MAX);
+  integer("commandLimitMs", 0, TIMER_MS_MAX);
+  integer("timeoutMs", 1, TIMER_MS_MAX);
+  expect("showErrors", "true or false", (value) => typeof value === "boolean");
+  expect("onFatal", "a function", (value) => typeof value === "function");
+  const methods = ["debug", "info", "warn", "error", "child"];
+  expect("logger", `an object with the methods ${methods.join(", ")}`, (logger) =>
+    methods.every((name) => typeof Object(logger)[name] === "function"),
+  );
+  return problems;
+}
+
+/** Settings that would have no effect without another one. */
+function mismatchesOf(given: ReadonlySet<string>): string[] {
+  const needs: Readonly<Record<string, readonly string[]>> = {
+    host: ["ports", "objectsPort"],
+    listenHost: ["ports", "objectsPort"],
+    objectsHosts: ["objectsPort"],
+    objectsOrigins: ["objectsPort"],
+    tlsCa: ["tlsCert"],
+    tlsCert: ["tlsKey"],
+    tlsKey: ["tlsCa"],
+    tokenFile: ["tlsCert"],
+    backupSchedule: ["backupDir"],
+    backupKeep: ["backupDir"],
+  };
+  return [...Object.entries(needs), ["tlsCert", ["ports"]] as const]
+    .filter(([key, others]) => given.has(key) && !others.some((other) => given.has(other)))
+    .map(([key, others]) => `${key} needs ${others.join(" or ")}`);
+}
+
+function shown(value: unknown): string {
+  if (typeof value === "string") return JSON.stringify(value);
+  if (Array.isArray(value))
+    return `[${value.map((item) => (isObjectDefinition(item) ? item.name : shown(item))).join(", ")}]`;
+  return value !== null && typeof value === "object"
+    ? "an object"
+    : typeof value === "function"
+      ? "a function"
+      : String(value);
+}

@@ -1,0 +1,91 @@
+/** The settings that have a meaning in one process, and the addresses that follow from them. */
+import { hostPortText } from "../../shared/codec/host-port.js";
+import type { MasterConfig, NodeHostConfig } from "../../shared/config/index.js";
+import type { MutualTls } from "../../shared/tls/index.js";
+
+/** Keys of those settings. The others concern NATS, Raft ports, or the choice between hosts. */
+export const SINGLE_KEYS = [
+  ...([
+    "deploymentId",
+    "data",
+    "walDir",
+    "hostId",
+    "host",
+    "listenHost",
+    "ports",
+    "apiAddress",
+    "httpAddress",
+  ] as const),
+  ...([
+    "tlsCa",
+    "tlsCert",
+    "tlsKey",
+    "tlsCheckNames",
+    "tokenFile",
+    "objectsPort",
+    "objectsHosts",
+    "objectsOrigins",
+  ] as const),
+  ...(["downAfter", "rttMs", "electionTicks", "heartbeatTicks", "snapshotEntries", "compactionOverhead"] as const),
+  ...(["labels", "region", "sessionTimeout", "backupDir", "backupSchedule", "backupKeep", "scrubSchedule"] as const),
+] as const;
+
+type All = Omit<MasterConfig, "deploymentId"> & NodeHostConfig;
+
+/** Values that the schemas have checked. A missing one has its default. */
+export type SingleSettings = { readonly data: string } & {
+  readonly [Key in Exclude<(typeof SINGLE_KEYS)[number], "data">]?: All[Key] | undefined;
+};
+
+/** The defaults of the schemas, repeated because their library would take a tenth of the time to start. */
+export const SINGLE_DEFAULTS = {
+  host: "127.0.0.1",
+  downAfter: 300_000,
+  rttMs: 50,
+  electionTicks: 10,
+  heartbeatTicks: 1,
+  snapshotEntries: 10_000,
+  compactionOverhead: 1_000,
+  backupSchedule: "0 3 * * *",
+  backupKeep: 7,
+};
+
+/** Settings in which those with a default have a value. */
+export type FullSettings = SingleSettings & Readonly<typeof SINGLE_DEFAULTS>;
+
+/** Distance of each port from `ports`. The first two are those of a host, whose Raft port is not bound. */
+export const SINGLE_PORTS = { api: 1, http: 2, admin: 3 } as const;
+
+/** Adds the defaults. */
+export function withDefaults(settings: SingleSettings): FullSettings {
+  const given = Object.entries(settings).filter(([, value]) => value !== undefined);
+  return { ...SINGLE_DEFAULTS, ...Object.fromEntries(given), data: settings.data };
+}
+
+/** A TCP port: the address that others use, and the one to bind. */
+export interface Port {
+  readonly address: string;
+  readonly listen: string;
+}
+
+/** Undefined if the port is not opened. */
+export function portOf(settings: FullSettings, name: keyof typeof SINGLE_PORTS | "objects"): Port | undefined {
+  const { host, listenHost = host, ports, apiAddress, httpAddress, objectsPort } = settings;
+  const explicit = { api: apiAddress, http: httpAddress, admin: undefined, objects: undefined }[name];
+  if (explicit !== undefined) return { address: explicit, listen: explicit };
+  const port = name === "objects" ? objectsPort : ports && ports + SINGLE_PORTS[name];
+  return port === undefined ? undefined : { address: hostPortText(host, port), listen: hostPortText(listenHost, port) };
+}
+
+/** Certificates and tokens; undefined without certificates. */
+export function securityOf(settings: SingleSettings): { mutualTls: MutualTls; tokenFile?: string } | undefined {
+  const {
+    tlsCa: caFile,
+    tlsCert: certFile,
+    tlsKey: keyFile,
+    tlsCheckNames: checkHostName = true,
+    tokenFile,
+  } = settings;
+  if (caFile === undefined || certFile === undefined || keyFile === undefined) return undefined;
+  return { mutualTls: { caFile, certFile, keyFile, checkHostName }, ...(tokenFile === undefined ? {} : { tokenFile }) };
+}

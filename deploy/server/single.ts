@@ -1,0 +1,277 @@
+/**
+ * A whole deployment in one process: a master, a host, and a bus in memory between them. They are the same parts, with
+ * the same files, as on several machines; every shard has one voter. This file only composes them. It installs no
+ * handlers on the process and writes only to the logger, because the process may be an application's.
+ */
+import { startAdminService } from "../../master/api/index.js";
+import { deriveTiming } from "../../master/detect/index.js";
+import { checkSchedules, Master, Schedules } from "../../master/loop/index.js";
+import { warn } from "../../nodehost/api/warn.js";
+import { CleanupStack } from "../../nodehost/host/cleanup-stack.js";
+import { type App, NodeHost, readIdentity, VERSION } from "../../nodehost/index.js";
+import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
+import { createLoopbackBus } from "../../shared/bus/loopback-bus.js";
+import type { Bus } from "../../shared/bus/port.js";
+import { isLoopback, parseHostPort, withPortOf } from "../../shared/codec/host-port.js";
+import { deriveControlTiming } from "../../shared/config/timing.js";
+import { type Env, type Logger, noMetrics } from "../../shared/env/env.js";
+import { createRealEnv } from "../../shared/env/real-env.js";
+import { OpError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
+import { newDeploymentId } from "../../shared/types/ids.js";
+import { lockServeDirectory, markServeFile, readServeFile, servePaths, writeServeFile } from "./directory.js";
+import { ensureMain, faultOf, untilHostKnown, untilMainAnswers, untilMasterLeads } from "./main-keyspace.js";
+import { MAIN, SINGLE_RAFT_ADDRESS } from "./names.js";
+import { noNetwork } from "./no-network.js";
+import { type FullSettings, portOf, SINGLE_PORTS, type SingleSettings, securityOf, withDefaults } from "./settings.js";
+import type { Started } from "./single-http.js";
+import { makeSockets, type Sockets } from "./sockets.js";
+
+/** Longer than host and master wait for their own parts. */
+const CLOSE_LIMIT_MS = 150_000;
+/** Timers of the environment do not keep the process alive, and no socket does at the start and at the end. */
+const KEEP_ALIVE_MS = 2 ** 30;
+const PORT_MAX = 65_535;
+
+/** What `startSingle` runs. */
+export interface SingleOptions {
+  readonly settings: SingleSettings;
+  /** If one is named `main`, the keyspace of that name is created for it. */
+  readonly apps: readonly App[];
+  readonly shards: number | undefined;
+  readonly calls: ObjectCallsOptions;
+  readonly logger: Logger | undefined;
+  readonly onFatal: (error: unknown) => void;
+  /** Ends the start. */
+  readonly signal?: AbortSignal;
+  /** Rejects instead of running on, if no shard of the keyspace can answer. */
+  readonly needsObjects?: boolean;
+}
+
+/** Where a deployment in one process listens. Undefined: the port is not opened. */
+export interface SingleAddresses {
+  /** The host's gRPC API, for `connect`: `host:port`, or without `ports` a private socket, `unix:/path`. */
+  readonly api: string;
+  /** The master's gRPC API, for `MasterClient` and `--master`: `host:port`, or a private socket. */
+  readonly admin: string;
+  /** `host:port` of health checks, metrics and the dashboard. */
+  readonly http: string | undefined;
+  /** `host:port` at which objects are called over HTTP. */
+  readonly objects: string | undefined;
+}
+
+/** A deployment that runs in this process. */
+export interface Single {
+  readonly addresses: SingleAddresses;
+  readonly deploymentId: number;
+  readonly hostId: string;
+  readonly env: Env;
+  /** Idempotent. */
+  close(): Promise<void>;
+}
+
+interface Context {
+  readonly options: SingleOptions;
+  readonly settings: FullSettings;
+  readonly env: Env;
+  readonly bus: Bus;
+  readonly deploymentId: number;
+  readonly sockets: Sockets;
+  readonly cleanup: CleanupStack;
+  readonly started: Started;
+}
+
+/** Resolves when the shards of the keyspace answer. If it rejects, everything is closed again. */
+export async function startSingle(options: SingleOptions): Promise<Single> {
+  const settings = withDefaults(options.settings);
+  const env = createRealEnv(options.logger === undefined ? {} : { logger: options.logger });
+  checkSettings(settings, env);
+  const cleanup = new CleanupStack();
+  const started: Started = { notReady: () => "starting" };
+  const keepAlive = setInterval(() => {}, KEEP_ALIVE_MS);
+  let closing: Promise<void> | undefined;
+  const close = (): Promise<void> => {
+    started.notReady = () => "stopping";
+    closing ??= cleanup.run(env, CLOSE_LIMIT_MS).finally(() => clearInterval(keepAlive));
+    return closing;
+  };
+  try {
+    const lock = await lockServeDirectory(settings.data);
+    cleanup.last("lock", () => lock.release());
+    const deploymentId = await deploymentOf(settings, env);
+    const sockets = await makeSockets(settings.data);
+    cleanup.add("sockets", sockets.remove);
+    const bus = createLoopbackBus(env);
+    cleanup.add("bus", () => bus.close());
+    return { ...(await startParts({ options, settings, env, bus, deploymentId, sockets, cleanup, started })), close };
+  } catch (error) {
+    await close().catch(() => {});
+    throw error;
+  }
+}
+
+function checkSettings(settings: FullSettings, { logger }: Env): void {
+  checkSchedules({ ...settings });
+  const { ports = 0 } = settings;
+  if (ports + SINGLE_PORTS.admin > PORT_MAX) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", `ports is ${ports}, expected at most ${PORT_MAX - SINGLE_PORTS.admin}`);
+  }
+  const listening = (["api", "admin"] as const).flatMap((name) => portOf(settings, name)?.listen ?? []);
+  const open = listening.filter((address) => !isLoopback(parseHostPort(address)?.host ?? ""));
+  if (open.length === 0 || securityOf(settings) !== undefined) return;
+  warn(logger, {}, `whoever reaches ${open.join(" or ")} may do everything: there are no certificates (tlsDir)`);
+}
+
+/** Reads the id of the deployment, or founds one in a new directory. */
+async function deploymentOf({ data, deploymentId: wanted }: FullSettings, { random }: Env): Promise<number> {
+  const paths = servePaths(data);
+  const file = await readServeFile(data);
+  if (file?.mode === "cluster") {
+    const what = `${data} belongs to a deployment of several machines: start it with drumline serve and its drumline.yaml`;
+    throw new OpError("DL_ERR_INVALID_CONFIG", what);
+  }
+  const master = await readIdentity(createRealFiles(), paths.master);
+  const host = await readIdentity(createRealFiles(), paths.host);
+  // A new master would delete the replicas that it does not know.
+  if (host !== undefined && master === undefined && file?.hadMaster !== false) {
+    throw new OpError("DL_ERR_DATA_LOST", `${paths.master} is gone: put it back, or restore a backup`);
+  }
+  if (file === undefined && master !== undefined) {
+    const what = `${data} has a master's directory, but no serve.json: it was not made by serve or open, or lost the file`;
+    throw new OpError("DL_ERR_INVALID_CONFIG", what);
+  }
+  const deploymentId = file?.deploymentId ?? wanted ?? newDeploymentId(random);
+  if (wanted !== undefined && wanted !== deploymentId) {
+    throw new OpError(
+      "DL_ERR_DEPLOYMENT_MISMATCH",
+      `${data} belongs to deployment ${deploymentId}, expected ${wanted}`,
+    );
+  }
+  if (master === undefined) await writeServeFile(data, { deploymentId, mode: "single" });
+  return deploymentId;
+}
+
+async function startParts(plain: Context): Promise<Omit<Single, "close">> {
+  const { options, settings, deploymentId, sockets, started } = plain;
+  const { signal = new AbortController().signal } = options;
+  const { http, env } = await openHttp(plain);
+  const context = { ...plain, env };
+  const leading = openMaster(context).then(async (opened) => {
+    await untilMasterLeads(opened.master, signal);
+    await markServeFile(settings.data, "hadMaster");
+    return opened;
+  });
+  // Both logs are opened at the same time. The host's first report waits, because only a leader answers it.
+  const opening = openHost(context, leading);
+  await Promise.allSettled([leading, opening]);
+  const [{ master, admin }, host] = [await leading, await opening];
+  const problems: string[] = [];
+  const starting = { master, host, data: settings.data, signal, warn: (text: string) => void problems.push(text) };
+  await untilHostKnown(starting);
+  const hasObjects = options.apps.some(({ name }) => name === MAIN);
+  if (hasObjects) await ensureMain(starting, sockets.master, options.shards);
+  else if (master.store.view().keyspaces.has(MAIN)) problems.push(`keyspace ${MAIN} stays stopped without its module`);
+  const answering = hasObjects ? await untilMainAnswers(starting) : 0;
+  if (answering === 0 && options.needsObjects === true) {
+    const next = "drumline serve starts on this directory all the same, for the commands that repair it";
+    throw new OpError("DL_ERR_SHARD_NOT_READY", [...problems, next].join("; "));
+  }
+  for (const text of problems) warn(env.logger, {}, text);
+  const objects = await openObjectsPort(context, host);
+  const readiness = host.watchReadiness();
+  started.notReady = () => faultOf(host) || (problems.length > 0 ? readiness.why : "");
+  const { backupDir: directory, backupSchedule: expression, backupKeep: keep, scrubSchedule: scrub } = settings;
+  const backup = directory === undefined ? undefined : { directory, expression, keep, mastersOnly: false };
+  const schedules = new Schedules(env, master, { backup, scrub, balance: undefined });
+  plain.cleanup.add("schedules", async () => schedules.close());
+  return { addresses: { api: host.apiAddress, admin, http, objects }, deploymentId, hostId: host.hostId, env };
+}
+
+/** Opened first and closed last, so that the process is "alive" while it loads its data. */
+async function openHttp({ settings, env, cleanup, started }: Context): Promise<{ http: string | undefined; env: Env }> {
+  const port = portOf(settings, "http");
+  if (port === undefined) return { http: undefined, env };
+  const { startSingleHttp } = await import("./single-http.js");
+  const [server, measured] = await startSingleHttp(port, env, started);
+  cleanup.add("HTTP port", server.close);
+  return { http: withPortOf(port.address, server.address), env: measured };
+}
+
+async function openMaster(context: Context): Promise<{ master: Master; admin: string }> {
+  const { options, settings, env, bus, deploymentId, sockets, cleanup, started } = context;
+  const security = securityOf(settings);
+  const member = { replicaId: 1, raftAddress: SINGLE_RAFT_ADDRESS, apiAddress: sockets.master };
+  const master = await Master.open({
+    env,
+    bus,
+    deploymentId,
+    raftAddress: SINGLE_RAFT_ADDRESS,
+    members: [member],
+    isAlone: true,
+    dataDir: servePaths(settings.data).master,
+    timing: deriveTiming(settings.downAfter),
+    rttMs: settings.rttMs,
+    onFatal: options.onFatal,
+    mutualTls: security?.mutualTls,
+    // The metrics of shard 0 have the same names as those of the host.
+    host: { factories: { transport: noNetwork() }, metrics: noMetrics },
+  });
+  started.master = master;
+  cleanup.add("master", () => master.close());
+  const { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead } = settings;
+  const api = {
+    env,
+    master,
+    version: VERSION,
+    settings: { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead },
+  };
+  started.admin = await startAdminService({ ...api, address: sockets.master });
+  cleanup.add("admin socket", started.admin.close);
+  const port = portOf(settings, "admin");
+  if (port !== undefined) {
+    const service = await startAdminService({ ...api, address: port.listen, security });
+    cleanup.add("admin port", service.close);
+    // With `ports` 0 the address is known only now.
+    member.apiAddress = withPortOf(port.address, service.address);
+  }
+  return { master, admin: member.apiAddress };
+}
+
+async function openHost(context: Context, leading: Promise<unknown>): Promise<NodeHost> {
+  const { options, settings, env, bus, deploymentId, sockets, cleanup, started } = context;
+  const { walDir, hostId, region, labels = {}, rttMs, sessionTimeout = 0 } = settings;
+  const { reportIntervalMs, peerEvidenceMs } = deriveControlTiming(settings.downAfter);
+  const port = portOf(settings, "api");
+  const host = await NodeHost.open({
+    env,
+    deploymentId,
+    dataDir: servePaths(settings.data).host,
+    raftAddress: SINGLE_RAFT_ADDRESS,
+    factories: { transport: noNetwork(leading) },
+    apiAddress: port?.address ?? sockets.host,
+    ...(port === undefined ? {} : { apiListenAddress: port.listen }),
+    ...securityOf(settings),
+    master: { nats: bus, reportIntervalMs, peerSilenceMs: peerEvidenceMs },
+    apps: options.apps,
+    onFatal: options.onFatal,
+    rttMs,
+    labels,
+    sessionTimeoutMs: sessionTimeout,
+    ...(walDir === undefined ? {} : { walDir }),
+    ...(hostId === undefined ? {} : { hostId }),
+    ...(region === undefined ? {} : { region }),
+  });
+  started.host = host;
+  cleanup.add("host", () => host.close());
+  objectCalls(host, options.calls);
+  return host;
+}
+
+async function openObjectsPort({ settings, cleanup }: Context, host: NodeHost): Promise<string | undefined> {
+  const port = portOf(settings, "objects");
+  if (port === undefined) return undefined;
+  const { objectsHosts: hosts, objectsOrigins: origins } = settings;
+  const server = await serveObjects(host, { address: port.listen, hosts, origins });
+  cleanup.add("port of objects", () => server.close());
+  return withPortOf(port.address, server.address);
+}

@@ -1,0 +1,101 @@
+/**
+ * The private sockets of a deployment in one process. They are in `run` below the data directory, which only the owner
+ * may enter, so they need no certificates. Where that path cannot hold a socket, `run` is a link to a temporary
+ * directory. Commands load this file, so it must stay small.
+ */
+import { existsSync, realpathSync } from "node:fs";
+import { lstat, mkdir, mkdtemp, readlink, rm, rmdir, symlink } from "node:fs/promises";
+import { connect, createServer } from "node:net";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { socketAddress } from "../../shared/codec/host-port.js";
+import { errorText, OpError, systemCode } from "../../shared/errors.js";
+
+const RUN = "run";
+const MASTER = "master.sock";
+const HOST = "host.sock";
+/** The limit of macOS; Linux allows 107. Node may cut a longer path without an error. */
+const PATH_BYTES_MAX = 103;
+
+/** Addresses for the gRPC APIs. */
+export interface Sockets {
+  readonly master: string;
+  readonly host: string;
+  remove(): Promise<void>;
+}
+
+/** Prepares an empty directory for the sockets. The caller holds the lock of `data`. */
+export async function makeSockets(data: string): Promise<Sockets> {
+  const run = join(realpathSync(data), RUN);
+  await removeRun(run);
+  await mkdir(run, { mode: 0o700 });
+  let folder = run;
+  if (!(await holdsSockets(run))) {
+    await rmdir(run);
+    // The directory in TMPDIR may have a long path as well.
+    folder = await mkdtemp(join(isUsable(join(tmpdir(), "drumline-XXXXXX")) ? tmpdir() : "/tmp", "drumline-"));
+    await symlink(folder, run);
+  }
+  const [master, host] = [socketAddress(join(folder, MASTER)), socketAddress(join(folder, HOST))];
+  return { master, host, remove: () => removeRun(run) };
+}
+
+/** True if a deployment of one process runs on `data`, or was killed there. */
+export function hasMasterSocket(data: string): boolean {
+  return existsSync(join(data, RUN, MASTER));
+}
+
+/** The admin API of the process that runs on `data`. Throws DL_ERR_UNREACHABLE if there is none. */
+export function masterSocketOf(data: string): string {
+  const path = join(data, RUN, MASTER);
+  try {
+    return socketAddress(realpathSync(path));
+  } catch (error) {
+    let what = `cannot use ${path}, which only its owner may: ${errorText(error)}`;
+    if (systemCode(error) !== "EACCES") {
+      what = existsSync(join(data, "serve.json"))
+        ? `no deployment of one process runs on ${data}: start it, or give the addresses of the masters`
+        : `${data} is not a data directory of drumline serve or open()`;
+    }
+    throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected" });
+  }
+}
+
+/** A comma would split the address where lists of addresses are text. */
+function isUsable(folder: string): boolean {
+  return Buffer.byteLength(join(folder, MASTER)) <= PATH_BYTES_MAX && !/[,\p{C}\p{Zl}\p{Zp}]/u.test(folder);
+}
+
+/** Some file systems have no sockets, such as the folders that a virtual machine shares with its host. */
+function holdsSockets(folder: string): Promise<boolean> {
+  if (!isUsable(folder)) return Promise.resolve(false);
+  return new Promise((resolve) => {
+    const server = createServer().once("error", () => resolve(false));
+    server.listen({ path: join(folder, MASTER), exclusive: true }, () => server.close(() => resolve(true)));
+  });
+}
+
+/** Removes only the files that this module makes. A link in a copied directory may lead to a process that runs. */
+async function removeRun(run: string): Promise<void> {
+  const found = await lstat(run).catch(() => undefined);
+  if (found === undefined) return;
+  const folder = found.isSymbolicLink() ? await readlink(run) : run;
+  if (folder === run || !(await answers(join(folder, MASTER)))) {
+    for (const name of [MASTER, HOST]) await rm(join(folder, name), { force: true }).catch(() => {});
+    await rmdir(folder).catch(() => {});
+  }
+  if (folder !== run) await rm(run);
+  else if (existsSync(run)) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${run} is needed for sockets, and holds other files: move them away`);
+  }
+}
+
+function answers(path: string): Promise<boolean> {
+  return new Promise((resolve) => {
+    const socket = connect(path).once("error", () => resolve(false));
+    socket.once("connect", () => {
+      socket.destroy();
+      resolve(true);
+    });
+  });
+}
