@@ -145,6 +145,9 @@ const nodehost = {
   objectsOrigins: originList
     .optional()
     .describe("origins of the pages that may call objectsPort, such as https://shop.example"),
+  objectsShowKeys: truth
+    .default(false)
+    .describe("whether the dashboard, which has no login, shows the keys of this host's busiest objects"),
   region: text("expected a name").optional().describe("region that the host reports"),
   snapshotBandwidth: bandwidth
     .prefault("50MB")

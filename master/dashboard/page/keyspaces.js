@@ -78,13 +78,13 @@ function tiles({ objects, alarms, perSecond, messages, failing, waitingMs, budge
   const tile = (title, value, ...more) =>
     h("figure", { class: "panel tile" }, h("figcaption", {}, title), h("strong", {}, value), more);
   const note = (...text) => h("small", {}, text);
-  const waits = [failing > 0 && `${number(failing)} failing`, waitingMs > 0 && `overdue for ${duration(waitingMs)}`];
+  const waits = waitingMs > 0 ? `overdue by ${duration(waitingMs)}` : failing > 0 ? "failing ones included" : "";
   return h(
     "div",
     { class: "panels tiles", "data-key": "tiles" },
     tile("Objects", number(objects), note(`${number(alarms)} with an alarm`)),
     tile("Runs per second", rounded(perSecond), note("mean of the last minute")),
-    tile("Messages that wait", number(messages), note(waits.filter(Boolean).join(", ") || "none is overdue")),
+    tile("Messages that wait", number(messages), note(waits || "none is overdue")),
     tile(
       "Fullest budget",
       `${number(budget.percent)} %`,
@@ -121,7 +121,7 @@ function rate(perSecond, rows) {
 
 function methods({ methods: all, moreMethods }) {
   if (all.length === 0) return quiet("Nothing has run in the last minute.");
-  const count = (value) => (value === 0 ? h("span", { class: "quiet" }, "–") : number(value));
+  const count = (value) => (value === 0 ? h("span", { class: "quiet none" }, "–") : number(value));
   const rows = all.map((row) => [
     nameOf(row),
     rate(row.perSecond, all),
