@@ -5,8 +5,8 @@
  * Invariant: however many unknown names arrive, a host asks at most `HOSTS_MAX` others once per `ROUND_MS` and app.
  */
 import type { Env } from "../../shared/env/env.js";
-import { OpError } from "../../shared/errors.js";
-import { DEPLOYING } from "../../shared/objects/port.js";
+import { detailOf, OpError } from "../../shared/errors.js";
+import { DEPLOYING, UNKNOWN_EVERYWHERE } from "../../shared/objects/port.js";
 
 /** The commands and queries of a module, by type. */
 export type MethodNames = ReadonlyMap<string, ReadonlySet<string>>;
@@ -70,7 +70,8 @@ export class Rollout {
     }
     await survey.done;
     const [address] = [...survey.names].find(([, names]) => unknown.isAmong(names)) ?? [];
-    if (address === undefined) return unknown;
+    if (survey.names.size === 0) return unknown;
+    if (address === undefined) return new OpError(unknown.code, `${detailOf(unknown)}${UNKNOWN_EVERYWHERE}`);
     return new OpError(
       "DL_ERR_SHARD_NOT_READY",
       `${DEPLOYING}: ${address} has ${unknown.what}, and this host does not`,

@@ -104,3 +104,5 @@ export interface ObjectCalls {
 
 /** Begins the detail of the error for a command or query that only some hosts have. */
 export const DEPLOYING = "a rolling deployment is in progress";
+/** Ends the detail of the error for a name that the host has also looked for on other hosts. */
+export const UNKNOWN_EVERYWHERE = "; no other host has it";
