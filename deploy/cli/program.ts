@@ -26,7 +26,7 @@ import { checkOptionsOf } from "./option-rules.js";
 import type { BrokerFlags } from "./process/run-broker.js";
 import { addMasterVerbs } from "./program-master.js";
 import { addOperateVerbs, addShardOrderVerbs } from "./program-operate.js";
-import { addServeVerb } from "./serve/program-serve.js";
+import { addServeVerbs } from "./serve/program-serve.js";
 import { type CreateFlags, createShard, type ListFlags, listShards, showShard } from "./shard.js";
 import { withMemberFlags } from "./shard-defaults.js";
 
@@ -34,6 +34,7 @@ interface GlobalFlags {
   readonly json?: boolean;
   readonly config?: string;
   readonly master?: string;
+  readonly tlsDir?: string;
   readonly timeout: string;
 }
 
@@ -85,6 +86,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
         "API addresses of the masters, separated by commas, or the data directory of serve or open()",
       ).env("DRUMLINE_MASTER"),
     )
+    .option("--tls-dir <dir>", "directory of the certificates, as the setting tlsDir")
     .addOption(new Option("--timeout <duration>", "timeout of each call").default("10s"))
     .showSuggestionAfterError(true)
     .configureHelp({ showGlobalOptions: true })
@@ -92,7 +94,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
     // failure.ts writes all errors, in one format.
     .configureOutput({ writeErr: () => {} });
   const run = (action: Action) => async () => done((await perform(program, action)) ?? EXIT.ok);
-  addServeVerb(program, run, addSettings);
+  addServeVerbs(program, run, addSettings);
   addRunVerbs(program, run, addSettings);
   addOperateVerbs(program, run);
   addConfigVerbs(program, run, addSettings);
@@ -104,8 +106,23 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
     .command("completion")
     .description("print a bash completion script: source <(drumline completion)")
     .action(() => run(({ output }) => output.line(completionScript(program)))());
+  program.hook("preAction", passTlsDir);
   checkOptionsOf(program, (text) => new Output(false).note(text));
   return program;
+}
+
+/**
+ * The program takes --tls-dir wherever it stands, also from a command that has such an option itself. Other commands
+ * read their credentials from the variables.
+ */
+function passTlsDir(program: Command, command: Command): void {
+  const { tlsDir } = program.opts<GlobalFlags>();
+  if (tlsDir === undefined) return;
+  if (tlsDir.trim() === "") throw new OpError("DL_ERR_INVALID_ARGUMENT", "--tls-dir is empty, expected a directory");
+  const commands = [command, command.parent].flatMap((one) => (one === null || one === program ? [] : [one]));
+  const owners = commands.filter(({ options }) => options.some(({ long }) => long === "--tls-dir"));
+  for (const owner of owners) owner.setOptionValue("tlsDir", tlsDir);
+  if (!owners.includes(command)) process.env["DRUMLINE_TLS_DIR"] = tlsDir;
 }
 
 async function perform(program: Command, action: Action): Promise<number | undefined> {

@@ -1,5 +1,4 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
-import { resolve } from "node:path";
 import { objectApp } from "../../nodehost/objects.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
 import { MAIN } from "./names.js";
@@ -37,8 +36,7 @@ export async function open(options: OpenOptions): Promise<OpenDeployment> {
   const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
   const single = await startSingle({
-    // The application may change its working directory later.
-    settings: { ...settings, data: resolve(settings.data) },
+    settings,
     apps: [objectApp(MAIN, [...new Set(options.objects)])],
     calls: { showErrors, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,

@@ -49,6 +49,8 @@ export async function untilHostKnown({ master, host, signal }: Starting): Promis
       master.loop.poke();
       return false;
     }
+    // The report of a host without shards starts no cycle.
+    if (!isKnown) master.loop.poke();
     if (faultOf(host) !== "" || record?.removed === true) return true;
     const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
     return isKnown && (featureLevel >= FEATURE_LEVEL || isHeld);

@@ -1,11 +1,13 @@
 /** The options of `open`, and their checks. */
+import { resolve } from "node:path";
 import type { Names } from "../../shared/codec/option-names.js";
 import { unknownFields } from "../../shared/codec/option-names.js";
+import { tlsFilesIn } from "../../shared/config/tls-directory.js";
 import type { Logger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import { SHARDS_MAX } from "./names.js";
-import type { SingleSettings } from "./settings.js";
+import { SINGLE_DEFAULTS, type SingleSettings } from "./settings.js";
 
 /** Options of `open` that are settings of `drumline serve`, too, with the same names and meanings. */
 export interface OpenSettings {
@@ -24,12 +26,8 @@ export interface OpenSettings {
   readonly objectsHosts?: readonly string[] | undefined;
   /** Origins of the pages that may call `objectsPort`. */
   readonly objectsOrigins?: readonly string[] | undefined;
-  /** PEM file of the CA. With `tlsCert` and `tlsKey` it turns mutual TLS on. Needs `ports`. */
-  readonly tlsCa?: string | undefined;
-  /** PEM file of a host's certificate that names `host`. */
-  readonly tlsCert?: string | undefined;
-  /** PEM file of its private key. */
-  readonly tlsKey?: string | undefined;
+  /** Turns mutual TLS on: the directory of `drumline certificates`, or its part for `host`. Needs `ports`. */
+  readonly tlsDir?: string | undefined;
   /** File of tokens for callers without a certificate. Needs TLS. */
   readonly tokenFile?: string | undefined;
   /** Absolute path of a directory for scheduled backups. Default: none are made. */
@@ -72,9 +70,7 @@ export interface OpenOptions extends OpenSettings {
 const SETTINGS: Names<OpenSettings> = {
   ...{ ports: true, host: true, listenHost: true, objectsPort: true, objectsHosts: true, objectsOrigins: true },
   ...{
-    tlsCa: true,
-    tlsCert: true,
-    tlsKey: true,
+    tlsDir: true,
     tokenFile: true,
     backupDir: true,
     backupSchedule: true,
@@ -107,7 +103,11 @@ export async function checkOptions(options: OpenOptions): Promise<SingleSettings
   }
   problems.push(...mismatchesOf(new Set(given)));
   if (problems.length > 0) throw new OpError("DL_ERR_INVALID_CONFIG", problems.join("; "));
-  return { ...settings, data: options.data };
+  const { tlsDir, host = SINGLE_DEFAULTS.host } = options;
+  // Absolute paths, because the application may change its working directory.
+  const files = tlsDir === undefined ? {} : tlsFilesIn(resolve(tlsDir), host);
+  const tokenFile = options.tokenFile && resolve(options.tokenFile);
+  return { ...settings, ...files, tokenFile, data: resolve(options.data) };
 }
 
 function problemsOf(options: OpenOptions): string[] {
@@ -145,14 +145,12 @@ function mismatchesOf(given: ReadonlySet<string>): string[] {
     listenHost: ["ports", "objectsPort"],
     objectsHosts: ["objectsPort"],
     objectsOrigins: ["objectsPort"],
-    tlsCa: ["tlsCert"],
-    tlsCert: ["tlsKey"],
-    tlsKey: ["tlsCa"],
-    tokenFile: ["tlsCert"],
+    tlsDir: ["ports"],
+    tokenFile: ["tlsDir"],
     backupSchedule: ["backupDir"],
     backupKeep: ["backupDir"],
   };
-  return [...Object.entries(needs), ["tlsCert", ["ports"]] as const]
+  return Object.entries(needs)
     .filter(([key, others]) => given.has(key) && !others.some((other) => given.has(other)))
     .map(([key, others]) => `${key} needs ${others.join(" or ")}`);
 }

@@ -22,6 +22,7 @@ export interface FileEntry {
 
 /** Settings that name another file. */
 const FILES: ReadonlySet<string> = new Set([
+  "tlsDir",
   "tlsCa",
   "tlsCert",
   "tlsKey",

@@ -11,6 +11,7 @@ import { type ConfigFile, readEntries } from "./file.js";
 import { type Configs, NEVER_EMPTY, PORT_OFFSETS, type ProcessKind, SCHEMAS, settingsOf } from "./schema.js";
 import { shownValue } from "./secrets.js";
 import { controlTimingProblems, deriveControlTiming } from "./timing.js";
+import { tlsFilesIn } from "./tls-directory.js";
 import { warningsOf } from "./warnings.js";
 
 export interface ConfigSources {
@@ -47,7 +48,10 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
     const key = String(issue.path[0]);
     problems.push(describeProblem(key, entries.get(key), issue.message));
   }
-  if (parsed.data !== undefined) problems.push(...mismatches(parsed.data));
+  if (parsed.data !== undefined) {
+    addTlsFiles(parsed.data, origins);
+    problems.push(...mismatches(parsed.data));
+  }
   if (sources.file === undefined && problems.some((text) => text.startsWith("deploymentId is missing"))) {
     problems.push("there is no drumline.yaml here: `drumline init` makes one, --config names another file");
   }
@@ -56,6 +60,17 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
   }
   const warnings = [...warningsOf(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
   return { kind, values: parsed.data as Configs[Kind], origins, warnings };
+}
+
+/** Fills in the files of `tlsDir`, except those that have a setting of their own. */
+function addTlsFiles(config: Configs[ProcessKind], origins: Record<string, string>): void {
+  const missing = (["tlsCa", "tlsCert", "tlsKey"] as const).filter((key) => config[key] === undefined);
+  if (config.tlsDir === undefined || missing.length === 0) return;
+  const files = tlsFilesIn(config.tlsDir, parseHostPort(config.raftAddress ?? "")?.host ?? config.host);
+  for (const key of missing) {
+    config[key] = files[key];
+    origins[key] = origins["tlsDir"] ?? "default";
+  }
 }
 
 /** Flags and variables that only the other kind of process knows. The file may have them, as both kinds read it. */

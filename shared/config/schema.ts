@@ -66,6 +66,11 @@ const common = {
     "host:port for health checks, metrics and a master's dashboard, instead of host and ports",
   ),
   listenHost: hostName.optional().describe("address to bind all ports to, if it differs from host"),
+  tlsDir: text("expected a directory")
+    .optional()
+    .describe(
+      "directory made by `drumline certificates`, or this machine's part of it; sets tlsCa, tlsCert and tlsKey",
+    ),
   tlsCert: file("a PEM file").describe(
     "this process's certificate; enables mutual TLS on the Raft port and the gRPC API",
   ),
@@ -189,6 +194,7 @@ export interface Configs {
 
 /** Settings that protect access or data. An empty value is an error, such as an unset variable in a template. */
 export const NEVER_EMPTY: ReadonlySet<string> = new Set([
+  "tlsDir",
   "tlsCert",
   "tlsKey",
   "tlsCa",

@@ -1,10 +1,11 @@
 /**
- * Credentials of a command for masters and hosts: the certificate given by tlsCa, tlsCert and tlsKey (in DRUMLINE_TLS_…
- * or the configuration file), or the token in DRUMLINE_TOKEN. There is no option for the token, because other users can
- * see command lines.
+ * Credentials of a command for masters and hosts: the certificate given by tlsDir, or tlsCa, tlsCert and tlsKey (in
+ * DRUMLINE_TLS_… or the configuration file), or the token in DRUMLINE_TOKEN. There is no option for the token, because
+ * other users can see command lines.
  */
 import { Access, type ClientAccess } from "../../../shared/access/index.js";
 import type { MasterConfig, NodeHostConfig } from "../../../shared/config/index.js";
+import { type TlsFiles, tlsFilesIn } from "../../../shared/config/tls-directory.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
 import { configFileKeys } from "./config-file.js";
 
@@ -19,9 +20,12 @@ export function credentialsOf(configPath: string | undefined, warn?: (text: stri
     const value = process.env[env]?.trim() ?? settings.get(key)?.value;
     return value === undefined || value === "" ? undefined : String(value);
   };
-  const caFile = text("tlsCa", "DRUMLINE_TLS_CA");
-  const certFile = text("tlsCert", "DRUMLINE_TLS_CERT");
-  const keyFile = text("tlsKey", "DRUMLINE_TLS_KEY");
+  const directory = text("tlsDir", "DRUMLINE_TLS_DIR");
+  const file = (key: keyof TlsFiles, env: string): string | undefined =>
+    text(key, env) ?? (directory === undefined ? undefined : tlsFilesIn(directory)[key]);
+  const caFile = file("tlsCa", "DRUMLINE_TLS_CA");
+  const certFile = file("tlsCert", "DRUMLINE_TLS_CERT");
+  const keyFile = file("tlsKey", "DRUMLINE_TLS_KEY");
   const checksNames = text("tlsCheckNames", "DRUMLINE_TLS_CHECK_NAMES") ?? "true";
   const checkHostName = !/^(false|no|off|0)$/i.test(checksNames);
   if (checkHostName && !/^(true|yes|on|1)$/i.test(checksNames)) {

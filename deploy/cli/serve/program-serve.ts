@@ -1,10 +1,11 @@
-/** Definition of `drumline serve`. Other files implement it. */
+/** Definitions of `drumline serve` and `drumline certificates`. Other files implement them. */
 import type { Command } from "commander";
 import type { Run } from "../call.js";
+import type { CertificatesFlags } from "../certificates.js";
 import type { AddSettings, Flags } from "../common/settings.js";
 
-/** Adds the command, with the settings of hosts and of masters. */
-export function addServeVerb(program: Command, run: Run, addSettings: AddSettings): void {
+/** Adds the commands. `serve` has the settings of hosts and of masters. */
+export function addServeVerbs(program: Command, run: Run, addSettings: AddSettings): void {
   const serve = program
     .command("serve [module]")
     .description("run a module of objects with its master and host, and keep all data in one directory")
@@ -15,4 +16,18 @@ export function addServeVerb(program: Command, run: Run, addSettings: AddSetting
       return await runServe(output, module, flags, configPath);
     })(),
   );
+  program
+    .command("certificates <dir> [machines...]")
+    .description("make or renew certificates for machines (a, or a=a.example,10.0.0.1) and callers; needs openssl")
+    .option(
+      "--client <name=role>",
+      "a caller; may be given several times (default: admin=admin and client=data)",
+      (value: string, before: readonly string[] = []) => [...before, value],
+    )
+    .action((dir: string, machines: readonly string[], flags: CertificatesFlags) =>
+      run(async ({ output }) => {
+        const { runCertificates } = await import("../certificates.js");
+        await runCertificates(output, dir, machines, flags);
+      })(),
+    );
 }

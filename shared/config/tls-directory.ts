@@ -1,0 +1,63 @@
+/**
+ * Finds the files that the setting `tlsDir` stands for. The directory holds the files of one machine or caller, or is the
+ * one that `drumline certificates` has made, with such a directory for each. Commands load this file, so it must stay
+ * small.
+ */
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { errorText, OpError } from "../errors.js";
+
+const CERTIFICATE = "tls.crt";
+/** Name of the certificate that commands use. */
+export const ADMIN_CERTIFICATE = "admin";
+
+/** The settings that `tlsDir` fills in. */
+export interface TlsFiles {
+  readonly tlsCa: string;
+  readonly tlsCert: string;
+  readonly tlsKey: string;
+}
+
+/**
+ * The files for the machine with this name, or without a name for a command. A command takes the certificate `admin`,
+ * or else the only one. Throws DL_ERR_INVALID_CONFIG.
+ */
+export function tlsFilesIn(directory: string, machine?: string): TlsFiles {
+  const names = namesIn(directory);
+  if (names.includes(CERTIFICATE)) return filesIn(directory);
+  const owners = names.filter((name) => holdsCertificate(join(directory, name)));
+  const wanted = machine ?? (owners.length === 1 ? owners[0] : undefined) ?? ADMIN_CERTIFICATE;
+  const found = owners.find((name) => name.toLowerCase() === wanted.toLowerCase());
+  if (found !== undefined) return filesIn(join(directory, found));
+  const has = owners.length === 0 ? "" : `, only for ${owners.sort().join(", ")}`;
+  const next =
+    machine === undefined
+      ? "name the directory of one of them"
+      : "correct host, or make one with drumline certificates";
+  throw new OpError("DL_ERR_INVALID_CONFIG", `tlsDir ${directory} has no certificate for ${wanted}${has}: ${next}`);
+}
+
+function filesIn(directory: string): TlsFiles {
+  return {
+    tlsCa: join(directory, "ca.crt"),
+    tlsCert: join(directory, CERTIFICATE),
+    tlsKey: join(directory, "tls.key"),
+  };
+}
+
+function namesIn(directory: string): string[] {
+  try {
+    return readdirSync(directory);
+  } catch (error) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", `tlsDir ${directory} cannot be read (${errorText(error)})`);
+  }
+}
+
+function holdsCertificate(directory: string): boolean {
+  try {
+    return readdirSync(directory).includes(CERTIFICATE);
+  } catch {
+    // A file, or the directory of another user.
+    return false;
+  }
+}
