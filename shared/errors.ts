@@ -227,6 +227,7 @@ export const ERROR_CODES = {
     "use the survivor named in the message",
   ),
   DL_ERR_INTERNAL: unknown("a bug in the process that replied", "report it with that process's log"),
+  DL_ERR_BACKUP_DAMAGED: rejected("the backup is damaged or incomplete", "use another one; see drumline backup list"),
   DL_ERR_FILE_EXISTS: rejected("the file exists and would be overwritten", "move it away, or use another path"),
 } as const satisfies Record<string, CodeFacts>;
 

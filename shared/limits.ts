@@ -113,6 +113,8 @@ export const LIMITS = {
   /** Longest time for which a backup holds back the messages of a keyspace, and what each shard adds to it. */
   backupHoldMs: 30_000,
   backupHoldMsPerShard: 50,
+  /** Size of the pieces in which a stored backup is read, and sent to a host. */
+  backupPieceBytes: 1024 * 1024,
   /** Size of the answers that a shard keeps for repeated calls. Above it, the largest users are refused. */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */

@@ -6,6 +6,7 @@ import { type Output, stateCell } from "./common/output.js";
 import type { RepairFlags } from "./object-repair.js";
 import type { TransferFlags } from "./object-transfer.js";
 import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
+import { addCopyVerbs } from "./program-backup.js";
 import { withMemberFlags } from "./shard-defaults.js";
 import { countIfGiven, given, type MemberFlags, membersOfFlags } from "./words.js";
 
@@ -23,6 +24,11 @@ interface ChangeFlags extends MemberFlags, OrderFlags {
 interface DeleteFlags extends OrderFlags {
   readonly shards?: boolean;
 }
+
+const COPY_TEXTS: Readonly<Record<string, string>> = {
+  restoring: "an unfinished copy from a backup: if its drumline restore has ended, repeat it",
+  restored: "a copy from a backup, only for clients that name it",
+};
 
 export function addKeyspaceVerbs(program: Command, run: Run): void {
   const keyspace = program
@@ -63,6 +69,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .option("--dry-run", "only show the effect (the default without --yes)")
     .option("--yes", "confirm the change")
     .action((name: string, flags: DeleteFlags) => run((call) => deleteKeyspace(call, name, flags))());
+  addCopyVerbs(keyspace, run);
   addObjectVerbs(program, run);
 }
 
@@ -78,6 +85,7 @@ function addObjectVerbs(program: Command, run: Run): void {
     .command("export <keyspace> [file]")
     .description("write all objects with their alarms as lines of JSON, to a new file or to stdout")
     .option("--type <name>", "only the objects of this type")
+    .option("--from <backup>", "read them from this backup; a directory of this machine needs no deployment")
     .option("--force", "export even if messages between objects are pending; they are left out")
     .action((name: string, file: string | undefined, flags: TransferFlags) =>
       run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
@@ -151,10 +159,13 @@ async function listKeyspaces(output: Output, admin: MasterClient): Promise<void>
   }
   output.table(
     ["KEYSPACE", "APP", "SHARDS", "HEALTHY", "VOTERS", "WHY"],
-    keyspaces.map(({ name, app, shards, voters }) => {
+    keyspaces.map(({ name, app, shards, voters, copy }) => {
       const unhealthy = shards.filter(({ state }) => state !== "healthy");
       const [first] = unhealthy;
-      const why = first === undefined ? "" : `slot ${first.firstSlot}: ${first.state}: ${first.reason}`;
+      const why =
+        first === undefined
+          ? (COPY_TEXTS[copy ?? ""] ?? "")
+          : `slot ${first.firstSlot}: ${first.state}: ${first.reason}`;
       return [name, app, shards.length, shards.length - unhealthy.length, voters, why];
     }),
   );
@@ -169,6 +180,7 @@ async function showKeyspace(output: Output, admin: MasterClient, name: string): 
   const { app, voters, nonVotings, witnesses, placement, shards } = keyspace;
   const members = [`${voters} voters`, `${nonVotings} non-voters`, `${witnesses} witnesses`, ...placement];
   output.line(`keyspace ${name}: app ${app}; each shard has ${members.join(", ")}`);
+  if (keyspace.copy !== undefined) output.line(COPY_TEXTS[keyspace.copy] ?? keyspace.copy);
   output.line("");
   output.table(
     ["SLOTS", "SHARD", "STATE", "WHY"],

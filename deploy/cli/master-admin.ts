@@ -1,14 +1,12 @@
 /**
- * `drumline master add|remove|replace|status|backup`: manages the masters of a running deployment. Each step is a
+ * `drumline master add|remove|replace|status`: manages the masters of a running deployment. Each step is a
  * separate membership change of shard 0, so an interrupted command can be repeated and continues.
  */
 import { pick } from "../../shared/codec/pick.js";
 import { OpError } from "../../shared/errors.js";
 import type { Call } from "./call.js";
-import { EXIT } from "./common/failure.js";
 import { confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
 import { buildText } from "./show.js";
-import { count } from "./words.js";
 
 export interface MasterOrderFlags extends OrderFlags {
   readonly wait?: boolean;
@@ -110,33 +108,6 @@ export async function showMasters({ output, admin }: Call): Promise<void> {
   );
   for (const { raftAddress, state } of spares) output.line(`spare ${raftAddress}: ${state}`);
   if (replacement !== "") output.line(`replacement: ${replacement}`);
-}
-
-export interface BackupFlags {
-  readonly to: string;
-  readonly keep?: string;
-  readonly mastersOnly?: boolean;
-}
-
-/** Returns exit code 1 if the backup is incomplete. Large shards need a longer --timeout. */
-export async function backupNow({ output, admin }: Call, flags: BackupFlags): Promise<number> {
-  const keep = count("keep", flags.keep ?? "0");
-  const backup = await admin.backup({ to: flags.to, keep, mastersOnly: flags.mastersOnly === true });
-  const { directory, entries, failed, pruned, warnings } = backup;
-  if (output.json) output.object({ ...backup, entries: entries.map(entryJson) });
-  else {
-    output.line(`${entries.length - failed} of ${entries.length} shards are in ${directory}, and can be restored`);
-    for (const e of entries) if (e.error) output.line(output.paint("red", `shard ${e.shardId}: ${e.error}`));
-    for (const warning of warnings) output.line(output.paint("yellow", `warning: ${warning}`));
-    for (const run of pruned) output.line(`removed ${run}`);
-  }
-  return failed === 0 ? EXIT.ok : EXIT.failed;
-}
-
-/** Programs expect the JSON form of Protobuf here: numbers are strings, and default values are left out. */
-function entryJson(entry: object): object {
-  const fields = Object.entries(entry).filter(([, value]) => value);
-  return Object.fromEntries(fields.map(([name, value]) => [name, typeof value === "number" ? String(value) : value]));
 }
 
 interface Change {

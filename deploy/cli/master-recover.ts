@@ -4,6 +4,8 @@
  * the lineage, and the master started on the directory only observes until `--confirm`. Then shards created after the
  * backup are adopted, and masters plan again. Further masters are added with `drumline master add`.
  */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../nodehost/index.js";
 import { addressesOf } from "../../shared/config/index.js";
 import { OpError } from "../../shared/errors.js";
@@ -35,7 +37,8 @@ export async function recoverMasters(call: Call, flags: RecoverFlags, settings: 
 async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given: Flags): Promise<number> {
   const { values } = loadSettings("master", given, configPath);
   const { raftAddress } = addressesOf(values);
-  const from = flags.from ?? "";
+  const named = flags.from ?? "";
+  const from = existsSync(join(named, "shard-0")) ? join(named, "shard-0") : named;
   const dryRun = isDryRun(flags);
   const replicaId = await freeId(from);
   const lineage = flags.lineage === undefined ? {} : { lineage: count("lineage", flags.lineage) };

@@ -2,7 +2,7 @@
 import { createWriteStream, existsSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
-import { type ObjectShardStatus, valueToJson } from "../../nodehost/objects.js";
+import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../nodehost/objects.js";
 import { splitList } from "../../shared/codec/host-port.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { Call } from "./call.js";
@@ -11,6 +11,7 @@ import { ImportFile } from "./object-import.js";
 import { typesOf, withKeyspace } from "./objects.js";
 
 export interface TransferFlags {
+  readonly from?: string;
   readonly type?: string;
   readonly force?: boolean;
   readonly replace?: boolean;
@@ -24,29 +25,37 @@ export async function exportObjects(
   file: string | undefined,
   flags: TransferFlags,
 ): Promise<void> {
-  const { type, force = false } = flags;
+  const { type, from, force = false } = flags;
   if (file !== undefined && (file === "" || existsSync(file))) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `file is ${JSON.stringify(file)}, expected the name of a new file`);
   }
   let exported = 0;
-  await withKeyspace(call, keyspace, async (client) => {
-    const shards = await client.status();
-    if (type !== undefined && !typesOf(shards).includes(type)) {
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", `--type is "${type}", expected ${typesOf(shards).join(" or ")}`);
-    }
-    const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
-    if (messages > 0 && !force) {
-      throw new OpError("DL_ERR_UNSAFE", `${messages} messages have not run yet, and the export would lack them`);
-    }
-    for (const note of orphanNotes(shards, type)) call.output.note(escaped(note));
+  const write = async (records: AsyncIterable<ObjectRecord>): Promise<void> => {
     async function* lines(): AsyncGenerator<string> {
-      for await (const record of client.export(type)) {
+      for await (const record of records) {
         exported += 1;
         yield `${valueToJson(record)}\n`;
       }
     }
     await (file === undefined ? pipeline(lines, process.stdout, { end: false }) : writeWhole(file, lines()));
-  });
+  };
+  if (from !== undefined) {
+    const { storedObjects } = await import("./backup-objects.js");
+    await write(await storedObjects(call, { from, keyspace, type, force }));
+  } else {
+    await withKeyspace(call, keyspace, async (client) => {
+      const shards = await client.status();
+      if (type !== undefined && !typesOf(shards).includes(type)) {
+        throw new OpError("DL_ERR_INVALID_ARGUMENT", `--type is "${type}", expected ${typesOf(shards).join(" or ")}`);
+      }
+      const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
+      if (messages > 0 && !force) {
+        throw new OpError("DL_ERR_UNSAFE", `${messages} messages have not run yet, and the export would lack them`);
+      }
+      for (const note of orphanNotes(shards, type)) call.output.note(escaped(note));
+      await write(client.export(type));
+    });
+  }
   if (file === undefined) return;
   if (call.output.json) call.output.object({ keyspace, file, exported });
   else call.output.line(`exported ${exported} objects of keyspace ${keyspace} to ${file}`);

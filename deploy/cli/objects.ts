@@ -34,6 +34,9 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
       return [shard.shardId, objects, shard.alarms, shard.messages, shard.failingCount, versionsText(shard)];
     }),
   );
+  if (shards.some(({ isPaused }) => isPaused)) {
+    output.line(`alarms and messages are paused in this copy: drumline keyspace resume ${keyspace} lets them run`);
+  }
   for (const { shardId, aheadMs } of shards) {
     if (aheadMs === undefined) continue;
     const seconds = Math.round(aheadMs / 1000);

@@ -65,6 +65,16 @@ const DIRECT = notWith("master", "api", warning);
 const ONE_SHARD = notZero("shard", "expected the id or the name of a shard; leave it out to see all shards");
 const DATA = [...LOCAL, notEmpty("data", "expected a directory"), notEmpty("wal-dir", "expected a directory")];
 const LIMITS = ["copies", "copies-per-host", "restarts-per-host", "requests-per-host"];
+const BACKUP = [
+  notZero("keep", "so all backups are kept", warning),
+  ...["to", "keep", "no-wait"].map((name) => notWith(name, "download")),
+  ...["to", "download"].map((name) => notEmpty(name, "expected a directory")),
+];
+
+function onlyWithCopy(name: string, finding = refusal): Rule {
+  const text = `--${name} has no effect without --as or --everything`;
+  return (given) => (given.has(name) && !given.has("as") && !given.has("everything") ? finding(text) : undefined);
+}
 
 const RULES: Readonly<Record<string, readonly Rule[]>> = {
   demo: [...LOCAL, notEmpty("keep", "expected a directory")],
@@ -76,7 +86,16 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
   nodehost: PROCESS,
   serve: PROCESS,
   "config print": PROCESS,
-  "master backup": [notZero("keep", "so all backups are kept", warning)],
+  "master backup": BACKUP,
+  "backup create": BACKUP,
+  restore: [
+    ...["keyspace", "shard"].map((name) => onlyWith(name, "as")),
+    ...["app", "voters", "non-voters", "witnesses", "place", "no-place"].map((name) => onlyWithCopy(name)),
+    onlyWithCopy("force", warning),
+    notWith("shard", "keyspace"),
+    notWith("as", "everything"),
+    PLACE,
+  ],
   "master recover": [
     onlyWith("lineage", "from"),
     onlyWith("deployment", "confirm"),
@@ -109,6 +128,7 @@ const PROCESSES: ReadonlySet<string> = new Set(["master", "nodehost", "serve", "
 /** Options that choose what a command acts on. Whoever gives one twice means both, and would get only the last. */
 const SELECTORS: ReadonlySet<string> = new Set([
   ...["machine", "host", "shard", "replica", "type", "all-named", "all-of-app", "all-placed"],
+  ...["as", "keyspace", "download"],
   ...["from", "to", "on", "data", "file", "plan", "survivor", "survivors", "members", "masters"],
 ]);
 

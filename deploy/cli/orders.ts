@@ -147,7 +147,15 @@ export async function acknowledge(
   words: readonly string[],
   flags: HostFlags & { readonly undo?: boolean },
 ): Promise<void> {
-  const hostIds = await hostIdsOf(admin, words, flags.machine);
+  // A new host often has the name and the address of the one that it replaces. Only a silent one can be lost.
+  const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
+  const narrowed = words.map((word) => {
+    const [only, other] = silent.filter(({ labels, raftAddress }) =>
+      [labels["name"], raftAddress].includes(word.trim()),
+    );
+    return only !== undefined && other === undefined ? only.hostId : word;
+  });
+  const hostIds = await hostIdsOf(admin, narrowed, flags.machine);
   const undo = flags.undo === true;
   await admin.acknowledgeLoss(hostIds, { undo, ...audit(flags) });
   const plan = hostIds.map(

@@ -2,16 +2,9 @@
 import type { Command } from "commander";
 import type { Run } from "./call.js";
 import type { Flags } from "./common/settings.js";
-import {
-  addMaster,
-  type BackupFlags,
-  backupNow,
-  type MasterOrderFlags,
-  removeMaster,
-  replaceMaster,
-  showMasters,
-} from "./master-admin.js";
+import { addMaster, type MasterOrderFlags, removeMaster, replaceMaster, showMasters } from "./master-admin.js";
 import type { RecoverFlags } from "./master-recover.js";
+import { asBackupVerb } from "./program-backup.js";
 
 export function addMasterVerbs(master: Command, run: Run): void {
   ordered(master.command("add <address>"))
@@ -34,13 +27,7 @@ export function addMasterVerbs(master: Command, run: Run): void {
     .command("status")
     .description("show all masters: leader, voters, and how far each has caught up")
     .action(run(showMasters));
-  master
-    .command("backup")
-    .description("back up shard 0 and all shards now, and verify the backup by a test restore")
-    .requiredOption("--to <dir>", "absolute path that masters and hosts share; each run gets a directory below it")
-    .option("--keep <number>", "number of complete backups to keep; older ones are removed")
-    .option("--masters-only", "back up only shard 0")
-    .action((flags: BackupFlags) => run((call) => backupNow(call, flags))());
+  asBackupVerb(master.command("backup"), run);
   ordered(master.command("recover"))
     .description("recover after a permanent loss of most masters; give --data and --ports of the surviving master")
     .option("--from <dir>", "restore this backup of shard 0 into an empty --data")

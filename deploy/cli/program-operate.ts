@@ -23,8 +23,8 @@ import {
   setScheduler,
   undrainHosts,
 } from "./orders.js";
+import { addBackupVerbs } from "./program-backup.js";
 import type { RecoverShardFlags } from "./recover.js";
-import type { RestoreFlags } from "./restore.js";
 import { type ScrubFlags, scrubShards } from "./scrub.js";
 import { changeDefaults, type DefaultsFlags, withMemberFlags } from "./shard-defaults.js";
 import {
@@ -98,7 +98,7 @@ export function addOperateVerbs(program: Command, run: Run): void {
       run(({ output, admin }) => showEvents(output, admin, { after: String(idOf("after", after)) }))(),
     );
   addRecoverVerb(program, run);
-  addRestoreVerb(program, run);
+  addBackupVerbs(program, run);
 }
 
 function addRecoverVerb(program: Command, run: Run): void {
@@ -114,20 +114,6 @@ function addRecoverVerb(program: Command, run: Run): void {
       run(async (call) => {
         const { recoverShards } = await import("./recover.js");
         await recoverShards(call, words, flags);
-      })(),
-    );
-}
-
-function addRestoreVerb(program: Command, run: Run): void {
-  planned(program.command("restore [shard...]"))
-    .description("restore shards that lost all their data from a backup (default: all such shards); needs --yes")
-    .requiredOption("--from <dir>", "one backup, as masters and hosts see it: <backupDir>/<deployment>/<time>")
-    .option("--yes", "confirm the change")
-    .option("--wait", "wait until the shards have all their replicas again")
-    .action((words: string[], flags: RestoreFlags) =>
-      run(async (call) => {
-        const { restoreShards } = await import("./restore.js");
-        return await restoreShards(call, words, flags);
       })(),
     );
 }

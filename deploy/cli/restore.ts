@@ -1,19 +1,60 @@
-/** `drumline restore`: brings back shards whose data is lost everywhere, from a backup. The masters complete it. */
+/** `drumline restore`: chooses among its three forms, and brings back shards whose data is lost everywhere. */
+import { existsSync } from "node:fs";
+import { OpError } from "../../shared/errors.js";
+import { FEATURES } from "../../shared/types/features.js";
+import { StoredBackup } from "./backup-stored.js";
 import type { Call } from "./call.js";
-import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./orders.js";
+import { escaped } from "./common/escape.js";
+import { EXIT } from "./common/failure.js";
+import { audit, confirmedCode, isDryRun, tell } from "./orders.js";
 import { untilWhole } from "./recover.js";
+import { type CopyFlags, restoreAs } from "./restore-copy.js";
+import { restoreEverything } from "./restore-everything.js";
+import { restoreLost } from "./restore-lost.js";
 
-export interface RestoreFlags extends OrderFlags {
-  readonly from: string;
+export interface RestoreFlags extends CopyFlags {
+  readonly as?: string;
+  readonly everything?: boolean;
 }
 
-export async function restoreShards(call: Call, words: readonly string[], flags: RestoreFlags): Promise<number> {
-  const { output, admin } = call;
+const NOTHING = "nothing was restored; to undo a mistake or a deletion, say --keyspace <name> --as <new name>";
+
+/** Returns exit code 1 unless it has restored something, and every shard that it was meant to. */
+export async function restore(call: Call, words: readonly string[], flags: RestoreFlags): Promise<number> {
+  if (words.length > 0 && (flags.as !== undefined || flags.everything === true)) {
+    const advice = flags.as === undefined ? "--everything takes no shards" : "name the shard with --shard";
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(words[0])} has no effect here: ${advice}`);
+  }
+  if (flags.as !== undefined) return await restoreAs(call, flags.as, flags);
+  if (flags.everything === true) return await restoreEverything(call, flags);
+  const { output } = call;
   const dryRun = isDryRun(flags);
-  const options = { from: flags.from, ...(words.length > 0 && { shards: words }), dryRun, ...audit(flags) };
-  const { shards, notNow, lostHosts, plan } = await admin.detailed.restoreShards(options);
+  const { shards, notNow, lostHosts, plan } = await orderLost(call, words, flags);
   await tell(output, { shards, notNow, lostHosts, dryRun, plan });
-  if (!output.json) for (const { shardId, text } of notNow) output.line(`not now: shard ${shardId}: ${text}`);
-  if (!dryRun && flags.wait === true) await untilWhole(call, new Set(shards.map((s) => s.shardId)));
-  return confirmedCode(output, flags);
+  if (!output.json) for (const { shardId, text } of notNow) output.line(escaped(`not now: shard ${shardId}: ${text}`));
+  if (dryRun) return confirmedCode(output, flags);
+  if (shards.length === 0) output.note(notNow.length === 0 ? NOTHING : "nothing was restored");
+  else if (flags.wait === true) await untilWhole(call, new Set(shards.map((s) => s.shardId)));
+  return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
+}
+
+/** A backup of this machine is sent to the hosts. Any other one they read themselves. */
+async function orderLost(call: Call, words: readonly string[], flags: RestoreFlags) {
+  const { admin, output } = call;
+  const options = { dryRun: isDryRun(flags), ...audit(flags) };
+  const { featureLevel, deploymentId } = await admin.status();
+  const isNamedByPath = flags.from.startsWith("/") && !existsSync(flags.from);
+  if (isNamedByPath || featureLevel < FEATURES.createCopy) {
+    return await admin.detailed.restoreShards({
+      from: flags.from,
+      ...(words.length > 0 && { shards: words }),
+      ...options,
+    });
+  }
+  const backup = await StoredBackup.open(call, flags.from);
+  backup.demandComplete(call, true);
+  const theirs = backup.manifest?.deploymentId ?? deploymentId;
+  if (theirs !== deploymentId) output.note(`warning: the backup is of deployment ${theirs}, this is ${deploymentId}`);
+  const shardIds = await Promise.all(words.map((word) => admin.shardId(word)));
+  return await restoreLost(call, backup, { shardIds, ...options });
 }

@@ -39,6 +39,9 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   set("moves_again", "Recent balancing moves of a shard already moved in the previous hour", again);
   const heldMs = view === undefined ? 0 : master.clock.heldMs;
   set("clock_step_seconds", "Step of the hosts' clocks that the time of objects has not followed yet", heldMs / 1000);
+  const { complete, failed } = master.backups.endedAtMs;
+  set("backup_complete_timestamp_seconds", "When this process last completed a backup; 0 if never", complete / 1000);
+  set("backup_failed_timestamp_seconds", "When a backup of this process last failed; 0 if never", failed / 1000);
   set("hosts_up", "Hosts that are reporting", up);
   set("hosts_away", "Hosts that are long silent, unreachable for their peers, or on a wrong directory", away);
 }

@@ -224,6 +224,7 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
     master,
     version: VERSION,
     settings: { electionTicks, heartbeatTicks, snapshotEntries, compactionOverhead },
+    backupDir: settings.backupDir,
   };
   started.admin = await startAdminService({ ...api, address: sockets.master });
   cleanup.add("admin socket", started.admin.close);

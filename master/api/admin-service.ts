@@ -19,6 +19,8 @@ import { inSlices } from "../views/time-slices.js";
 import { eventList, hostList, operationList, statusOf } from "../views/views.js";
 import { checkForce, MASTER_ROLES } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
+import { downloadBackup, getBackup, listBackups, readBackup, runBackup } from "./backup-calls.js";
+import { restoreCopy, resumeCopy } from "./copies.js";
 import { createShards } from "./create-shards.js";
 import type { Looking } from "./dashboard/dashboard-overview.js";
 import { look } from "./dashboard/dashboard-queries.js";
@@ -49,6 +51,8 @@ export interface AdminServiceOptions {
   readonly settings: ReplicaSettings;
   /** The NATS servers of this master. Callers learn them without their credentials. */
   readonly nats?: readonly string[];
+  /** Where a backup goes whose caller names no directory, and which backups are listed. */
+  readonly backupDir?: string | undefined;
   /** Certificates and roles. Default: everyone who can reach the port has all permissions. */
   readonly security?: MasterSecurity | undefined;
 }
@@ -139,6 +143,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
       return { json: await look(lookingAt(env, master, own), question) };
     }),
     ...orders(options, forwarder, leading),
+    ...backupCalls(options, forwarder, leading),
   };
 }
 
@@ -159,7 +164,6 @@ type Orders =
   | "setShardDefaults"
   | "changeMasters"
   | "confirmRecovery"
-  | "runBackup"
   | "scrub"
   | "releaseQuarantine"
   | "createKeyspace"
@@ -207,11 +211,6 @@ function orders(
     ),
     setScheduler: forwarder.atLeader(MASTER_SERVICE.setScheduler, leading, (r, own) => setScheduler(at(own), r)),
     changeMasters: forwarder.atLeader(MASTER_SERVICE.changeMasters, leading, (r, own) => changeMasters(at(own), r)),
-    runBackup: forwarder.atLeader(MASTER_SERVICE.runBackup, leading, async ({ directory, keep, mastersOnly }) => {
-      const backupOptions = { directory, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly };
-      const { entries, pruned, warnings, ...result } = await master.backup(backupOptions);
-      return { ...result, entries: [...entries], pruned: [...pruned], warnings: [...warnings] };
-    }),
     scrub: forwarder.atLeader(MASTER_SERVICE.scrub, leading, (r, own) => scrub(at(own), r)),
     releaseQuarantine: forwarder.atLeader(MASTER_SERVICE.releaseQuarantine, leading, (r, own) =>
       releaseQuarantine(at(own), r),
@@ -228,6 +227,35 @@ function orders(
     confirmRecovery: forwarder.atLeader(MASTER_SERVICE.confirmRecovery, leading, (r, own) =>
       confirmRecovery(at(own), settings, r),
     ),
+  };
+}
+
+type BackupCalls = `${"run" | "get" | "download" | "read"}Backup` | "listBackups" | "restoreCopy" | "resumeCopy";
+
+function backupCalls(
+  { env, master, settings, backupDir }: AdminServiceOptions,
+  forwarder: Forwarder,
+  leading: () => Leading | undefined,
+): Pick<Handlers<typeof MASTER_SERVICE>, BackupCalls> {
+  const at = ({ view }: Leading): OrderContext => ({ env, master, view });
+  const service = MASTER_SERVICE;
+  return {
+    runBackup: forwarder.atLeader(service.runBackup, leading, (r, own) => runBackup(at(own), backupDir, r)),
+    getBackup: forwarder.atLeader(service.getBackup, leading, (r, own) => getBackup(at(own), r)),
+    listBackups: forwarder.atLeader(service.listBackups, leading, (r, own) =>
+      listBackups(at(own), backupDir, r.directory),
+    ),
+    readBackup: forwarder.atLeader(service.readBackup, leading, readBackup),
+    downloadBackup(request, context) {
+      const own = leading();
+      if (own === undefined) return forwarder.forwardStream(service.downloadBackup, request, context);
+      return downloadBackup(at(own), request.mastersOnly, context.signal);
+    },
+    restoreCopy: forwarder.atLeader(service.restoreCopy, leading, (r, own) => {
+      checkConfirmed(own.view);
+      return restoreCopy(at(own), own, settings, r);
+    }),
+    resumeCopy: forwarder.atLeader(service.resumeCopy, leading, (r, own) => resumeCopy(at(own), r)),
   };
 }
 

@@ -5,7 +5,7 @@
 import { Client, Metadata } from "@grpc/grpc-js";
 import { type Access, CALLER_KEY } from "../../shared/access/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { type CallContext, CHANNEL_OPTIONS, callUnary, type Method } from "../../shared/wire/index.js";
+import { type CallContext, CHANNEL_OPTIONS, callStream, callUnary, type Method } from "../../shared/wire/index.js";
 import type { Master, MasterMember } from "../loop/index.js";
 
 const FORWARDED = "drumline-forwarded";
@@ -40,32 +40,48 @@ export class Forwarder {
   }
 
   /** Rejects with DL_ERR_NOT_LEADER if no other master is known to lead, or if the call was already forwarded. */
-  forward<Sent, Got extends Sent, ReplySent, ReplyGot>(
+  async forward<Sent, Got extends Sent, ReplySent, ReplyGot>(
     method: Method<Sent, Got, ReplySent, ReplyGot, false>,
     request: Sent,
     context: Pick<CallContext, "signal" | "metadata">,
   ): Promise<ReplyGot> {
+    const { leader, metadata } = this.#route(context);
+    const call = { timeoutMs: TIMEOUT_MS, signal: context.signal, metadata };
+    return await callUnary(this.#client(leader.apiAddress), method, request, call).catch((error: unknown) => {
+      throw leaderGone(leader, error);
+    });
+  }
+
+  /** Like `forward`, for a call with many replies. */
+  async *forwardStream<Sent, ReplyGot>(
+    method: Method<Sent, unknown, never, ReplyGot, true>,
+    request: Sent,
+    context: Pick<CallContext, "signal" | "metadata">,
+  ): AsyncGenerator<ReplyGot> {
+    const { leader, metadata } = this.#route(context);
+    try {
+      yield* callStream(this.#client(leader.apiAddress), method, request, { signal: context.signal, metadata });
+    } catch (error) {
+      throw leaderGone(leader, error);
+    }
+  }
+
+  #route(context: Pick<CallContext, "metadata">): { readonly leader: MasterMember; readonly metadata: Metadata } {
     const { replicaId } = this.#master;
-    const members = this.#master.members();
     const { leaderId } = this.#master.store.leadership();
-    const leader = members.find((member) => member.replicaId === leaderId);
-    if (leader === undefined) {
-      return Promise.reject(new OpError("DL_ERR_NOT_LEADER", `master ${replicaId} knows no leader at the moment`));
-    }
-    if (leaderId === replicaId) {
-      return Promise.reject(new OpError("DL_ERR_NOT_LEADER", `master ${replicaId} was elected and is taking over`));
-    }
+    const leader = this.#master.members().find((member) => member.replicaId === leaderId);
+    if (leader === undefined)
+      throw new OpError("DL_ERR_NOT_LEADER", `master ${replicaId} knows no leader at the moment`);
+    if (leaderId === replicaId)
+      throw new OpError("DL_ERR_NOT_LEADER", `master ${replicaId} was elected and is taking over`);
     if (this.isForwarded(context)) {
       const what = `master ${replicaId} does not lead; master ${leaderId} at ${leader.apiAddress} does`;
-      return Promise.reject(new OpError("DL_ERR_NOT_LEADER", what));
+      throw new OpError("DL_ERR_NOT_LEADER", what);
     }
     const metadata = new Metadata();
     metadata.set(FORWARDED, String(replicaId));
     for (const caller of context.metadata.get(CALLER_KEY)) metadata.set(CALLER_KEY, caller);
-    const call = { timeoutMs: TIMEOUT_MS, signal: context.signal, metadata };
-    return callUnary(this.#client(leader.apiAddress), method, request, call).catch((error: unknown) => {
-      throw isOpError(error) && error.code === "DL_ERR_UNREACHABLE" ? leaderGone(leader, error) : error;
-    });
+    return { leader, metadata };
   }
 
   close(): void {
@@ -95,7 +111,9 @@ function signed<Request>(request: Request, { metadata }: Pick<CallContext, "meta
  * The leader has probably just failed, and an election will follow. The outcome of the call stays as known or unknown
  * as in the original error.
  */
-function leaderGone({ replicaId, apiAddress }: MasterMember, { outcome }: OpError): OpError {
+function leaderGone({ replicaId, apiAddress }: MasterMember, error: unknown): unknown {
+  if (!isOpError(error) || error.code !== "DL_ERR_UNREACHABLE") return error;
+  const { outcome } = error;
   return new OpError("DL_ERR_NOT_LEADER", `master ${replicaId} at ${apiAddress} leads, but cannot be reached`, {
     outcome,
   });

@@ -8,6 +8,7 @@ import { SLOTS } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
+  copyStateOf,
   type KeyspaceRecord,
   type MasterView,
   type ShardDefaults,
@@ -53,6 +54,9 @@ export async function createKeyspace(
   const spec = specOf(request, view.db, settings);
   const shardIds = shardIdsOf(request);
   const known = view.db.keyspaces.has(spec.name);
+  if (view.db.keyspaces.get(spec.name)?.isCopy === true) {
+    throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
+  }
   if (!known) checkExisting(view.db, request);
   const plan = quorumAdvice(spec);
   if (!known && request.shardIds.length === 0) {
@@ -198,8 +202,9 @@ function keyspaceOf({ view }: Leading, name: string): KeyspaceRecord {
 function shown(leading: Leading, record: KeyspaceRecord) {
   const { name, spec, createdAtMs } = record;
   const { app, voters, nonVotings, witnesses, placement } = spec;
+  const copy = copyStateOf(record, leading.view.db.shards);
   const shards = slotsOf(record).map(([shardId, { firstSlot, lastSlot }]) => {
     return { firstSlot, lastSlot, shardId, ...stateOfShard(leading, shardId) };
   });
-  return { name, app, voters, nonVotings, witnesses, placement: [...placement], shards, createdAtMs };
+  return { name, app, voters, nonVotings, witnesses, placement: [...placement], shards, createdAtMs, copy };
 }

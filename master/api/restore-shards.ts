@@ -3,10 +3,12 @@
  * operation per shard in shard 0, which completes without the caller (master/plan/repair/restore.ts).
  */
 import * as path from "node:path";
+import { uploadedPath } from "../../nodehost/backups.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { checkSupported } from "../db/index.js";
 import { readManifest } from "../loop/index.js";
 import { orderRestore, type Plan, type RestoreOrder, SOURCE } from "../plan/index.js";
 import { type Audit, auditText, invalid } from "./audit.js";
@@ -17,7 +19,12 @@ interface RestoreRequest extends Audit {
   readonly directory: string;
   readonly shardIds: readonly ShardId[];
   readonly dryRun: boolean;
+  /** With an empty `directory`: the caller sends the exports to the hosts. */
+  readonly uploads: readonly Uploaded[];
+  readonly consistent: readonly string[];
 }
+
+type Uploaded = Partial<{ [Field in keyof Exported | "shardId"]: number | null } & { hostId: string | null }>;
 
 interface Restored {
   readonly shardId: ShardId;
@@ -38,7 +45,9 @@ interface Exported {
  */
 export async function restoreShards({ env, master, view }: OrderContext, plan: Plan, request: RestoreRequest) {
   const { directory, shardIds, dryRun } = request;
-  if (!SOURCE.test(path.join(directory, "shard-1"))) {
+  const isUploaded = directory === "";
+  if (isUploaded) checkSupported(view.db, "createCopy");
+  else if (!SOURCE.test(path.join(directory, "shard-1"))) {
     invalid(`directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without blanks`);
   }
   const why = auditText(request);
@@ -46,17 +55,19 @@ export async function restoreShards({ env, master, view }: OrderContext, plan: P
   const restored: Restored[] = [];
   const notNow: { readonly shardId: ShardId; readonly text: string }[] = [];
   for (const shardId of shardIds.length > 0 ? new Set(shardIds) : lost) {
-    const from = path.join(directory, `shard-${shardId}`);
+    const from = isUploaded ? uploadedPath(shardId) : path.join(directory, `shard-${shardId}`);
+    const upload = request.uploads.find((one) => one.shardId === shardId);
     try {
-      const order = orderRestore(view, { shardId, from, why });
-      restored.push({ shardId, order, exported: await readExported(shardId, from) });
+      const order = orderRestore(view, { shardId, from, why, hostId: upload?.hostId ?? undefined });
+      const exported = isUploaded ? uploadedExport(shardId, upload, dryRun) : await readExported(shardId, from);
+      restored.push({ shardId, order, exported });
     } catch (error) {
       if (shardIds.length > 0 || !isOpError(error)) throw error;
       notNow.push({ shardId, text: errorText(error) });
     }
   }
   const lostHosts = [...new Set(restored.flatMap(({ order }) => order.silentHosts))].sort();
-  const { consistent = [] } = (await readManifest(createRealFiles(), directory)) ?? {};
+  const { consistent = [] } = isUploaded ? request : ((await readManifest(createRealFiles(), directory)) ?? {});
   const messages = messageLines(
     view.db,
     restored.map(({ shardId }) => shardId),
@@ -79,6 +90,12 @@ export async function restoreShards({ env, master, view }: OrderContext, plan: P
   }
   master.loop.poke();
   return { ...summary, shards };
+}
+
+function uploadedExport(shardId: ShardId, upload: Uploaded | undefined, dryRun: boolean): Exported {
+  if (upload === undefined || !(dryRun || upload.hostId))
+    invalid(`directory is missing, and shard ${shardId} is not uploaded`);
+  return { index: upload.index ?? 0, exportedAtMs: upload.exportedAtMs ?? 0, highest: upload.highest ?? 0 };
 }
 
 /** Checks the export, and reads it without changing anything. */

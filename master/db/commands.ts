@@ -10,6 +10,7 @@ import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
+import { COPY_READERS, type CopyCommand, isCopyCommand, writeCopyCommand } from "./copies.js";
 import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./keyspaces.js";
 import { isLifeCommand, LIFE_READERS, type LifeCommand, writeLifeCommand } from "./life-commands.js";
 import {
@@ -141,6 +142,7 @@ export type Command =
   | { readonly kind: "setFeatureLevel"; readonly level: number }
   | { readonly kind: "setShardDefaults"; readonly defaults: ShardDefaults }
   | { readonly kind: "setSnapshotRate"; readonly bytesPerSecond: number }
+  | CopyCommand
   | KeyspaceCommand
   | LifeCommand
   | OperatorCommand
@@ -191,12 +193,17 @@ const KINDS: readonly Kind[] = [
   "setShardDefaults",
   "setSnapshotRate",
   "changeKeyspace",
+  "createCopy",
+  "finishCopy",
+  "promoteCopy",
 ];
 
 export function encodeCommand(command: Command): Uint8Array {
-  const version = "spec" in command && !isKeyspaceCommand(command) ? specVersion(command.spec) : 1;
+  const version =
+    "spec" in command && !isKeyspaceCommand(command) && !isCopyCommand(command) ? specVersion(command.spec) : 1;
   const w = new ByteWriter(256).u8(version).u8(KINDS.indexOf(command.kind));
   if (isKeyspaceCommand(command)) writeKeyspaceCommand(w, command);
+  else if (isCopyCommand(command)) writeCopyCommand(w, command);
   else if (isLifeCommand(command)) writeLifeCommand(w, command);
   else if (isOperatorCommand(command)) writeOperatorCommand(w, command);
   else if (isRecoveryCommand(command)) writeRecoveryCommand(w, command);
@@ -205,7 +212,10 @@ export function encodeCommand(command: Command): Uint8Array {
   return w.finish();
 }
 
-type OwnCommand = Exclude<Command, KeyspaceCommand | LifeCommand | OperatorCommand | RecoveryCommand | ScrubCommand>;
+type OwnCommand = Exclude<
+  Command,
+  CopyCommand | KeyspaceCommand | LifeCommand | OperatorCommand | RecoveryCommand | ScrubCommand
+>;
 
 function writeBody(w: ByteWriter, c: OwnCommand, version: RecordVersion): void {
   switch (c.kind) {
@@ -378,6 +388,7 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
   setFeatureLevel: (r) => ({ kind: "setFeatureLevel", level: r.u64() }),
   setShardDefaults: (r) => ({ kind: "setShardDefaults", defaults: readDefaults(r) }),
   setSnapshotRate: (r) => ({ kind: "setSnapshotRate", bytesPerSecond: r.u64() }),
+  ...COPY_READERS,
   ...KEYSPACE_READERS,
   ...LIFE_READERS,
   ...OPERATOR_READERS,

@@ -3,6 +3,7 @@
  * same events.
  */
 import type { Command } from "./commands.js";
+import { type CopyCommand, isCopyCommand } from "./copies.js";
 import { isKeyspaceCommand, type KeyspaceCommand } from "./keyspaces.js";
 import { isOperatorCommand, type OperatorCommand } from "./operator-commands.js";
 import type { CommandResult } from "./result.js";
@@ -36,6 +37,7 @@ export function before(state: MasterState, command: Command): Before {
 }
 
 export function eventOf(command: Command, result: CommandResult, was: Before): NewEvent | undefined {
+  if (isCopyCommand(command)) return copyEvent(command, result);
   switch (command.kind) {
     case "registerHost":
       return hostEvent(command, was.host);
@@ -119,6 +121,13 @@ function keyspaceEvent(c: KeyspaceCommand, { id }: CommandResult): NewEvent | un
       return event(c.atMs, "warning", "keyspace.deleted", { subject: "", text });
     }
   }
+}
+
+function copyEvent(c: CopyCommand, { id }: CommandResult): NewEvent | undefined {
+  const tell = (kind: string, text: string): NewEvent => event(c.atMs, "info", kind, { subject: "", text });
+  if (c.kind === "createCopy") return tell("copy.begun", `${c.spec.name}: ${c.places.length} shards from ${c.source}`);
+  if (c.kind === "finishCopy") return id === 0 ? undefined : tell("copy.restored", c.reason);
+  return tell("copy.promoted", `${c.keyspace} is keyspace ${c.name}: ${c.reason}`);
 }
 
 function hostEvent(

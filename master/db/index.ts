@@ -1,6 +1,7 @@
 /** Public interface of master/db: the replicated state of the master (shard 0), its commands, and its state machine. */
 export { isReplicaId, specProblem } from "./check.js";
 export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPLICA } from "./commands.js";
+export { copyStateOf, isRestoring, restoringKey } from "./copies.js";
 export { type KeyspaceRecord, slotsByShard, slotsOf } from "./keyspaces.js";
 export type { RecoverEntry } from "./life-commands.js";
 export { MasterDb } from "./machine.js";

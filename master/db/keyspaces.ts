@@ -28,6 +28,8 @@ export interface KeyspaceRecord {
   readonly spec: ShardSpec;
   readonly ranges: readonly SlotRange[];
   readonly createdAtMs: number;
+  /** Set for a copy from a backup (copies.ts). */
+  readonly isCopy?: true;
 }
 
 /** Slots that belong to one shard, from `firstSlot` up to the next range. */

@@ -160,6 +160,22 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     reason: text,
     atMs: small,
   }),
+  fc.record({
+    kind: fc.constant("createCopy" as const),
+    spec: anySpec.map((s) => ({ ...s, settings })),
+    places: fc.array(anyPlace, { maxLength: 3 }),
+    isKeyspace: fc.boolean(),
+    source: text,
+    atMs: small,
+  }),
+  fc.record({ kind: fc.constant("finishCopy" as const), shardId: small, reason: text, atMs: small }),
+  fc.record({
+    kind: fc.constant("promoteCopy" as const),
+    keyspace: fc.constantFrom("a", "x"),
+    name: fc.constantFrom("a", "x"),
+    reason: text,
+    atMs: small,
+  }),
   fc.record({ kind: fc.constant("setSnapshotRate" as const), bytesPerSecond: small }),
   fc.record({
     kind: fc.constant("setShardDefaults" as const),

@@ -51,6 +51,7 @@ const SECTION = {
   keyspace: 10,
   shardDefaults: 11,
   snapshotRate: 12,
+  copy: 13,
 } as const;
 
 /** Encodes a view. The caller may keep the chunks. */
@@ -91,6 +92,8 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   yield [SECTION.event, each(view.events, writeEvent)];
   yield [SECTION.quarantine, each(view.quarantines.values(), writeQuarantine)];
   yield [SECTION.keyspace, each(view.keyspaces.values(), writeKeyspace)];
+  const copies = [...view.keyspaces.values()].filter(({ isCopy }) => isCopy === true);
+  yield [SECTION.copy, each(copies, (w, { name }) => void w.text(name))];
   yield [SECTION.spentKey, each(view.spentKeys.entries(), (w, [shardId, key]) => void w.u64(shardId).text(key))];
   // Written only when set, because masters below feature level 2 refuse these sections.
   if (view.shardDefaults !== undefined) yield [SECTION.shardDefaults, each([view.shardDefaults], writeDefaults)];
@@ -205,6 +208,9 @@ export class SnapshotDecoder {
         state.keyspaces.set(keyspace.name, keyspace);
         break;
       }
+      case SECTION.copy:
+        this.#markCopy(r.text());
+        break;
       case SECTION.spentKey:
         state.spendKey(r.u64(), r.text());
         break;
@@ -223,6 +229,12 @@ export class SnapshotDecoder {
     }
     r.end();
     this.#records += 1;
+  }
+
+  #markCopy(name: string): void {
+    const keyspace = this.#state.keyspaces.get(name);
+    if (keyspace === undefined) throw new MalformedError("snapshot has a copy without its keyspace");
+    this.#state.keyspaces.set(name, { ...keyspace, isCopy: true });
   }
 
   #head(r: ByteReader): void {

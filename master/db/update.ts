@@ -7,6 +7,7 @@ import { MalformedError } from "../../shared/codec/bytes.js";
 import { LIMITS } from "../../shared/limits.js";
 import { clip, isReplicaId } from "./check.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
+import { isCopyCommand } from "./copies.js";
 import { before, eventOf } from "./events.js";
 import { isKeyspaceCommand } from "./keyspaces.js";
 import { isLifeCommand } from "./life-commands.js";
@@ -14,6 +15,7 @@ import { isRecoveryCommand } from "./recovery-commands.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import { isScrubCommand } from "./scrub-commands.js";
 import type { MasterState } from "./state.js";
+import { applyCopyCommand } from "./update-copies.js";
 import { registerHost, updateHostRecord } from "./update-hosts.js";
 import { applyKeyspaceCommand } from "./update-keyspaces.js";
 import { applyLifeCommand } from "./update-life.js";
@@ -99,6 +101,7 @@ function dispatch(state: MasterState, command: Command): CommandResult {
       return ok();
     default:
       if (isKeyspaceCommand(command)) return applyKeyspaceCommand(state, command);
+      if (isCopyCommand(command)) return applyCopyCommand(state, command);
       if (isScrubCommand(command)) return applyScrubCommand(state, command);
       if (isLifeCommand(command)) return applyLifeCommand(state, command);
       return isRecoveryCommand(command) ? applyRecoveryCommand(state, command) : applyOperatorCommand(state, command);

@@ -1,6 +1,7 @@
-/** The calls of one backup to the hosts: chooses a replica for each, and keeps one connection to each host. */
+/** The calls of one backup to the hosts: chooses a replica for each, and keeps the connections to each host. */
 
 import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
+import { ExportClient } from "../../shared/client/export-client.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
 import { OpError } from "../../shared/errors.js";
 import { operationCall } from "../../shared/objects/operations.js";
@@ -16,6 +17,8 @@ const ATTEMPT_SHARE = 1 / 10;
 export interface Source {
   readonly hostId: HostId;
   exportTo(exportPath: string): Promise<Index>;
+  /** The description of the export as JSON, then its snapshot. */
+  stream(): AsyncIterable<{ readonly description: string; readonly data: Uint8Array }>;
 }
 
 export type PinnedSource = Source & Pin;
@@ -23,20 +26,33 @@ export type PinnedSource = Source & Pin;
 export class BackupHosts {
   readonly #view: () => PlanView;
   readonly #access: ClientAccess;
-  readonly #clients = new Map<string, HostClient>();
+  readonly #signal: AbortSignal;
+  readonly #clients = new Map<string, { readonly client: HostClient; readonly exports: ExportClient }>();
 
-  constructor(view: () => PlanView, access: ClientAccess) {
+  constructor(view: () => PlanView, access: ClientAccess, signal: AbortSignal) {
     this.#view = view;
     this.#access = access;
+    this.#signal = signal;
   }
 
   /** The state that the shard has at the time of the export. Throws if no replica runs. */
-  present(shardId: ShardId): Source {
-    const { hostId, client } = this.#choose(shardId, 0);
+  present(shardId: ShardId, avoided: readonly HostId[]): Source {
+    const { hostId, client, exports } = this.#choose(shardId, 0, avoided);
     return {
       hostId,
       exportTo: (exportPath) => client.requestSnapshot(shardId, { exportPath }, { timeoutMs: EXPORT_MS }),
+      stream: () => exports.stream(shardId, 0),
     };
+  }
+
+  /** True if a host that is not one of these runs a replica with data. */
+  hasOther(shardId: ShardId, hostIds: readonly HostId[]): boolean {
+    return this.#running(shardId).some(({ hostId }) => !hostIds.includes(hostId));
+  }
+
+  /** Ends the pause of a shard of a copy. */
+  async resume(shardId: ShardId, attempt: number, timeoutMs: number): Promise<void> {
+    await this.#choose(shardId, attempt).client.callObject(operationCall(shardId, "resume", undefined), { timeoutMs });
   }
 
   cutPort(holdMs: number): CutPort<PinnedSource> {
@@ -48,39 +64,51 @@ export class BackupHosts {
       release: async (shardId, id, attempt) =>
         (await operate(operationCall(shardId, "release", { id }), attempt)) === true,
       pin: async (shardId, attempt) => {
-        const { hostId, client } = this.#choose(shardId, attempt);
+        const { hostId, client, exports } = this.#choose(shardId, attempt);
         const { index, close } = await client.pinState(shardId, limit);
         const exportTo = async (exportPath: string): Promise<Index> => {
           await client.exportPinned({ shardId, index, exportPath }, { timeoutMs: EXPORT_MS }).finally(close);
           return index;
         };
-        return { hostId, exportTo, close };
+        return { hostId, exportTo, stream: () => exports.stream(shardId, index), close };
       },
     };
   }
 
   close(): void {
-    for (const client of this.#clients.values()) client.close();
+    for (const { client, exports } of this.#clients.values()) {
+      client.close();
+      exports.close();
+    }
   }
 
   /**
    * The first attempt goes to the member with the highest applied index, among equals a follower. Later ones take the
    * members in turn, in an order that does not change with each report.
    */
-  #choose(shardId: ShardId, attempt: number): { readonly hostId: HostId; readonly client: HostClient } {
+  #choose(shardId: ShardId, attempt: number, avoided: readonly HostId[] = []) {
+    this.#signal.throwIfAborted();
+    const running = this.#running(shardId).filter(({ hostId }) => !avoided.includes(hostId));
+    if (attempt === 0) running.sort((a, b) => b.applied - a.applied || Number(a.leads) - Number(b.leads));
+    else running.sort((a, b) => a.replicaId - b.replicaId);
+    const chosen = running[attempt % running.length];
+    if (chosen === undefined) throw new OpError("DL_ERR_UNREACHABLE", "no reachable host runs a replica with data");
+    const { hostId, apiAddress } = chosen;
+    const clients = this.#clients.get(apiAddress) ?? {
+      client: new HostClient(apiAddress, this.#access),
+      exports: new ExportClient(apiAddress, this.#access),
+    };
+    this.#clients.set(apiAddress, clients);
+    return { hostId, ...clients };
+  }
+
+  #running(shardId: ShardId) {
     const { db, image, detector } = this.#view();
-    const running = image.replicasOf(shardId).flatMap(({ hostId, info }) => {
+    return image.replicasOf(shardId).flatMap(({ hostId, info }) => {
       const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
       const fresh = detector.hosts.get(hostId)?.fresh === true;
       if (info === undefined || info.fault !== "" || info.role === "witness" || !fresh || apiAddress === "") return [];
       return [{ hostId, apiAddress, replicaId: info.replicaId, applied: info.applied, leads: info.isLeader }];
     });
-    if (attempt === 0) running.sort((a, b) => b.applied - a.applied || Number(a.leads) - Number(b.leads));
-    else running.sort((a, b) => a.replicaId - b.replicaId);
-    const chosen = running[attempt % running.length];
-    if (chosen === undefined) throw new OpError("DL_ERR_UNREACHABLE", "no reachable host runs a replica with data");
-    const client = this.#clients.get(chosen.apiAddress) ?? new HostClient(chosen.apiAddress, this.#access);
-    this.#clients.set(chosen.apiAddress, client);
-    return { hostId: chosen.hostId, client };
   }
 }

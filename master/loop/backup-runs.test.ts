@@ -4,8 +4,9 @@ import { mkdir, mkdtemp, readdir, rm, writeFile } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import fc from "fast-check";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { prune, runName } from "./backup-runs.js";
+import { parseManifest, prune, runName } from "./backup-runs.js";
 
 const manifest = (shardIds: number[], more: object): string =>
   JSON.stringify({ version: 1, failed: 0, entries: shardIds.map((shardId) => ({ shardId })), ...more });
@@ -62,4 +63,16 @@ test("backups of a deployment without shards are removed like other full ones", 
 
 test("the new backup stays although the clock was set back", async (t) => {
   assert.deepEqual(await left(t, ["full", "full", "full"], 2, 0), ["0 full", "2 full"]);
+});
+
+test("any JSON gives a manifest with typed fields, or none", () => {
+  const any = fc.jsonValue({ maxDepth: 2 });
+  const entry = fc.oneof(any, fc.record({ shardId: fc.nat(), index: any, error: any }));
+  const manifest = fc.oneof(any, fc.record({ entries: fc.array(entry), consistent: any, id: any, failed: any }));
+  const property = fc.property(manifest, (value) => {
+    const { entries = [], consistent = [], id = "" } = parseManifest(JSON.stringify(value)) ?? {};
+    assert.ok([id, ...consistent, ...entries.map(({ error }) => error)].every((text) => typeof text === "string"));
+    assert.ok(entries.every(({ shardId, index }) => Number.isSafeInteger(shardId) && Number.isSafeInteger(index)));
+  });
+  fc.assert(property, { seed: 1, numRuns: 200 });
 });

@@ -20,6 +20,8 @@ export interface BackupEntry {
 }
 
 export interface Manifest {
+  /** The name of its run. A download has it only here. */
+  readonly id?: string;
   readonly deploymentId: number;
   readonly mastersOnly: boolean;
   readonly failed: number;
@@ -31,13 +33,18 @@ export interface Manifest {
 
 /** What a manifest of any version says about its run. */
 export interface RunSummary {
+  /** "" before version 0.3. */
+  readonly id: string;
+  readonly deploymentId: number;
+  readonly entries: readonly BackupEntry[];
+  readonly warnings: readonly string[];
   readonly mastersOnly: boolean;
   readonly failed: boolean;
   readonly shardIds: readonly ShardId[];
   readonly consistent: readonly string[];
 }
 
-const MANIFEST = "backup.json";
+export const MANIFEST = "backup.json";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 
 /** For example 2026-11-28T03-00-00-000Z. Names sort by time. */
@@ -51,8 +58,16 @@ export function exportName(shardId: ShardId): string {
   return `shard-${shardId}`;
 }
 
-export async function writeManifest(files: Files, directory: string, manifest: Manifest): Promise<void> {
-  const bytes = new TextEncoder().encode(`${JSON.stringify({ version: 1, ...manifest }, null, 2)}\n`);
+export function manifestText(manifest: Manifest): string {
+  return `${JSON.stringify({ version: 1, ...manifest }, null, 2)}\n`;
+}
+
+export function writeManifest(files: Files, directory: string, manifest: Manifest): Promise<void> {
+  return writeManifestText(files, directory, manifestText(manifest));
+}
+
+export async function writeManifestText(files: Files, directory: string, text: string): Promise<void> {
+  const bytes = new TextEncoder().encode(text);
   const handle = await files.open(path.join(directory, MANIFEST), { create: true });
   try {
     await handle.write(bytes, 0);
@@ -65,23 +80,75 @@ export async function writeManifest(files: Files, directory: string, manifest: M
 
 /** Undefined if the run has no readable manifest: it was interrupted, or is in progress. */
 export async function readManifest(files: Files, directory: string): Promise<RunSummary | undefined> {
+  const bytes = await readWhole(files, path.join(directory, MANIFEST)).catch(() => undefined);
+  return bytes && parseManifest(new TextDecoder().decode(bytes));
+}
+
+/** Undefined if the text is no manifest. */
+export function parseManifest(text: string): RunSummary | undefined {
   let parsed: unknown;
   try {
-    parsed = JSON.parse(new TextDecoder().decode(await readWhole(files, path.join(directory, MANIFEST))));
+    parsed = JSON.parse(text);
   } catch {
     return undefined;
   }
-  const { entries, failed, mastersOnly, consistent }: Record<string, unknown> = Object(parsed);
-  if (!Array.isArray(entries)) return undefined;
-  const shardIds = entries.map((entry): unknown => Object(entry).shardId).filter(isSafeUint);
+  const fields: Record<string, unknown> = Object(parsed);
+  const { id, deploymentId, failed, mastersOnly } = fields;
+  if (!Array.isArray(fields["entries"])) return undefined;
+  const entries = fields["entries"].flatMap(entryOf);
+  const shardIds = entries.map(({ shardId }) => shardId);
   // Versions 0.1 and 0.2 do not record the option.
   const onlyShard0 = shardIds.every((shardId) => shardId === MASTER_SHARD);
+  const texts = (list: unknown): string[] => (Array.isArray(list) ? list.filter((one) => typeof one === "string") : []);
   return {
+    id: typeof id === "string" ? id : "",
+    deploymentId: isSafeUint(deploymentId) ? deploymentId : 0,
     mastersOnly: onlyShard0 && mastersOnly !== false,
     failed: failed !== 0,
+    entries,
     shardIds,
-    consistent: Array.isArray(consistent) ? consistent.map(String) : [],
+    consistent: texts(fields["consistent"]),
+    warnings: texts(fields["warnings"]),
   };
+}
+
+function entryOf(entry: unknown): BackupEntry[] {
+  const { shardId, index, hostId, checked, error }: Record<string, unknown> = Object(entry);
+  if (!isSafeUint(shardId)) return [];
+  const text = (value: unknown): string => (typeof value === "string" ? value : "");
+  const found = { index: isSafeUint(index) ? index : 0, checked: checked === true };
+  return [{ shardId, hostId: text(hostId), ...found, error: text(error) }];
+}
+
+/** One stored backup. `state` is "complete", "failed" or "interrupted"; no export was read for it. */
+export interface ListedRun {
+  readonly id: string;
+  readonly directory: string;
+  readonly state: string;
+  readonly mastersOnly: boolean;
+  readonly saved: number;
+  readonly shards: number;
+}
+
+/** The backup in this directory, or else those up to `depth` levels below it, oldest first. */
+export async function listRuns(files: Files, directory: string, depth = 2): Promise<ListedRun[]> {
+  const names = await files.list(directory);
+  const present = names.filter((name) => /^shard-\d+$/.test(name));
+  const name = path.basename(directory);
+  if (names.includes(MANIFEST) || present.length > 0 || RUN_NAME.test(name)) {
+    const manifest = await readManifest(files, directory);
+    const isSaved = ({ shardId, error }: BackupEntry): boolean => error === "" && present.includes(exportName(shardId));
+    const saved = manifest?.entries.filter(isSaved).length ?? present.length;
+    const shards = manifest?.entries.length ?? saved;
+    const state = manifest === undefined ? "interrupted" : manifest.failed || saved < shards ? "failed" : "complete";
+    return [{ id: manifest?.id || name, directory, state, mastersOnly: manifest?.mastersOnly === true, saved, shards }];
+  }
+  const runs: ListedRun[] = [];
+  for (const below of depth === 0 ? [] : names) {
+    // A file, or a directory of somebody else.
+    runs.push(...(await listRuns(files, path.join(directory, below), depth - 1).catch(() => [])));
+  }
+  return runs.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
 /** The complete run that has just been made. */

@@ -1,28 +1,26 @@
 /**
- * Makes backups: exports a snapshot of every shard into one directory per run, checks them, and removes old runs. The
- * leading master exports shard 0. A host with a replica, preferably a follower, exports each other shard. All write to
- * the same path, so it must be on storage that masters and hosts share. The shards of a keyspace of objects are
+ * Makes one backup: exports a snapshot of every shard to a target (backup-targets.ts). The leading master exports shard
+ * 0. A host with a replica, preferably a follower, exports each other shard. The shards of a keyspace of objects are
  * exported from states that fit together (keyspace-cut.ts).
  *
  *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/datadir/exported.ts)
  *                                     /backup.json           written last: contents and failures
  *
- * Invariant: only a run without a failure removes older ones (backup-runs.ts).
+ * Invariant: the exports of a keyspace that counts as consistent all come from one cut.
  */
-import * as path from "node:path";
 import type { ClientAccess } from "../../shared/client/index.js";
 import type { Env } from "../../shared/env/env.js";
-import { errorText, OpError } from "../../shared/errors.js";
-import { createRealFiles } from "../../shared/files/real-files.js";
+import { errorText } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
 import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+import { isRestoring } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
 import { BackupHosts, EXPORT_MS, type PinnedSource, type Source } from "./backup-hosts.js";
-import { type BackupEntry, exportName, prune, runName, writeManifest } from "./backup-runs.js";
+import type { BackupEntry } from "./backup-runs.js";
+import type { BackupTarget } from "./backup-targets.js";
 import { type Cut, cutKeyspace } from "./keyspace-cut.js";
 import { type Linked, linkedKeyspaces } from "./linked-keyspaces.js";
-import { checkExport } from "./restore-test.js";
 import type { Store } from "./store.js";
 
 export interface BackupOptions {
@@ -51,64 +49,64 @@ export interface BackupContext {
   readonly view: () => PlanView;
   /** Credentials for calls to hosts. */
   readonly access: ClientAccess;
+  readonly signal: AbortSignal;
 }
 
-interface Run extends BackupContext {
-  readonly directory: string;
+export interface BackupJob {
+  readonly id: string;
+  readonly mastersOnly: boolean;
+  readonly target: BackupTarget;
+  /** The backup updates it. */
+  readonly progress: { done: number; total: number };
+}
+
+interface Run extends BackupContext, BackupJob {
   readonly hosts: BackupHosts;
   readonly consistent: string[];
   readonly warnings: string[];
+  readonly tried: Set<ShardId>;
 }
 
-const AT_ONCE = 4;
+/** Attempts for a shard, and cuts of a keyspace, whose host fails while it writes. */
+const ATTEMPTS = 3;
 
-/**
- * Rejects with DL_ERR_INVALID_ARGUMENT if the path is not absolute. The failure of one shard is recorded in its entry.
- */
-export async function runBackup(context: BackupContext, options: BackupOptions): Promise<BackupResult> {
-  const { mastersOnly, keep } = options;
-  if (!path.isAbsolute(options.directory)) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${options.directory}, expected an absolute path`);
-  }
-  const files = createRealFiles();
-  const { deploymentId } = context.view().db;
-  const base = path.join(options.directory, String(deploymentId));
-  const name = runName(Math.floor(context.env.wallClockMs()));
-  const directory = path.join(base, name);
-  await files.makeDirectory(directory);
-  const hosts = new BackupHosts(context.view, context.access);
-  const run: Run = { ...context, directory, hosts, consistent: [], warnings: [] };
-  const entries = [await exportMasters(run)];
+/** The failure of one shard is recorded in its entry. Rejects if the target fails, or the backup is interrupted. */
+export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
+  const { id, mastersOnly, target, progress } = job;
+  const { db } = context.view();
+  const shards = mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
+  const single = new Set(shards.filter((shard) => !isRestoring(shard)).map(({ shardId }) => shardId));
+  progress.total = 1 + single.size;
+  const hosts = new BackupHosts(context.view, context.access, context.signal);
+  const run: Run = { ...context, ...job, hosts, consistent: [], warnings: [], tried: new Set() };
+  const { consistent, warnings } = run;
+  if (single.size < shards.length)
+    warnings.push(`${shards.length - single.size} shards of unfinished restores are left out`);
+  await target.begin();
+  const entries = [await exportShard(run, MASTER_SHARD, () => mastersSource(run))];
   try {
-    if (!mastersOnly) entries.push(...(await exportAll(run)));
+    for (const keyspace of linkedKeyspaces(db)) {
+      if (!keyspace.shardIds.every((shardId) => single.has(shardId))) continue;
+      for (const shardId of keyspace.shardIds) single.delete(shardId);
+      entries.push(...(await exportKeyspace(run, keyspace)));
+    }
+    entries.push(...(await exportShards(run, [...single])));
   } finally {
     hosts.close();
   }
-  const { consistent, warnings } = run;
+  entries.sort((a, b) => a.shardId - b.shardId);
   const failed = entries.filter((entry) => entry.error !== "").length;
-  await writeManifest(files, directory, { deploymentId, mastersOnly, failed, consistent, warnings, entries });
-  const pruned = failed === 0 ? await prune(files, base, { name, mastersOnly, keep }) : [];
-  return { directory, entries, failed, pruned, warnings };
+  const { deploymentId } = db;
+  const pruned = await target.finish({ id, deploymentId, mastersOnly, failed, consistent, warnings, entries });
+  return { directory: target.directory, entries, failed, pruned, warnings };
 }
 
-async function exportAll(run: Run): Promise<BackupEntry[]> {
-  const { db } = run.view();
-  const single = new Set([...db.shards.values()].filter((shard) => !shard.tombstone).map(({ shardId }) => shardId));
-  const entries: BackupEntry[] = [];
-  for (const keyspace of linkedKeyspaces(db)) {
-    for (const shardId of keyspace.shardIds) single.delete(shardId);
-    entries.push(...(await exportKeyspace(run, keyspace)));
-  }
-  entries.push(...(await exportShards(run, [...single])));
-  return entries.sort((a, b) => a.shardId - b.shardId);
-}
-
-function exportMasters(run: Run): Promise<BackupEntry> {
-  const { host } = run.store;
-  return exportShard(run, MASTER_SHARD, () => ({
+function mastersSource({ store: { host } }: Run): Source {
+  return {
     hostId: "",
     exportTo: (exportPath) => host.syncRequestSnapshot(MASTER_SHARD, { exportPath }, { timeoutMs: EXPORT_MS }),
-  }));
+    stream: () => host.streamExport(MASTER_SHARD),
+  };
 }
 
 /** Exports each shard from its pin, or else as it is now. */
@@ -117,37 +115,56 @@ async function exportShards(
   shardIds: readonly ShardId[],
   pins?: ReadonlyMap<ShardId, Source>,
 ): Promise<BackupEntry[]> {
-  const one = (shardId: ShardId) => exportShard(run, shardId, () => pins?.get(shardId) ?? run.hosts.present(shardId));
+  const one = async (shardId: ShardId): Promise<BackupEntry> => {
+    const pin = pins?.get(shardId);
+    if (pin !== undefined) return await exportShard(run, shardId, () => pin);
+    const failedOn: string[] = [];
+    for (;;) {
+      const entry = await exportShard(run, shardId, () => run.hosts.present(shardId, failedOn));
+      failedOn.push(entry.hostId);
+      if (entry.error === "" || failedOn.length === ATTEMPTS || !run.hosts.hasOther(shardId, failedOn)) return entry;
+    }
+  };
+  const { atOnce } = run.target;
   const entries: BackupEntry[] = [];
-  for (let at = 0; at < shardIds.length; at += AT_ONCE) {
-    entries.push(...(await Promise.all(shardIds.slice(at, at + AT_ONCE).map(one))));
+  for (let at = 0; at < shardIds.length; at += atOnce) {
+    entries.push(...(await Promise.all(shardIds.slice(at, at + atOnce).map(one))));
   }
   return entries;
 }
 
-async function exportShard({ env, directory }: Run, shardId: ShardId, choose: () => Source): Promise<BackupEntry> {
-  const exportPath = path.join(directory, exportName(shardId));
+async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Promise<BackupEntry> {
   let source: Source | undefined;
   try {
     source = choose();
-    const index = await source.exportTo(exportPath);
-    await checkExport(env, exportPath, shardId);
+    const index = await run.target.save(shardId, source);
     return { shardId, hostId: source.hostId, index, checked: true, error: "" };
   } catch (error) {
+    run.signal.throwIfAborted();
+    run.target.checkWanted();
     return { shardId, hostId: source?.hostId ?? "", index: 0, checked: false, error: errorText(error) };
+  } finally {
+    run.progress.done = run.tried.add(shardId).size;
   }
 }
 
-/** Shards that cannot be pinned together are exported all the same, because their data is better than none. */
-async function exportKeyspace(run: Run, { name, shardIds }: Linked): Promise<BackupEntry[]> {
+/**
+ * A pin is lost with its host, and a later state of that shard would not fit the others. So the whole keyspace is cut
+ * again. Shards that cannot be pinned together are exported all the same, because their data is better than none.
+ */
+async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<BackupEntry[]> {
+  const { name, shardIds } = keyspace;
   const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
   const cut: Cut<PinnedSource> =
     run.view().db.featureLevel < FEATURES.objectsOf03
       ? { kind: "unsupported" }
       : await cutKeyspace(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs);
   if (cut.kind === "pinned") {
-    const entries = await exportShards(run, shardIds, cut.pins);
+    const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
+      for (const pin of cut.pins.values()) pin.close();
+    });
     if (entries.every(({ error }) => error === "")) run.consistent.push(name);
+    else if (cut.pins.size > 0 && attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);
     return entries;
   }
   const entries = await exportShards(run, shardIds);

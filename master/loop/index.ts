@@ -1,6 +1,17 @@
 /** Public interface of master/loop: a running master and its operations. */
 export type { BackupOptions, BackupResult } from "./backup.js";
-export { type BackupEntry, readManifest } from "./backup-runs.js";
+export type { BackupOperation } from "./backup-operations.js";
+export {
+  type BackupEntry,
+  exportName,
+  listRuns,
+  MANIFEST,
+  parseManifest,
+  type RunSummary,
+  readManifest,
+  writeManifestText,
+} from "./backup-runs.js";
+export { type DownloadPart, downloadTarget } from "./backup-targets.js";
 export { identify, type KnownMasters, type MasterMember } from "./identify.js";
 export { LOOP_STEPS, type LoopStep } from "./leader-loop.js";
 export { linkedKeyspaces } from "./linked-keyspaces.js";

@@ -12,7 +12,7 @@
  *   would be pinned without it. A hold also ends by itself, in case this master dies; `release` tells if it has.
  */
 import { type Env, pause } from "../../shared/env/env.js";
-import { errorText, isOpError } from "../../shared/errors.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 
 export interface Pin {
@@ -77,6 +77,21 @@ export async function cutKeyspace<P extends Pin>(
   for (const pin of pinned.done.values()) pin.close();
   const isOld = notHeld.length > 0 && notHeld.every(([, error]) => hasCode(error, "DL_ERR_VERSION"));
   return isOld ? { kind: "unsupported" } : { kind: "failed", why };
+}
+
+/** Repeats `resume` for each shard until `withinMs` have passed. Shards that hold no objects need none. */
+export async function resumeShards(
+  env: Clock,
+  shardIds: readonly ShardId[],
+  withinMs: number,
+  resume: (shardId: ShardId, attempt: number) => Promise<void>,
+): Promise<void> {
+  const { failed } = await onAll(env, shardIds, env.now() + withinMs, resume);
+  const why = problem(
+    "is still paused",
+    [...failed].filter(([, error]) => !hasCode(error, "DL_ERR_INVALID_OPERATION")),
+  );
+  if (why !== undefined) throw new OpError("DL_ERR_REJECTED", `${why}; repeat the order`);
 }
 
 const BROKEN = "its hold has expired, or another backup has replaced it";

@@ -2,8 +2,8 @@
  * One master process: opens shard 0 and connects it with the bus, the failure detector and the leader loop. This file
  * only composes parts; it makes no decisions.
  */
+import * as path from "node:path";
 import type { NodeHostOptions } from "../../nodehost/index.js";
-import type { ClientAccess } from "../../shared/access/index.js";
 import type { Bus, BusMessage, BusSubscription, ControlSignatures } from "../../shared/bus/port.js";
 import { signedBus } from "../../shared/bus/signed-bus.js";
 import { probesPattern, registrySubject } from "../../shared/bus/subjects.js";
@@ -21,7 +21,9 @@ import {
   timingProblems,
 } from "../detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
-import { type BackupOptions, type BackupResult, runBackup } from "./backup.js";
+import type { BackupOptions, BackupResult } from "./backup.js";
+import { type BackupOperation, BackupOperations } from "./backup-operations.js";
+import { directoryTarget } from "./backup-targets.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 import { reportClockStep } from "./clock-events.js";
 import { raiseFeatureLevel, VersionLog } from "./feature-level.js";
@@ -89,7 +91,6 @@ const REGISTRY_INTERVAL_MS = 2_000;
 /** Number of report intervals for which the first leader listens before it initialises the deployment. */
 const LISTEN_INTERVALS = 3;
 const FAULT_INTERVAL_MS = 500;
-const BACKUP_FAILED = { severity: "alert", event: "backup.failed" } as const;
 
 export class Master {
   readonly options: MasterOptions;
@@ -98,11 +99,10 @@ export class Master {
   readonly image: ObservationImage;
   readonly loop: LeaderLoop;
   readonly scrubber: Scrubber;
+  readonly backups: BackupOperations;
   readonly spares: SpareMasters;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
-  /** Credentials for calls to hosts. */
-  readonly #access: ClientAccess;
   readonly #watch: SelfWatch;
   readonly #ingest: Ingest;
   readonly #versionLog: VersionLog;
@@ -111,7 +111,6 @@ export class Master {
   #registryTimer: TimerHandle | undefined;
   readonly #registry = new Registry();
   #publishedRevision = -1;
-  #backingUp = false;
   #closing: Promise<void> | undefined;
 
   /** Rejects with DL_ERR_INVALID_CONFIG for invalid times, and with the errors of NodeHost.open. */
@@ -175,8 +174,9 @@ export class Master {
     const onStep = options.onStep ?? (() => {});
     this.loop = new LeaderLoop({ ...parts, ...ofMasters, config, deploymentId, cycleMs, onCycle, onStep });
     const commit = (command: Command): Promise<number> => store.commit(command);
-    this.#access = { tls: options.mutualTls };
-    const source = options.states ?? hostStates(this.#access);
+    const access = { tls: options.mutualTls };
+    this.backups = new BackupOperations({ env, store, access, view: () => this.loop.view() });
+    const source = options.states ?? hostStates(access);
     this.scrubber = new Scrubber({ env, view: () => this.loop.view(), commit, source });
     const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
     const { loopLagMs } = timing;
@@ -218,26 +218,17 @@ export class Master {
 
   /** Only one backup runs at a time. Rejects with DL_ERR_NOT_LEADER, DL_ERR_SYSTEM_BUSY or DL_ERR_INVALID_ARGUMENT. */
   async backup(backupOptions: BackupOptions): Promise<BackupResult> {
-    const view = this.loop.view();
-    if (view === undefined) throw new OpError("DL_ERR_NOT_LEADER", `master ${this.replicaId} does not lead`);
-    if (this.#backingUp) throw new OpError("DL_ERR_SYSTEM_BUSY", "a backup is already in progress");
-    this.#backingUp = true;
-    try {
-      const { env } = this.options;
-      const context = { env, store: this.store, view: () => this.loop.view() ?? view, access: this.#access };
-      const result = await runBackup(context, backupOptions);
-      const { failed, directory, entries, warnings } = result;
-      const bad = entries.find(({ error }) => error !== "");
-      const note = bad === undefined ? warnings[0] : `shard ${bad.shardId}: ${bad.error}`;
-      const counts = `${directory}: ${entries.length - failed} of ${entries.length} shards`;
-      const text = note === undefined ? counts : `${counts}; ${note}`;
-      const made = { severity: note === undefined ? "info" : "warning", event: "backup.made" } as const;
-      const event = failed === 0 ? made : BACKUP_FAILED;
-      await this.store.commit({ kind: "appendEvent", ...event, subject: "", text, atMs: env.wallClockMs() });
-      return result;
-    } finally {
-      this.#backingUp = false;
+    return await this.beginBackup(backupOptions).ended;
+  }
+
+  /** Like `backup`, but returns at once. */
+  beginBackup({ directory, keep, mastersOnly }: BackupOptions): BackupOperation {
+    if (!path.isAbsolute(directory)) {
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${directory}, expected an absolute path`);
     }
+    const { env, deploymentId } = this.options;
+    const base = path.join(directory, String(deploymentId));
+    return this.backups.begin(mastersOnly, (id) => directoryTarget(env, base, { id, keep }));
   }
 
   /** Balancing is allowed until this wall-clock time. Without a call it is always allowed. */
@@ -261,6 +252,7 @@ export class Master {
     this.#probes?.close();
     this.#watch.stop();
     this.#ingest.stop();
+    this.backups.close();
     await this.scrubber.stop();
     await this.loop.stop();
     await this.store.stepDown();

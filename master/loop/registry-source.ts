@@ -7,7 +7,14 @@
 import type { RegistryShard, RegistryView } from "../../shared/types/control.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
-import { type HostRecord, type MasterView, type ShardRecord, slotsByShard } from "../db/index.js";
+import {
+  type HostRecord,
+  isRestoring,
+  type KeyspaceRecord,
+  type MasterView,
+  type ShardRecord,
+  slotsByShard,
+} from "../db/index.js";
 import type { ObservationView } from "../detect/index.js";
 
 const HOSTS_PER_TURN = 64;
@@ -31,6 +38,8 @@ export class Registry {
   #afterShardId: ShardId = 0;
   /** Shards with an open or recent operation, with their record as last published by `news`. */
   readonly #underWay = new Map<ShardId, ShardRecord | undefined>();
+  /** Keyspaces as `news` last saw them; undefined before its first call. */
+  #keyspaces: ReadonlySet<KeyspaceRecord> | undefined;
 
   /** Hosts, and shards with operations, that have changed since they were published; undefined: none. */
   news(source: RegistrySource): RegistryView | undefined {
@@ -56,6 +65,7 @@ export class Registry {
   #shardNews(db: MasterView): ShardId[] {
     const underWay = new Set([...db.operations.values()].map((operation) => operation.shardId));
     for (const shardId of underWay) if (!this.#underWay.has(shardId)) this.#underWay.set(shardId, undefined);
+    for (const shardId of this.#ofChangedKeyspaces(db)) this.#underWay.set(shardId, undefined);
     const news: ShardId[] = [];
     for (const [shardId, published] of this.#underWay) {
       if (news.length === SHARDS_PER_NEWS) break;
@@ -66,6 +76,16 @@ export class Registry {
       } else if (!underWay.has(shardId)) this.#underWay.delete(shardId);
     }
     return news;
+  }
+
+  /** A copy appears, changes its name and replaces a deleted keyspace without any operation. */
+  #ofChangedKeyspaces(db: MasterView): ShardId[] {
+    const now = new Set(db.keyspaces.values());
+    const before = this.#keyspaces ?? now;
+    this.#keyspaces = now;
+    const changed = [...before, ...now].filter((record) => before.has(record) !== now.has(record));
+    const whole = changed.filter(({ ranges }) => ranges.every(({ shardId }) => shardId !== 0));
+    return whole.flatMap(({ ranges }) => ranges.map(({ shardId }) => shardId));
   }
 
   #tell(view: Omit<RegistryView, "hosts" | "removedHostIds">, hosts: readonly HostRecord[]): RegistryView {
@@ -129,7 +149,8 @@ function shardsOf({ db, image, fresh }: RegistrySource, shardIds: Iterable<Shard
     const shard = db.shards.get(shardId);
     if (shard === undefined || shard.tombstone) continue;
     const claim = image.leaderOf(shardId, fresh);
-    const own = slots.get(shardId);
+    const own = isRestoring(shard) ? undefined : slots.get(shardId);
+    const isCopy = own !== undefined && db.keyspaces.get(own.keyspace)?.isCopy === true;
     shards.push({
       shardId,
       name: shard.spec.name,
@@ -138,7 +159,7 @@ function shardsOf({ db, image, fresh }: RegistrySource, shardIds: Iterable<Shard
       leaderReplicaId: claim?.info.replicaId ?? 0,
       leaderTerm: claim?.info.term ?? 0,
       replicas: replicasOf(shard),
-      ...(own === undefined ? {} : { slots: own }),
+      ...(own === undefined ? {} : isCopy ? { copySlots: own } : { slots: own }),
     });
   }
   return shards;

@@ -14,8 +14,8 @@ import { MasterDb } from "../db/index.js";
 
 const READY_MS = 60_000;
 
-/** Rejects with the reason if the export cannot be restored. */
-export async function checkExport(env: Env, from: string, shardId: ShardId): Promise<void> {
+/** Resolves to the index of the export. Rejects with the reason if the export cannot be restored. */
+export async function checkExport(env: Env, from: string, shardId: ShardId): Promise<number> {
   const scratch = await mkdtemp(path.join(tmpdir(), "drumline-restore-"));
   try {
     const dataDir = path.join(scratch, "data");
@@ -23,6 +23,7 @@ export async function checkExport(env: Env, from: string, shardId: ShardId): Pro
     const hostId = uuidOf(env);
     const { index } = await importSnapshot({ from, dataDir, replicaId, members: new Map([[replicaId, hostId]]) });
     if (shardId === MASTER_SHARD) await startMaster(dataDir, replicaId, index);
+    return index;
   } finally {
     await rm(scratch, { recursive: true, force: true });
   }

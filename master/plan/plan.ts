@@ -9,7 +9,7 @@
  * plans nothing; DetectorView describes the other restrictions.
  */
 import type { ShardId } from "../../shared/types/ids.js";
-import { type Command, type ConfirmEntry, isReplicaId, type ShardRecord } from "../db/index.js";
+import { type Command, type ConfirmEntry, isReplicaId, membersOfShard, type ShardRecord } from "../db/index.js";
 import { balance } from "./balance/balance.js";
 import { leaveSlowHosts } from "./balance/leader-transfers.js";
 import { PlanContext } from "./context.js";
@@ -145,13 +145,22 @@ function* passAll(ctx: PlanContext, forgetting: Forgetting): Generator<void, Pas
     if (!tombstone && pass.status.health !== "healthy") ailing += 1;
     // A shard that never had a leader does not mean that reports are missing.
     const hadLeader = !tombstone && shard.confirmed !== undefined;
-    if (hadLeader && ctx.view.image.leaderOf(shardId, ctx.fresh) === undefined) leaderless += 1;
+    if (hadLeader && ctx.view.image.leaderOf(shardId, ctx.fresh) === undefined && isAwaited(ctx, shard))
+      leaderless += 1;
     if (!isSettled(ctx, pass)) open.push(shardId);
     if (isIdle(pass) && pass.confirm === undefined) continue;
     if (isWanting(pass)) passes.push(pass);
     statuses.set(shardId, pass.status);
   }
   return { passes, statuses, open, ailing, leaderless };
+}
+
+/** False if an operator has declared the hosts of all members lost, so that no report of a leader can be missing. */
+function isAwaited({ view }: PlanContext, shard: ShardRecord): boolean {
+  return [...membersOfShard(shard)].some(([, hostId]) => {
+    const host = view.db.hosts.get(hostId);
+    return host === undefined || (!host.removed && host.acknowledgedAtMs === 0);
+  });
 }
 
 const STATUSES_PER_SLICE = 4_096;

@@ -5,7 +5,7 @@
 
 import type { ReplicaId } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
-import type { ConfirmEntry, Operation, ShardRecord } from "../db/index.js";
+import { type ConfirmEntry, isRestoring, type Operation, type ShardRecord } from "../db/index.js";
 import { leaderMoves } from "./balance/leader-transfers.js";
 import type { PlanContext } from "./context.js";
 import { type Housekeeping, NO_HOUSEKEEPING, restarts, zombies } from "./housekeeping.js";
@@ -43,6 +43,7 @@ interface Step extends Outcome {
 
 const IDLE: Step = { ...nothing, wantedOperation: undefined };
 const CONFIRM_FIRST: Step = { ...IDLE, waiting: "the masters are recording a change of the members" };
+const AWAITS_RESTORE: Step = { ...IDLE, waiting: "its data comes from drumline restore: if that has ended, repeat it" };
 
 const NOTHING: Omit<ShardPass, "shard" | "status"> = {
   facts: undefined,
@@ -160,6 +161,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
     return { actions: [], doing, waiting: still, wantedOperation: undefined };
   }
   if (operation?.kind === "create") return { wantedOperation: undefined, ...continueCreate(ctx, shard, operation) };
+  if (facts === undefined && isRestoring(shard)) return AWAITS_RESTORE;
   if (facts === undefined) return { ...IDLE, waiting: "no leader has reported its membership yet" };
   if (facts.inconsistent !== "") return { ...IDLE, waiting: facts.inconsistent };
   if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };

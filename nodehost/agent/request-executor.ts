@@ -10,6 +10,7 @@ import { type Files, readWhole } from "../../shared/files/port.js";
 import type { HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/control.js";
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import type { HostCalls } from "../api/host-calls.js";
+import { uploadedPath } from "../api/uploads.js";
 import { type HostIdentity, writeDurably } from "../datadir/host-dir.js";
 import type { ReplicaConfig } from "../engine/index.js";
 import type { App } from "../rsm/index.js";
@@ -214,7 +215,9 @@ export class RequestExecutor {
   /** An import that was interrupted continues, because the replica is durable before it starts. */
   async #restore(shardId: ShardId, action: Extract<HostAction, { readonly kind: "restore" }>): Promise<void> {
     const { host, apps, identity } = this.#options;
-    const { replicaId, from, lineage } = action;
+    const { replicaId, lineage } = action;
+    const isUploaded = action.from === uploadedPath(shardId);
+    const from = isUploaded ? host.uploads.directoryOf(shardId) : action.from;
     if (this.#runs(shardId, replicaId)) return;
     if (!host.hasNodeInfo(shardId, replicaId)) {
       const { shardId: exported } = await host.importReplica({
@@ -225,6 +228,7 @@ export class RequestExecutor {
         throw new OpError("DL_ERR_INVALID_ARGUMENT", `${from} is an export of shard ${exported}`);
       await host.importReplica({ from, replicaId, lineage, members: new Map([[replicaId, identity.hostId]]) });
     }
+    if (isUploaded) await host.uploads.remove(shardId);
     await host.restartReplica(shardId, replicaId, apps);
   }
 

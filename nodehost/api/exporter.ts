@@ -13,7 +13,15 @@ export interface PinnedState {
   readonly index: Index;
   /** Works once. Rejects with DL_ERR_CANCELED if the replica has stopped or restored a snapshot since the pin. */
   exportTo(exportPath: string): Promise<unknown>;
+  /** Like `exportTo`, but yields the export. */
+  stream(): AsyncIterable<ExportPart>;
   close(): Promise<void>;
+}
+
+/** The first part of a streamed export has only the description, as JSON without a size. The others have only data. */
+export interface ExportPart {
+  readonly description: string;
+  readonly data: Uint8Array;
 }
 
 /** A snapshot, and the wall clock when it was opened. */
@@ -36,12 +44,13 @@ export async function pinState(parts: Parts, replica: Replica): Promise<PinnedSt
   return {
     index: stream.meta.index,
     exportTo: (exportPath) => exportSnapshot(parts, replica, exportPath, async () => opened),
+    stream: () => streamExport(parts, replica, async () => opened),
     close: () => stream.close(),
   };
 }
 
 async function exportSnapshot(
-  { files, identity, logDb }: Parts,
+  parts: Parts,
   replica: Replica,
   exportPath: string,
   open: () => Promise<Opened>,
@@ -52,20 +61,43 @@ async function exportSnapshot(
       `exportPath is ${JSON.stringify(exportPath)}, expected an absolute path`,
     );
   }
-  if (await files.exists(exportPath)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `${exportPath} already exists`);
+  if (await parts.files.exists(exportPath))
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${exportPath} already exists`);
+  const { stream, description } = await openExport(parts, replica, open);
+  try {
+    await writeExport(parts.files, exportPath, description, stream.chunks);
+    return description.index;
+  } finally {
+    await stream.close();
+  }
+}
+
+/** Yields an export of the present state, or of the one that `open` gives. */
+export async function* streamExport(
+  parts: Parts,
+  replica: Replica,
+  open = async (): Promise<Opened> => ({ stream: await replica.snapshotter.open({}), atMs: parts.env.wallClockMs() }),
+): AsyncGenerator<ExportPart> {
+  const { stream, description } = await openExport(parts, replica, open);
+  try {
+    yield { description: JSON.stringify(description), data: new Uint8Array(0) };
+    for await (const data of stream.chunks) if (data.length > 0) yield { description: "", data };
+  } finally {
+    await stream.close();
+  }
+}
+
+async function openExport({ identity, logDb }: Parts, replica: Replica, open: () => Promise<Opened>) {
   const { shardId, replicaId } = replica;
   const bootstrap = logDb.state({ shardId, replicaId })?.bootstrap;
   if (bootstrap === undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${shardId}`);
   if (replica.role === "witness") throw new OpError("DL_ERR_REJECTED", "a witness has no data to export");
   const { stream, atMs } = await open();
-  try {
-    const { index, term } = stream.meta;
-    const { app, kind, config } = bootstrap;
-    const { deploymentId } = identity;
-    const description = { deploymentId, shardId, app, kind, index, term, config, exportedAtMs: Math.floor(atMs) };
-    await writeExport(files, exportPath, description, stream.chunks);
-    return index;
-  } finally {
-    await stream.close();
-  }
+  const { index, term } = stream.meta;
+  const { app, kind, config } = bootstrap;
+  const { deploymentId } = identity;
+  return {
+    stream,
+    description: { deploymentId, shardId, app, kind, index, term, config, exportedAtMs: Math.floor(atMs) },
+  };
 }

@@ -37,7 +37,7 @@ import type {
 import type { CallOptions, ProposalOptions, ReadOptions } from "./call-options.js";
 import { Calls, completed } from "./calls.js";
 import type { EventObserver, EventStats, ObserveOptions } from "./event-hub.js";
-import { exporterOf, type PinnedState, pinState } from "./exporter.js";
+import { type ExportPart, exporterOf, type PinnedState, pinState, streamExport } from "./exporter.js";
 import { Health } from "./health.js";
 import { HostClock } from "./host-clock.js";
 import { type ImportedReplica, type ImportReport, importInto, planImport } from "./import-replica.js";
@@ -67,6 +67,7 @@ import {
 } from "./starts.js";
 import { StateWatches, type WatchOptions } from "./state-watches.js";
 import { type ShardStats, shardStats } from "./stats.js";
+import { Uploads } from "./uploads.js";
 import { waitReady } from "./wait-ready.js";
 import { cancellable, noLongerThan } from "./waiting.js";
 
@@ -82,11 +83,14 @@ export abstract class HostCalls {
   readonly #watches: StateWatches;
   /** @internal */
   readonly clock: HostClock;
+  /** @internal */
+  readonly uploads: Uploads;
 
   protected constructor(parts: Parts, options: NodeHostOptions) {
     this.parts = parts;
     this.#options = options;
     this.#health = new Health(parts);
+    this.uploads = new Uploads(parts.files, options.dataDir, () => parts.env.now());
     this.clock = new HostClock(parts.env, options.master !== undefined);
     this.calls = new Calls(parts.engine, parts.env, exporterOf(parts));
     this.#watches = new StateWatches(this.calls, parts.env);
@@ -255,6 +259,11 @@ export abstract class HostCalls {
   /** True if the replica was started on this host before and its data was not removed. */
   hasNodeInfo(shardId: ShardId, replicaId: ReplicaId): boolean {
     return this.parts.logDb.state({ shardId, replicaId }) !== undefined;
+  }
+
+  /** True if this host has had the replica, and its data was removed. @internal */
+  wasRemoved(shardId: ShardId, replicaId: ReplicaId): boolean {
+    return this.parts.logDb.isRemoved({ shardId, replicaId });
   }
 
   /**
@@ -568,6 +577,13 @@ export abstract class HostCalls {
   async pinState(shardId: ShardId, options?: CallOptions): Promise<PinnedState> {
     await completed(this.readIndex(shardId, options));
     return await pinState(this.parts, this.calls.running(shardId));
+  }
+
+  /** Saves a snapshot, and yields its export instead of writing it. @internal */
+  async *streamExport(shardId: ShardId): AsyncGenerator<ExportPart> {
+    const replica = this.calls.running(shardId);
+    if (!replica.working) throw new OpError("DL_ERR_SHARD_NOT_READY", `the replica of shard ${shardId} does not work`);
+    yield* streamExport(this.parts, replica);
   }
 
   // Information.

@@ -1,6 +1,13 @@
 /** Exports for tools that work on directories of stopped hosts, and for several hosts on one machine. */
 export { type DataPaths, type DataPlace, dataPaths } from "../datadir/data-paths.js";
-export { EXPORTED_SNAPSHOT, type ExportDescription, readExport } from "../datadir/exported.js";
+export {
+  EXPORTED_DESCRIPTION,
+  EXPORTED_SNAPSHOT,
+  type ExportDescription,
+  parseExport,
+  readExport,
+  writeExport,
+} from "../datadir/exported.js";
 export { type DirectoryLock, lockDirectory, openIdentity, readIdentity } from "../datadir/host-dir.js";
 export { demandUsable } from "../datadir/peer-register.js";
 export {
@@ -12,3 +19,4 @@ export {
   usedIds,
 } from "./import-replica.js";
 export { checkMembers, checkTarget, type NodeHostOptions } from "./options.js";
+export { uploadedPath } from "./uploads.js";

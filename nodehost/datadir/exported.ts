@@ -85,10 +85,14 @@ export async function readExport(files: Files, directory: string): Promise<Expor
   if (!(await files.exists(file))) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} is not an export (it has no ${EXPORTED_DESCRIPTION})`);
   }
-  const bytes = await readWhole(files, file);
+  return parseExport(new TextDecoder().decode(await readWhole(files, file)), file);
+}
+
+/** `file` names the text in errors. Throws DL_ERR_LOGDB_CORRUPT and DL_ERR_VERSION. */
+export function parseExport(text: string, file: string): ExportDescription {
   let parsed: unknown;
   try {
-    parsed = JSON.parse(new TextDecoder().decode(bytes));
+    parsed = JSON.parse(text);
   } catch (error) {
     throw new OpError("DL_ERR_LOGDB_CORRUPT", `${file} is not readable: ${errorText(error)}`, { cause: error });
   }

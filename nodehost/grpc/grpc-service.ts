@@ -30,6 +30,7 @@ import { holdsObjects, ObjectService } from "./object-calls.js";
 import { NODE_HOST_ROLES } from "./permissions.js";
 import { pinHandlers } from "./pin-calls.js";
 import { RoutedCalls } from "./routed-calls.js";
+import { uploadHandlers } from "./upload-calls.js";
 
 export interface GrpcServiceOptions {
   readonly host: HostCalls;
@@ -125,6 +126,7 @@ function handlers(options: GrpcServiceOptions & { readonly calls: RoutedCalls })
     ...dataHandlers(host, options.calls),
     ...membershipHandlers(host),
     ...pinHandlers(host),
+    ...uploadHandlers(host, apps),
     async getNodeHostInfo(request) {
       const report = await info();
       return nodeHostInfoToWire(request.skipLogInfo ? { ...report, logInfoIncluded: false, logInfo: [] } : report);

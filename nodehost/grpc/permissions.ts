@@ -27,6 +27,10 @@ export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: type
   exportPinned: "admin",
   // Ends the pin of a backup that is in progress.
   pinState: "admin",
+  // These read or replace the whole state of a shard.
+  streamExport: "admin",
+  uploadExport: "admin",
+  importUpload: "admin",
   // These calls bypass the masters, and a wrong one can cost a shard its quorum.
   requestAddReplica: "admin",
   requestAddNonVoting: "admin",

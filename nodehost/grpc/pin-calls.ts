@@ -1,6 +1,6 @@
 /**
  * The calls with which masters back up the shards of a keyspace at one moment: PinState keeps the state of a replica,
- * and ExportPinned writes it later.
+ * and later ExportPinned writes it, or StreamExport sends it.
  *
  * Invariant: a pin ends with its call, so a master that dies leaves none behind. The next pin of the shard ends it too,
  * because a master that is frozen or cut off keeps its call open.
@@ -13,10 +13,19 @@ import type { HostCalls } from "../api/host-calls.js";
 import { callOptions } from "./data-calls.js";
 import { demandObjects } from "./object-calls.js";
 
-type PinHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned">;
+type PinHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "pinState" | "exportPinned" | "streamExport">;
 
 export function pinHandlers(host: HostCalls): PinHandlers {
   const pins = new Map<ShardId, PinnedState>();
+  const take = (shardId: ShardId, index: number): PinnedState => {
+    const pin = pins.get(shardId);
+    if (pin?.index !== index) {
+      const why = "the host was restarted, or another backup has begun";
+      throw new OpError("DL_ERR_REJECTED", `the state of shard ${shardId} at index ${index} is gone: ${why}`);
+    }
+    pins.delete(shardId);
+    return pin;
+  };
   return {
     async *pinState({ shardId, timeoutMs }, { signal }) {
       // The state machines of applications need not support two prepared snapshots at a time.
@@ -33,14 +42,11 @@ export function pinHandlers(host: HostCalls): PinHandlers {
       }
     },
     async exportPinned({ shardId, index, exportPath }) {
-      const pin = pins.get(shardId);
-      if (pin?.index !== index) {
-        const why = "the host was restarted, or another backup has begun";
-        throw new OpError("DL_ERR_REJECTED", `the state of shard ${shardId} at index ${index} is gone: ${why}`);
-      }
-      pins.delete(shardId);
-      await pin.exportTo(exportPath);
+      await take(shardId, index).exportTo(exportPath);
       return {};
+    },
+    async *streamExport({ shardId, pinnedIndex }) {
+      yield* pinnedIndex === 0 ? host.streamExport(shardId) : take(shardId, pinnedIndex).stream();
     },
   };
 }

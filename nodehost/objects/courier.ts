@@ -16,6 +16,7 @@ import { refusalOf, Sender } from "./backlog.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "./entry.js";
 import type { Inbox } from "./inbox.js";
 import type { SentMessage } from "./outbox.js";
+import { isPaused, PAUSE_POLL_MS } from "./pause.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import type { RunnerRole } from "./runner-role.js";
 import { bytesOf } from "./tasks.js";
@@ -57,7 +58,7 @@ export class Courier {
     this.#replica = replica;
     this.#role = role;
     this.#inbox = inbox;
-    this.loop = new WorkerLoop(replica, "messages of objects wait for their keyspace", async () => void this.#route());
+    this.loop = new WorkerLoop(replica, "messages of objects wait for their keyspace", async () => this.#route());
   }
 
   onSent(message: SentMessage): void {
@@ -104,13 +105,11 @@ export class Courier {
     }
   }
 
-  #route(): void {
-    if (!this.#role.isRunner) {
-      this.reset();
-      return;
-    }
+  #route(): number | undefined {
+    if (!this.#role.isRunner) return void this.reset();
     const { machine, peers, shardId } = this.#replica;
     this.#replica.checkReadable();
+    if (isPaused(machine)) return PAUSE_POLL_MS;
     if (this.#unrouted === undefined) {
       this.#unrouted = [...machine.outbox.all.values()];
       this.#inherited = machine.outbox.lastNumber;
@@ -127,6 +126,7 @@ export class Courier {
     }
     this.#unrouted.splice(0, routed);
     if (this.#unrouted.length > 0) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `that of shard ${shardId}`);
+    return undefined;
   }
 
   #link(target: ShardId): Link {

@@ -5,6 +5,7 @@
 import type { WaitList } from "./backlog.js";
 import type { Crashes } from "./crashes.js";
 import type { Executor } from "./executor.js";
+import { isPaused, PAUSE_POLL_MS } from "./pause.js";
 import { type ReplicaPort, shardTime } from "./replica-port.js";
 import type { RunnerRole } from "./runner-role.js";
 import type { Task } from "./tasks.js";
@@ -74,6 +75,7 @@ export class Scheduler {
     if (crashes.isReporting) return undefined;
     this.#replica.checkReadable();
     const { machine, env } = this.#replica;
+    if (isPaused(machine)) return PAUSE_POLL_MS;
     const now = shardTime(this.#replica);
     const heap = this.#currentHeap(now);
     this.#noticeSuspects();

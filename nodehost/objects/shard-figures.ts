@@ -5,6 +5,7 @@ import type { FailingCounts, MethodName, ShardBudget } from "../../shared/types/
 import type { WaitList } from "./backlog.js";
 import type { Courier } from "./courier.js";
 import { sentAtMs } from "./outbox.js";
+import { isPaused } from "./pause.js";
 import { type ReplicaPort, shardTime } from "./replica-port.js";
 import type { Scheduler } from "./scheduler.js";
 
@@ -85,7 +86,7 @@ export class ShardGauge {
     const [sent] = machine.outbox.all.values();
     let oldestMs = Math.min(this.#workers.scheduler.nextDueMs ?? now, sent === undefined ? now : sentAtMs(sent));
     for (const { tasks } of this.#workers.waiting.objects) oldestMs = Math.min(oldestMs, tasks[0]?.dueMs ?? now);
-    if (now - oldestMs < OVERDUE_MS) {
+    if (now - oldestMs < OVERDUE_MS || isPaused(machine)) {
       this.#overdueSinceMs = undefined;
       return 0;
     }

@@ -38,6 +38,7 @@ import type { Inbox } from "./inbox.js";
 import { failingPage, inspect } from "./inspection.js";
 import type { ObjectMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
+import { isPaused, resumeEntry } from "./pause.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { alarmOf } from "./run.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "./shard-clock.js";
@@ -84,6 +85,10 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
     }
     const outcomes = records.map((record) => outcomeOf(machine, record, replace === true));
     return await importPage(replica, outcomes, call, options);
+  }
+  if (name === "resume") {
+    await demandLevel(replica, options);
+    return void (await commit(replica, resumeEntry(), options.timeoutMs));
   }
   if (name !== "amend" && name !== "hold" && name !== "release") {
     throw invalid('the type of the object is "", expected the name given to defineObject');
@@ -183,6 +188,7 @@ export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "ma
     objects: Object.fromEntries(machine.counts()),
     alarms: tasks.alarms,
     messages: tasks.all.size - tasks.alarms + outbox.all.size,
+    ...(isPaused(machine) && { isPaused: true }),
     written: Object.fromEntries(written),
     versions: Object.fromEntries([...announced].map(([id, { versions }]) => [id, Object.fromEntries(versions)])),
     failingCount: failing.length,

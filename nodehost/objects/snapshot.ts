@@ -104,7 +104,9 @@ function versionOf({ level }: SnapshotHead): number {
   return level >= LEVEL_3 ? 2 : 1;
 }
 
-export function writeHead(w: ValueWriter, view: MachineView): ValueWriter {
+type Counts = Readonly<Record<"objects" | "answers" | "tasks" | "sent", { readonly length: number }>>;
+
+export function writeHead(w: ValueWriter, view: SnapshotHead & Counts): ValueWriter {
   w.u8(versionOf(view)).varint(view.index).varint(view.timeMs).varint(view.lastTaskId).varint(view.lastNumber);
   w.varint(view.received.size);
   for (const [shardId, number] of view.received) w.varint(shardId).varint(number);
@@ -122,7 +124,8 @@ export function writeHead(w: ValueWriter, view: MachineView): ValueWriter {
   return w;
 }
 
-function readHead(r: ValueReader): SnapshotHead {
+/** Leaves the four numbers at its end unread. */
+export function readHead(r: ValueReader): SnapshotHead {
   const version = r.u8();
   if (version !== 1 && version !== 2) throw new MalformedError(`a snapshot of objects of version ${version}`);
   return {

@@ -8,6 +8,7 @@ export { EntryFailure, FirstResults, failureText, resultsProblem } from "./resul
 export { Rsm } from "./rsm.js";
 export { compress, isCompression, plainEntriesOf, uncompress } from "./snappy.js";
 export { readChunks } from "./snapshot-file.js";
+export { SnapshotReader } from "./snapshot-reader.js";
 export { createSnapshotStore, replicaDirectoryName } from "./snapshot-store.js";
 export { STATE_MARK, type StateAt } from "./state-checks.js";
 export type {

@@ -14,6 +14,7 @@ export {
   type ProposeOptions,
 } from "./host-client.js";
 export type { ReadFrom } from "./host-order.js";
+export type { BackupCalls, BackupProgress, ListedBackup } from "./master-backups.js";
 export { MasterClient } from "./master-client.js";
 export type { DetailedMasterCalls, Planned } from "./master-detailed.js";
 export type * from "./master-types.js";

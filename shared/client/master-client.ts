@@ -9,6 +9,7 @@ import { OpError } from "../errors.js";
 import type { ShardId } from "../types/ids.js";
 import { MASTER_SERVICE } from "../wire/index.js";
 import type { ClientCallOptions } from "./host-client.js";
+import { BackupCalls } from "./master-backups.js";
 import { DetailedMasterCalls } from "./master-detailed.js";
 import { auditOf, idOfShard, idsOfShards, MasterLink, orderOf, POLL_MS, pollOf, unlessSilent } from "./master-link.js";
 import { checkCount, checkOrder, checkQuery, checkSelection, invalid, NAMES } from "./master-options.js";
@@ -72,6 +73,8 @@ const DEFAULT_HOLD_MS = 600_000;
 export class MasterClient {
   /** Variants of the calls below that resolve to the masters' whole answer. */
   readonly detailed: DetailedMasterCalls;
+  /** Backups as operations, and copies from them. */
+  readonly backups: BackupCalls;
   readonly #link: MasterLink;
 
   /**
@@ -91,6 +94,7 @@ export class MasterClient {
     }
     this.#link = new MasterLink(new MasterCalls(list, Access.of(access)), options);
     this.detailed = new DetailedMasterCalls(this.#link);
+    this.backups = new BackupCalls(this.#link);
   }
 
   /** Which master leads, whether the masters plan changes, and how many hosts and shards are healthy. */
@@ -328,12 +332,11 @@ export class MasterClient {
     };
   }
 
-  /** Backs up the masters' state and all shards, and verifies the backup. Large shards need a longer `timeoutMs`. */
+  /** Backs up the masters' state and all shards, and verifies the backup. Waits until it ends, or for `timeoutMs`. */
   async backup(options: BackupOptions): Promise<Backup> {
-    const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
-    const reply = await this.#link.order(options, NAMES.backup)(MASTER_SERVICE.runBackup, request);
-    const entries = reply.entries.map((entry) => pick(entry, "shardId", "index", "hostId", "checked", "error"));
-    return { directory: reply.directory, entries, ...pick(reply, "failed", "pruned", "warnings") };
+    const begun = await this.backups.begin(options);
+    const ended = begun.running ? await this.backups.wait(begun.id, pollOf(options)) : begun;
+    return pick(ended, "directory", "entries", "failed", "pruned", "warnings");
   }
 
   /**

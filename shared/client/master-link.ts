@@ -16,12 +16,12 @@ export const POLL_MS = 500;
 export class MasterLink {
   readonly calls: MasterCalls;
   readonly check = new OptionCheck("MasterClient");
-  readonly #timeoutMs: number;
+  readonly timeoutMs: number;
 
   constructor(calls: MasterCalls, options: { readonly timeoutMs?: number } | undefined) {
     this.check.names(options, { timeoutMs: true });
     this.calls = calls;
-    this.#timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+    this.timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
   }
 
   /** Throws DL_ERR_INVALID_ARGUMENT if the order would do something else than its options say. */
@@ -32,7 +32,7 @@ export class MasterLink {
 
   ask(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>> = NAMES.call): Ask {
     checkQuery(this.check, options, names);
-    const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
+    const { timeoutMs = this.timeoutMs, signal } = options ?? {};
     return (method, request) => this.calls.call(method, request, { timeoutMs, signal });
   }
 

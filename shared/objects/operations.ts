@@ -60,6 +60,8 @@ export interface ObjectShardStatus {
   readonly alarms: number;
   /** Messages that wait to be delivered or to run. */
   readonly messages: number;
+  /** Set in a copy from a backup, until `keyspace resume`: its alarms and messages do not run. */
+  readonly isPaused?: true;
   /** The highest version that has written a state, by type. */
   readonly written: Readonly<Record<string, number>>;
   /** The versions that the code of each replica has, by replica id and type. */
@@ -182,6 +184,8 @@ export interface Operations {
   /** The commands and queries of an app, by type. Empty if the host runs no replica of it. */
   readonly methods: readonly [{ readonly app: string }, ReadonlyMap<string, ReadonlySet<string>>];
   readonly amend: readonly [Amendment, AmendedPage];
+  /** Ends the pause of a copy from a backup. */
+  readonly resume: readonly [undefined, undefined];
   /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
   readonly hold: readonly [{ readonly id: string; readonly forMs: number }, undefined];
   /** Resolves to true if the hold has lasted unbroken until its release. */

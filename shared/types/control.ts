@@ -397,6 +397,8 @@ export interface RegistryShard {
   readonly replicas: readonly { readonly replicaId: ReplicaId; readonly hostId: HostId; readonly role: Role }[];
   /** Absent if the shard belongs to no keyspace. */
   readonly slots?: ShardSlots;
+  /** In place of `slots` if the keyspace is a copy from a backup. Clients of version 0.2 do not see it. */
+  readonly copySlots?: ShardSlots;
 }
 
 /** The slots of a keyspace that belong to one shard, both ends included. */

@@ -89,6 +89,9 @@ export const NODE_HOST_SERVICE = {
   requestSnapshot: unary("NodeHost/RequestSnapshot", { request: v1.SnapshotRequest, reply: v1.SnapshotReply }),
   pinState: streaming("NodeHost/PinState", { request: v1.PinStateRequest, reply: v1.PinStateReply }),
   exportPinned: unary("NodeHost/ExportPinned", { request: v1.ExportPinnedRequest, reply: v1.ExportPinnedReply }),
+  streamExport: streaming("NodeHost/StreamExport", { request: v1.StreamExportRequest, reply: v1.ExportPart }),
+  uploadExport: unary("NodeHost/UploadExport", { request: v1.UploadExportRequest, reply: v1.UploadExportReply }),
+  importUpload: unary("NodeHost/ImportUpload", { request: v1.ImportUploadRequest, reply: v1.ImportUploadReply }),
   queryRaftLog: unary("NodeHost/QueryRaftLog", {
     request: v1.QueryRaftLogRequest,
     reply: v1.QueryRaftLogReply,
@@ -139,6 +142,12 @@ export const MASTER_SERVICE = {
   setScheduler: unary("Master/SetScheduler", { request: v1.SetSchedulerRequest, reply: v1.SetSchedulerReply }),
   changeMasters: unary("Master/ChangeMasters", { request: v1.ChangeMastersRequest, reply: v1.ChangeMastersReply }),
   runBackup: unary("Master/RunBackup", { request: v1.RunBackupRequest, reply: v1.RunBackupReply }),
+  getBackup: unary("Master/GetBackup", { request: v1.GetBackupRequest, reply: v1.RunBackupReply }),
+  listBackups: unary("Master/ListBackups", { request: v1.ListBackupsRequest, reply: v1.ListBackupsReply }),
+  downloadBackup: streaming("Master/DownloadBackup", { request: v1.DownloadBackupRequest, reply: v1.BackupPart }),
+  readBackup: unary("Master/ReadBackup", { request: v1.ReadBackupRequest, reply: v1.ReadBackupReply }),
+  restoreCopy: unary("Master/RestoreCopy", { request: v1.RestoreCopyRequest, reply: v1.RestoreCopyReply }),
+  resumeCopy: unary("Master/ResumeCopy", { request: v1.ResumeCopyRequest, reply: v1.ResumeCopyReply }),
   scrub: unary("Master/Scrub", { request: v1.ScrubRequest, reply: v1.ScrubReply }),
   releaseQuarantine: unary("Master/ReleaseQuarantine", {
     request: v1.ReleaseQuarantineRequest,

@@ -100,6 +100,7 @@ function shardFromWire(m: drumline.v1.RegistryShard.$Properties): RegistryShard 
       role: roleFromWire(r.role),
     })),
     ...(m.slots ? { slots: slotsFromWire(m.slots) } : {}),
+    ...(m.copySlots ? { copySlots: slotsFromWire(m.copySlots) } : {}),
   };
 }
 

@@ -31,7 +31,7 @@ const RSM_TYPES = ["nodehost/rsm/index.ts", "nodehost/rsm/state-machine.ts", "no
 const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost/logdb/", "nodehost/transport/"];
 /** A host without its services. */
 const API = ["shared/", ...ENGINE, "nodehost/datadir/", "nodehost/peers/", "nodehost/api/"];
-const NODEHOST_EXPORTS = ["nodehost/index.ts", "nodehost/apps/index.ts", "nodehost/objects.ts"];
+const NODEHOST_EXPORTS = ["nodehost/index.ts", "nodehost/apps/index.ts", "nodehost/objects.ts", "nodehost/backups.ts"];
 const HOST_HELPERS = ["nodehost/datadir/host-dir.ts", "nodehost/host/cleanup-stack.ts", "nodehost/api/warn.ts"];
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
 const NODE = ["node:*"];

@@ -138,6 +138,7 @@ async function openMaster(context: MasterContext): Promise<void> {
   const { mutualTls, tokenFile } = security;
   const apiSecurity = mutualTls === undefined ? {} : { security: { mutualTls, tokenFile } };
   const api = await startAdminService({
+    backupDir: values.backupDir,
     env,
     master,
     address,

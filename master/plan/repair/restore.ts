@@ -43,13 +43,15 @@ export interface RestoreInput {
   readonly from: string;
   /** Reason and author, for the history. */
   readonly why: string;
+  /** The host that has the export, if only one has it. */
+  readonly hostId?: HostId | undefined;
 }
 
 /**
  * Throws DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN, DL_ERR_REJECTED if a member with data exists,
  * DL_ERR_SHARD_NOT_READY if that is not known yet, and DL_ERR_NOT_PLACEABLE.
  */
-export function orderRestore(view: PlanView, { shardId, from, why }: RestoreInput): RestoreOrder {
+export function orderRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestoreOrder {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone || shard.confirmed === undefined) {
@@ -71,7 +73,12 @@ export function orderRestore(view: PlanView, { shardId, from, why }: RestoreInpu
   const request = { role: "voter", shardId, spec: shard.spec, taken, staying: [], avoid: "", limited: false } as const;
   const placement = placeReplica(ctx, request);
   if (!("place" in placement)) throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: ${placement.reason}`);
-  const { place } = placement;
+  const dataSetId =
+    hostId && !taken.has(hostId) && ctx.fresh(hostId) ? view.db.hosts.get(hostId)?.dataSetId : undefined;
+  if (hostId && dataSetId === undefined) {
+    throw new OpError("DL_ERR_NOT_PLACEABLE", `shard ${shardId}: host ${hostId} is silent, or has a former member`);
+  }
+  const place = hostId && dataSetId ? { hostId, dataSetId } : placement.place;
   const steps = [{ kind: "goOnAlone", targets: [{ ...place, replicaId: NEW_REPLICA }] }] as const;
   const { lineage, configChangeIndex: cci } = shard.confirmed;
   const open: Command = {

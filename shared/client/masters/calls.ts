@@ -8,7 +8,7 @@
 import { Client } from "@grpc/grpc-js";
 import type { Access } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
-import { CHANNEL_OPTIONS, callUnary, connectionProblem, type Method } from "../../wire/index.js";
+import { CHANNEL_OPTIONS, callStream, callUnary, connectionProblem, type Method } from "../../wire/index.js";
 
 const PAUSE_MS = 200;
 /** Time limit for connecting to a master. The last one in the list gets more time. */
@@ -40,6 +40,33 @@ export class MasterCalls {
     request: Sent,
     options: MasterCallOptions,
   ): Promise<ReplyGot> {
+    return await this.#atAnyMaster(options, (client, timeoutMs) =>
+      callUnary(client, method, request, { ...signalOf(options), timeoutMs }),
+    );
+  }
+
+  /** Calls a method with many replies. Until the first one it is retried like any call, for `timeoutMs`. */
+  async *stream<Sent, ReplyGot>(
+    method: Method<Sent, unknown, never, ReplyGot, true>,
+    request: Sent,
+    timeoutMs: number,
+  ): AsyncGenerator<ReplyGot> {
+    const { replies, first } = await this.#atAnyMaster({ timeoutMs }, async (client) => {
+      const begun = callStream(client, method, request);
+      return { replies: begun, first: await begun.next() };
+    });
+    try {
+      if (first.done !== true) yield first.value;
+      yield* replies;
+    } finally {
+      await replies.return(undefined);
+    }
+  }
+
+  async #atAnyMaster<T>(
+    options: MasterCallOptions,
+    attempt: (client: Client, timeoutMs: number) => Promise<T>,
+  ): Promise<T> {
     const endMs = performance.now() + options.timeoutMs;
     for (;;) {
       if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
@@ -54,7 +81,7 @@ export class MasterCalls {
           if (problem !== undefined)
             throw problem.code === "DL_ERR_TIMEOUT" ? new OpError("DL_ERR_UNREACHABLE") : problem;
           const timeoutMs = Math.max(1, endMs - performance.now());
-          return await callUnary(client, method, request, { ...signalOf(options), timeoutMs });
+          return await attempt(client, timeoutMs);
         } catch (error) {
           failures.add(address, error);
         }

@@ -68,6 +68,8 @@ export interface ManagedKeyspace {
   readonly nonVotings: number;
   readonly witnesses: number;
   readonly placement: readonly string[];
+  /** Set for a copy from a backup: "restoring" until its restore is complete, then "restored". */
+  readonly copy?: string;
   /** In the order of their slots. */
   readonly shards: readonly {
     /** The range of its slots, both ends included. */
@@ -276,6 +278,7 @@ export function keyspaceFromWire(k: drumline.v1.Keyspace.$Properties): ManagedKe
     nonVotings: k.nonVotings ?? 0,
     witnesses: k.witnesses ?? 0,
     placement: k.placement ?? [],
+    ...(k.copy ? { copy: k.copy } : {}),
     shards: (k.shards ?? []).map((shard) => ({
       firstSlot: shard.firstSlot ?? 0,
       lastSlot: shard.lastSlot ?? 0,

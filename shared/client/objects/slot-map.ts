@@ -6,7 +6,7 @@
  */
 import { SLOTS } from "../../codec/slots.js";
 import { OpError } from "../../errors.js";
-import type { RegistryShard, ShardSlots } from "../../types/control.js";
+import type { RegistryShard } from "../../types/control.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardRegistry } from "../index.js";
 
@@ -18,6 +18,10 @@ export class SlotMap {
   #wanted: string | undefined;
   readonly #keyspaces = new Map<string, Slots>();
   readonly #byShard = new Map<ShardId, Slots>();
+  /** The keyspace of each shard that has one at present. */
+  readonly #owners = new Map<ShardId, string>();
+  /** Copies from a backup, which never count as the only keyspace. */
+  readonly #copies = new Set<string>();
   #isCurrent = false;
   #isComplete = false;
   #onChange: (() => void)[] = [];
@@ -43,7 +47,9 @@ export class SlotMap {
 
   /** The shard of a slot in the keyspace of another shard; undefined if the registry does not know both yet. */
   beside(shardId: ShardId, slot: number): ShardId | undefined {
-    return this.#byShard.get(shardId)?.[slot] || undefined;
+    const target = this.#byShard.get(shardId)?.[slot] || undefined;
+    // After a keyspace has taken the name of a deleted one, the slots have shards of both for a moment.
+    return target !== undefined && this.#owners.get(target) === this.#owners.get(shardId) ? target : undefined;
   }
 
   /** Resolves to the shard of a slot in any keyspace. It does not wait for keyspaces or shards to be created. */
@@ -75,7 +81,7 @@ export class SlotMap {
   /** Why the keyspace cannot be used. */
   #problem(wanted = this.#wanted): OpError {
     const names = [...this.#keyspaces.keys()].sort().join(", ");
-    if (wanted === undefined && this.#keyspaces.size > 1) {
+    if (wanted === undefined && this.#ordinary().length > 1) {
       return new OpError(
         "DL_ERR_INVALID_ARGUMENT",
         `there are several keyspaces, give one as option keyspace: ${names}`,
@@ -83,6 +89,10 @@ export class SlotMap {
     }
     if (this.#slots(wanted) !== undefined)
       return new OpError("DL_ERR_SHARD_NOT_READY", "some shards are not created yet");
+    if (wanted === undefined && this.#copies.size > 0) {
+      const what = `there are only copies from a backup: give one as option keyspace, or promote it: ${names}`;
+      return new OpError("DL_ERR_KEYSPACE_NOT_FOUND", what);
+    }
     const what = wanted === undefined ? "there is none yet" : JSON.stringify(wanted);
     return new OpError("DL_ERR_KEYSPACE_NOT_FOUND", names === "" ? what : `${what}, expected one of ${names}`);
   }
@@ -97,19 +107,30 @@ export class SlotMap {
   }
 
   async #follow(): Promise<void> {
-    for await (const { shards, isCurrent, isComplete } of this.#registry.watch()) {
-      for (const shard of shards) if (shard.slots !== undefined) this.#put(shard, shard.slots);
+    for await (const { shards, removedShardIds, isCurrent, isComplete } of this.#registry.watch()) {
+      for (const shardId of removedShardIds) this.#owners.delete(shardId);
+      for (const shard of shards) this.#put(shard);
       if (!isCurrent) continue;
       this.#isCurrent = true;
       this.#isComplete ||= isComplete;
       // A keyspace that is created later must not break a client that found only one.
-      if (this.#keyspaces.size === 1) this.#wanted ??= this.#keyspaces.keys().next().value;
+      if (this.#wanted === undefined && this.#ordinary().length === 1) [this.#wanted] = this.#ordinary();
       this.#wake();
     }
     this.close();
   }
 
-  #put({ shardId }: RegistryShard, { keyspace, firstSlot, lastSlot }: ShardSlots): void {
+  #ordinary(): string[] {
+    return [...new Set(this.#owners.values())].filter((name) => !this.#copies.has(name));
+  }
+
+  #put({ shardId, slots: ordinary, copySlots }: RegistryShard): void {
+    const own = ordinary ?? copySlots;
+    if (own === undefined) return void this.#owners.delete(shardId);
+    const { keyspace, firstSlot, lastSlot } = own;
+    this.#owners.set(shardId, keyspace);
+    if (ordinary === undefined) this.#copies.add(keyspace);
+    else this.#copies.delete(keyspace);
     let slots = this.#keyspaces.get(keyspace);
     if (slots === undefined) {
       slots = new Float64Array(SLOTS);

@@ -1,0 +1,185 @@
+/**
+ * Calls for copies from a backup (master/db/copies.ts). The caller has the backup, and sends each shard to the host
+ * that RestoreCopy names. It repeats that call until the copy is complete, so an interrupted restore continues.
+ */
+import { OpError } from "../../shared/errors.js";
+import type { ReplicaSettings } from "../../shared/types/control.js";
+import type { HostId } from "../../shared/types/ids.js";
+import {
+  checkSupported,
+  copyStateOf,
+  isRestoring,
+  type MasterView,
+  type ReplicaPlace,
+  restoringKey,
+  type ShardDefaults,
+  type ShardRecord,
+  type ShardSpec,
+} from "../db/index.js";
+import type { PlanView } from "../plan/index.js";
+import type { Leading } from "../views/leading.js";
+import { stateOfShard } from "../views/shard-views.js";
+import { inSlices, type Sliced } from "../views/time-slices.js";
+import { type Audit, auditText, invalid } from "./audit.js";
+import { checkNewName, checkSpec, placesFor } from "./create-shards.js";
+import type { OrderContext } from "./host-orders.js";
+
+const SHARDS_MAX = 1_024;
+/** Leaves room for the suffixes of the shards' names. */
+const NAME_MAX = 120;
+const SOURCE_MAX = 256;
+
+interface CopyRequest extends Audit, ShardDefaults {
+  readonly name: string;
+  readonly source: string;
+  readonly app: string;
+  readonly region: string;
+  readonly shards: number;
+  readonly isKeyspace: boolean;
+  readonly finish: boolean;
+  readonly dryRun: boolean;
+}
+
+/**
+ * Rejects with DL_ERR_KEYSPACE_EXISTS or DL_ERR_SHARD_EXISTS unless the name is free or belongs to the same unfinished
+ * restore, and with DL_ERR_INVALID_ARGUMENT, DL_ERR_APP_UNKNOWN, DL_ERR_NOT_PLACEABLE or DL_ERR_VERSION.
+ */
+export async function restoreCopy(context: OrderContext, leading: Leading, settings: ReplicaSettings, r: CopyRequest) {
+  const { env, master, view } = context;
+  const { name, source, isKeyspace, app, voters, nonVotings, witnesses, placement, region } = r;
+  const spec = { name, app, voters, nonVotings, witnesses, placement, settings, region };
+  checkSupported(view.db, "createCopy");
+  checkName(name);
+  checkSpec(spec);
+  if (r.shards < 1 || r.shards > SHARDS_MAX) invalid(`shards is ${r.shards}, expected 1 to ${SHARDS_MAX}`);
+  if (source === "" || source.length > SOURCE_MAX) invalid(`source needs 1 to ${SOURCE_MAX} characters`);
+  const reason = auditText(r);
+  const atMs = env.wallClockMs();
+  const known = shardsNamed(view.db, r);
+  checkOwn(known, r);
+  const isLost = view.detector.mayPlan && known.some((shard) => hasLostItsHost(view, shard));
+  const isNew = known.length === 0 || isLost;
+  const places = isNew ? await inSlices(env.timers, firstPlaces(view, spec, r.shards, env.random.int(2 ** 30))) : [];
+  if (r.dryRun) return { shards: [], finished: false };
+  if (isLost) await master.store.commit(discardOf(known, r, atMs));
+  if (isNew) await master.store.commit({ kind: "createCopy", spec, places, isKeyspace, source, atMs });
+  const db = master.store.view();
+  const shards = shardsNamed(db, r).map((shard) => shown(db, leading, shard));
+  const finished = r.finish && shards.every(({ waiting }) => waiting === "");
+  if (finished) {
+    const text = `${isKeyspace ? "keyspace" : "shard"} ${name} from ${source}: ${reason}`;
+    await master.store.commit({ kind: "finishCopy", shardId: shards[0]?.shardId ?? 0, reason: text, atMs });
+  }
+  master.loop.poke();
+  return { shards, finished };
+}
+
+function checkName(name: string): void {
+  if (name === "" || name.length > NAME_MAX) {
+    invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
+  }
+  checkSpec({ name, voters: 1, nonVotings: 0, witnesses: 0, placement: [] });
+  checkNewName(name);
+}
+
+function shardsNamed(db: MasterView, { name, isKeyspace }: CopyRequest): ShardRecord[] {
+  const keyspace = isKeyspace ? db.keyspaces.get(name) : undefined;
+  if (keyspace !== undefined && keyspace.isCopy !== true) throw taken({ name, isKeyspace }, "");
+  const shardIds = isKeyspace ? (keyspace?.ranges ?? []).map(({ shardId }) => shardId) : [db.names.get(name) ?? 0];
+  return shardIds.flatMap((shardId) => db.shards.get(shardId) ?? []);
+}
+
+function checkOwn([first]: readonly ShardRecord[], request: CopyRequest): void {
+  if (first === undefined) return;
+  if (!isRestoring(first)) throw taken(request, "");
+  const isSame = first.clientKey === restoringKey(request.source, first.shardId) && first.spec.app === request.app;
+  if (!isSame || first.spec.voters !== request.voters)
+    throw taken(request, " as the unfinished copy of another restore");
+}
+
+function taken({ name, isKeyspace }: Pick<CopyRequest, "name" | "isKeyspace">, as: string): OpError {
+  const what = `${isKeyspace ? "keyspace" : "shard"} ${name} already exists${as}, and a restore overwrites nothing`;
+  return new OpError(isKeyspace ? "DL_ERR_KEYSPACE_EXISTS" : "DL_ERR_SHARD_EXISTS", what);
+}
+
+/** True if the shard has no leader, and the host of its first replica is silent or has lost its data. */
+function hasLostItsHost({ db, detector, image }: PlanView, { shardId, bootstrap }: ShardRecord): boolean {
+  const fresh = (hostId: HostId): boolean => detector.hosts.get(hostId)?.fresh === true;
+  const isThere = ({ hostId, dataSetId }: ReplicaPlace) =>
+    fresh(hostId) && db.hosts.get(hostId)?.dataSetId === dataSetId;
+  return image.leaderOf(shardId, fresh) === undefined && !bootstrap.every(isThere);
+}
+
+/** The other shards know the lost one by its id, so all begin again. No client has seen them. */
+function discardOf([first]: readonly ShardRecord[], { name, isKeyspace }: CopyRequest, atMs: number) {
+  const reason = "a host of the unfinished copy is lost, and its restore begins again";
+  return isKeyspace
+    ? ({ kind: "deleteKeyspace", keyspace: name, deletesShards: true, reason, atMs } as const)
+    : ({ kind: "tombstoneShard", shardId: first?.shardId ?? 0, reason, atMs } as const);
+}
+
+/** Places all voters of each shard, which proves that they fit, and takes the host with the fewest first replicas. */
+function* firstPlaces(view: PlanView, spec: ShardSpec, count: number, seed: number): Sliced<ReplicaPlace[]> {
+  const chosen: ReplicaPlace[] = [];
+  const load = ({ hostId }: ReplicaPlace): number => chosen.filter((place) => place.hostId === hostId).length;
+  for (let at = 0; at < count; at++) {
+    chosen.push(placesFor(view, spec, seed + at).reduce((best, place) => (load(place) < load(best) ? place : best)));
+    yield;
+  }
+  return chosen;
+}
+
+/** A copy is complete when it has all its voters. Before that, the loss of one host could lose acknowledged writes. */
+function shown(db: MasterView, leading: Leading, { shardId, bootstrap, confirmed, spec }: ShardRecord) {
+  const { replicaId = 0, hostId = "", dataSetId = "" } = bootstrap[0] ?? {};
+  const voters = confirmed?.voters.size ?? 0;
+  const why = voters === 0 ? "its first replica does not lead yet" : stateOfShard(leading, shardId).reason;
+  const waiting = voters >= spec.voters ? "" : `${voters} of ${spec.voters} voters${why === "" ? "" : `: ${why}`}`;
+  const apiAddress = db.hosts.get(hostId)?.apiAddress ?? "";
+  return { shardId, replicaId, hostId, dataSetId, apiAddress, hasData: confirmed !== undefined, waiting };
+}
+
+interface ResumeRequest extends Audit {
+  readonly name: string;
+  /** "" only resumes. */
+  readonly promoteAs: string;
+  readonly dryRun: boolean;
+}
+
+/** Rejects with DL_ERR_KEYSPACE_NOT_FOUND, DL_ERR_KEYSPACE_EXISTS, DL_ERR_REJECTED, or the error of a shard. */
+export async function resumeCopy({ env, master, view }: OrderContext, request: ResumeRequest) {
+  const { name, promoteAs } = request;
+  const { keyspaces, shards } = view.db;
+  const record = keyspaces.get(name);
+  if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
+  const state = copyStateOf(record, shards);
+  if (state === "") invalid(`keyspace ${name} is no copy from a backup, so its alarms and messages are not paused`);
+  if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);
+  const reason = auditText(request);
+  const plan = [
+    `the alarms and messages of keyspace ${name} run, also those that its original has run since the backup`,
+  ];
+  if (promoteAs !== "") plan.push(...promotionLines(view.db, name, promoteAs));
+  if (request.dryRun) return { plan };
+  await master.backups.resume(record.ranges.map(({ shardId }) => shardId));
+  const atMs = env.wallClockMs();
+  const event = { kind: "appendEvent", severity: "info", event: "copy.resumed", subject: "" } as const;
+  if (promoteAs === "") await master.store.commit({ ...event, text: `keyspace ${name}: ${reason}`, atMs });
+  else await master.store.commit({ kind: "promoteCopy", keyspace: name, name: promoteAs, reason, atMs });
+  master.loop.poke();
+  return { plan };
+}
+
+function promotionLines({ keyspaces }: MasterView, name: string, promoteAs: string): string[] {
+  checkName(promoteAs);
+  if (promoteAs !== name && keyspaces.has(promoteAs)) {
+    const what = `keyspace ${promoteAs} already exists: delete it first, with drumline keyspace delete ${promoteAs}`;
+    throw new OpError("DL_ERR_KEYSPACE_EXISTS", what);
+  }
+  const others = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true).map((other) => other.name);
+  const clients =
+    others.length === 0
+      ? "clients that name no keyspace find it"
+      : `beside ${others.sort().join(", ")}, so every new client must name its keyspace`;
+  return [`it becomes the ordinary keyspace ${promoteAs}, ${others.length === 0 ? "and " : ""}${clients}`];
+}

@@ -1,0 +1,56 @@
+/** Tests copies from a backup in shard 0. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { confirm, fresh, membership, place, spec } from "../../test/kit/db/db-fixtures.js";
+import {
+  applyBytes,
+  type Command,
+  checkSupported,
+  copyStateOf,
+  encodeCommand,
+  encodeSnapshot,
+  type MasterState,
+  SnapshotDecoder,
+} from "./index.js";
+
+const AUDIT = { reason: "why", atMs: 5 };
+const CREATE = {
+  kind: "createCopy",
+  spec: { ...spec, name: "copy" },
+  places: [place(1), place(2)],
+  isKeyspace: true,
+  source: "monday",
+  atMs: 5,
+} as const;
+
+function codeOf(state: MasterState, command: Command): string {
+  return applyBytes(state, encodeCommand(command)).code;
+}
+
+/** The state of the keyspace after a snapshot. */
+function stateOf(state: MasterState, name: string): string | undefined {
+  const decoder = new SnapshotDecoder();
+  for (const chunk of encodeSnapshot(state.view())) decoder.push(chunk);
+  const { keyspaces, shards } = decoder.finish();
+  const record = keyspaces.get(name);
+  return record && copyStateOf(record, shards);
+}
+
+test("a copy never starts empty, is finished only with all its data, and is promoted only when finished", () => {
+  const state = fresh();
+  const finish = { kind: "finishCopy", shardId: 1, ...AUDIT } as const;
+  const promote = { kind: "promoteCopy", keyspace: "copy", name: "main", ...AUDIT } as const;
+  assert.throws(() => checkSupported({ featureLevel: 2 }, "createCopy"), { code: "DL_ERR_VERSION" });
+  assert.equal(codeOf(state, { ...CREATE, places: [{ ...place(1), dataSetId: "other" }] }), "DL_ERR_NOT_PLACEABLE");
+  assert.deepEqual([codeOf(state, CREATE), codeOf(state, CREATE)], ["ok", "DL_ERR_KEYSPACE_EXISTS"]);
+  assert.deepEqual([state.shards.size, state.operations.size, stateOf(state, "copy")], [2, 0, "restoring"]);
+  codeOf(state, confirm(membership(1, [[1, place(1).hostId]], 1), 1));
+  assert.deepEqual([codeOf(state, finish), codeOf(state, promote)], ["DL_ERR_REJECTED", "DL_ERR_REJECTED"]);
+  codeOf(state, confirm(membership(1, [[2, place(2).hostId]], 1), 2));
+  assert.deepEqual([codeOf(state, finish), stateOf(state, "copy"), state.clientKeys.size], ["ok", "restored", 0]);
+  assert.deepEqual([codeOf(state, promote), stateOf(state, "copy"), stateOf(state, "main")], ["ok", undefined, ""]);
+  assert.deepEqual([...state.names.entries()].sort(), [
+    ["main-1", 1],
+    ["main-2", 2],
+  ]);
+});

@@ -1,0 +1,98 @@
+/**
+ * Exports that a restore sends to this host, so that it needs no shared file system. Each stays in the directory
+ * `uploads` of the host until it is imported, or until the host starts again.
+ *
+ * Invariant: an upload is an export only after its last piece, which writes the description.
+ */
+import * as path from "node:path";
+import { OpError, typedDiskError } from "../../shared/errors.js";
+import type { Files } from "../../shared/files/port.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT, parseExport } from "../datadir/exported.js";
+import { writeDurably } from "../datadir/host-dir.js";
+
+/** An upload that was idle for this long is removed when the next one begins. */
+const IDLE_MS_MAX = 24 * 3_600_000;
+
+/** What masters name as the directory of a restore whose export was uploaded. */
+export function uploadedPath(shardId: ShardId): string {
+  return `/(uploaded)/shard-${shardId}`;
+}
+
+export interface UploadPiece {
+  readonly shardId: ShardId;
+  /** Position in the snapshot. 0 begins the upload again. */
+  readonly offset: number;
+  readonly data: Uint8Array;
+  /** The text of export.json in the last piece, otherwise "". */
+  readonly description: string;
+}
+
+export class Uploads {
+  readonly #files: Files;
+  readonly #directory: string;
+  readonly #now: () => number;
+  readonly #open = new Map<ShardId, { readonly sizeBytes: number; readonly atMs: number }>();
+
+  constructor(files: Files, dataDir: string, now: () => number) {
+    this.#files = files;
+    this.#directory = path.resolve(dataDir, "uploads");
+    this.#now = now;
+  }
+
+  directoryOf(shardId: ShardId): string {
+    return path.join(this.#directory, `shard-${shardId}`);
+  }
+
+  /** Rejects with DL_ERR_REJECTED if the piece does not follow the previous one, and with DL_ERR_DISK_FULL. */
+  async write(piece: UploadPiece): Promise<void> {
+    const { shardId, offset, data } = piece;
+    if (offset > 0 && this.#open.get(shardId)?.sizeBytes !== offset) {
+      const why = "the host was restarted, or another restore has begun";
+      throw new OpError("DL_ERR_REJECTED", `the upload of shard ${shardId} does not end at byte ${offset}: ${why}`);
+    }
+    this.#open.set(shardId, { sizeBytes: offset + data.length, atMs: this.#now() });
+    try {
+      await this.#store(piece);
+    } catch (error) {
+      await this.remove(shardId);
+      throw typedDiskError(error, this.directoryOf(shardId));
+    }
+  }
+
+  async #store({ shardId, offset, data, description }: UploadPiece): Promise<void> {
+    const files = this.#files;
+    const directory = this.directoryOf(shardId);
+    if (offset === 0) {
+      for (const [other, { atMs }] of this.#open) if (this.#now() - atMs > IDLE_MS_MAX) await this.remove(other);
+      await files.remove(directory);
+      await files.makeDirectory(directory);
+    }
+    const handle = await files.open(path.join(directory, EXPORTED_SNAPSHOT), { create: true });
+    try {
+      await handle.write(data, offset);
+      // Much unsynced data would delay the syncs of the log.
+      await handle.sync();
+    } finally {
+      await handle.close();
+    }
+    if (description === "") return;
+    const found = parseExport(description, `the upload of shard ${shardId}`);
+    if (found.shardId !== shardId || found.sizeBytes !== offset + data.length) {
+      const what = `${found.sizeBytes} bytes of shard ${found.shardId}`;
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `the upload of shard ${shardId} is described as ${what}`);
+    }
+    await writeDurably(files, directory, EXPORTED_DESCRIPTION, new TextEncoder().encode(description));
+  }
+
+  /** Never rejects: what stays is removed at the next start. */
+  async remove(shardId: ShardId): Promise<void> {
+    this.#open.delete(shardId);
+    await this.#files.remove(this.directoryOf(shardId)).catch(() => {});
+  }
+
+  /** Removes what an earlier process has left. Never rejects. */
+  async clear(): Promise<void> {
+    await this.#files.remove(this.#directory).catch(() => {});
+  }
+}

@@ -1,0 +1,18 @@
+/** The formats of exports and snapshots, for masters and commands that work on backups. The package does not export it. */
+export {
+  EXPORTED_DESCRIPTION,
+  EXPORTED_SNAPSHOT,
+  type ExportDescription,
+  parseExport,
+  uploadedPath,
+  usedIds,
+  writeExport,
+} from "./api/index.js";
+export {
+  copiedPayload,
+  isObjectPayload,
+  readStoredObjects,
+  readStoredWork,
+  type StoredWork,
+} from "./objects/backup.js";
+export { readChunks, SnapshotReader } from "./rsm/index.js";

@@ -1,0 +1,51 @@
+/**
+ * The calls with which a restore brings an export to this host, and starts the first replica of a copy from it.
+ *
+ * Invariant: a replica id starts from an export once. Only the data set that the masters chose may import it, and not
+ * after its data was removed, because the replica would be the only voter of a shard that has gone on without it.
+ */
+import { OpError } from "../../shared/errors.js";
+import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
+import type { Handlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
+import type { HostCalls } from "../api/host-calls.js";
+import type { App } from "../rsm/index.js";
+
+type UploadHandlers = Pick<Handlers<typeof NODE_HOST_SERVICE>, "uploadExport" | "importUpload">;
+
+export function uploadHandlers(host: HostCalls, apps: ReadonlyMap<string, App>): UploadHandlers {
+  const cleared = host.uploads.clear();
+  return {
+    async uploadExport(piece) {
+      await cleared;
+      await host.uploads.write(piece);
+      return {};
+    },
+    async importUpload({ shardId, replicaId, dataSetId, app: name, holdsObjects }) {
+      try {
+        if (dataSetId !== host.identity.dataSetId || host.wasRemoved(shardId, replicaId)) {
+          throw new OpError("DL_ERR_FENCED", `replica ${replicaId} of shard ${shardId} does not belong on this host`);
+        }
+        const app = apps.get(name);
+        if (app === undefined) throw new OpError("DL_ERR_APP_UNKNOWN", name);
+        if (HOLDS_OBJECTS in app !== holdsObjects) {
+          const what = holdsObjects ? "holds objects, but app" : "holds no objects that this version can read, but app";
+          throw new OpError(
+            "DL_ERR_REJECTED",
+            `the backup ${what} ${name} ${holdsObjects ? "has none" : "needs them"}`,
+          );
+        }
+        if (!host.hasNodeInfo(shardId, replicaId)) {
+          const members = new Map([[replicaId, host.hostId]]);
+          await host.importReplica({ from: host.uploads.directoryOf(shardId), replicaId, members });
+        }
+      } finally {
+        await host.uploads.remove(shardId);
+      }
+      await host.restartReplica(shardId, replicaId, apps).catch((error: unknown) => {
+        // The masters start it, too, as soon as the host reports its data.
+        if (!(error instanceof OpError) || error.code !== "DL_ERR_SHARD_ALREADY_EXISTS") throw error;
+      });
+      return {};
+    },
+  };
+}

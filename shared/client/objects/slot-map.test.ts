@@ -1,0 +1,42 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { setImmediate } from "node:timers/promises";
+import { SLOTS } from "../../codec/slots.js";
+import { RegistryTable } from "../../registry/index.js";
+import type { ShardRegistry } from "../index.js";
+import { SlotMap } from "./slot-map.js";
+
+const LAST = SLOTS - 1;
+
+test("while a copy takes the name of a deleted keyspace, no message crosses between the two", async (t) => {
+  const table = new RegistryTable();
+  t.after(() => table.close());
+  const map = new SlotMap(table as unknown as ShardRegistry, undefined);
+  /** Odd shards have the first half of the slots. */
+  const publish = async (shardId: number, keyspace?: string, field = "slots"): Promise<void> => {
+    const half =
+      shardId % 2 === 1 ? { firstSlot: 0, lastSlot: SLOTS / 2 - 1 } : { firstSlot: SLOTS / 2, lastSlot: LAST };
+    const rest = { name: "", app: "a", configChangeIndex: 0, leaderReplicaId: 0, leaderTerm: 0, replicas: [] };
+    const shards = [{ shardId, ...rest, ...(keyspace !== undefined && { [field]: { keyspace, ...half } }) }];
+    table.apply({
+      revision: 1,
+      hosts: [],
+      removedHostIds: [],
+      shards,
+      removedShardIds: [],
+      isCurrent: true,
+      isComplete: true,
+    });
+    await setImmediate();
+  };
+  for (const shardId of [3, 4]) await publish(shardId, "copy", "copySlots");
+  await assert.rejects(map.shards(AbortSignal.abort()), /only copies from a backup/);
+  for (const shardId of [1, 2]) await publish(shardId, "main");
+  assert.deepEqual([map.known(0), map.beside(1, LAST), map.beside(3, LAST)], [1, 2, 4]);
+  for (const shardId of [1, 2]) await publish(shardId);
+  assert.deepEqual([map.known(0), map.beside(1, LAST)], [1, 2], "the shards of a deleted keyspace go on");
+  await publish(3, "main");
+  assert.deepEqual([map.beside(3, LAST), map.beside(2, 0)], [undefined, undefined]);
+  await publish(4, "main");
+  assert.deepEqual([map.known(0), map.beside(3, LAST), map.beside(1, LAST)], [3, 4, undefined]);
+});

@@ -1,0 +1,39 @@
+/** Turns code that pushes items into an iterable that a reader pulls. */
+
+/**
+ * Runs `produce` and yields what it sends. `send` resolves when the reader asks for the next item, and rejects once
+ * the reader has left. The iteration ends, or throws, when `produce` does. Each `send` must be awaited before the next.
+ */
+export async function* pulled<T>(produce: (send: (item: T) => Promise<void>) => Promise<unknown>): AsyncGenerator<T> {
+  type Offer = { readonly item: T; readonly taken: () => void; readonly refuse: (error: Error) => void };
+  let offer: Offer | undefined;
+  let wake = (): void => {};
+  let isOver = false;
+  const left = (): Error => new Error("the reader has left");
+  const send = (item: T): Promise<void> =>
+    new Promise((taken, refuse) => {
+      if (isOver) return refuse(left());
+      offer = { item, taken, refuse };
+      wake();
+    });
+  const produced = produce(send);
+  const end = (): void => {
+    isOver = true;
+    wake();
+  };
+  produced.then(end, end);
+  try {
+    while (offer !== undefined || !isOver) {
+      if (offer === undefined) await new Promise<void>((resolve) => (wake = resolve));
+      else {
+        yield offer.item;
+        offer.taken();
+        offer = undefined;
+      }
+    }
+    await produced;
+  } finally {
+    isOver = true;
+    offer?.refuse(left());
+  }
+}

@@ -1,0 +1,57 @@
+/** Checks that the backup of a release gives a copy in the present build, and that its client is not disturbed. */
+import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import * as objects from "../../nodehost/objects.js";
+import { BackedUp, messagesOf, objectsOf, runCaptured } from "../kit/backups.js";
+import { eventually, HANG_MS } from "../kit/wait.js";
+import { BANK, type Bank, defineBank } from "./bank-app.js";
+import { oldBuild } from "./old-build.js";
+import { readRecording, releases, unpack } from "./pack.js";
+
+for (const release of releases()) {
+  const recorded = readRecording(release).objects;
+  if (recorded === undefined) continue;
+
+  test(`${release}: its backup is verified, exported and restored as a copy, which its client does not count`, async (t) => {
+    const b = await BackedUp.open(t, { shards: 1, app: objects.objectApp(BANK, Object.values(defineBank(objects))) });
+    unpack(release, b.d.pathOf(""), ["backup"]);
+    const below = (directory: string): string => join(directory, readdirSync(directory)[0] ?? "");
+    const from = below(below(b.d.pathOf("backup")));
+    const records = objects.decodeValue(Buffer.from(recorded.records, "base64")) as objects.ObjectRecord[];
+    const byName = (all: readonly objects.ObjectRecord[]) => new Map(all.map((r) => [`${r.type} ${r.key}`, r]));
+    await b.ok("backup", "verify", from);
+    const { out } = await runCaptured("object", "export", recorded.keyspace, "--from", from, "--force");
+    const lines = out.trimEnd().split("\n");
+    assert.deepEqual(
+      byName(lines.map((line) => objects.valueFromJson(line, "line") as objects.ObjectRecord)),
+      byName(records),
+    );
+
+    const said = await b.ok("restore", "--from", from, "--keyspace", recorded.keyspace, "--as", "old", "--voters", "1");
+    assert.match(said, /not saved at one moment/);
+    const copy = await b.connect("old");
+    assert.deepEqual(await objectsOf(copy), byName(records));
+    await b.ok("keyspace", "resume", "old", "--yes");
+    const till = copy.object<Bank["Till"]>("till", recorded.waiting[0]?.till ?? "a till");
+    const { total } = await till.takings();
+    await copy.object<Bank["Wallet"]>("wallet", recorded.payer).pay(recorded.waiting[0]?.till ?? "a till", 5);
+    await eventually("messages go on", async () => (await till.takings()).total > total);
+    await eventually("only failing ones are left", async () => (await messagesOf(copy)) <= recorded.failing.length);
+
+    const { connect } = await (await oldBuild(release)).objects();
+    const client = await connect(
+      b.hosts.map(({ apiAddress }) => apiAddress),
+      { timeoutMs: HANG_MS },
+    );
+    try {
+      assert.deepEqual(
+        (await client.status()).map(({ shardId }) => shardId),
+        [1],
+      );
+    } finally {
+      client.close();
+    }
+  });
+}
