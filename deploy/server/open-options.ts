@@ -26,6 +26,8 @@ export interface OpenSettings {
   readonly objectsHosts?: readonly string[] | undefined;
   /** Origins of the pages that may call `objectsPort`. */
   readonly objectsOrigins?: readonly string[] | undefined;
+  /** The dashboard, which has no login, shows the keys of the busiest objects. Needs `ports`. Default false. */
+  readonly objectsShowKeys?: boolean | undefined;
   /** Turns mutual TLS on: the directory of `drumline certificates`, or its part for `host`. Needs `ports`. */
   readonly tlsDir?: string | undefined;
   /** File of tokens for callers without a certificate. Needs TLS. */
@@ -69,6 +71,7 @@ export interface OpenOptions extends OpenSettings {
 
 const SETTINGS: Names<OpenSettings> = {
   ...{ ports: true, host: true, listenHost: true, objectsPort: true, objectsHosts: true, objectsOrigins: true },
+  objectsShowKeys: true,
   ...{
     tlsDir: true,
     tokenFile: true,
@@ -145,6 +148,7 @@ function mismatchesOf(given: ReadonlySet<string>): string[] {
     listenHost: ["ports", "objectsPort"],
     objectsHosts: ["objectsPort"],
     objectsOrigins: ["objectsPort"],
+    objectsShowKeys: ["ports"],
     tlsDir: ["ports"],
     tokenFile: ["tlsDir"],
     backupSchedule: ["backupDir"],

@@ -25,6 +25,7 @@ export const SINGLE_KEYS = [
     "objectsPort",
     "objectsHosts",
     "objectsOrigins",
+    "objectsShowKeys",
   ] as const),
   ...(["downAfter", "rttMs", "electionTicks", "heartbeatTicks", "snapshotEntries", "compactionOverhead"] as const),
   ...(["labels", "region", "sessionTimeout", "backupDir", "backupSchedule", "backupKeep", "scrubSchedule"] as const),

@@ -264,7 +264,7 @@ async function openHost(context: Context, leading: Promise<unknown>): Promise<No
   });
   started.host = host;
   cleanup.add("host", () => host.close());
-  objectCalls(host, options.calls);
+  objectCalls(host, { ...options.calls, showKeys: options.settings.objectsShowKeys === true });
   return host;
 }
 

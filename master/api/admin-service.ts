@@ -12,6 +12,7 @@ import type { MutualTls } from "../../shared/tls/index.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { GRPC_OPTIONS, type Handlers, MASTER_SERVICE, serve } from "../../shared/wire/index.js";
 import type { Master } from "../loop/index.js";
+import { keyspaceFigures, summaryOf } from "../views/keyspace-views.js";
 import type { Leading } from "../views/leading.js";
 import { planShown } from "../views/plan-view.js";
 import { shardCounts, shardDetails, shardList } from "../views/shard-views.js";
@@ -122,7 +123,8 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
       }
       const counts = own === undefined ? undefined : await inSlices(env.timers, shardCounts(own.view, own.plan));
       const spares = { spares: master.spares.list(), replacement: master.spares.waiting() };
-      return { ...statusOf(master, version, { leading: own, counts, why: "" }), natsServers, ...spares };
+      const keyspaces = own === undefined ? [] : (await inSlices(env.timers, keyspaceFigures(own.view))).map(summaryOf);
+      return { ...statusOf(master, version, { leading: own, counts, why: "" }), natsServers, ...spares, keyspaces };
     },
     listHosts: forwarder.atLeader(MASTER_SERVICE.listHosts, leading, (_request, { view }) => hostList(view)),
     listShards: forwarder.atLeader(MASTER_SERVICE.listShards, leading, (request, own) => shardList(own, request)),

@@ -3,11 +3,13 @@
  * part. The services of a host depend on this class, and NodeHost on them.
  */
 import type { BytesInput } from "../../shared/codec/input-bytes.js";
+import type { MetricFamily } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectCalls } from "../../shared/objects/port.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
+import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { HostIdentity } from "../datadir/host-dir.js";
 import {
@@ -53,6 +55,7 @@ import { LogReader } from "./log-reader.js";
 import { NodeUser } from "./node-user.js";
 import { type NodeHostOptions, timeoutOf } from "./options.js";
 import type { Parts } from "./parts.js";
+import type { RegistryFeed } from "./registry-feed.js";
 import { noOpSession, Session } from "./session.js";
 import {
   appMachine,
@@ -71,9 +74,18 @@ import { Uploads } from "./uploads.js";
 import { waitReady } from "./wait-ready.js";
 import { cancellable, noLongerThan } from "./waiting.js";
 
+/** The objects of a host, as the host itself sees them. @internal */
+export interface AttachedObjects extends ObjectCalls {
+  /** For the host's next report to the masters. */
+  reports?(): readonly KeyspaceReport[];
+  metrics?(): readonly MetricFamily[];
+}
+
 /** Everything that a NodeHost can do between `open` and `close`. */
 export abstract class HostCalls {
-  #objects: ObjectCalls | undefined;
+  #objects: AttachedObjects | undefined;
+  /** What the masters have published; undefined on a host without masters. @internal */
+  registry: Pick<RegistryFeed, "keyspaceOf" | "apiAddresses"> | undefined;
   /** @internal */
   protected readonly parts: Parts;
   readonly #options: NodeHostOptions;
@@ -649,6 +661,7 @@ export abstract class HostCalls {
    * each replica, labeled `shardid` and `replicaid`.
    */
   writeHealthMetrics(): string {
+    for (const family of this.#objects?.metrics?.() ?? []) this.parts.env.metrics.family?.(family);
     return this.#health.text(this.options.shardMetrics ?? false);
   }
 
@@ -695,12 +708,12 @@ export abstract class HostCalls {
   }
 
   /** Calls of the replicated objects on this host, once they are attached. @internal */
-  get objects(): ObjectCalls | undefined {
+  get objects(): AttachedObjects | undefined {
     return this.#objects;
   }
 
   /** From now on the host's gRPC service passes calls of objects to these. @internal */
-  attachObjects(objects: ObjectCalls): void {
+  attachObjects(objects: AttachedObjects): void {
     this.#objects = objects;
   }
 

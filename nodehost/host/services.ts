@@ -75,6 +75,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
   const loads = new ShardLoads({ env, replicas: () => context.engine.replicas(), sizes });
   if (options.apiAddress !== undefined || options.master !== undefined) meter.start();
   const registry = new RegistryFeed(env);
+  if (options.master !== undefined) host.registry = registry;
   void registry.follow(host.leaderUpdates());
   const undo: (() => Promise<void>)[] = [async () => meter.stop()];
   const close = async (): Promise<void> => {
@@ -263,7 +264,9 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
       const { highestMaster } = executor;
       const state = { sequence, stopping, peerSilenceMs, highestMaster, skipStateHash: true };
       const report = await hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps, ...state });
-      return { ...report, clockMs: host.clock.machineMs, timeMs: host.clock.learnedMs, contacts: contacts.look() };
+      const clock = { clockMs: host.clock.machineMs, timeMs: host.clock.learnedMs };
+      const keyspaces = host.objects?.reports?.() ?? [];
+      return { ...report, ...clock, contacts: contacts.look(), ...(keyspaces.length > 0 && { keyspaces }) };
     },
   });
   late.agent = agent;
