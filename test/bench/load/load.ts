@@ -15,6 +15,7 @@ const ARRIVALS_AT_ONCE = 500;
 /** Maximum number of open operations per process; above it the client itself drops new arrivals. */
 const OPEN_LOOP_MOST = 200_000;
 const AGAIN_MS = 20;
+const STALL_MS = 30_000;
 /** Fraction of the open loop's rate at the beginning of the warm-up. */
 const LEAST_PART = 0.05;
 /** Reads and writes alternate in cycles of this many operations; `readShare` of each cycle are reads. */
@@ -48,11 +49,19 @@ export class Load<Outcome> {
     edge(true);
     this.meter.measuring = true;
     await pause(window.measureMs);
+    const endMs = performance.now() + STALL_MS;
+    while (!this.#hasMeasured(groups.length) && performance.now() < endMs) await pause(AGAIN_MS);
     this.meter.measuring = false;
     edge(false);
     this.#stopped = true;
     await Promise.all(clients);
     return this.meter.counts();
+  }
+
+  /** A window that a stall has filled measures nothing. It is extended until operations have begun and ended in it. */
+  #hasMeasured(groups: number): boolean {
+    const { completed, histogram } = this.meter;
+    return groups === 0 || (completed > groups * this.#plan.inFlight && histogram.totalCount > 0);
   }
 
   async #closed(groupId: number): Promise<void> {
