@@ -159,6 +159,12 @@ export class DemoCluster {
     return this.hosts.find((host) => host.hostId === hostId);
   }
 
+  /** The ids of all processes, the broker's included. */
+  get pids(): number[] {
+    const members = [...this.masters, ...this.hosts].map(({ process }) => process.pid);
+    return this.#broker === undefined ? members : [this.#broker.pid, ...members];
+  }
+
   get liveHosts(): Member[] {
     return this.hosts.filter((host) => host.process.running);
   }

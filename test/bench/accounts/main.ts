@@ -1,0 +1,62 @@
+/**
+ * The benchmark of the path that users take: a client process of its own deposits on 1,000 accounts, and every answer
+ * waits for a flushed majority of three servers. See docs/performance.md.
+ */
+import { tmpdir } from "node:os";
+import { resolve } from "node:path";
+import { command, positive, read } from "../../command.js";
+import { oldBuild } from "../../compat/old-build.js";
+import { commit, ROOT } from "../programs.js";
+import { machine } from "../report.js";
+import { drumline } from "./drumline-servers.js";
+import { PEERS } from "./peer-servers.js";
+import { ROWS, table } from "./report.js";
+import { runAccounts } from "./run.js";
+
+interface Flags {
+  readonly rows: string[];
+  readonly systems: string[];
+  readonly against?: string[];
+  readonly repeat: number;
+  readonly seconds: number;
+  readonly warmup: number;
+  readonly dir: string;
+}
+
+const SYSTEMS = [drumline("Drumline", ROOT), drumline("0.2", (await oldBuild("d0943532")).home), ...PEERS];
+const NAMES = SYSTEMS.map(({ name }) => name.toLowerCase());
+const IDS = ROWS.map(({ id }) => id);
+const list = (text: string): string[] => text.toLowerCase().split(",");
+
+function mistake({ rows, systems }: Flags): string | undefined {
+  const unknown = rows.find((id) => !IDS.includes(id)) ?? systems.find((name) => !NAMES.includes(name));
+  return unknown === undefined ? undefined : `there is no row or system ${unknown}`;
+}
+
+const flags = read<Flags>(
+  command("bench -- accounts", "Objects from a client process of its own, beside version 0.2 and the peers")
+    .option("--rows <ids>", "only these", list, IDS)
+    .option("--systems <names>", "only these", list, NAMES)
+    .option("--against <dir...>", "also these built checkouts")
+    .option("--repeat <n>", "rounds of each row", positive, 3)
+    .option("--seconds <n>", "length of a round", positive, 2)
+    .option("--warmup <seconds>", "writes of each system before the first row", positive, 12)
+    .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
+  mistake,
+);
+const results = await runAccounts({
+  systems: [
+    ...SYSTEMS.filter(({ name }) => flags.systems.includes(name.toLowerCase())),
+    ...(flags.against ?? []).map((home) => drumline(home, resolve(home))),
+  ],
+  rows: ROWS.filter(({ id }) => flags.rows.includes(id)),
+  rounds: flags.repeat,
+  roundMs: 1000 * flags.seconds,
+  warmupMs: 1000 * flags.warmup,
+  under: flags.dir,
+  note: (text) => process.stderr.write(`bench: ${text}\n`),
+});
+console.log(`commit ${commit()}, ${JSON.stringify(machine())}`);
+console.log(`medians of ${flags.repeat} rounds of ${flags.seconds} s; µs, writes and sleeps are for one call`);
+console.log(table(results));
+console.log("the sums were right after every row");

@@ -1,0 +1,48 @@
+/** Calls the other systems through their usual Node clients. Each answer waits for a flushed majority of three. */
+import { ACCOUNTS, type Driver, sumOver } from "./plan.js";
+
+const HOST = "127.0.0.1";
+const POSTGRES_CONNECTIONS = 32;
+
+async function valkey([port = 0]: readonly number[]): Promise<Driver> {
+  const { Redis } = await import("ioredis");
+  const redis = new Redis({ host: HOST, port, enableAutoPipelining: true });
+  let shared: Promise<unknown> | undefined;
+  // The writes of one turn share the wait. WAIT makes the primary ask its replicas, which otherwise report once a second.
+  const flushed = (): Promise<unknown> => {
+    shared ??= new Promise((resolve) => {
+      setImmediate(() => {
+        shared = undefined;
+        resolve(Promise.all([redis.wait(1, 0), redis.call("WAITAOF", 1, 1, 0)]));
+      });
+    });
+    return shared;
+  };
+  const read = async (account: number): Promise<number> => Number(await redis.get(`a${account}`));
+  const write = (account: number): Promise<unknown> => Promise.all([redis.incr(`a${account}`), flushed()]);
+  return { prepare: (operation) => (operation === "read" ? read : write), sum: () => sumOver(read) };
+}
+
+async function postgres([port = 0]: readonly number[]): Promise<Driver> {
+  const { Pool } = await import("pg");
+  const pool = new Pool({ host: HOST, port, user: "postgres", max: POSTGRES_CONNECTIONS, idleTimeoutMillis: 0 });
+  await pool.query("CREATE TABLE accounts (id integer PRIMARY KEY, balance integer NOT NULL) WITH (fillfactor = 50)");
+  await pool.query("INSERT INTO accounts SELECT id, 0 FROM generate_series(0, $1::integer - 1) id", [ACCOUNTS]);
+  const prepared = (name: string, text: string) => async (account: number) =>
+    Number((await pool.query({ name, text, values: [account] })).rows[0].balance);
+  const read = prepared("read", "SELECT balance FROM accounts WHERE id = $1");
+  const write = prepared("write", "UPDATE accounts SET balance = balance + 1 WHERE id = $1 RETURNING balance");
+  return { prepare: (operation) => (operation === "read" ? read : write), sum: () => sumOver(read) };
+}
+
+/** etcd cannot add, but counts the puts of each key: its version is the balance. */
+async function etcd(ports: readonly number[]): Promise<Driver> {
+  const { Etcd3 } = await import("etcd3");
+  const client = new Etcd3({ hosts: ports.map((port) => `${HOST}:${port}`) });
+  const read = async (account: number): Promise<number> =>
+    Number((await client.get(`a${account}`).exec()).kvs[0]?.version ?? 0);
+  const write = (account: number): Promise<unknown> => client.put(`a${account}`).value("1").exec();
+  return { prepare: (operation) => (operation === "read" ? read : write), sum: () => sumOver(read) };
+}
+
+export const PEER_DRIVERS = { valkey, postgres, etcd };

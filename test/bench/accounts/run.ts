@@ -1,0 +1,146 @@
+/** Starts all systems, and lets them take turns in each row. The others are idle meanwhile. */
+import { type ChildProcess, fork } from "node:child_process";
+import { once } from "node:events";
+import { mkdtemp, rm } from "node:fs/promises";
+import { join } from "node:path";
+import { setTimeout as sleep } from "node:timers/promises";
+import type { Check, Load, Operation, Request } from "./plan.js";
+import type { Defer, Servers, System } from "./servers.js";
+import { memoryMiB, usageOf } from "./usage.js";
+
+export interface Row {
+  readonly id: string;
+  readonly operation: Operation;
+  readonly callers: number;
+  /** A leader is killed during this row, so it runs once, and last. */
+  readonly kills?: boolean;
+}
+
+export interface RunOptions {
+  readonly systems: readonly System[];
+  readonly rows: readonly Row[];
+  readonly rounds: number;
+  readonly roundMs: number;
+  /** Writes of 256 callers before the first row. Each row also begins with a round that does not count. */
+  readonly warmupMs: number;
+  readonly under: string;
+  readonly note: (text: string) => void;
+}
+
+/** One round of one system. Processor time, write calls and sleeps are those for one call. */
+export interface Round extends Load {
+  readonly perSecond: number;
+  readonly serverUs: number;
+  readonly clientUs: number;
+  readonly writes: number;
+  readonly sleeps: number;
+  readonly serverMiB: number;
+  readonly clientMiB: number;
+}
+
+export interface Results {
+  /** The rounds by row and system. */
+  readonly rows: Map<string, Map<string, Round[]>>;
+  /** Calls a second in each second of the warm-up, by system. */
+  readonly warmups: Map<string, number[]>;
+}
+
+const WARMUP_STEP_MS = 1_000;
+const WARMUP_ROW: Row = { id: "warm-up", operation: "write", callers: 256 };
+
+class Running {
+  readonly name: string;
+  readonly servers: Servers;
+  readonly #client: ChildProcess;
+  readonly #ended: Promise<never>;
+
+  constructor(name: string, servers: Servers, defer: Defer) {
+    this.name = servers.version === undefined ? name : `${name} ${servers.version}`;
+    this.servers = servers;
+    this.#client = fork(new URL("client.js", import.meta.url), [JSON.stringify(servers.access)]);
+    this.#ended = once(this.#client, "exit").then(() => Promise.reject(new Error(`the client of ${name} ended`)));
+    const ended = this.#ended.catch(() => {});
+    defer(() => this.#client.kill() && ended);
+  }
+
+  async round({ operation, callers, kills }: Row, forMs: number): Promise<Round> {
+    const { pids, killLeader } = this.servers;
+    const own = [this.#client.pid ?? 0];
+    const [servers, client] = [usageOf(pids), usageOf(own)];
+    const killed = kills === true ? sleep(forMs / 4).then(killLeader) : undefined;
+    const [load] = await Promise.all([this.#ask<Load>({ type: "load", operation, callers, forMs }), killed]);
+    const after = usageOf(pids);
+    return {
+      ...load,
+      perSecond: (1000 * load.calls) / load.tookMs,
+      serverUs: (1000 * (after.cpuMs - servers.cpuMs)) / load.calls,
+      clientUs: (1000 * (usageOf(own).cpuMs - client.cpuMs)) / load.calls,
+      writes: (after.writes - servers.writes) / load.calls,
+      sleeps: (after.sleeps - servers.sleeps) / load.calls,
+      serverMiB: memoryMiB(pids),
+      clientMiB: memoryMiB(own),
+    };
+  }
+
+  async check(): Promise<void> {
+    checkSum(this.name, await this.#ask<Check>({ type: "check" }));
+  }
+
+  async #ask<T>(request: Request): Promise<T> {
+    this.#client.send(request);
+    return (await Promise.race([once(this.#client, "message"), this.#ended]))[0];
+  }
+}
+
+export function checkSum(name: string, { acknowledged, failed, sum }: Check): void {
+  if (sum >= acknowledged && sum <= acknowledged + failed) return;
+  throw new Error(`${name} has a sum of ${sum} after ${acknowledged} acknowledged and ${failed} failed deposits`);
+}
+
+/** Rejects if the sum of a system is wrong after a row. */
+export async function runAccounts(options: RunOptions): Promise<Results> {
+  const directory = await mkdtemp(join(options.under, "drumline-accounts-"));
+  const undo: (() => unknown)[] = [() => rm(directory, { recursive: true, force: true })];
+  const defer: Defer = (step) => void undo.unshift(step);
+  try {
+    const running: Running[] = [];
+    for (const { name, start } of options.systems) {
+      const servers = await start(await mkdtemp(join(directory, "system-")), defer);
+      if (typeof servers === "string") options.note(`skipped ${name}: ${servers}`);
+      else running.push(new Running(name, servers, defer));
+    }
+    const results: Results = { rows: new Map(), warmups: new Map() };
+    for (const system of running) results.warmups.set(system.name, await warmUp(system, options.warmupMs));
+    for (const row of options.rows) results.rows.set(row.id, await runRow(row, running, options));
+    return results;
+  } finally {
+    for (const step of undo) await step();
+  }
+}
+
+async function warmUp(system: Running, forMs: number): Promise<number[]> {
+  const rates: number[] = [];
+  for (let leftMs = forMs; leftMs > 0; leftMs -= WARMUP_STEP_MS) {
+    rates.push((await system.round(WARMUP_ROW, Math.min(leftMs, WARMUP_STEP_MS))).perSecond);
+  }
+  return rates;
+}
+
+async function runRow(row: Row, all: readonly Running[], options: RunOptions): Promise<Map<string, Round[]>> {
+  const { rounds, roundMs, note } = options;
+  note(row.id);
+  const rows = new Map<Running, Round[]>();
+  for (const system of all) {
+    const takesPart = row.kills !== true || system.servers.killLeader !== undefined;
+    if (takesPart && (await system.servers.offer(row.operation))) rows.set(system, []);
+  }
+  if (row.kills === true) for (const [system, done] of rows) done.push(await system.round(row, 3 * roundMs));
+  else {
+    for (const system of rows.keys()) await system.round(row, roundMs);
+    for (let round = 0; round < rounds; round++) {
+      for (const [system, done] of rows) done.push(await system.round(row, roundMs));
+    }
+  }
+  for (const system of rows.keys()) await system.check();
+  return new Map([...rows].map(([{ name }, done]) => [name, done]));
+}
