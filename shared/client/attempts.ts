@@ -29,6 +29,9 @@ export interface Attempt<T> {
   call(host: HostClient, timeoutMs: number): Promise<T>;
   again(error: OpError): boolean;
   onAnswer?(answer: T): void;
+  onError?(address: string, error: unknown): void;
+  /** Turns the last error into that of the whole call. */
+  explain?(error: unknown): unknown;
   /** False for a host that is skipped in this round. */
   allows?(address: string): boolean;
   /** Default: the leader first. */
@@ -79,7 +82,8 @@ export class Attempts<T> {
   run(timeoutMs: number): Promise<T> {
     return new Promise((resolve, reject) => {
       this.#resolve = resolve;
-      this.#reject = reject;
+      const { explain } = this.#attempt;
+      this.#reject = explain === undefined ? reject : (error) => reject(explain(error));
       this.#endMs = performance.now() + timeoutMs;
       this.#beginRound(timeoutMs);
     });
@@ -123,6 +127,7 @@ export class Attempts<T> {
         this.#resolve(answer);
       },
       (error: unknown) => {
+        attempt.onError?.(host.address, error);
         if (this.#mayRetry(host, error, givenMs >= leftMs)) this.#ask(hosts, i + 1, this.#leftMs());
         else this.#reject(error);
       },

@@ -171,17 +171,15 @@ export class HostClient {
   }
 
   /** Calls a command or query of an object; see ObjectClient. @internal */
-  async callObject(
-    request: ObjectCall,
-    options?: ClientCallOptions,
-  ): Promise<ObjectAnswer & Pick<ProposeAnswer, "leader">> {
-    const timeoutMs = this.#timeoutOf(options);
-    const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = request;
-    const question = { objectCall: { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs } };
-    const { objectCall: reply } = await this.#link.ask(shardId, question, limitOf(timeoutMs, options?.signal));
-    const { value, refusal, index, leaderReplicaId: replicaId, leaderTerm: term } = reply ?? {};
-    const answer = { value: ownBytes(value), index: index ?? 0, ...(refusal ? { refusal } : {}) };
-    return replicaId ? { leader: { replicaId, term: term ?? 0 }, ...answer } : answer;
+  callObject(request: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer & Pick<ProposeAnswer, "leader">> {
+    try {
+      const timeoutMs = this.#timeoutOf(options);
+      const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = request;
+      const question = { objectCall: { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs } };
+      return this.#link.askFor(shardId, question, limitOf(timeoutMs, options?.signal), objectAnswerOf);
+    } catch (error) {
+      return Promise.reject(error);
+    }
   }
 
   /** Returns keys of a shard's objects. @internal */
@@ -512,6 +510,15 @@ export class HostClient {
     const reply = await this.#link.call(method, { ...change, timeoutMs }, limitOf(timeoutMs, options?.signal));
     return reply.configChangeIndex ?? 0;
   }
+}
+
+function objectAnswerOf({ objectCall: reply }: AnswerSent): ObjectAnswer & Pick<ProposeAnswer, "leader"> {
+  const value = ownBytes(reply?.value);
+  const index = reply?.index ?? 0;
+  const answer = reply?.leaderReplicaId
+    ? { value, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm ?? 0 } }
+    : { value, index };
+  return reply?.refusal ? { refusal: reply.refusal, ...answer } : answer;
 }
 
 function proposeAnswerOf({ propose: reply }: AnswerSent): ProposeAnswer {

@@ -126,29 +126,21 @@ export class ShardClient {
    * Calls an object through the leader's host. Also retries after unknown outcomes, because a command with an id is
    * applied once. @internal
    */
-  async callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
+  callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
     const { shardId } = call;
-    const silent = new SilentHosts();
-    try {
-      return await this.#try(shardId, options, {
-        call: async (host, timeoutMs) => {
-          try {
-            const { leader, ...answer } = await host.callObject(call, callOf(timeoutMs, options));
-            this.#learnLeader(shardId, leader);
-            return answer;
-          } catch (error) {
-            silent.note(host.address, error);
-            throw error;
-          }
-        },
-        allows: (address) => silent.allows(address),
-        limitMs: SESSION_ATTEMPT_MS,
-        // A call is canceled only if its caller or this client gives up.
-        again: (error) => (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") || isElsewhere(error),
-      });
-    } catch (error) {
-      throw silent.explain(error);
-    }
+    let silent: SilentHosts | undefined;
+    return this.#try(shardId, options, {
+      call: (host, timeoutMs) => host.callObject(call, callOf(timeoutMs, options)),
+      onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+      onError: (address, error) => {
+        silent ??= new SilentHosts();
+        silent.note(address, error);
+      },
+      explain: (error) => silent?.explain(error) ?? error,
+      allows: (address) => silent?.allows(address) ?? true,
+      limitMs: SESSION_ATTEMPT_MS,
+      again: isObjectCallAgain,
+    });
   }
 
   /** Returns keys of a shard's objects, from any of its replicas. @internal */
@@ -290,6 +282,11 @@ export class ShardClient {
 
 function isReadAgain(error: OpError): boolean {
   return error.retryable || isElsewhere(error);
+}
+
+/** A call is canceled only if its caller or this client gives up. */
+function isObjectCallAgain(error: OpError): boolean {
+  return (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") || isElsewhere(error);
 }
 
 function callOf(timeoutMs: number, options: ClientCallOptions | undefined): ClientCallOptions {

@@ -24,3 +24,14 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
   }
   return ~c >>> 0;
 }
+
+/** As `crc32` of the text's bytes, without encoding it. Undefined unless the text is ASCII. */
+export function crc32OfAscii(text: string): number | undefined {
+  let c = -1;
+  for (let i = 0; i < text.length; i++) {
+    const byte = text.charCodeAt(i);
+    if (byte > 127) return undefined;
+    c = (c >>> 8) ^ (table[(c ^ byte) & 0xff] as number);
+  }
+  return ~c >>> 0;
+}

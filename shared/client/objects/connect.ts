@@ -261,9 +261,14 @@ export class ObjectClient {
     return this.#slots.known(slot) ?? (await this.#slots.shardOf(slot, AbortSignal.timeout(this.#timeoutMs)));
   }
 
-  async #call({ type, key, name, args }: Message): Promise<ObjectAnswer> {
-    const shardId = this.#slots.known(slotOf(key)) ?? (await this.#shardOf(key));
-    return await this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
+  #call(message: Message): Promise<ObjectAnswer> {
+    const known = this.#slots.known(slotOf(message.key));
+    if (known !== undefined) return this.#send(known, message);
+    return this.#shardOf(message.key).then((shardId) => this.#send(shardId, message));
+  }
+
+  #send(shardId: ShardId, { type, key, name, args }: Message): Promise<ObjectAnswer> {
+    return this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
       this.#shards.callObject({ shardId, type, key, name, args, id }, { timeoutMs }),
     );
   }
