@@ -1,9 +1,12 @@
 /** The client process of one system. It stays for all rows, so that its code stays compiled. */
+import { setTimeout as sleep } from "node:timers/promises";
 import { newHistogram } from "../load/meter.js";
 import { ACCOUNTS, type Access, type Check, type Driver, type Load, type Request } from "./plan.js";
 
 /** Coprime to the number of accounts: callers that run together get different ones. */
 const STRIDE = 7;
+const RETRY_MS = 20;
+const GIVE_UP_MS = 50_000;
 const deposits = { acknowledged: 0, failed: 0 };
 let account = 0;
 
@@ -12,7 +15,7 @@ async function driverOf(access: Access): Promise<Driver> {
   return (await import("./peer-drivers.js")).PEER_DRIVERS[access.kind](access.ports);
 }
 
-/** Each caller makes one call after the other, and at least one. */
+/** Each caller makes one call after the other, and at least one. The time of a call includes its failed attempts. */
 async function load(driver: Driver, { operation, callers, forMs }: Request & { type: "load" }): Promise<Load> {
   const call = await driver.prepare(operation);
   const histogram = newHistogram();
@@ -23,10 +26,15 @@ async function load(driver: Driver, { operation, callers, forMs }: Request & { t
     do {
       const sinceMs = nowMs;
       account = (account + STRIDE) % ACCOUNTS;
-      try {
-        await call(account);
-      } catch {
-        failed += 1;
+      for (;;) {
+        try {
+          await call(account);
+          break;
+        } catch (error) {
+          failed += 1;
+          if (performance.now() > sinceMs + GIVE_UP_MS) throw error;
+          await sleep(RETRY_MS);
+        }
       }
       nowMs = performance.now();
       histogram.recordValue(Math.ceil((nowMs - sinceMs) * 1000));
@@ -34,7 +42,7 @@ async function load(driver: Driver, { operation, callers, forMs }: Request & { t
   };
   await Promise.all(Array.from({ length: callers }, caller));
   const tookMs = performance.now() - startMs;
-  const calls = histogram.totalCount - failed;
+  const calls = histogram.totalCount;
   if (operation !== "read") {
     deposits.acknowledged += calls;
     deposits.failed += failed;

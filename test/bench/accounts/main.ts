@@ -26,7 +26,7 @@ interface Flags {
 const SYSTEMS = [drumline("Drumline", ROOT), drumline("0.2", (await oldBuild("d0943532")).home), ...PEERS];
 const NAMES = SYSTEMS.map(({ name }) => name.toLowerCase());
 const IDS = ROWS.map(({ id }) => id);
-const list = (text: string): string[] => text.toLowerCase().split(",");
+const list = (text: string): string[] => (text === "none" ? [] : text.toLowerCase().split(","));
 
 function mistake({ rows, systems }: Flags): string | undefined {
   const unknown = rows.find((id) => !IDS.includes(id)) ?? systems.find((name) => !NAMES.includes(name));
@@ -36,7 +36,7 @@ function mistake({ rows, systems }: Flags): string | undefined {
 const flags = read<Flags>(
   command("bench -- accounts", "Objects from a client process of its own, beside version 0.2 and the peers")
     .option("--rows <ids>", "only these", list, IDS)
-    .option("--systems <names>", "only these", list, NAMES)
+    .option("--systems <names>", "only these, or none", list, NAMES)
     .option("--against <dir...>", "also these built checkouts")
     .option("--repeat <n>", "rounds of each row", positive, 3)
     .option("--seconds <n>", "length of a round", positive, 2)

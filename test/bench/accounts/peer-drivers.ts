@@ -1,4 +1,6 @@
 /** Calls the other systems through their usual Node clients. Each answer waits for a flushed majority of three. */
+import assert from "node:assert/strict";
+import type { Etcd3 } from "etcd3";
 import { ACCOUNTS, type Driver, sumOver } from "./plan.js";
 
 const HOST = "127.0.0.1";
@@ -35,13 +37,25 @@ async function postgres([port = 0]: readonly number[]): Promise<Driver> {
   return { prepare: (operation) => (operation === "read" ? read : write), sum: () => sumOver(read) };
 }
 
-/** etcd cannot add, but counts the puts of each key: its version is the balance. */
+/**
+ * etcd cannot add, but counts the puts of each key: its version is the balance. The first port is the leader's. After
+ * an error the next server is used, because the client's own circuit breakers would refuse all calls for seconds.
+ */
 async function etcd(ports: readonly number[]): Promise<Driver> {
   const { Etcd3 } = await import("etcd3");
-  const client = new Etcd3({ hosts: ports.map((port) => `${HOST}:${port}`) });
+  const clients = ports.map((port) => new Etcd3({ hosts: `${HOST}:${port}` }));
+  const call = async <T>(ask: (client: Etcd3) => Promise<T>): Promise<T> => {
+    const [client = assert.fail()] = clients;
+    try {
+      return await ask(client);
+    } catch (error) {
+      if (clients[0] === client) clients.push(...clients.splice(0, 1));
+      throw error;
+    }
+  };
   const read = async (account: number): Promise<number> =>
-    Number((await client.get(`a${account}`).exec()).kvs[0]?.version ?? 0);
-  const write = (account: number): Promise<unknown> => client.put(`a${account}`).value("1").exec();
+    Number((await call((client) => client.get(`a${account}`).exec())).kvs[0]?.version ?? 0);
+  const write = (account: number): Promise<unknown> => call((client) => client.put(`a${account}`).value("1").exec());
   return { prepare: (operation) => (operation === "read" ? read : write), sum: () => sumOver(read) };
 }
 

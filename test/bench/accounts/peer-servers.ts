@@ -123,10 +123,16 @@ const etcd: System = {
         const metrics = await Promise.all(ports.map(async (port) => (await fetch(`${url(port)}/metrics`)).text()));
         return servers[metrics.findIndex((text) => /^etcd_server_is_leader 1/m.test(text))];
       });
-    await leader();
+    const first = servers.indexOf(await leader());
     const version = /Version: (\d+\.\d+)/.exec(await run(server, ["--version"]))?.[1] ?? "";
     const killLeader = async (): Promise<void> => void (await leader()).kill("SIGKILL");
-    return { version, access: { kind: "etcd", ports }, pids: pidsOf(servers), offer, killLeader };
+    return {
+      version,
+      access: { kind: "etcd", ports: [...ports.slice(first), ...ports.slice(0, first)] },
+      pids: pidsOf(servers),
+      offer,
+      killLeader,
+    };
   },
 };
 
