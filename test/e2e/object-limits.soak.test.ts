@@ -259,5 +259,11 @@ async function checkTimes(): Promise<void> {
   await almost;
   assert.equal(await count(), 1);
   await over;
-  await eventually("the key has expired", async () => (await count()) === 2, HANG_MS);
+  // A shard removes old answers only while it runs commands.
+  const hasExpired = async (): Promise<boolean> => {
+    await deployment.node().call("timed", "give", {});
+    await sleep(500);
+    return (await count()) === 2;
+  };
+  await eventually("the key has expired", hasExpired, HANG_MS);
 }
