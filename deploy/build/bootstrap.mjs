@@ -15,6 +15,7 @@ import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import problemOfNode from "../node-version.cjs";
 import { build, Failure, npmCommand, root } from "./build.mjs";
+import { withProgress } from "./progress.mjs";
 
 // All child processes inherit this; deploy/command.cjs gives the reason.
 process.env.UV_THREADPOOL_SIZE ??= "16";
@@ -64,12 +65,15 @@ async function main(verb, args) {
   }
   checkNode();
   checkPlatform();
-  if (verb === "prepare" && !hasTools()) return 0;
+  if (verb === "prepare") {
+    if (hasTools()) await withProgress(() => install().then(() => build()));
+    return 0;
+  }
   await install();
   if (verb === "lint") return await biome("ci", ".", ...args);
   if (verb === "fix") return await biome("check", "--write", ".", ...args);
   await build();
-  if (verb === "build" || verb === "prepare") return 0;
+  if (verb === "build") return 0;
   if (verb === "test" || verb.startsWith("test:")) {
     const { runTests } = await import("../../test/run/run.mjs");
     return await runTests(verb, args);

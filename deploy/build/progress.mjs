@@ -1,0 +1,41 @@
+/**
+ * npm hides the output of a package's scripts while it installs the package, and a build from a git address takes a
+ * minute or more. So this writes to the terminal itself.
+ */
+import { closeSync, openSync, writeSync } from "node:fs";
+
+const EVERY_MS = 10_000;
+
+/** Runs `work`, and says meanwhile that it runs. Says nothing without a terminal, or if npm was told to be silent. */
+export async function withProgress(work) {
+  const terminal = openTerminal();
+  if (terminal === undefined) return await work();
+  const startMs = Date.now();
+  const seconds = () => Math.round((Date.now() - startMs) / 1_000);
+  const say = (text) => {
+    try {
+      // The line may have npm's spinner.
+      writeSync(terminal, `\r\u001b[Kdrumline: ${text}\n`);
+    } catch {
+      // The terminal was closed.
+    }
+  };
+  const timer = setInterval(() => say(`still building, ${seconds()} s so far`), EVERY_MS);
+  say("building from source, which can take a few minutes");
+  try {
+    await work();
+    say(`built in ${seconds()} s`);
+  } finally {
+    clearInterval(timer);
+    closeSync(terminal);
+  }
+}
+
+function openTerminal() {
+  if (process.stderr.isTTY || process.env.npm_config_loglevel === "silent") return undefined;
+  try {
+    return openSync("/dev/tty", "w");
+  } catch {
+    return undefined;
+  }
+}
