@@ -145,7 +145,13 @@ export const LAYERS: readonly Layer[] = [
     // Runs the servers.
     folder: "deploy/cli/process/",
     may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", "deploy/cli/common/"],
-    packages: [...NODE, ...PROTOBUF, ...GRPC, "prom-client"],
+    packages: [...NODE, ...PROTOBUF, ...GRPC, "prom-client", "esbuild"],
+  },
+  {
+    // Locks its directory as a host does.
+    folder: "deploy/cli/dev/dev-data.ts",
+    may: ["shared/", ...NODEHOST_EXPORTS, ...HOST_HELPERS, "deploy/cli/"],
+    packages: NODE,
   },
 ];
 
@@ -153,6 +159,7 @@ export const LAYERS: readonly Layer[] = [
 export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk)\/[\w-]+\.ts$/,
+  esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
   "prom-client": /^(shared\/env\/prom-metrics|deploy\/(cli|server)\/.+)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,

@@ -8,7 +8,10 @@ import { isObjectApp, isObjectDefinition } from "../../../nodehost/objects.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { MAIN } from "../../server/names.js";
 import { objectAppOf, withOwnObjects } from "./object-module.js";
+import { isTypeScript } from "./project-files.js";
+import { isOwnFrame } from "./stray-errors.js";
 
+const NEEDS_COMPILER = ["ERR_UNKNOWN_FILE_EXTENSION", "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX"];
 const AS_MAIN = `${MAIN}=`;
 
 /** The word for `loadApps` that offers the objects of a module as the app of `drumline serve`. */
@@ -53,7 +56,7 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
   }
   let namespace: object;
   try {
-    namespace = await import(pathToFileURL(path).href);
+    namespace = await importModule(path);
   } catch (error) {
     throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${whyNotLoaded(error)}`, { cause: error });
   }
@@ -77,8 +80,23 @@ function exportsOf(namespace: object): object {
   return { ...Object.fromEntries(members), ...namespace };
 }
 
+/** Node loads JavaScript by itself, unless that imports TypeScript which this version of Node cannot run. */
+async function importModule(path: string): Promise<object> {
+  if (!isTypeScript(path)) {
+    try {
+      return await import(pathToFileURL(path).href);
+    } catch (error) {
+      if (!NEEDS_COMPILER.includes(Object(error).code)) throw error;
+    }
+  }
+  const { importTypeScript } = await import("./typescript.js");
+  return await importTypeScript(path);
+}
+
+/** The message, and the place in the application where the error was thrown. */
 function whyNotLoaded(error: unknown): string {
-  const isTypeScript = error instanceof Error && "code" in error && error.code === "ERR_UNKNOWN_FILE_EXTENSION";
-  if (!isTypeScript) return errorText(error);
-  return `Node ${process.versions.node} does not run TypeScript: compile the file, or use Node 22.18 or newer`;
+  const lines = String(Object(error).stack).split("\n");
+  const frames = lines.filter((line) => !isOwnFrame(line) && !line.includes("/node_modules/"));
+  const [, place] = /^\s+at (?:.*? \()?((?:file:\/\/)?\/.*:\d+:\d+)\)?$/m.exec(frames.join("\n")) ?? [];
+  return place === undefined ? errorText(error) : `${errorText(error)} (${place})`;
 }

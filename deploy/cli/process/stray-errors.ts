@@ -5,8 +5,15 @@
 import { fileURLToPath } from "node:url";
 import type { Env } from "../../../shared/env/env.js";
 
-/** The directory of the package's compiled code. */
-const OWN = new URL("../../../", import.meta.url);
+/** The package's compiled code, and its sources, which stack traces name when source maps are on. */
+const OWN = ["", "../shared/", "../nodehost/", "../master/", "../deploy/"]
+  .map((folder) => new URL(`../../../${folder}`, import.meta.url))
+  .flatMap((url) => [url.href, fileURLToPath(url)]);
+
+/** True for a line of a stack trace that is in Drumline. */
+export function isOwnFrame(frame: string): boolean {
+  return OWN.some((place) => frame.includes(place));
+}
 
 /** Returns the function that removes the handler. */
 export function surviveStrayErrors({ logger, metrics }: Pick<Env, "logger" | "metrics">): () => void {
@@ -37,10 +44,9 @@ export function surviveStrayErrors({ logger, metrics }: Pick<Env, "logger" | "me
  * at the bottom. A rejection interrupts nothing, and counts as the application's unless only Drumline appears.
  */
 export function isOfApplication(stack: string, origin: NodeJS.UncaughtExceptionOrigin): boolean {
-  const isOwn = (frame: string): boolean => frame.includes(OWN.href) || frame.includes(fileURLToPath(OWN));
   const frames = stack.split("\n").filter((line) => /^\s+at (.*[ (])?(file:\/\/)?\//.test(line));
-  const named = frames.filter((frame) => isOwn(frame) || !frame.includes("/node_modules/"));
-  if (origin === "unhandledRejection") return named.length === 0 || !named.every(isOwn);
+  const named = frames.filter((frame) => isOwnFrame(frame) || !frame.includes("/node_modules/"));
+  if (origin === "unhandledRejection") return named.length === 0 || !named.every(isOwnFrame);
   const bottom = named.at(-1);
-  return bottom !== undefined && !isOwn(bottom);
+  return bottom !== undefined && !isOwnFrame(bottom);
 }

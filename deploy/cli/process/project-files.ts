@@ -1,0 +1,27 @@
+/** Tells the files of an application's project from those of Drumline, and finds the files with its settings. */
+import { existsSync } from "node:fs";
+import { dirname, join } from "node:path";
+import { fileURLToPath } from "node:url";
+
+/** The diagnostics channel that gets the path of each file just before it is bundled. */
+export const SOURCE_CHANNEL = "drumline:source";
+
+/** The compiled code of Drumline, which is outside of node_modules if the package is linked. */
+const OWN = ["../../../", "../../../../proto/gen/"].map((folder) => fileURLToPath(new URL(folder, import.meta.url)));
+
+/** True for a file of this copy of Drumline. */
+export function isOwnFile(path: string): boolean {
+  return OWN.some((folder) => path.startsWith(folder));
+}
+
+/** Judges by the ending. */
+export function isTypeScript(path: string): boolean {
+  return /\.([cm]?ts|tsx)$/.test(path);
+}
+
+/** The file with this name in the folder, or in the nearest one above it. */
+export function nearestFile(folder: string, name: string): string | undefined {
+  const path = join(folder, name);
+  if (existsSync(path)) return path;
+  return dirname(folder) === folder ? undefined : nearestFile(dirname(folder), name);
+}
