@@ -1,11 +1,11 @@
 /** The `drumline` command as `drumline dev` starts it: a host also lists the source files that it loads. */
 import { appendFileSync } from "node:fs";
-import { resolve } from "node:path";
+import { dirname, join } from "node:path";
 import { trackLoadedFiles } from "./dev/loaded-files.js";
 import { LOADED_LIST, POLL_MS } from "./dev/source-files.js";
 
 if (process.argv[2] === "nodehost") {
-  const list = resolve(LOADED_LIST);
+  const list = join(dirname(process.argv[process.argv.indexOf("--config") + 1] ?? ""), LOADED_LIST);
   const takeFiles = trackLoadedFiles();
   setInterval(() => {
     for (const file of takeFiles()) appendFileSync(list, `${JSON.stringify(file)}\n`);

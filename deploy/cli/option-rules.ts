@@ -78,7 +78,7 @@ function onlyWithCopy(name: string, finding = refusal): Rule {
 
 const RULES: Readonly<Record<string, readonly Rule[]>> = {
   demo: [...LOCAL, notEmpty("keep", "expected a directory")],
-  dev: LOCAL,
+  dev: [...LOCAL, notEmpty("data", "expected a directory")],
   broker: [...LOCAL, notEmpty("host", "so the broker listens on all addresses", warning)],
   completion: [...LOCAL, ...unused("json")],
   init: unused("master", "timeout"),

@@ -184,6 +184,8 @@ function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void
   program
     .command("dev <file>")
     .description("run a module of objects on this machine, and restart it when it changes")
+    .option("--data <dir>", "keep the objects in this directory; default: remove them at the end")
+    .option("--ports <port>", "first of the 34 ports to use; 0 = any free ports; default: 7800, if they are free")
     .option("--objects-hosts <names>", "additional host names to accept in HTTP calls, such as a proxy's")
     .option("--objects-origins <origins>", "origins of the pages that may call objects, such as http://localhost:5173")
     .action((file: string, flags: DevFlags) =>

@@ -52,7 +52,7 @@ test("objects defined in an empty directory keep every amount while their hosts 
   const events: DevEvent[] = [];
   const dev = new DrumlineProcess({
     name: "dev",
-    args: [MAIN, "dev", "./account.mjs", "--json", "--objects-origins", ORIGIN],
+    args: [MAIN, "dev", "./account.mjs", "--json", "--ports", "0", "--objects-origins", ORIGIN],
     cwd: directory,
     logPath: join(directory, "dev.log"),
     onLine: (line) => events.push(JSON.parse(line)),

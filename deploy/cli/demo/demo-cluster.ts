@@ -3,14 +3,15 @@
  * data, and stops them in order. It knows only processes and addresses, no shards.
  */
 import { execFile } from "node:child_process";
-import { mkdirSync } from "node:fs";
+import { mkdirSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 import { type DetailedStatus, HostClient, MasterClient } from "../../../shared/client/index.js";
+import { initFileText } from "../../../shared/config/index.js";
 import { errorText } from "../../../shared/errors.js";
 import { freePortTriples } from "./demo-ports.js";
-import { childEnvironment, DrumlineProcess } from "./demo-process.js";
+import { childEnvironment, DrumlineProcess, type ProcessOptions } from "./demo-process.js";
 import { DemoFailure } from "./demo-wait.js";
 
 /** Short, because callers poll. */
@@ -27,6 +28,12 @@ export interface ClusterOptions {
   readonly hostFlags?: (host: number) => readonly string[];
   /** Hosts keep their ports over restarts. Default false: they use free ports. */
   readonly fixedHostPorts?: boolean;
+  /** Base ports of the masters and of the hosts. Default: free ones. */
+  readonly ports?: { readonly masters: readonly number[]; readonly hosts: readonly number[] };
+  /** Working directory and output of the hosts. Default: `directory`, and only their logs. */
+  readonly hostProcess?: Pick<ProcessOptions, "cwd" | "onOutput">;
+  /** Id of the deployment, whose data may be in `directory`. Default: `drumline init` makes a new one. */
+  readonly deploymentId?: number;
   /** URL of a running NATS server. Default: start `drumline broker`. */
   readonly nats?: string;
 }
@@ -103,9 +110,12 @@ export class DemoCluster {
 
   /** Writes the configuration and starts `count` masters. */
   async startMasters(count: number): Promise<void> {
-    const bases = await freePortTriples(count);
-    const list = bases.map((port) => `127.0.0.1:${port}`).join(",");
-    await this.run(["init", "--masters", list, "--nats", this.#nats, "--config", this.configPath]);
+    const { deploymentId, ports: given } = this.#options;
+    const bases = given?.masters.slice(0, count) ?? (await freePortTriples(count));
+    const masters = bases.map((port) => `127.0.0.1:${port}`);
+    if (deploymentId === undefined) {
+      await this.run(["init", "--masters", masters.join(","), "--nats", this.#nats, "--config", this.configPath]);
+    } else writeFileSync(this.configPath, initFileText({ deploymentId, masters, nats: [this.#nats] }));
     for (const [i, ports] of bases.entries()) {
       const name = `master-${i + 1}`;
       const dataDir = join(this.#options.directory, name);
@@ -123,7 +133,8 @@ export class DemoCluster {
   /** Starts `count` hosts. Resolves when all are ready. */
   async startHosts(count: number): Promise<void> {
     const bases =
-      this.#options.fixedHostPorts === true ? await freePortTriples(count) : new Array<number>(count).fill(0);
+      this.#options.ports?.hosts.slice(this.hosts.length, this.hosts.length + count) ??
+      (this.#options.fixedHostPorts === true ? await freePortTriples(count) : new Array<number>(count).fill(0));
     for (const ports of bases) {
       const name = `host-${this.hosts.length + 1}`;
       const dataDir = join(this.#options.directory, name);
@@ -243,24 +254,18 @@ export class DemoCluster {
     const { name, dataDir, ports } = host;
     const own = [...(this.#options.hostFlags?.(Number(name.slice("host-".length))) ?? []), ...flags];
     const args = ["nodehost", "--config", this.configPath, "--data", dataDir, "--ports", String(ports), ...own];
-    return this.#spawn(name, [
-      ...args,
-      "--label",
-      `name=${name}`,
-      "--down-after",
-      `${this.#options.downAfterMs}ms`,
-      "--json",
-    ]);
+    const common = ["--label", `name=${name}`, "--down-after", `${this.#options.downAfterMs}ms`, "--json"];
+    return this.#spawn(name, [...args, ...common], this.#options.hostProcess);
   }
 
-  #spawn(name: string, args: readonly string[]): DrumlineProcess {
+  #spawn(name: string, args: readonly string[], more?: ClusterOptions["hostProcess"]): DrumlineProcess {
     const { directory } = this.#options;
     if (this.#stopping !== undefined) throw new DemoFailure("stopping");
     const logs = join(directory, "logs");
     mkdirSync(logs, { recursive: true });
     this.#starts += 1;
     const logPath = join(logs, `${name}.${this.#starts}.log`);
-    return new DrumlineProcess({ name, args: [this.#program, ...args], logPath, cwd: directory });
+    return new DrumlineProcess({ name, args: [this.#program, ...args], logPath, cwd: directory, ...more });
   }
 }
 

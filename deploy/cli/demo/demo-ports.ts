@@ -21,7 +21,7 @@ export async function freePortTriples(count: number): Promise<number[]> {
   const bases: number[] = [];
   for (let tries = 0; bases.length < count && tries < TRIES; tries++) {
     const base = FIRST_PORT + BLOCK * Math.floor(Math.random() * blocks);
-    if (await claim(base)) bases.push(base);
+    if ((await claimPorts([base, base + 1, base + 2], base + BLOCK - 1)) === undefined) bases.push(base);
   }
   if (bases.length < count)
     throw new DemoFailure(`no ${count} free port triples between ${FIRST_PORT} and ${LAST_PORT}`);
@@ -29,17 +29,17 @@ export async function freePortTriples(count: number): Promise<number[]> {
 }
 
 /**
- * Listens on the port above the triple until this process ends. The system frees a bound port in any case, so the
- * reservation cannot outlive the process.
+ * Reserves the ports if all are free, by listening on `markPort` until this process ends. The system frees a bound port
+ * in any case, so the reservation cannot outlive the process. Otherwise resolves to a port that is not free.
  */
-async function claim(base: number): Promise<boolean> {
-  const mark = await tryListen(base + BLOCK - 1);
-  if (mark === undefined) return false;
-  const servers = await Promise.all([0, 1, 2].map((offset) => tryListen(base + offset)));
-  const free = servers.every((server) => server !== undefined);
+export async function claimPorts(ports: readonly number[], markPort: number): Promise<number | undefined> {
+  const mark = await tryListen(markPort);
+  if (mark === undefined) return markPort;
+  const servers = await Promise.all(ports.map(tryListen));
+  const taken = ports.find((_, i) => servers[i] === undefined);
   await Promise.all(servers.map(close));
-  if (!free) await close(mark);
-  return free;
+  if (taken !== undefined) await close(mark);
+  return taken;
 }
 
 function tryListen(port: number): Promise<Server | undefined> {

@@ -4,8 +4,9 @@
  * in order.
  */
 import { type ChildProcess, spawn } from "node:child_process";
+import { once } from "node:events";
 import { closeSync, existsSync, openSync, readFileSync, writeSync } from "node:fs";
-import { createInterface } from "node:readline";
+import { createInterface, type Interface } from "node:readline";
 import { DemoFailure } from "./demo-wait.js";
 
 export interface ProcessOptions {
@@ -24,6 +25,15 @@ export interface ProcessOptions {
   readonly env?: Readonly<Record<string, string>>;
   /** Called for every line on stdout. */
   readonly onLine?: (line: string) => void;
+  /** Called for every line on stdout and on stderr. */
+  readonly onOutput?: ((line: ProcessLine) => void) | undefined;
+}
+
+/** A line that the process with this name has written. */
+export interface ProcessLine {
+  readonly name: string;
+  readonly stream: "stdout" | "stderr";
+  readonly text: string;
 }
 
 /** Content of the line `{"event":"ready",…}`. Missing fields are empty. */
@@ -59,7 +69,7 @@ export class DrumlineProcess {
     const ipc = options.ipc === false ? ([] as const) : (["ipc"] as const);
     const cwd = options.cwd === undefined ? {} : { cwd: options.cwd };
     this.#child = spawn(options.execPath ?? process.execPath, [...options.args], {
-      stdio: ["ignore", "pipe", log, ...ipc],
+      stdio: ["ignore", "pipe", options.onOutput === undefined ? log : "pipe", ...ipc],
       env: { ...childEnvironment(), ...options.env },
       detached: true,
       ...cwd,
@@ -110,8 +120,18 @@ export class DrumlineProcess {
     return code === 0;
   }
 
-  #awaitReady(log: number, { readyLimitMs: limitMs = READY_LIMIT_MS, onLine }: ProcessOptions): Promise<ReadyLine> {
-    const { stdout } = this.#child;
+  #awaitReady(log: number, options: ProcessOptions): Promise<ReadyLine> {
+    const { name, readyLimitMs: limitMs = READY_LIMIT_MS, onLine, onOutput } = options;
+    const linesOf = (stream: ProcessLine["stream"]): Interface | undefined => {
+      const input = this.#child[stream];
+      if (input === null) return undefined;
+      return createInterface({ input, crlfDelay: Number.POSITIVE_INFINITY }).on("line", (text) => {
+        writeSync(log, `${text}\n`);
+        onOutput?.({ name, stream, text });
+      });
+    };
+    const [stdout, stderr] = [linesOf("stdout"), linesOf("stderr")];
+    void Promise.all([stdout, stderr].map((lines) => lines && once(lines, "close"))).then(() => closeSync(log));
     return new Promise((resolve, reject) => {
       const fail = (what: string): void => reject(new DemoFailure(`${this.name} ${what}${this.#lastWords()}`));
       const timer = setTimeout(() => fail(`said nothing within ${limitMs / 1000} s`), limitMs);
@@ -119,17 +139,13 @@ export class DrumlineProcess {
         clearTimeout(timer);
         fail(`ended before it was ready (${signal ?? `exit code ${code}`})`);
       });
-      if (stdout === null) return;
-      const lines = createInterface({ input: stdout });
-      lines.on("line", (line) => {
-        writeSync(log, `${line}\n`);
+      stdout?.on("line", (line) => {
         onLine?.(line);
         const ready = parseReadyLine(line);
         if (ready === undefined) return;
         clearTimeout(timer);
         resolve(ready);
       });
-      lines.once("close", () => closeSync(log));
     });
   }
 

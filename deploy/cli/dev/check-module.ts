@@ -1,48 +1,48 @@
 /**
- * Loads a module of objects in a worker thread, which has its own module cache. So every change of the file and of the
- * files that it imports is seen, and an error stays in the thread.
+ * Loads a module of objects in a process of its own. So every change of the file and of the files that it imports is
+ * seen, and nothing that the module does reaches `drumline dev`.
  */
-import { isMainThread, parentPort, Worker, workerData } from "node:worker_threads";
-import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { loadApps } from "../process/apps.js";
-import { type LoadedFile, trackLoadedFiles, versionOf } from "./loaded-files.js";
+import { fork } from "node:child_process";
+import { once } from "node:events";
+import { fileURLToPath } from "node:url";
+import { type ErrorCode, OpError } from "../../../shared/errors.js";
+import { childEnvironment } from "../demo/demo-process.js";
+import type { LoadedFile } from "./loaded-files.js";
 
+const PROGRAM = fileURLToPath(new URL("./check-program.js", import.meta.url));
+/** Limit for a module that hangs; far longer than a slow machine needs. */
+const LIMIT_MS = 120_000;
+
+/** A module that hosts can load. */
 export interface CheckedModule {
   /** Name of the app. */
   readonly app: string;
   readonly files: readonly LoadedFile[];
 }
 
-/** Result of the thread. An OpError would lose its code on the way. */
-type Found = CheckedModule | { readonly code: ErrorCode; readonly detail: string };
+/** The message of check-program.ts. An OpError would lose its code on the way. */
+export type Found = CheckedModule | { readonly code: ErrorCode; readonly detail: string };
 
-/** Rejects with the reason why hosts could not load the module. */
-export async function checkModule(path: string): Promise<CheckedModule> {
-  const worker = new Worker(new URL(import.meta.url), { workerData: path });
-  try {
-    const found = await new Promise<Found>((resolve, reject) => {
-      const fail = (why: string): void => reject(new OpError("DL_ERR_APP_INVALID", `${path} ${why}`));
-      worker.once("message", resolve);
-      worker.once("error", (error) => fail(`cannot be loaded: ${errorText(error)}`));
-      worker.once("exit", () => fail("ends its process"));
-    });
-    if ("code" in found) throw new OpError(found.code, found.detail || undefined);
-    return found;
-  } finally {
-    await worker.terminate();
-  }
+/** Rejects with the reason why hosts could not load the module. `stop` ends the check. */
+export async function checkModule(path: string, stop?: AbortSignal): Promise<CheckedModule> {
+  const child = fork(PROGRAM, [path], {
+    env: childEnvironment(),
+    execArgv: [],
+    stdio: ["ignore", "ignore", "pipe", "ipc"],
+    timeout: LIMIT_MS,
+    killSignal: "SIGKILL",
+    signal: stop,
+  });
+  let errors = "";
+  child.stderr?.setEncoding("utf8").on("data", (text: string) => {
+    errors += text;
+  });
+  const ended = once(child, "close").then((): Found => {
+    const what = child.killed ? `has not loaded within ${LIMIT_MS / 1_000} s` : "ends its process";
+    return { code: "DL_ERR_APP_INVALID", detail: `${path} ${what}${errors.trim() && `: ${errors.trim()}`}` };
+  });
+  const found = await Promise.race([ended, new Promise<Found>((resolve) => child.once("message", resolve))]);
+  child.kill("SIGKILL");
+  if ("code" in found) throw new OpError(found.code, found.detail || undefined);
+  return found;
 }
-
-async function check(path: string): Promise<Found> {
-  // The path may be a link, which the loader would only report by its target.
-  const given: LoadedFile = [path, versionOf(path)];
-  const takeFiles = trackLoadedFiles();
-  try {
-    const [app] = await loadApps([path]);
-    return { app: app?.name ?? "", files: [given, ...takeFiles()] };
-  } catch (error) {
-    return isOpError(error) ? { code: error.code, detail: detailOf(error) } : { code: "DL_ERR_INTERNAL", detail: "" };
-  }
-}
-
-if (!isMainThread && typeof workerData === "string") parentPort?.postMessage(await check(workerData));

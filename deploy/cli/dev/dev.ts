@@ -5,15 +5,19 @@
 import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { MasterClient } from "../../../shared/client/index.js";
-import { SCHEMAS, settingsOf } from "../../../shared/config/index.js";
-import { errorText, OpError } from "../../../shared/errors.js";
+import { newDeploymentId, SCHEMAS, settingsOf } from "../../../shared/config/index.js";
+import { createRealEnv } from "../../../shared/env/real-env.js";
+import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
-import { exitCodeOf, withCluster } from "../demo/cluster-life.js";
-import type { DemoCluster, Member } from "../demo/demo-cluster.js";
-import { freePortTriples } from "../demo/demo-ports.js";
+import { type ClusterLifeOptions, exitCodeOf, withCluster } from "../demo/cluster-life.js";
+import type { DemoCluster } from "../demo/demo-cluster.js";
 import { pause } from "../demo/demo-wait.js";
-import { checkModule } from "./check-module.js";
-import { LOADED_LIST, SourceFiles } from "./source-files.js";
+import { type CheckedModule, checkModule } from "./check-module.js";
+import { confirmMove, moveMaster, openDevData } from "./dev-data.js";
+import { DevHosts } from "./dev-hosts.js";
+import { DEFAULT_PORT, givenPorts, parsePort, steadyPorts } from "./dev-ports.js";
+import { showHostLine } from "./host-output.js";
+import { LOADED_LIST, POLL_MS, SourceFiles } from "./source-files.js";
 
 const PACKAGE = "drumline/objects";
 const HOSTS = 3;
@@ -22,14 +26,14 @@ const KEYSPACE = "main";
 const DOWN_AFTER_MS = 5_000;
 /** Limit for a start that hangs; far longer than a slow machine needs. */
 const READY_LIMIT_MS = 120_000;
-/** Pause before a host that ended by itself is started again. */
-const AGAIN_MS = 1_000;
 /** A module that cannot be loaded is tried again after this time, because it may lack a file that is not watched. */
 const RETRY_MS = 3_000;
 const PROGRAM = fileURLToPath(new URL("../dev-program.js", import.meta.url));
 
-/** Settings that are passed on to the hosts. */
+/** Flags of the command. Those for objects are passed on to the hosts. */
 export interface DevFlags {
+  readonly data?: string;
+  readonly ports?: string;
   readonly objectsHosts?: string;
   readonly objectsOrigins?: string;
 }
@@ -37,43 +41,82 @@ export interface DevFlags {
 /** Resolves to the exit code. Rejects with DL_ERR_APP_INVALID if the module cannot be used. */
 export async function runDev(output: Output, file: string, flags: DevFlags = {}): Promise<number> {
   const allowed = allowedOf(flags);
+  const first = flags.ports === undefined ? undefined : parsePort(flags.ports);
+  const keep = flags.data === undefined ? undefined : resolve(flags.data);
   const path = resolve(file);
-  const { app, files } = await checkModule(path);
-  const ports = await freePortTriples(HOSTS);
-  const hostFlags = (host: number): string[] => [
-    "--app-module",
-    path,
-    "--objects-port",
-    `${ports[host - 1]}`,
-    ...allowed,
-  ];
-  const options = { name: "dev", downAfterMs: DOWN_AFTER_MS, hostFlags, fixedHostPorts: true, program: PROGRAM };
-  const view = { phase: (text: string) => output.note(text), note: (text: string) => output.note(text), end: () => {} };
   // Callers then also get the text of exceptions in commands.
   process.env["NODE_ENV"] ??= "development";
-  return await withCluster(options, view, async (cluster, stop) => {
-    try {
-      await start(cluster, app);
-      // The HTTP address is that of the last host, because the hints suggest killing the first one.
-      tell(output, file, cluster, `http://127.0.0.1:${ports.at(-1)}/${KEYSPACE}`);
-      const hosts = new DevHosts(cluster, output, stop);
-      const sources = new SourceFiles(join(dirname(cluster.configPath), LOADED_LIST), files);
-      let problem = "";
-      for (;;) {
-        await sources.nextChange(stop, problem === "" ? undefined : RETRY_MS);
-        if (stop.aborted) break;
-        const checked = await checkModule(path).catch(errorText);
-        if (typeof checked !== "string") {
-          sources.replace(checked.files);
-          await hosts.restartAll();
-        } else if (checked !== problem) output.note(`${checked}\nThe hosts go on with the previous version.`);
-        problem = typeof checked === "string" ? checked : "";
-      }
-    } catch (error) {
-      if (!stop.aborted) throw error;
+  const module = await checkModule(path);
+  const data = keep === undefined ? undefined : await openDevData(keep, module.app);
+  try {
+    const ports = await (first === undefined ? steadyPorts() : givenPorts(first));
+    if (first === undefined && ports.hosts[0] !== DEFAULT_PORT) {
+      output.note(`The usual ports from ${DEFAULT_PORT} on are in use, so this run has others.`);
     }
-    return exitCodeOf(stop);
-  });
+    if (keep !== undefined) await moveMaster(keep, ports.masters[0] ?? 0);
+    const options: ClusterLifeOptions = {
+      name: "dev",
+      keep,
+      ports,
+      deploymentId: data?.deploymentId ?? newDeploymentId(createRealEnv().random),
+      downAfterMs: DOWN_AFTER_MS,
+      program: PROGRAM,
+      hostFlags: (host) => ["--app-module", path, "--objects-port", `${ports.objects[host - 1]}`, ...allowed],
+      hostProcess: { cwd: process.cwd(), onOutput: (line) => showHostLine(output, line) },
+    };
+    const note = (text: string): void => output.note(text);
+    return await withCluster(options, { phase: note, note, end: () => {} }, async (cluster, stop) => {
+      try {
+        await start(cluster, module.app, stop);
+        // The HTTP address is that of the last host, because the hints suggest killing the first one.
+        tell(output, cluster, { file, keep, http: `http://127.0.0.1:${ports.objects.at(-1)}/${KEYSPACE}` });
+        await follow({ output, cluster, stop }, path, module);
+      } catch (error) {
+        if (!stop.aborted) throw error;
+      }
+      return exitCodeOf(stop);
+    });
+  } finally {
+    await data?.lock.release();
+  }
+}
+
+interface Running {
+  readonly output: Output;
+  readonly cluster: DemoCluster;
+  readonly stop: AbortSignal;
+}
+
+/** Until `stop`, restarts the hosts after each change, and starts those that end. No host starts on a broken module. */
+async function follow({ output, cluster, stop }: Running, path: string, first: CheckedModule): Promise<void> {
+  const hosts = new DevHosts(cluster, output, stop);
+  const sources = new SourceFiles(join(dirname(cluster.configPath), LOADED_LIST), first.files);
+  let isOutdated = false;
+  let problem = "";
+  let retryMs = 0;
+  for (; !stop.aborted; await pause(POLL_MS)) {
+    if (sources.takeChanges()) [isOutdated, retryMs] = [true, 0];
+    if (performance.now() < retryMs || (!isOutdated && hosts.ended.length === 0)) continue;
+    let isDone = false;
+    if (isOutdated) {
+      const checked = await checkAgain(path, first.app, stop);
+      if (stop.aborted) return;
+      if (typeof checked !== "string") {
+        sources.replace(checked.files);
+        isDone = await hosts.restartAll();
+      } else if (checked !== problem) output.note(`${checked}\nThe hosts go on with the previous version.`);
+      problem = typeof checked === "string" ? checked : "";
+      isOutdated = !isDone;
+    } else isDone = await hosts.revive();
+    retryMs = isDone ? 0 : performance.now() + RETRY_MS;
+  }
+}
+
+/** Resolves to the problem if the hosts cannot use the module. */
+async function checkAgain(path: string, app: string, stop: AbortSignal): Promise<CheckedModule | string> {
+  const checked = await checkModule(path, stop).catch(errorText);
+  if (typeof checked === "string" || checked.app === app) return checked;
+  return `The module is now app "${checked.app}", but the objects belong to "${app}": change its name back.`;
 }
 
 /** Checks the flags here, because a host would report a mistake only in its log. */
@@ -88,7 +131,7 @@ function allowedOf(flags: DevFlags): string[] {
   });
 }
 
-async function start(cluster: DemoCluster, app: string): Promise<void> {
+async function start(cluster: DemoCluster, app: string, stop: AbortSignal): Promise<void> {
   await cluster.startBroker();
   await cluster.startMasters(1);
   await cluster.startHosts(HOSTS);
@@ -97,25 +140,35 @@ async function start(cluster: DemoCluster, app: string): Promise<void> {
     // A new master first waits for hosts that it may not know yet.
     for (const endMs = performance.now() + READY_LIMIT_MS; ; await pause(100)) {
       try {
+        await confirmMove(masters);
         await masters.createKeyspace(KEYSPACE, { app, shards: SHARDS });
         break;
       } catch (error) {
-        if (performance.now() > endMs) throw error;
+        // Kept data may have a keyspace that its user has changed or made anew.
+        if (isOpError(error) && error.code === "DL_ERR_KEYSPACE_EXISTS") break;
+        if (stop.aborted || performance.now() > endMs) throw error;
       }
     }
-    await masters.waitForKeyspace(KEYSPACE, { timeoutMs: READY_LIMIT_MS });
+    await masters.waitForKeyspace(KEYSPACE, { timeoutMs: READY_LIMIT_MS, signal: stop });
   } finally {
     masters.close();
   }
 }
 
-function tell(output: Output, file: string, cluster: DemoCluster, http: string): void {
+interface Facts {
+  readonly file: string;
+  readonly keep: string | undefined;
+  readonly http: string;
+}
+
+function tell(output: Output, cluster: DemoCluster, { file, keep, http }: Facts): void {
+  const logs = join(dirname(cluster.configPath), "logs");
   const hosts = cluster.hosts.map(({ apiAddress }) => apiAddress).join(",");
   const master = cluster.masters[0]?.apiAddress;
   const { dashboard } = cluster;
   const pids = cluster.hosts.map((host) => host.process.pid);
   if (output.json) {
-    output.object({ event: "ready", hosts, pids, keyspace: KEYSPACE, dashboard, http, master });
+    output.object({ event: "ready", hosts, pids, keyspace: KEYSPACE, dashboard, http, master, logs });
     return;
   }
   output.line(`${file} runs on ${HOSTS} hosts. Call its objects from any program:`);
@@ -127,61 +180,7 @@ function tell(output: Output, file: string, cluster: DemoCluster, http: string):
   output.line(`Alarms and messages: npx drumline object status ${KEYSPACE} --master ${master}`);
   output.line(`Dashboard: ${dashboard}`);
   output.line(`To see a failure, kill a host and call again: kill -9 ${pids[0]}`);
-  output.line("A change of the file restarts the hosts. Ctrl-C ends everything and removes the data.");
-}
-
-/** Keeps the hosts running. */
-class DevHosts {
-  readonly #cluster: DemoCluster;
-  readonly #output: Output;
-  readonly #stop: AbortSignal;
-  #isRestarting = false;
-
-  constructor(cluster: DemoCluster, output: Output, stop: AbortSignal) {
-    this.#cluster = cluster;
-    this.#output = output;
-    this.#stop = stop;
-    for (const host of cluster.hosts) void this.#keep(host);
-  }
-
-  /** Restarts one host at a time, so that the objects stay available. */
-  async restartAll(): Promise<void> {
-    this.#isRestarting = true;
-    try {
-      for (const host of this.#cluster.hosts) {
-        await host.process.stop();
-        if (this.#stop.aborted) return;
-        await this.#start(host);
-      }
-      this.#tell("reloaded", "the hosts run the new version");
-    } finally {
-      this.#isRestarting = false;
-    }
-  }
-
-  /** Starts a host again when it ended by itself, for example because a command did not return. */
-  async #keep(host: Member): Promise<void> {
-    while (!this.#stop.aborted) {
-      const { process } = host;
-      await process.exited;
-      await pause(AGAIN_MS);
-      if (this.#isRestarting || host.process !== process || this.#stop.aborted) continue;
-      this.#output.note(`${host.name} has ended and is started again; its log is ${process.logPath}`);
-      await this.#start(host);
-      this.#tell("restarted", `${host.name} runs again`);
-    }
-  }
-
-  #tell(event: string, text: string): void {
-    if (this.#output.json) this.#output.object({ event, pids: this.#cluster.hosts.map((host) => host.process.pid) });
-    else this.#output.line(text);
-  }
-
-  async #start(host: Member): Promise<void> {
-    try {
-      await this.#cluster.restartHost(host);
-    } catch (error) {
-      if (!this.#stop.aborted) this.#output.note(errorText(error));
-    }
-  }
+  output.line(`Logs: ${logs}`);
+  const end = keep === undefined ? " and removes the data; --data DIR keeps it" : `; the data stays in ${keep}`;
+  output.line(`A change of a source file restarts the hosts. Ctrl-C ends everything${end}.`);
 }

@@ -1,18 +1,18 @@
 /**
- * Learns which source files this thread loads, from the engine. So it does not matter whether they are reached by
- * `import`, `require`, a `#name` or a computed path. Hooks of the module loader would miss `require` in Node 20.
+ * Learns which source files this process loads, from the bundler and from the engine. So it does not matter whether
+ * they are reached by `import`, `require`, a `#name` or a computed path.
+ * Hooks of the module loader would miss `require` in Node 20.
  */
-import { existsSync, statSync } from "node:fs";
+import { subscribe } from "node:diagnostics_channel";
+import { existsSync, readFileSync, statSync } from "node:fs";
 import { Session } from "node:inspector";
 import { createRequire } from "node:module";
-import { dirname, isAbsolute, join, sep } from "node:path";
+import { dirname, isAbsolute, resolve, sep } from "node:path";
 import { fileURLToPath } from "node:url";
+import { isOwnFile, nearestFile, SOURCE_CHANNEL } from "../process/project-files.js";
 
 /** A path, and the version that the file had when it was loaded. */
 export type LoadedFile = readonly [path: string, version: string];
-
-/** The compiled code of Drumline, which is outside of node_modules if the package is linked. */
-const OWN = ["../../../", "../../../../proto/gen/"].map((folder) => fileURLToPath(new URL(folder, import.meta.url)));
 
 /** Returns a function that returns the files which were loaded since its last call, without installed packages. */
 export function trackLoadedFiles(): () => LoadedFile[] {
@@ -21,12 +21,21 @@ export function trackLoadedFiles(): () => LoadedFile[] {
   const add = (path: string): void => {
     if (known.has(path)) return;
     known.add(path);
-    if (path.includes(`${sep}node_modules${sep}`) || OWN.some((folder) => path.startsWith(folder))) return;
+    if (path.includes(`${sep}node_modules${sep}`) || isOwnFile(path)) return;
     fresh.push([path, versionOf(path)]);
     // Its fields `imports`, `exports` and `type` decide what is loaded.
-    const manifest = manifestOf(dirname(path));
+    const manifest = nearestFile(dirname(path), "package.json");
     if (manifest !== undefined) add(manifest);
   };
+  const addSettings = (path: string | undefined): void => {
+    if (path === undefined || known.has(path)) return;
+    add(path);
+    for (const base of basesOf(path)) addSettings(base);
+  };
+  subscribe(SOURCE_CHANNEL, (path) => {
+    add(String(path));
+    addSettings(nearestFile(dirname(String(path)), "tsconfig.json"));
+  });
   const session = new Session();
   session.connect();
   session.on("Debugger.scriptParsed", ({ params: { url } }) => {
@@ -43,10 +52,11 @@ export function trackLoadedFiles(): () => LoadedFile[] {
   };
 }
 
-function manifestOf(folder: string): string | undefined {
-  const path = join(folder, "package.json");
-  if (existsSync(path)) return path;
-  return dirname(folder) === folder ? undefined : manifestOf(dirname(folder));
+/** The files of the project that a tsconfig.json extends. The file may have comments, so it is not parsed. */
+function basesOf(path: string): string[] {
+  const [, list = ""] =
+    /"extends"\s*:\s*("[^"]*"|\[[^\]]*\])/.exec(existsSync(path) ? readFileSync(path, "utf8") : "") ?? [];
+  return [...list.matchAll(/"(\.[^"]*?)(\.json)?"/g)].map(([, name]) => resolve(dirname(path), `${name}.json`));
 }
 
 /** Changes when the file does. Empty if there is no such file. */

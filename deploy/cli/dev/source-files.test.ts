@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { mkdirSync, realpathSync, writeFileSync } from "node:fs";
 import { join, relative } from "node:path";
 import { test } from "node:test";
+import { createProject } from "../../../test/kit/project.js";
 import { tempDir } from "../../../test/kit/temp.js";
-import { HANG_MS } from "../../../test/kit/wait.js";
 import { checkModule } from "./check-module.js";
 import { versionOf } from "./loaded-files.js";
 import { SourceFiles } from "./source-files.js";
@@ -34,15 +34,32 @@ test("a module has the files that it loads in any way, but no installed packages
   assert.deepEqual([...names].sort(), Object.keys(loaded).sort());
 });
 
-test("a change is noticed once, also in a file that only a host has loaded", { timeout: HANG_MS }, async (t) => {
+test("a change is noticed once, also in a file that only a host has loaded", async () => {
   const directory = await tempDir();
   const [list = "", checked = "", lazy = ""] = ["list", "checked.js", "lazy.js"].map((name) => join(directory, name));
   const sources = new SourceFiles(list, [[checked, versionOf(checked)]]);
   writeFileSync(list, `${JSON.stringify([lazy, versionOf(lazy)])}\n["half`);
   for (const path of [checked, lazy]) {
-    const changed = sources.nextChange(t.signal).then(() => versionOf(path));
-    await new Promise(setImmediate);
+    assert.equal(sources.takeChanges(), false);
     writeFileSync(path, "new");
-    assert.equal(await changed, versionOf(path));
+    assert.equal(sources.takeChanges(), true);
   }
+  assert.equal(sources.takeChanges(), false);
+});
+
+test("a module in TypeScript has the files of its bundle and of its settings", async () => {
+  const loaded = {
+    "src/app.ts": `import "./a.js"; import "@/b"; import "./data.json"; import "installed";
+      export const app = { name: "shop", kind: "memory", create() {} };`,
+    "src/a.ts": "",
+    "src/b.ts": "",
+    "src/data.json": "{}",
+    "package.json": "{}",
+    "tsconfig.json": '{ /* a comment */ "extends": ["./settings/base"] }',
+    "settings/base.json": { compilerOptions: { paths: { "@/*": ["../src/*"] } } },
+  };
+  const directory = await createProject({ ...loaded, "src/client.ts": "", "node_modules/installed.js": "" });
+  const { files } = await checkModule(join(directory, "src/app.ts"));
+  const names = new Set(files.map(([path]) => relative(directory, path)));
+  assert.deepEqual([...names].sort(), Object.keys(loaded).sort());
 });

@@ -3,10 +3,9 @@
  * load later, for example inside of a command. They are polled, because editors may replace a file, which ends a watch.
  */
 import { existsSync, readFileSync, rmSync } from "node:fs";
-import { pause } from "../demo/demo-wait.js";
 import { type LoadedFile, versionOf } from "./loaded-files.js";
 
-/** The file in their working directory to which the hosts append a line of JSON for each file that they load. */
+/** The file beside their configuration to which the hosts append a line of JSON for each file that they load. */
 export const LOADED_LIST = "loaded-files.jsonl";
 export const POLL_MS = 250;
 
@@ -26,13 +25,8 @@ export class SourceFiles {
     this.#add(files);
   }
 
-  /** Resolves when a file has changed since it was loaded or since the last call, after `limitMs`, or at `stop`. */
-  async nextChange(stop: AbortSignal, limitMs = Number.POSITIVE_INFINITY): Promise<void> {
-    const endMs = performance.now() + limitMs;
-    while (!this.#takeChanges() && !stop.aborted && performance.now() < endMs) await pause(POLL_MS);
-  }
-
-  #takeChanges(): boolean {
+  /** True if a file has changed since it was loaded or since the last call. */
+  takeChanges(): boolean {
     const lines = existsSync(this.#listPath) ? readFileSync(this.#listPath, "utf8").split("\n") : [];
     // The last line is empty, or is still being written.
     this.#add(lines.slice(0, -1).map((line): LoadedFile => JSON.parse(line)));

@@ -1,0 +1,21 @@
+/** The process of check-module.ts: loads the module of its argument, and sends what it has found. */
+import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
+import { loadApps } from "../process/apps.js";
+import type { Found } from "./check-module.js";
+import { type LoadedFile, trackLoadedFiles, versionOf } from "./loaded-files.js";
+
+async function check(path: string): Promise<Found> {
+  // The path may be a link, which the loader would only report by its target.
+  const given: LoadedFile = [path, versionOf(path)];
+  const takeFiles = trackLoadedFiles();
+  try {
+    const [app] = await loadApps([path]);
+    return { app: app?.name ?? "", files: [given, ...takeFiles()] };
+  } catch (error) {
+    if (isOpError(error)) return { code: error.code, detail: detailOf(error) };
+    return { code: "DL_ERR_APP_INVALID", detail: `${path} cannot be loaded: ${errorText(error)}` };
+  }
+}
+
+process.once("disconnect", () => process.exit(1)).channel?.unref();
+process.send?.(await check(process.argv[2] ?? ""));

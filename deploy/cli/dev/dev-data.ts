@@ -1,0 +1,101 @@
+/**
+ * The directory of `drumline dev --data`, which keeps the master's and the hosts' data from one start to the next.
+ *
+ * Invariant: nothing is written into a directory that has other files, and dev.json is durable before any data.
+ */
+import { existsSync, readdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { type DirectoryLock, IDENTITY, lockDirectory, writeDurably } from "../../../nodehost/datadir/host-dir.js";
+import { shrinkToSurvivors } from "../../../nodehost/index.js";
+import type { MasterClient } from "../../../shared/client/index.js";
+import { newDeploymentId } from "../../../shared/config/index.js";
+import { createRealEnv } from "../../../shared/env/real-env.js";
+import { isOpError, OpError, typedDiskError } from "../../../shared/errors.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
+import { pause } from "../demo/demo-wait.js";
+
+const DEV_FILE = "dev.json";
+/** What a directory may have although it is new, also after a first start that was interrupted. */
+const HARMLESS = /^(\.|LOCK$|lost\+found$|dev\.json\.)/;
+/** Time for the processes of a killed `dev` to notice that and end. */
+const ORPHANS_MS = 60_000;
+
+/** An open directory. It is locked until `lock` is released or the process ends. */
+export interface DevData {
+  readonly deploymentId: number;
+  readonly lock: DirectoryLock;
+}
+
+/** Creates or opens the directory. Rejects with an OpError if it is in use, or belongs to something else. */
+export async function openDevData(directory: string, app: string): Promise<DevData> {
+  let lock: DirectoryLock | undefined;
+  try {
+    const names = existsSync(directory) ? readdirSync(directory) : [];
+    if (!names.includes(DEV_FILE) && !names.every((name) => HARMLESS.test(name))) {
+      const what = `--data is ${directory}, which has other files than those of drumline dev: give a new directory`;
+      throw new OpError("DL_ERR_INVALID_CONFIG", what);
+    }
+    lock = await lockDirectory(directory);
+    const deploymentId = await deploymentOf(directory, app);
+    for (const name of names) if (existsSync(join(directory, name, IDENTITY))) await untilUnused(join(directory, name));
+    rmSync(join(directory, "logs"), { recursive: true, force: true });
+    return { deploymentId, lock };
+  } catch (error) {
+    await lock?.release();
+    throw isOpError(error) ? error : typedDiskError(error, directory);
+  }
+}
+
+async function deploymentOf(directory: string, app: string): Promise<number> {
+  const path = join(directory, DEV_FILE);
+  if (!existsSync(path)) {
+    const deploymentId = newDeploymentId(createRealEnv().random);
+    const text = `${JSON.stringify({ deploymentId, app })}\n`;
+    await writeDurably(createRealFiles(), directory, DEV_FILE, Buffer.from(text));
+    return deploymentId;
+  }
+  const { deploymentId, app: stored } = parsed(readFileSync(path, "utf8"));
+  if (!isSafeUint(deploymentId) || typeof stored !== "string") {
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${path} is not readable`);
+  }
+  if (stored === app) return deploymentId;
+  const advice = `add export const app = ${JSON.stringify(stored)} to it, or give another directory`;
+  throw new OpError("DL_ERR_APP_INVALID", `${directory} has app "${stored}", but the module is "${app}": ${advice}`);
+}
+
+function parsed(text: string): { readonly deploymentId?: unknown; readonly app?: unknown } {
+  try {
+    return Object(JSON.parse(text));
+  } catch {
+    return {};
+  }
+}
+
+async function untilUnused(dataDir: string): Promise<void> {
+  for (const endMs = performance.now() + ORPHANS_MS; ; await pause(100)) {
+    try {
+      return await (await lockDirectory(dataDir)).release();
+    } catch (error) {
+      if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED" || performance.now() > endMs) throw error;
+    }
+  }
+}
+
+/** Shard 0 stores the address of its master, which changes with the ports. Hosts are stored by their ids. */
+export async function moveMaster(directory: string, port: number): Promise<void> {
+  const dataDir = join(directory, "master-1");
+  if (!existsSync(join(dataDir, IDENTITY))) return;
+  try {
+    await shrinkToSurvivors({ dataDir, shardId: MASTER_SHARD, target: `127.0.0.1:${port}` });
+  } catch (error) {
+    // The address is the same, or the master has never run.
+    if (!isOpError(error) || (error.code !== "DL_ERR_REJECTED" && error.code !== "DL_ERR_SHARD_NOT_FOUND")) throw error;
+  }
+}
+
+/** To the master a move looks like a recovery, which must be confirmed. Nothing is lost, because it is the only one. */
+export async function confirmMove(masters: MasterClient): Promise<void> {
+  const { deploymentId, lineage } = await masters.confirmRecovery({ dryRun: true });
+  if (lineage > 0) await masters.confirmRecovery({ deploymentId, lineage, reason: "dev has other ports" });
+}

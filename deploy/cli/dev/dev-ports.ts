@@ -1,0 +1,65 @@
+/** The ports of `drumline dev`. They are the same at each start, so that clients and bookmarks need no change. */
+import { OpError } from "../../../shared/errors.js";
+import { claimPorts, freePortTriples } from "../demo/demo-ports.js";
+
+/** The first port without `--ports`. */
+export const DEFAULT_PORT = 7_800;
+/** Distance between the first ports of two processes, as for the instances of a host. */
+const STEP = 10;
+/** Offset of a host's port for objects over HTTP. It follows those of Raft, gRPC and health. */
+const OBJECTS = 3;
+const HOSTS = [0, STEP, 2 * STEP];
+const MASTER = 3 * STEP;
+/** Marks the ports as taken while their processes start or restart. */
+const MARK = MASTER + 3;
+/** Distance between the ports of two deployments. */
+const BLOCK = 4 * STEP;
+const BLOCKS = 20;
+const LAST_PORT = 65_535 - MARK;
+
+/** The first of the three ports of each process, and the hosts' ports for objects. */
+export interface DevPorts {
+  readonly masters: readonly number[];
+  readonly hosts: readonly number[];
+  readonly objects: readonly number[];
+}
+
+/** Reads `--ports`. Throws DL_ERR_INVALID_CONFIG. */
+export function parsePort(text: string): number {
+  if (/^\d+$/.test(text) && Number(text) <= LAST_PORT) return Number(text);
+  const what = `--ports is ${JSON.stringify(text)}, expected a port from 1 to ${LAST_PORT}, or 0 for any free ports`;
+  throw new OpError("DL_ERR_INVALID_CONFIG", what);
+}
+
+/** Exactly the ports from `first` on; 0 = any. Rejects with DL_ERR_ADDRESS_IN_USE. */
+export async function givenPorts(first: number): Promise<DevPorts> {
+  if (first === 0) {
+    const ports = await freePortTriples(1 + 2 * HOSTS.length);
+    return { masters: ports.splice(0, 1), hosts: ports.splice(0, HOSTS.length), objects: ports };
+  }
+  const taken = await claim(first);
+  if (taken === undefined) return portsFrom(first);
+  const what = `127.0.0.1:${taken} is in use or not allowed, and --ports ${first} needs ports up to ${first + MARK}`;
+  throw new OpError("DL_ERR_ADDRESS_IN_USE", what);
+}
+
+/** The first block of ports that is free, or any ports if none is. */
+export async function steadyPorts(first = DEFAULT_PORT): Promise<DevPorts> {
+  for (let base = first; base < first + BLOCKS * BLOCK; base += BLOCK) {
+    if ((await claim(base)) === undefined) return portsFrom(base);
+  }
+  return await givenPorts(0);
+}
+
+function portsFrom(first: number): DevPorts {
+  const hosts = HOSTS.map((offset) => first + offset);
+  return { masters: [first + MASTER], hosts, objects: hosts.map((port) => port + OBJECTS) };
+}
+
+function claim(first: number): Promise<number | undefined> {
+  const { masters, hosts, objects } = portsFrom(first);
+  return claimPorts(
+    [...[...hosts, ...masters].flatMap((port) => [port, port + 1, port + 2]), ...objects],
+    first + MARK,
+  );
+}

@@ -1,0 +1,51 @@
+/**
+ * Shows in the terminal of `drumline dev` what the application prints on the hosts, and the events of their logs that
+ * concern it. Everything else stays in the log files.
+ */
+import { escaped } from "../common/escape.js";
+import type { Output } from "../common/output.js";
+import type { ProcessLine } from "../demo/demo-process.js";
+import { isOwnFrame } from "../process/stray-errors.js";
+
+type Fields = Readonly<Record<string, unknown>>;
+
+/** With --json everything goes to stderr, so that stdout has only the events of `dev`. */
+export function showHostLine(output: Pick<Output, "json" | "line" | "note" | "paint">, line: ProcessLine): void {
+  const { name, stream, text } = line;
+  const fields = fieldsOf(text);
+  if (stream === "stdout" && typeof fields["event"] === "string" && isLifeEvent(fields)) return;
+  const isLog = stream === "stderr" && ["level", "time", "msg"].every((key) => typeof fields[key] === "string");
+  for (const shown of isLog ? linesOfEvent(fields) : [text]) {
+    if (stream === "stdout" && !output.json) output.line(`${output.paint("gray", `${name} |`)} ${shown}`);
+    else output.note(`${name} | ${shown}`);
+  }
+}
+
+function isLifeEvent({ event, kind }: Fields): boolean {
+  return event === "ready" && kind === "nodehost";
+}
+
+function fieldsOf(text: string): Fields {
+  try {
+    return text.startsWith("{") ? JSON.parse(text) : {};
+  } catch {
+    return {};
+  }
+}
+
+/** Callers choose keys and may choose the text of an error, so all of it is escaped. */
+function linesOfEvent({ level, time: _, msg, err, ...fields }: Fields): string[] {
+  const isOfObject = "method" in fields || "key" in fields;
+  if (level !== "error" && !(level === "warn" && isOfObject)) return [];
+  const facts = Object.entries(fields).map(([key, value]) => `${key}=${JSON.stringify(value)}`);
+  const head = facts.length === 0 ? String(msg) : `${msg} (${facts.join(", ")})`;
+  return [head, ...traceOf(err).map((line) => `  ${line}`)].map(escaped);
+}
+
+/** The stack trace of what was thrown, without the frames of Drumline and Node. */
+function traceOf(thrown: unknown): string[] {
+  if (thrown === undefined) return [];
+  const { stack } = Object(thrown);
+  if (typeof stack !== "string" || stack === "") return [JSON.stringify(thrown)];
+  return stack.split("\n").filter((line) => !(/^\s+at /.test(line) && (isOwnFrame(line) || /[ (]node:/.test(line))));
+}
