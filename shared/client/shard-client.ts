@@ -22,6 +22,7 @@ import type { ShardRegistry } from "./shard-registry.js";
 import { ShardSession } from "./shard-session.js";
 import { type OpenWatch, watchShard } from "./shard-watch.js";
 import { SilentHosts } from "./silent-hosts.js";
+import { UnknownName } from "./unknown-name.js";
 
 /**
  * Returns the gRPC addresses of hosts with a replica of the shard, the leader's first. Called again when an answer
@@ -129,17 +130,20 @@ export class ShardClient {
   callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
     const { shardId } = call;
     let silent: SilentHosts | undefined;
+    let name: UnknownName | undefined;
     return this.#try(shardId, options, {
       call: (host, timeoutMs) => host.callObject(call, callOf(timeoutMs, options)),
       onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
       onError: (address, error) => {
         silent ??= new SilentHosts();
         silent.note(address, error);
+        name ??= new UnknownName();
+        name.note(address, error);
       },
-      explain: (error) => silent?.explain(error) ?? error,
+      explain: (error) => silent?.explain(name?.explain(error)) ?? error,
       allows: (address) => silent?.allows(address) ?? true,
       limitMs: SESSION_ATTEMPT_MS,
-      again: isObjectCallAgain,
+      again: (error) => isObjectCallAgain(error) || name?.doubts(error) === true,
     });
   }
 
