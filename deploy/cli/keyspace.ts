@@ -1,12 +1,11 @@
-/** `keyspace create|list|show|change|delete`; the verbs of `object`. */
+/** `keyspace create|list|show|change|delete`. */
 import type { Command } from "commander";
 import type { MasterClient } from "../../shared/client/index.js";
 import type { Call, Run } from "./call.js";
 import { type Output, stateCell } from "./common/output.js";
-import type { RepairFlags } from "./object-repair.js";
-import type { TransferFlags } from "./object-transfer.js";
 import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
 import { addCopyVerbs } from "./program-backup.js";
+import { addObjectVerbs } from "./program-object.js";
 import { withMemberFlags } from "./shard-defaults.js";
 import { countIfGiven, given, type MemberFlags, membersOfFlags } from "./words.js";
 
@@ -71,71 +70,6 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
     .action((name: string, flags: DeleteFlags) => run((call) => deleteKeyspace(call, name, flags))());
   addCopyVerbs(keyspace, run);
   addObjectVerbs(program, run);
-}
-
-function addObjectVerbs(program: Command, run: Run): void {
-  const object = program.command("object").description("inspect, export, import and repair the objects of a keyspace");
-  const load = (): Promise<typeof import("./objects.js")> => import("./objects.js");
-  const loadTransfer = (): Promise<typeof import("./object-transfer.js")> => import("./object-transfer.js");
-  object
-    .command("status <keyspace>")
-    .description("show each shard's objects, alarms, messages and versions, and what is failing")
-    .action((name: string) => run(async (call) => (await load()).showObjects(call, name))());
-  object
-    .command("export <keyspace> [file]")
-    .description("write all objects with their alarms as lines of JSON, to a new file or to stdout")
-    .option("--type <name>", "only the objects of this type")
-    .option("--from <backup>", "read them from this backup; a directory of this machine needs no deployment")
-    .option("--force", "export even if messages between objects are pending; they are left out")
-    .action((name: string, file: string | undefined, flags: TransferFlags) =>
-      run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
-    );
-  object
-    .command("import <keyspace> <file>")
-    .description("create the objects of an export; existing ones stay as they are, so it can be repeated")
-    .option("--replace", "overwrite objects that exist")
-    .option("--type <names>", "only the objects of these types, separated by commas")
-    .option("--dry-run", "check every line, and write nothing")
-    .action((name: string, file: string, flags: TransferFlags) =>
-      run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
-    );
-  addRepairVerbs(object, run);
-}
-
-function addRepairVerbs(object: Command, run: Run): void {
-  const load = (): Promise<typeof import("./object-repair.js")> => import("./object-repair.js");
-  const command = ["--command <name>", 'only messages for this command, or "alarm"'] as const;
-  object
-    .command("list <keyspace> <type>")
-    .description("list the keys of a type, even if the module no longer defines it")
-    .action((name: string, type: string) => run(async (call) => (await load()).listObjects(call, name, type))());
-  object
-    .command("retry <keyspace> [type] [key]")
-    .description("retry failing alarms and messages now, including those stopped for crashing a host")
-    .option(...command)
-    .option("--dry-run", "only count them")
-    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RepairFlags) =>
-      run(async (call) => (await load()).retryTasks(call, { keyspace, type, key }, flags))(),
-    );
-  object
-    .command("drop <keyspace> <type> [key]")
-    .description("discard failing alarms and messages permanently")
-    .option(...command)
-    .option("--waiting", "also discard messages that have arrived and not run yet")
-    .option("--dry-run", "only count them (the default without --yes)")
-    .option("--yes", "confirm the change")
-    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
-      run(async (call) => (await load()).dropTasks(call, { keyspace, type, key }, flags))(),
-    );
-  object
-    .command("remove <keyspace> <type> [key]")
-    .description("remove objects with their alarms and messages permanently, without running their code")
-    .option("--all", "all objects of the type, instead of one key")
-    .option("--dry-run", "only count them (the default without --yes)")
-    .option("--yes", "confirm the change")
-    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
-      run(async (call) => (await load()).removeObjects(call, { keyspace, type, key }, flags))(),
-    );
 }
 
 async function createKeyspace({ output, admin }: Call, name: string, flags: CreateFlags): Promise<void> {

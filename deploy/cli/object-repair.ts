@@ -21,10 +21,10 @@ export interface RepairFlags {
   readonly yes?: boolean;
 }
 
-export async function listObjects(call: Call, keyspace: string, type: string): Promise<void> {
+export async function listObjects(call: Call, keyspace: string, type: string, prefix = ""): Promise<void> {
   const keys: string[] = [];
   await withType(call, { keyspace, type, key: undefined }, async (client) => {
-    for await (const key of client.storedKeys(type)) {
+    for await (const key of client.storedKeys(type, prefix)) {
       if (call.output.json) keys.push(key);
       else call.output.line(escaped(key));
     }
@@ -69,18 +69,23 @@ function finish({ output }: Call, flags: RepairFlags): number {
   return orderCode(flags);
 }
 
-/** Refuses a type that neither the module nor any shard knows, which is most likely a typing mistake. */
 function withType<T>(call: Call, { keyspace, type }: Named, use: (client: ObjectClient) => Promise<T>): Promise<T> {
   return withKeyspace(call, keyspace, async (client) => {
-    const shards = await client.status();
-    const known = [
-      ...new Set([...typesOf(shards), ...shards.flatMap(({ failing }) => failing.map((task) => task.type))]),
-    ];
-    const isComplete = shards.every(({ failing, failingCount }) => failing.length === failingCount);
-    if (type === undefined || known.includes(type) || !isComplete) return await use(client);
-    throw new OpError(
-      "DL_ERR_INVALID_ARGUMENT",
-      `type ${JSON.stringify(type)} not found, expected ${known.join(" or ")}`,
-    );
+    if (type !== undefined) await checkType(client, type);
+    return await use(client);
   });
+}
+
+/** Refuses a type that neither the module nor any shard knows, which is most likely a typing mistake. */
+export async function checkType(client: ObjectClient, type: string): Promise<void> {
+  const shards = await client.status();
+  const known = [
+    ...new Set([...typesOf(shards), ...shards.flatMap(({ failing }) => failing.map((task) => task.type))]),
+  ];
+  const isComplete = shards.every(({ failing, failingCount }) => failing.length === failingCount);
+  if (known.includes(type) || !isComplete) return;
+  throw new OpError(
+    "DL_ERR_INVALID_ARGUMENT",
+    `type ${JSON.stringify(type)} not found, expected ${known.join(" or ")}`,
+  );
 }

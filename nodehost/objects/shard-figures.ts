@@ -54,7 +54,8 @@ export class ShardGauge {
       objects: machine.counts(),
       alarms: tasks.alarms,
       messages: tasks.all.size - tasks.alarms + outbox.all.size,
-      failing: Array.from(tasks.failing.values(), ({ type, name, all, stopped }) => {
+      // Nothing runs in a paused copy, so what had failed before its backup is no reason for an alert.
+      failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: name || "alarm", count: all.size, stopped };
       }),
       waitingMs: this.#waitingMs(),

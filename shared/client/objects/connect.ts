@@ -8,10 +8,17 @@ import { parseHostPort, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
 import { isOpError, OpError } from "../../errors.js";
-import type { ObjectDefinition, ObjectHandle } from "../../objects/define.js";
+import { checkKey, type ObjectDefinition, type ObjectHandle } from "../../objects/define.js";
 import { type HandleTransport, handleOf } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
-import type { AmendedCounts, AmendedPage, Amendment, TaskSelection } from "../../objects/operations.js";
+import type {
+  AmendedCounts,
+  AmendedPage,
+  Amendment,
+  FailureReport,
+  ObjectInspection,
+  TaskSelection,
+} from "../../objects/operations.js";
 import { type ObjectRecord, type ObjectShardStatus, type Operations, operationCall } from "../../objects/operations.js";
 import type { ObjectAnswer } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
@@ -19,6 +26,7 @@ import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
 import { CallIds } from "./call-ids.js";
+import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
 import { SlotMap } from "./slot-map.js";
 import { exportShard, type ImportCounts, type ImportOptions, importRecords, type Operate } from "./transfer.js";
 
@@ -146,6 +154,27 @@ export class ObjectClient {
     );
   }
 
+  /**
+   * Resolves to one object as it is stored, with its alarm and its waiting and failing messages. It runs no code of the
+   * application. Needs role admin.
+   */
+  async inspect(type: string, key: string): Promise<ObjectInspection> {
+    checkKey(key);
+    return await inspectObject(this.#operate, await this.#shardOf(key), { type, key });
+  }
+
+  /**
+   * Resolves to the alarms and messages that fail, and the calls that have failed lately, with their exceptions and
+   * arguments. Needs role admin.
+   */
+  async errors(selection: TaskSelection = {}): Promise<FailureReport> {
+    this.#check.names(selection, { type: true, key: true, name: true });
+    const { type, key, name } = selection;
+    if (key !== undefined) checkKey(key);
+    const shardIds = key === undefined ? await this.#shardIds() : [await this.#shardOf(key)];
+    return await findFailures(this.#links, this.#operate, shardIds, { type, key, name });
+  }
+
   /** Yields all objects, or those of one type. They are read page by page, not at one moment. Needs role admin. */
   async *export(type?: string): AsyncGenerator<ObjectRecord> {
     for (const shardId of await this.#shardIds()) yield* exportShard(this.#operate, shardId, type);
@@ -210,11 +239,11 @@ export class ObjectClient {
   }
 
   /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
-  async *storedKeys(type: string): AsyncGenerator<string> {
+  async *storedKeys(type: string, prefix = ""): AsyncGenerator<string> {
     for (const shardId of await this.#shardIds()) {
       let after: string | undefined;
       do {
-        const keys: readonly string[] = await this.#operate(shardId, "keys", { type, after });
+        const keys: readonly string[] = await this.#operate(shardId, "keys", { type, after, prefix });
         yield* keys;
         after = keys.at(-1);
       } while (after !== undefined);
@@ -252,6 +281,10 @@ export class ObjectClient {
     this.#registry.close();
   }
 
+  get #links(): Links {
+    return { registry: this.#registry, shards: this.#shards, timeoutMs: this.#timeoutMs };
+  }
+
   #shardIds(): Promise<readonly ShardId[]> {
     return this.#slots.shards(AbortSignal.timeout(this.#timeoutMs));
   }
@@ -282,9 +315,7 @@ export class ObjectClient {
   }
 
   readonly #operate: Operate = async (shardId, name, argument) => {
-    const { value } = await this.#shards.callObject(operationCall(shardId, name, argument), {
-      timeoutMs: this.#timeoutMs,
-    });
+    const { value } = await sendOperation(this.#links, operationCall(shardId, name, argument));
     return decodeValue(value) as Operations[typeof name][1];
   };
 }
