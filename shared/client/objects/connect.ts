@@ -4,11 +4,11 @@
  */
 import { Access, type ClientAccess } from "../../access/index.js";
 import { OptionCheck } from "../../access/option-check.js";
-import { parseHostPort, splitList } from "../../codec/host-port.js";
+import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
 import { isOpError, OpError } from "../../errors.js";
-import { checkKey, type ObjectDefinition, type ObjectHandle } from "../../objects/define.js";
+import { checkKey, isObjectDefinition, type ObjectDefinition, type ObjectHandle } from "../../objects/define.js";
 import { type HandleTransport, handleOf } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
 import type {
@@ -53,7 +53,7 @@ export async function connect(hosts: string | readonly string[], options: Connec
   const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
   new OptionCheck("connect").names(options, CONNECT_OPTIONS);
   const addresses = typeof hosts === "string" ? splitList(hosts) : hosts;
-  const wrong = addresses.find((address) => parseHostPort(address) === undefined);
+  const wrong = addresses.find((address) => !isApiAddress(address));
   if (wrong !== undefined) {
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
@@ -66,6 +66,10 @@ export async function connect(hosts: string | readonly string[], options: Connec
     client.close();
     throw error;
   }
+}
+
+function nameOf(type: string | ObjectDefinition): string {
+  return isObjectDefinition(type) ? type.name : type;
 }
 
 /** A connection to the objects of one keyspace. Made by `connect`. */
@@ -94,22 +98,24 @@ export class ObjectClient {
   }
 
   /**
-   * Returns one object, whose commands and queries are asynchronous methods. `type` is the name given to
-   * `defineObject`, and `Definition` the type of the definition: `object<typeof Account>("account", "alice")`. This
-   * call sends nothing; an object exists from its first command on.
+   * Returns one object, whose commands and queries are asynchronous methods. `type` is its definition:
+   * `object(Account, "alice")`. A program that does not load the definition gives its name instead, and its type for the
+   * compiler: `object<typeof Account>("account", "alice")`. This call sends nothing; an object exists from its first
+   * command on.
    *
    * A method rejects with the `Refusal` that the object threw, or with an OpError. Each command is applied once,
    * although it may be sent to several hosts. Only after outcome `unknown` may it have been applied or not.
    */
-  object<Definition extends ObjectDefinition>(type: string, key: string): ObjectHandle<Definition> {
-    return handleOf(type, key, this.#transport);
+  object<Definition extends ObjectDefinition>(type: string | Definition, key: string): ObjectHandle<Definition> {
+    return handleOf(nameOf(type), key, this.#transport);
   }
 
   /**
    * Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. Listing a
    * type that the module no longer has needs role admin.
    */
-  async *keys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
+  async *keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
+    const type = nameOf(definition);
     let hasBegun = false;
     try {
       for await (const key of this.#listedKeys(type, options)) {
