@@ -2,11 +2,11 @@
 import { objectApp } from "../../nodehost/objects.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
 import { MAIN } from "./names.js";
-import { checkOptions, type OpenOptions } from "./open-options.js";
+import { checkOptions, type OpenDeploymentOptions } from "./open-options.js";
 import { securityOf } from "./settings.js";
 import { type SingleAddresses, startSingle } from "./single.js";
 
-export type { OpenOptions, OpenSettings } from "./open-options.js";
+export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
 export type { SingleAddresses } from "./single.js";
 
 /** The client of a deployment that runs in this process. Made by `open`. */
@@ -30,7 +30,7 @@ export interface OpenDeployment extends ObjectClient {
  * Rejects with DL_ERR_DIRECTORY_LOCKED if the directory is in use, DL_ERR_INVALID_CONFIG, DL_ERR_APP_INVALID,
  * DL_ERR_ADDRESS_IN_USE, or an error of the storage.
  */
-export async function open(options: OpenOptions): Promise<OpenDeployment> {
+export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment> {
   const settings = await checkOptions(options);
   const { shards, logger, commandLimitMs, timeoutMs, onFatal = throwUncaught } = options;
   const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;

@@ -2,7 +2,7 @@
  * Brings a deployment of one process from its open directories to shards that answer. Each step looks at the state and
  * not at what this start has done, so it also completes a first start that was interrupted.
  */
-import { setTimeout as sleep } from "node:timers/promises";
+import { isRestoring } from "../../master/db/index.js";
 import type { Master } from "../../master/loop/index.js";
 import type { NodeHost } from "../../nodehost/index.js";
 import { MasterClient } from "../../shared/client/index.js";
@@ -28,7 +28,7 @@ export interface Starting {
 
 /** Resolves when the master leads shard 0 and the deployment is initialised. */
 export async function untilMasterLeads(master: Master, signal: AbortSignal): Promise<void> {
-  await until("the master to lead", { signal, limitMs: Number.POSITIVE_INFINITY }, () => {
+  await until("the master to lead", { master, signal, limitMs: Number.POSITIVE_INFINITY }, () => {
     const fault = master.store.fault();
     if (fault !== undefined) throw fault;
     master.store.host.campaignAlone();
@@ -38,7 +38,7 @@ export async function untilMasterLeads(master: Master, signal: AbortSignal): Pro
 
 /** Resolves when the master knows this start of the host, or has refused its directory. */
 export async function untilHostKnown({ master, host, signal }: Starting): Promise<void> {
-  await until("the master to register the host", { signal }, () => {
+  await until("the master to register the host", { master, signal }, () => {
     host.campaignAlone();
     const { hosts, featureLevel, scheduler } = master.store.view();
     const record = hosts.get(host.hostId);
@@ -110,7 +110,7 @@ export async function untilMainAnswers(starting: Starting): Promise<number> {
     return problem !== "";
   };
   const limitMs = shardIds().every((id) => stored.has(id)) ? Number.POSITIVE_INFINITY : STEP_LIMIT_MS;
-  await until(`the shards of keyspace ${MAIN}`, { signal, limitMs }, () => {
+  await until(`the shards of keyspace ${MAIN}`, { master, signal, limitMs }, () => {
     host.campaignAlone();
     problems.clear();
     return shardIds().map(isSettled).every(Boolean);
@@ -125,6 +125,9 @@ export async function untilMainAnswers(starting: Starting): Promise<number> {
 function whyNotStarted({ master, host }: Starting, shardId: ShardId): string {
   const { scheduler, hosts } = master.store.view();
   const record = master.store.shard(shardId);
+  if (isRestoring(record) && record?.confirmed === undefined) {
+    return "its restore from a backup is not finished: repeat drumline restore";
+  }
   const voters =
     record?.confirmed === undefined
       ? record?.bootstrap.map((place) => place.hostId)
@@ -137,22 +140,35 @@ function whyNotStarted({ master, host }: Starting, shardId: ShardId): string {
   return master.loop.view()?.observeOnly ?? "";
 }
 
+/** What of the keyspace does not run here; empty if all its shards do. */
+export function whyIncomplete({ master, host }: Starting): string {
+  const ranges = master.store.view().keyspaces.get(MAIN)?.ranges;
+  if (ranges === undefined) return `keyspace ${MAIN} does not exist`;
+  const missing = ranges.filter(({ shardId }) => host.machineOf(shardId) === undefined).length;
+  return missing === 0 ? "" : `${missing} of ${ranges.length} shards of keyspace ${MAIN} do not run`;
+}
+
 /** Why the host's directory is refused; empty if it is not. */
 export function faultOf(host: NodeHost): string {
   return host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true }).directoryFault;
 }
 
+interface Wait extends Pick<Starting, "master" | "signal"> {
+  readonly limitMs?: number;
+}
+
 async function until(
   what: string,
-  limits: { signal: AbortSignal; limitMs?: number },
+  { master, signal, limitMs = STEP_LIMIT_MS }: Wait,
   isDone: () => boolean,
 ): Promise<void> {
-  const { signal, limitMs = STEP_LIMIT_MS } = limits;
-  for (const startMs = performance.now(); ; ) {
+  const { env } = master.options;
+  for (const startMs = env.now(); ; ) {
     signal.throwIfAborted();
     if (isDone()) return;
-    const passedMs = performance.now() - startMs;
+    const passedMs = env.now() - startMs;
     if (passedMs > limitMs) throw new OpError("DL_ERR_TIMEOUT", `waited ${limitMs / 1_000} s for ${what}`);
-    await sleep(Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, passedMs * PAUSE_MS.share)));
+    const pauseMs = Math.min(PAUSE_MS.max, Math.max(PAUSE_MS.min, passedMs * PAUSE_MS.share));
+    await new Promise<void>((resolve) => env.timers.after(pauseMs, resolve));
   }
 }

@@ -41,7 +41,7 @@ export interface OpenSettings {
 }
 
 /** What `open` runs, and where it keeps the data. */
-export interface OpenOptions extends OpenSettings {
+export interface OpenDeploymentOptions extends OpenSettings {
   /** The definitions of all types of objects. */
   readonly objects: readonly ObjectDefinition[];
   /** Directory for all data. It is created if it is missing. Only one process can use it at a time. */
@@ -80,7 +80,7 @@ const SETTINGS: Names<OpenSettings> = {
     backupKeep: true,
   },
 };
-const OPTIONS: Names<OpenOptions> = {
+const OPTIONS: Names<OpenDeploymentOptions> = {
   ...SETTINGS,
   ...{ objects: true, data: true, shards: true, commandLimitMs: true, showErrors: true, timeoutMs: true },
   ...{ logger: true, onFatal: true },
@@ -88,7 +88,7 @@ const OPTIONS: Names<OpenOptions> = {
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
 /** Resolves to the settings among the options. Rejects with DL_ERR_INVALID_CONFIG, which lists all problems. */
-export async function checkOptions(options: OpenOptions): Promise<SingleSettings> {
+export async function checkOptions(options: OpenDeploymentOptions): Promise<SingleSettings> {
   if (typeof options !== "object" || options === null) {
     throw new OpError("DL_ERR_INVALID_CONFIG", 'open needs options: open({ objects: [Account], data: "./data" })');
   }
@@ -113,17 +113,17 @@ export async function checkOptions(options: OpenOptions): Promise<SingleSettings
   return { ...settings, ...files, tokenFile, data: resolve(options.data) };
 }
 
-function problemsOf(options: OpenOptions): string[] {
+function problemsOf(options: OpenDeploymentOptions): string[] {
   const problems = unknownFields("", options, OPTIONS).map(({ name, meant }) => {
     return `${name} is not an option${meant === undefined ? "" : `, did you mean ${meant}?`}`;
   });
-  const expect = (key: keyof OpenOptions, expected: string, fits: (value: unknown) => boolean): void => {
+  const expect = (key: keyof OpenDeploymentOptions, expected: string, fits: (value: unknown) => boolean): void => {
     const value: unknown = options[key];
     if (value === undefined && key !== "objects" && key !== "data") return;
     if (!fits(value))
       problems.push(`${key} is ${value === undefined ? "missing" : shown(value)}, expected ${expected}`);
   };
-  const integer = (key: keyof OpenOptions, min: number, max: number): void =>
+  const integer = (key: keyof OpenDeploymentOptions, min: number, max: number): void =>
     expect(key, `an integer from ${min} to ${max}`, (n) => Number.isInteger(n) && Number(n) >= min && Number(n) <= max);
   const isList = (value: unknown): boolean =>
     Array.isArray(value) && value.length > 0 && value.every(isObjectDefinition);

@@ -9,7 +9,7 @@ import { checkSchedules, Master, Schedules } from "../../master/loop/index.js";
 import { warn } from "../../nodehost/api/warn.js";
 import { CleanupStack } from "../../nodehost/host/cleanup-stack.js";
 import { type App, NodeHost, readIdentity, VERSION } from "../../nodehost/index.js";
-import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
+import { isObjectApp, type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
 import { createLoopbackBus } from "../../shared/bus/loopback-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
 import { isLoopback, parseHostPort, withPortOf } from "../../shared/codec/host-port.js";
@@ -20,7 +20,14 @@ import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { newDeploymentId } from "../../shared/types/ids.js";
 import { lockServeDirectory, markServeFile, readServeFile, servePaths, writeServeFile } from "./directory.js";
-import { ensureMain, faultOf, untilHostKnown, untilMainAnswers, untilMasterLeads } from "./main-keyspace.js";
+import {
+  ensureMain,
+  faultOf,
+  untilHostKnown,
+  untilMainAnswers,
+  untilMasterLeads,
+  whyIncomplete,
+} from "./main-keyspace.js";
 import { MAIN, SINGLE_RAFT_ADDRESS } from "./names.js";
 import { noNetwork } from "./no-network.js";
 import { type FullSettings, portOf, SINGLE_PORTS, type SingleSettings, securityOf, withDefaults } from "./settings.js";
@@ -36,7 +43,7 @@ const PORT_MAX = 65_535;
 /** What `startSingle` runs. */
 export interface SingleOptions {
   readonly settings: SingleSettings;
-  /** If one is named `main`, the keyspace of that name is created for it. */
+  /** If one has objects and is named `main`, the keyspace of that name is created for it. */
   readonly apps: readonly App[];
   readonly shards: number | undefined;
   readonly calls: ObjectCallsOptions;
@@ -168,7 +175,7 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   const problems: string[] = [];
   const starting = { master, host, data: settings.data, signal, warn: (text: string) => void problems.push(text) };
   await untilHostKnown(starting);
-  const hasObjects = options.apps.some(({ name }) => name === MAIN);
+  const hasObjects = options.apps.some((app) => app.name === MAIN && isObjectApp(app));
   if (hasObjects) await ensureMain(starting, sockets.master, options.shards);
   else if (master.store.view().keyspaces.has(MAIN)) problems.push(`keyspace ${MAIN} stays stopped without its module`);
   const answering = hasObjects ? await untilMainAnswers(starting) : 0;
@@ -179,7 +186,8 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   for (const text of problems) warn(env.logger, {}, text);
   const objects = await openObjectsPort(context, host);
   const readiness = host.watchReadiness();
-  started.notReady = () => faultOf(host) || (problems.length > 0 ? readiness.why : "");
+  started.notReady = () =>
+    faultOf(host) || (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyIncomplete(starting) : ""));
   const { backupDir: directory, backupSchedule: expression, backupKeep: keep, scrubSchedule: scrub } = settings;
   const backup = directory === undefined ? undefined : { directory, expression, keep, mastersOnly: false };
   const schedules = new Schedules(env, master, { backup, scrub, balance: undefined });

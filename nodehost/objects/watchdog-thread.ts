@@ -25,7 +25,8 @@ function watch({ memory, limitMs, fd }: WatchdogData): void {
     const name = Buffer.from(names.slice(at + 1, at + 1 + (names[at] ?? 0))).toString();
     try {
       if (Atomics.load(fields, Shared.IsTask) === 1) writeSync(fd, Uint8Array.of(NoteState.Hung), 0, 1, 0);
-      const text = `drumline: ${name} has not returned for ${limitMs} ms. This host ends, and others take over.\n`;
+      const what = `${name} has not returned for ${limitMs} ms`;
+      const text = `drumline: ${what}. This process ends; other hosts take over, if there are any.\n`;
       writeSync(STDERR, text);
     } finally {
       endProcess();

@@ -144,6 +144,7 @@ const REAL_TIME = new Map([
   ["nodehost/grpc/grpc-service.ts", "closes real connections"],
   ["nodehost/datadir/host-dir.ts", "writes the time for people"],
   ["nodehost/instances/start-instances.ts", "keeps the process alive between restarts"],
+  ["deploy/server/single.ts", "keeps the process alive while no socket does"],
   ["nodehost/rsm/machine-driver.ts", "catches machines that use clock or chance"],
 ]);
 
