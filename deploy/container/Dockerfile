@@ -3,7 +3,7 @@ WORKDIR /src
 COPY . .
 RUN npm run build && npm prune --omit=dev --ignore-scripts && rm -rf dist/test
 
-FROM node:24-slim
+FROM node:24-slim AS runtime
 ENV NODE_ENV=production PATH=/opt/drumline/node_modules/.bin:$PATH
 # As npm would install it: a module beside node_modules imports "drumline".
 WORKDIR /opt/drumline
@@ -21,3 +21,20 @@ WORKDIR /data
 HEALTHCHECK --interval=10s --timeout=5s --start-period=60s CMD ["node", "/opt/drumline/deploy/container/healthcheck.mjs"]
 # A core would hold keys and passwords.
 ENTRYPOINT ["sh", "-c", "ulimit -c 0 && exec node /opt/drumline/deploy/drumline.cjs \"$@\"", "drumline"]
+
+# With an application: docker build --target app --build-context project=DIR --build-arg MODULE=FILE
+FROM node:24-slim AS app-build
+WORKDIR /app
+COPY --from=project . .
+# Data, keys and passwords that lie in a project must not get into the image.
+RUN rm -rf data certs drumline.yaml .env .env.* .git \
+  && npm ci && npm run build --if-present && npm prune --omit=dev && rm -f .npmrc
+
+FROM runtime AS app
+ARG MODULE
+COPY --from=app-build --chown=node:node /app /app
+RUN test -f "/app/$MODULE" || { echo "MODULE is \"$MODULE\", expected a file of the project" >&2; exit 1; }
+ENV DRUMLINE_APPS="kv,kv-disk,main=/app/$MODULE"
+
+# The last stage is the default target.
+FROM runtime

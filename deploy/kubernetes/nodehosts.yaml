@@ -12,6 +12,16 @@ spec:
     - { name: api, port: 7501 }
     - { name: http, port: 7502 }
 ---
+# Objects over HTTPS. Any host that is ready answers for all objects.
+apiVersion: v1
+kind: Service
+metadata:
+  name: drumline-objects
+spec:
+  selector: { app.kubernetes.io/name: drumline-nodehost }
+  ports:
+    - { name: objects, port: 443, targetPort: objects }
+---
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:
@@ -32,7 +42,7 @@ spec:
   policyTypes: ["Ingress"]
   ingress:
     # With DRUMLINE_INSTANCES also 7510 and 7511 for the second host, 7520 and 7521 for the third, and so on.
-    - ports: [{ port: 7500 }, { port: 7501 }]
+    - ports: [{ port: 7500 }, { port: 7501 }, { port: 8080 }]
     - ports: [{ port: 7502 }]
       from:
         - namespaceSelector: {}
@@ -77,6 +87,7 @@ spec:
             matchLabels: { app.kubernetes.io/name: drumline-nodehost }
       containers:
         - name: nodehost
+          # With an application, the image of the target app, which sets DRUMLINE_APPS.
           image: drumline
           args: ["nodehost"]
           envFrom:
@@ -97,12 +108,14 @@ spec:
             - { name: DRUMLINE_HOST, value: $(POD_NAME).drumline-nodehost }
             - { name: DRUMLINE_LISTEN_HOST, value: 0.0.0.0 }
             - { name: DRUMLINE_PORTS, value: "7500" }
+            - { name: DRUMLINE_OBJECTS_PORT, value: "8080" }
             # A host uses one core. DRUMLINE_INSTANCES runs more: raise the requests for processor and memory with it.
             - { name: DRUMLINE_HTTP_ADDRESS, value: "0.0.0.0:7502" }
           ports:
             - { name: raft, containerPort: 7500 }
             - { name: api, containerPort: 7501 }
             - { name: http, containerPort: 7502 }
+            - { name: objects, containerPort: 8080 }
           startupProbe:
             httpGet: { path: /livez, port: http }
             periodSeconds: 2

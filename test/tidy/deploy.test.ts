@@ -45,6 +45,8 @@ interface Compose {
         readonly command?: readonly string[];
         readonly environment?: Record<string, string>;
         readonly volumes?: string[];
+        readonly ports?: string[];
+        readonly build?: { readonly target: string; readonly additional_contexts: object; readonly args: object };
       }
     >
   >;
@@ -71,6 +73,25 @@ test("compose: every process gets valid settings, each its own name and volume",
   assert.equal(data.size, 7);
 });
 
+test("compose: with the second file, every host runs the application and publishes the port of its objects", () => {
+  const base: Compose = parse(read("deploy/container/compose.yaml"), { merge: true });
+  const { services }: Compose = parse(read("deploy/container/compose.app.yaml"), { merge: true });
+  const dockerfile = read("deploy/container/Dockerfile");
+  const hosts = Object.keys(base.services).filter((name) => base.services[name]?.command?.[0] === "nodehost");
+  assert.deepEqual(Object.keys(services), hosts);
+  const apps = (/^ENV DRUMLINE_APPS="(.*)"$/m.exec(dockerfile)?.[1] ?? "").replace("$MODULE", "src/shop.js");
+  for (const [name, { environment, ports = [], build }] of Object.entries(services)) {
+    const env = { DRUMLINE_APPS: apps, ...base.services[name]?.environment, ...environment };
+    const { values } = loadConfig("nodehost", { flags: {}, env, file });
+    assert.ok(values.apps.includes("main=/app/src/shop.js"), name);
+    assert.match(ports.join(), new RegExp(`^127\\.0\\.0\\.1:\\d+:${values.objectsPort}$`), name);
+    if (build === undefined) continue;
+    const [context, argument] = [Object.keys(build.additional_contexts), Object.keys(build.args)];
+    for (const text of [` AS ${build.target}\n`, `--from=${context} `, `ARG ${argument}\n`])
+      assert.ok(dockerfile.includes(text), text);
+  }
+});
+
 test("systemd: every flag of a unit is a setting with a valid value", () => {
   for (const kind of ["master", "nodehost"] as const) {
     const unit = read(`deploy/systemd/drumline-${kind}.service`);
@@ -91,7 +112,7 @@ test("systemd: every flag of a unit is a setting with a valid value", () => {
 
 test("systemd: no unit leaves a core dump, which would hold keys", () => {
   const units = filesIn("deploy/systemd").map(read);
-  assert.equal(units.length, 3);
+  assert.equal(units.length, 4);
   for (const unit of units) assert.match(unit, /^LimitCORE=0$/m);
 });
 
