@@ -10,6 +10,7 @@ import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
 import { tempDir } from "../kit/temp.js";
 import { ROOT, read } from "../tidy/scan.js";
 import { copyCheckout, installPacked, npmPack, pack, run } from "./pack.js";
+import { blocksOf, linesOf, printedBy, Reader, untilPrinted } from "./reader.js";
 
 const ENTRIES = [
   ["drumline", "NodeHost"],
@@ -17,6 +18,7 @@ const ENTRIES = [
   ["drumline/kv", "KvClient"],
   ["drumline/objects", "defineObject"],
   ["drumline/objects/testing", "TestObjects"],
+  ["drumline/server", "open"],
   ["drumline/testing", "checkStateMachine"],
 ] as const;
 
@@ -116,6 +118,31 @@ test("the package has every file that its README links to, and no passwords or k
     links.filter((link) => !isPacked(link)),
     [],
   );
+});
+
+test("the first object of the README keeps a deposit through kill -9, and refuses a second process", async (t) => {
+  const reader = await Reader.begin(t, tarball);
+  const section = "The first object";
+  const program = blocksOf("README.md", section, "js")[1] ?? "";
+  assert.equal(program.split("\n").filter((line) => line !== "").length, 5);
+  reader.save("bank.mjs", program);
+  const [start = "", status = "", second = "", kill = "", again = "", ...more] = linesOf("README.md", section);
+  assert.deepEqual([printedBy(start), printedBy(again), more], ["100", "200", []]);
+
+  const first = reader.start(start);
+  await untilPrinted(first, /\n/);
+  assert.match(await reader.type(status), /hosts +1 up/);
+  const refused = reader.start(second);
+  assert.equal(await refused.exited, 1);
+  assert.match(refused.output, /another process uses this directory: \S+data is used by process \d+/);
+  assert.ok(first.running);
+  await reader.type(kill);
+  await first.exited;
+  assert.equal(first.output, "100\n");
+
+  // With `close` at its end, the program must end by itself.
+  reader.save("bank.mjs", `${program}await drumline.close();\n`);
+  await reader.type(again);
 });
 
 test("a program runs with the packed package, and continues after a restart", async () => {
