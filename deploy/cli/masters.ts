@@ -22,7 +22,7 @@ export function masterAddresses(
 ): readonly string[] {
   if (flag !== undefined) return listedHere(flag);
   const entries = configFileKeys(configPath);
-  const listed = listedMasters(entries);
+  const listed = listedMasters(entries)?.map((address) => portAbove(address, 1));
   const data = process.env["DRUMLINE_DATA"] ?? entries.get("data")?.value;
   if (listed === undefined && typeof data === "string" && hasMasterSocket(data)) return [masterSocketOf(data)];
   if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
@@ -41,6 +41,11 @@ function listedHere(flag: string): readonly string[] {
   throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
 }
 
+/** The Raft addresses in the setting `masters`; empty without it. */
+export function configuredMasters(configPath: string | undefined): readonly string[] {
+  return listedMasters(configFileKeys(configPath)) ?? [];
+}
+
 /** Reads only the setting `masters`. The processes validate all others. */
 function listedMasters(entries: ReadonlyMap<string, FileEntry>): readonly string[] | undefined {
   const misspelled = [...entries.keys()].find((key) => key !== "masters" && key.toLowerCase() === "masters");
@@ -50,7 +55,7 @@ function listedMasters(entries: ReadonlyMap<string, FileEntry>): readonly string
   const value = process.env["DRUMLINE_MASTERS"] ?? entries.get("masters")?.value;
   if (value === undefined) return undefined;
   const masters = parseMasterList(value);
-  if (masters !== undefined) return masters.map((address) => portAbove(address, 1));
+  if (masters !== undefined) return masters;
   const what = `masters is ${JSON.stringify(value)}, expected host:port, or a list of them`;
   throw new OpError("DL_ERR_INVALID_CONFIG", what);
 }

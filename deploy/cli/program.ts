@@ -24,6 +24,7 @@ import type { KvCall, KvFlags, KvListFlags } from "./kv.js";
 import { masterAddresses } from "./masters.js";
 import { checkOptionsOf } from "./option-rules.js";
 import type { BrokerFlags } from "./process/run-broker.js";
+import { addClusterVerbs } from "./program-cluster.js";
 import { addMasterVerbs } from "./program-master.js";
 import { addOperateVerbs, addShardOrderVerbs } from "./program-operate.js";
 import { addServeVerbs } from "./serve/program-serve.js";
@@ -95,6 +96,7 @@ export function buildProgram(done: Done, addSettings: AddSettings): Command {
     .configureOutput({ writeErr: () => {} });
   const run = (action: Action) => async () => done((await perform(program, action)) ?? EXIT.ok);
   addServeVerbs(program, run, addSettings);
+  addClusterVerbs(program, run);
   addRunVerbs(program, run, addSettings);
   addOperateVerbs(program, run);
   addConfigVerbs(program, run, addSettings);

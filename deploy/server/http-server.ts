@@ -39,6 +39,8 @@ export interface ProcessHttp {
   readonly registry: Registry;
   /** Further reasons why the process is not ready; empty = none. */
   readonly notReady?: () => string;
+  /** What the start waits for; empty = nothing special. */
+  readonly whyStarting?: () => string;
   readonly onScrape: () => unknown;
   readonly pages?: Pages;
   readonly names?: readonly string[];
@@ -52,7 +54,11 @@ export async function startHttp(life: Life, options: ProcessHttp): Promise<strin
   const { address, registry, onScrape, names = [] } = options;
   if (address === undefined) return "";
   const notReady = (): string =>
-    life.ready ? (options.notReady?.() ?? "") : life.signal.aborted ? "stopping" : "starting";
+    life.ready
+      ? (options.notReady?.() ?? "")
+      : life.signal.aborted
+        ? "stopping"
+        : options.whyStarting?.() || "starting";
   const pages = options.pages === undefined ? {} : { pages: options.pages };
   const server = await startHttpServer({ address, registry, onScrape, notReady, names, ...pages });
   life.defer(() => server.close());

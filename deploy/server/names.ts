@@ -8,3 +8,10 @@ export const DEFAULT_SHARDS = 12;
 export const SHARDS_MAX = 1_024;
 /** Raft address of the master and the host of one process. They bind no Raft port, and nobody can connect to this. */
 export const SINGLE_RAFT_ADDRESS = "127.0.0.1:0";
+/** Prefix of a module in the setting `apps`; see `asMain`. */
+export const AS_MAIN = `${MAIN}=`;
+
+/** The word for `loadApps` that offers the objects of a module as the app of `drumline serve`. */
+export function asMain(path: string): string {
+  return `${AS_MAIN}${path}`;
+}

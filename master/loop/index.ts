@@ -12,6 +12,7 @@ export {
   writeManifestText,
 } from "./backup-runs.js";
 export { type DownloadPart, downloadTarget } from "./backup-targets.js";
+export { confirmMove } from "./confirm-move.js";
 export { identify, type KnownMasters, type MasterMember } from "./identify.js";
 export { LOOP_STEPS, type LoopStep } from "./leader-loop.js";
 export { linkedKeyspaces } from "./linked-keyspaces.js";

@@ -48,8 +48,13 @@ export interface MasterOptions {
   readonly raftAddress: string;
   /** The configured initial masters, in the order of their ids. */
   readonly members: readonly MasterMember[];
-  /** Asks the running masters for the state of shard 0; undefined: none answers. Default: no master is asked. */
-  readonly known?: () => Promise<KnownMasters | undefined>;
+  /** Number of masters that spares keep up, where it is not that of `members`. */
+  readonly wanted?: number;
+  /**
+   * Asks the running masters for the state of shard 0; undefined: none answers. It gets the replicas that have data in
+   * the directory. Default: no master is asked.
+   */
+  readonly known?: (present: readonly number[]) => Promise<KnownMasters | undefined>;
   /** Raft addresses of masters that take the place of dead ones. Default: none. */
   readonly spares?: readonly string[] | undefined;
   readonly dataDir: string;
@@ -164,7 +169,7 @@ export class Master {
       env,
       store,
       spares: options.spares ?? [],
-      wanted: options.members.length,
+      wanted: options.wanted ?? options.members.length,
       deadMs: timing.downMs,
     });
     const ofMasters = {

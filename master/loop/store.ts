@@ -34,8 +34,8 @@ const NO_LEADER = { leaderId: 0, term: 0 };
 export interface StoreOptions extends NodeHostOptions {
   /** The configured initial masters. */
   readonly members: readonly MasterMember[];
-  /** State of shard 0 according to running masters; undefined: none answers. */
-  readonly known: () => Promise<KnownMasters | undefined>;
+  /** State of shard 0 according to running masters; undefined: none answers. `present`: replicas with data here. */
+  readonly known: (present: readonly ReplicaId[]) => Promise<KnownMasters | undefined>;
   /** See `MasterOptions.assumeNew`. */
   readonly assumeNew?: boolean | undefined;
   /** Called after commands were applied to the local replica. */
@@ -82,7 +82,7 @@ export class Store {
     const host = await NodeHost.open({ ...rest, factories: { ...rest.factories, transport } });
     try {
       const present = replicasHere(host, dataDir);
-      const known = await ask();
+      const known = await ask(present);
       const start = identify({ raftAddress, dataDir, initial: members }, present, known);
       for (const removed of start.removed) await host.removeData(MASTER_SHARD, removed);
       const first = start.how === "initial" ? members : [];
@@ -201,9 +201,10 @@ export class Store {
   fault(): OpError | undefined {
     const tooOld = this.#db.refusal ?? this.#builds.fault;
     if (tooOld !== undefined) return tooOld;
-    const { fault, membership } = this.info();
+    const { fault, membership, applied, commit } = this.info();
     const own = membership === undefined ? undefined : new Map(membersOf(membership)).get(this.#replicaId);
-    if (fault === "" && (own === undefined || own === this.#address)) return undefined;
+    // While the log is replayed, the membership may have an address from which this master has moved.
+    if (fault === "" && (own === undefined || own === this.#address || applied < commit)) return undefined;
     const who = `master ${this.#replicaId}`;
     if (fault === "") {
       const what = `${who} is at ${own}, its directory is used by one at ${this.#address}`;

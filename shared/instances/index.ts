@@ -1,5 +1,5 @@
 /** Exports of this folder: several instances of a program on one machine, each in a process of its own. */
-export { startChild } from "./child.js";
+export { type Child, type ChildListener, type StartChild, startChild } from "./child.js";
 export { awaitParent, type Parent } from "./parent.js";
 export {
   instanceAddress,

@@ -142,6 +142,20 @@ export const LAYERS: readonly Layer[] = [
     packages: [...NODE, "commander", "cli-progress", "yaml"],
   },
   {
+    // Runs and prepares one machine of several.
+    folder: "deploy/cli/cluster/",
+    may: [
+      "shared/",
+      ...NODEHOST_EXPORTS,
+      "nodehost/datadir/host-dir.ts",
+      "master/",
+      "deploy/server/",
+      "deploy/cli/common/",
+      "deploy/cli/process/",
+    ],
+    packages: [...NODE, "yaml", "zod"],
+  },
+  {
     // Runs the servers.
     folder: "deploy/cli/process/",
     may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/", "deploy/cli/common/"],

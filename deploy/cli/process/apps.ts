@@ -6,19 +6,12 @@ import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
 import type { App } from "../../../nodehost/index.js";
 import { isObjectApp, isObjectDefinition } from "../../../nodehost/objects.js";
 import { errorText, OpError } from "../../../shared/errors.js";
-import { MAIN } from "../../server/names.js";
+import { AS_MAIN, MAIN } from "../../server/names.js";
 import { objectAppOf, withOwnObjects } from "./object-module.js";
 import { isTypeScript } from "./project-files.js";
 import { isOwnFrame } from "./stray-errors.js";
 
 const NEEDS_COMPILER = ["ERR_UNKNOWN_FILE_EXTENSION", "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX"];
-const AS_MAIN = `${MAIN}=`;
-
-/** The word for `loadApps` that offers the objects of a module as the app of `drumline serve`. */
-export function asMain(path: string): string {
-  return `${AS_MAIN}${path}`;
-}
-
 /** Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
 export async function loadApps(wanted: readonly string[]): Promise<App[]> {
   const builtin = new Map(builtinApps({ giveWay }).map((app) => [app.name, app]));

@@ -55,7 +55,16 @@ export function busOf(
 
 type NatsSettings = Pick<
   MasterConfig,
-  "natsUser" | "natsPassword" | "natsToken" | "natsCreds" | "natsNkey" | "natsCa" | "natsTlsFirst" | "natsInboxPrefix"
+  | "natsUser"
+  | "natsPassword"
+  | "natsToken"
+  | "natsCreds"
+  | "natsNkey"
+  | "natsCa"
+  | "natsTlsFirst"
+  | "natsInboxPrefix"
+  | "tlsCert"
+  | "tlsKey"
 >;
 
 /** Throws DL_ERR_INVALID_CONFIG, which names the file and its expected content. */
@@ -63,7 +72,10 @@ export function natsAccess(settings: NatsSettings): Omit<NatsBusOptions, "server
   const { natsUser, natsPassword, natsToken, natsCreds, natsNkey, natsCa, natsTlsFirst } = settings;
   // Only checked here, because the NATS client reads the CA file itself, for every connection.
   if (natsCa !== undefined) partOf("natsCa", natsCa, /-----BEGIN [A-Z ]*CERTIFICATE-----/, "PEM certificates");
-  const tls = { ...(natsCa === undefined ? {} : { caFile: natsCa }), handshakeFirst: natsTlsFirst };
+  const { tlsCert: certFile, tlsKey: keyFile } = settings;
+  // It is shown only to servers that ask for a certificate.
+  const own = certFile === undefined || keyFile === undefined ? {} : { certFile, keyFile };
+  const tls = { ...(natsCa === undefined ? {} : { caFile: natsCa, ...own }), handshakeFirst: natsTlsFirst };
   return {
     inboxPrefix: settings.natsInboxPrefix,
     ...(natsUser === undefined ? {} : { user: natsUser }),

@@ -16,9 +16,10 @@ import type { Output } from "../common/output.js";
 import { loggerOf } from "./logger.js";
 import { ProcessLife } from "./process-life.js";
 
-const PROGRAM = new URL("./instance-program.js", import.meta.url);
+/** The program of one instance. Its input is an InstanceInput. */
+export const INSTANCE_PROGRAM = new URL("./instance-program.js", import.meta.url);
 /** Grace period after `shutdownTimeout`. A host that has not exited by then is killed. */
-const EXIT_MS = 5_000;
+export const EXIT_MS = 5_000;
 
 export interface InstanceInput {
   readonly json: boolean;
@@ -41,7 +42,7 @@ export async function runInstances(
       count,
       data: input,
       env: createRealEnv({ logger: loggerOf(output, values.logLevel) }),
-      startChild: (instance, listener) => startChild(PROGRAM, instance, listener),
+      startChild: (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener),
       onReady: (line) => output.line(String(line)),
     });
     life.defer(() => supervisor.stop(limitMs));

@@ -59,8 +59,16 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
   const known = isSpare ? await untilNeeded(output, raftAddress, () => ask(raftAddress)) : await ask();
   if (identity === undefined) identify({ raftAddress, dataDir: values.data, initial: members }, [], known);
   const life = new ProcessLife(output.json);
-  const context = { output, values, life, members, raftAddress, known, assumeNew: assumeNew === true };
-  return await life.run(values.shutdownTimeout, () => openMaster(context));
+  const context = {
+    output,
+    values,
+    life,
+    members,
+    raftAddress,
+    known: async () => known,
+    assumeNew: assumeNew === true,
+  };
+  return await life.run(values.shutdownTimeout, async () => void (await openMaster(context)));
 }
 
 /** A spare master waits until the leading one has added it in the place of a lost one. */
@@ -77,19 +85,24 @@ async function untilNeeded(
   }
 }
 
-interface MasterContext {
+/** What `openMaster` needs. */
+export interface MasterContext {
   readonly output: Output;
   readonly values: MasterConfig;
   readonly life: ProcessLife;
   /** The masters listed in the configuration. */
   readonly members: readonly MasterMember[];
   readonly raftAddress: string;
-  readonly known: KnownMasters | undefined;
+  /** Gets the replicas that have data in the directory. An empty directory stays empty until it resolves. */
+  readonly known: (present: readonly number[]) => Promise<KnownMasters | undefined>;
   readonly assumeNew: boolean;
+  /** For masters that begin alone or are added later: the members of a new shard 0, and why this one still waits. */
+  readonly joining?: { readonly initial: readonly MasterMember[]; readonly whyStarting: () => string };
 }
 
-async function openMaster(context: MasterContext): Promise<void> {
-  const { output, values, life, members, raftAddress, known, assumeNew } = context;
+/** Opens a master with its ports, and prints its ready line. `life` closes them. */
+export async function openMaster(context: MasterContext): Promise<Master> {
+  const { output, values, life, members, raftAddress, known, assumeNew, joining } = context;
   const { deploymentId, data, rttMs, downAfter } = values;
   const { env, registry } = processEnv(output, values);
   const addresses = addressesOf(values);
@@ -103,6 +116,7 @@ async function openMaster(context: MasterContext): Promise<void> {
     address: listen.httpAddress,
     registry,
     notReady: () => (bus.status().connected ? "" : "not connected to NATS"),
+    whyStarting: () => joining?.whyStarting() ?? "",
     onScrape: () => late.master !== undefined && updateMasterMetrics(late.master, env.metrics),
     names: [raftAddress, ...members.map((member) => member.raftAddress)],
     pages: createDashboard({
@@ -112,13 +126,15 @@ async function openMaster(context: MasterContext): Promise<void> {
     }),
   });
   life.defer(() => bus.close());
+  if ((await readIdentity(createRealFiles(), data)) === undefined) await known([]);
   const master = await Master.open({
     env,
     bus,
     deploymentId,
     raftAddress,
-    members,
-    known: async () => known,
+    members: joining?.initial ?? members,
+    wanted: members.length,
+    known,
     assumeNew,
     spares: values.spareMasters,
     dataDir: data,
@@ -153,10 +169,16 @@ async function openMaster(context: MasterContext): Promise<void> {
   life.defer(() => schedules.close());
   startPlanner(life, master, values.planner);
   life.becomeReady();
-  const { replicaId } = master;
   const apiAddress = withPortOf(addresses.apiAddress ?? raftAddress, api.address);
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);
-  const bound = { raftAddress, apiAddress, httpAddress };
+  tellReady(output, master, { raftAddress, apiAddress, httpAddress });
+  return master;
+}
+
+function tellReady(output: Output, master: Master, bound: Record<`${"raft" | "api" | "http"}Address`, string>): void {
+  const { raftAddress, apiAddress, httpAddress } = bound;
+  const { replicaId } = master;
+  const { deploymentId } = master.options;
   if (output.json) {
     output.object({ event: "ready", kind: "master", ...bound, replicaId, deploymentId, pid: process.pid });
     return;
@@ -198,7 +220,7 @@ function schedulesOf(values: MasterConfig): ScheduleOptions {
 }
 
 /** The API port of a master is its Raft port + 1. The replica id of an initial master is its position in the list. */
-function masterMembers(values: MasterConfig): MasterMember[] {
+export function masterMembers(values: MasterConfig): MasterMember[] {
   if (values.masters === undefined) {
     throw new OpError("DL_ERR_INVALID_CONFIG", "masters is missing; `drumline init` writes it");
   }

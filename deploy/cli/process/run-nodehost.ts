@@ -18,12 +18,7 @@ export async function runNodeHost(output: Output, flags: Flags, configPath: stri
   const { values, origins, warnings } = loadSettings("nodehost", flags, configPath);
   for (const text of warnings) loggerOf(output, values.logLevel).warn({}, text);
   const hasNats = origins["nats"] !== "default";
-  const count = await countOf(values);
-  const { ports = 0 } = values;
-  if (instancePort(ports, count) > PORTS_MAX) {
-    const what = `ports is ${ports}, which leaves no ports for ${count} instances: they are 10 apart`;
-    throw new OpError("DL_ERR_INVALID_CONFIG", what);
-  }
+  const count = await countInstances(values);
   if (count > 1) {
     const { runInstances } = await import("./run-instances.js");
     return await runInstances(output, { values, hasNats }, count);
@@ -33,6 +28,17 @@ export async function runNodeHost(output: Output, flags: Flags, configPath: stri
   return await life.run(values.shutdownTimeout, async () => {
     output.line(readyLine(output.json, await openNodeHost({ output, values, hasNats, life })));
   });
+}
+
+/** The number of hosts to run. Rejects with DL_ERR_INVALID_CONFIG. */
+export async function countInstances(values: NodeHostConfig): Promise<number> {
+  const count = await countOf(values);
+  const { ports = 0 } = values;
+  if (instancePort(ports, count) > PORTS_MAX) {
+    const what = `ports is ${ports}, which leaves no ports for ${count} instances: they are 10 apart`;
+    throw new OpError("DL_ERR_INVALID_CONFIG", what);
+  }
+  return count;
 }
 
 /**

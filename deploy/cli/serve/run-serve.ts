@@ -1,5 +1,4 @@
 /** `drumline serve`: runs a module of objects with everything that it needs. On one machine that is one process. */
-import type { ServeConfig } from "../../../shared/config/index.js";
 import { OpError } from "../../../shared/errors.js";
 import { SHARDS_MAX } from "../../server/names.js";
 import type { Output } from "../common/output.js";
@@ -15,14 +14,12 @@ export async function runServe(
   const { shards, ...settings } = flags;
   const config = loadSettings("serve", settings, configPath);
   const serving = { output, module, shards: shardsOf(shards), config };
-  refuseMasters(config.values);
+  if (config.values.masters !== undefined) {
+    const { runCluster } = await import("../cluster/run-cluster.js");
+    return await runCluster(serving);
+  }
   const { runSingle } = await import("./run-single.js");
   return await runSingle(serving);
-}
-
-function refuseMasters({ masters }: ServeConfig): void {
-  if (masters !== undefined)
-    throw new OpError("DL_ERR_INVALID_CONFIG", "masters is set, but serve runs its own master");
 }
 
 function shardsOf(flag: unknown): number | undefined {

@@ -1,10 +1,10 @@
 /** `drumline serve` on one machine: what `open` runs, as a process of its own with signals, a log and ports. */
 import { isObjectApp } from "../../../nodehost/objects.js";
-import { MAIN } from "../../server/names.js";
+import { asMain, MAIN } from "../../server/names.js";
 import { SINGLE_KEYS } from "../../server/settings.js";
 import { type Single, startSingle } from "../../server/single.js";
 import { shellWord } from "../common/escape.js";
-import { asMain, loadApps } from "../process/apps.js";
+import { loadApps } from "../process/apps.js";
 import { loggerOf } from "../process/logger.js";
 import { ProcessLife } from "../process/process-life.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";

@@ -1,0 +1,53 @@
+/**
+ * The order to found a deployment or to grow one, in the directory of the first machine. It lies on the same disk as
+ * the data, so a machine that comes back empty has no order, whatever its command line and its settings say. The file
+ * is removed when the order is carried out.
+ */
+import { join } from "node:path";
+import { z } from "zod";
+import { writeDurably } from "../../../nodehost/datadir/host-dir.js";
+import { OpError } from "../../../shared/errors.js";
+import { readWhole } from "../../../shared/files/port.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+
+const FILE = "growth.json";
+
+const SCHEMA = z.object({
+  version: z.literal(1),
+  kind: z.enum(["found", "grow"]),
+  /** Raft address of the master that runs in this directory. */
+  master: z.string(),
+  /** move: shard 0 may still have the old address. order: the masters lack some orders. copy: they have them all. */
+  step: z.enum(["move", "order", "copy"]),
+  /** Lineage of shard 0 before and after its master has moved. */
+  lineageBefore: z.int().min(0),
+  lineage: z.int().min(0),
+});
+
+/** An order that is not yet carried out. */
+export type Growth = z.infer<typeof SCHEMA>;
+
+/** Undefined if the directory has no order. Rejects with DL_ERR_LOGDB_CORRUPT. */
+export async function readGrowth(data: string): Promise<Growth | undefined> {
+  const files = createRealFiles();
+  const path = join(data, FILE);
+  if (!(await files.exists(path))) return undefined;
+  const text = Buffer.from(await readWhole(files, path)).toString("utf8");
+  try {
+    return SCHEMA.parse(JSON.parse(text));
+  } catch {
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `${path} is damaged, or was written by a newer version`);
+  }
+}
+
+/** After a crash the file has either the old or the new content. */
+export function writeGrowth(data: string, growth: Growth): Promise<void> {
+  return writeDurably(createRealFiles(), data, FILE, Buffer.from(`${JSON.stringify(growth, null, 2)}\n`));
+}
+
+/** Resolves when the removal is durable. */
+export async function removeGrowth(data: string): Promise<void> {
+  const files = createRealFiles();
+  await files.remove(join(data, FILE));
+  await files.syncDirectory(data);
+}

@@ -1,0 +1,88 @@
+/**
+ * Carries out the order in growth.json, on the first machine, with the calls that an operator would make. It waits for
+ * all machines, because two voters fail more often than one.
+ *
+ * Invariants: each round compares the deployment with the order, so it may be interrupted anywhere. Once the masters
+ * have all orders nothing is changed any more, so later decisions of operators hold.
+ */
+import { setTimeout as pause } from "node:timers/promises";
+import type { MasterClient } from "../../../shared/client/index.js";
+import type { Logger } from "../../../shared/env/env.js";
+import { errorText } from "../../../shared/errors.js";
+import { DEFAULT_SHARDS, MAIN } from "../../server/names.js";
+import { type Growth, removeGrowth, writeGrowth } from "./growth-file.js";
+import { VOTERS } from "./machines.js";
+import { absentMachines, askFacts, type Progress, progressOf, progressText } from "./progress.js";
+
+const ROUND_MS = 500;
+const AUDIT = { reason: "growth to several machines" };
+
+/** What growth works with. */
+export interface GrowthOptions {
+  readonly data: string;
+  readonly admin: MasterClient;
+  /** Raft addresses of the setting `masters`. */
+  readonly masters: readonly string[];
+  /** For the keyspace of a new deployment. */
+  readonly shards: number | undefined;
+  readonly logger: Logger;
+  readonly signal: AbortSignal;
+}
+
+/** Resolves when the deployment survives the loss of a machine, or to undefined when `signal` aborts. Never rejects. */
+export async function carryOut(growth: Growth, options: GrowthOptions): Promise<Progress | undefined> {
+  const { data, admin, masters, logger, signal } = options;
+  let hasOrders = growth.step === "copy";
+  let said = "";
+  while (!signal.aborted) {
+    let waiting: string;
+    try {
+      if (!hasOrders) {
+        await giveOrders(growth, options);
+        await writeGrowth(data, { ...growth, step: "copy" });
+        hasOrders = true;
+      }
+      const progress = progressOf(masters, await askFacts(admin));
+      if (progress.complete) {
+        await removeGrowth(data);
+        return progress;
+      }
+      waiting = progressText(progress);
+    } catch (error) {
+      waiting = errorText(error);
+    }
+    if (waiting !== said && !signal.aborted) logger.info({ waiting }, "the deployment is growing");
+    said = waiting;
+    await pause(ROUND_MS);
+  }
+  return undefined;
+}
+
+/** Rejects with the reason if an order cannot be given yet. */
+async function giveOrders({ kind }: Growth, { admin, masters, shards }: GrowthOptions): Promise<void> {
+  const hosts = await admin.hosts();
+  const absent = absentMachines(masters, hosts);
+  if (absent.length > 0) throw new Error(`no host is up on ${absent.join(", ")}: run drumline serve there`);
+  const hasObjects = hosts.some(({ apps }) => apps.includes(MAIN));
+  // Before the masters, so that a deployment without its keyspace never looks complete.
+  if (kind === "found" && hasObjects && !(await admin.keyspaces()).some(({ name }) => name === MAIN)) {
+    await admin.createKeyspace(MAIN, { app: MAIN, shards: shards ?? DEFAULT_SHARDS, voters: VOTERS });
+  }
+  for (const address of masters) await admin.addMaster(address, AUDIT);
+  if (kind === "grow") await addVoters(admin);
+}
+
+/** A shard that cannot get more voters, for example because of its placement rules, does not hold up the others. */
+async function addVoters(admin: MasterClient): Promise<void> {
+  const change = { voters: VOTERS, ...AUDIT };
+  const refusals: unknown[] = [];
+  const attempt = (call: Promise<unknown>): Promise<unknown> => call.catch((error: unknown) => refusals.push(error));
+  if ((await admin.shardDefaults()).voters < VOTERS) await attempt(admin.setShardDefaults({ voters: VOTERS }, AUDIT));
+  for (const { name, voters } of await admin.keyspaces()) {
+    if (voters < VOTERS) await attempt(admin.changeKeyspace(name, change));
+  }
+  for (const { shardId, voters, state } of await admin.shards()) {
+    if (voters < VOTERS && state !== "tombstoned") await attempt(admin.changeShard(shardId, change));
+  }
+  if (refusals.length > 0) throw refusals[0];
+}

@@ -1,0 +1,62 @@
+/**
+ * Takes the data directory for one machine of several.
+ *
+ * Invariant: the data of one process runs on several machines only after `drumline cluster grow`, and then only on the
+ * machine that the order names. A copy of it on another machine would go on as a second deployment.
+ */
+import { existsSync } from "node:fs";
+import { setTimeout as pause } from "node:timers/promises";
+import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
+import { readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
+import { readGrowth } from "./growth-file.js";
+import type { MachineSettings } from "./machine-settings.js";
+import { machineOf } from "./machines.js";
+
+const LOOK_AGAIN_MS = 100;
+
+/** The caller holds the lock of `data`. Rejects with DL_ERR_INVALID_OPERATION or DL_ERR_DEPLOYMENT_MISMATCH. */
+export async function claimDirectory(data: string, { deploymentId, masters, master }: MachineSettings): Promise<void> {
+  const stored = await readServeFile(data);
+  const growth = await readGrowth(data);
+  const empty = "on another machine, start with an empty directory";
+  if (stored?.mode === "single") {
+    refuse(`${data} holds a deployment of one process: on the first machine, run drumline cluster grow; ${empty}`);
+  }
+  if (stored !== undefined && stored.deploymentId !== deploymentId) {
+    const what = `${data} belongs to deployment ${stored.deploymentId}, but deploymentId is ${deploymentId}`;
+    throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
+  }
+  if (growth?.step === "move") refuse(`drumline cluster grow was interrupted in ${data}: run it again`);
+  if (growth !== undefined && growth.master !== master?.raftAddress) {
+    const own = masters.includes(growth.master)
+      ? `start it with --host ${machineOf(growth.master)}`
+      : `masters does not list that address: run drumline cluster ${growth.kind} again`;
+    refuse(`${data} is the directory of the master at ${growth.master}: on that machine, ${own}; ${empty}`);
+  }
+  if (stored === undefined) await writeServeFile(data, { deploymentId, mode: "cluster" });
+}
+
+/**
+ * When `serve` is killed, its children stop in order, which takes a moment. Waits up to `limitMs` until they have left
+ * their directories, so that a start right afterwards works.
+ */
+export async function untilVacated(data: string, limitMs: number): Promise<void> {
+  const endMs = performance.now() + limitMs;
+  const directories = Object.values(servePaths(data)).filter((directory) => existsSync(directory));
+  for (const directory of directories) {
+    for (;;) {
+      try {
+        await (await lockDirectory(directory)).release();
+        break;
+      } catch (error) {
+        if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED" || performance.now() > endMs) throw error;
+      }
+      await pause(LOOK_AGAIN_MS);
+    }
+  }
+}
+
+function refuse(what: string): never {
+  throw new OpError("DL_ERR_INVALID_OPERATION", what);
+}

@@ -1,0 +1,82 @@
+/** Divides the settings of `drumline serve` among the processes of one machine of several. */
+import { hostPortText, isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
+import type { LoadedConfig, MasterConfig, NodeHostConfig, ServeConfig } from "../../../shared/config/index.js";
+import { OpError } from "../../../shared/errors.js";
+import { servePaths } from "../../server/directory.js";
+import { checkMachines, machineOf } from "./machines.js";
+import { natsServersOf } from "./nats-server.js";
+
+/** Settings for NATS servers that somebody else runs. */
+const OF_OTHER_NATS = ["natsUser", "natsToken", "natsCreds", "natsNkey", "natsTlsFirst"] as const;
+const HTTP_OFFSET = 2;
+
+/** The settings of the processes of this machine. */
+export interface MachineSettings {
+  readonly deploymentId: number;
+  readonly masters: readonly string[];
+  /** Undefined if this machine is not in the list. */
+  readonly master: { readonly raftAddress: string; readonly values: MasterConfig } | undefined;
+  /** Those of its first host. */
+  readonly host: NodeHostConfig;
+  /** Raft addresses of the masters and spares beside which `serve` runs NATS servers; empty if `nats` names others. */
+  readonly withNats: readonly string[];
+}
+
+/** Throws DL_ERR_INVALID_CONFIG. */
+export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSettings {
+  const { values, origins } = config;
+  const { deploymentId, masters = [], spareMasters = [], host, data } = values;
+  if (deploymentId === undefined) {
+    invalid("deploymentId is missing: drumline cluster found or drumline cluster grow writes it to drumline.yaml");
+  }
+  const all = [...masters, ...spareMasters];
+  checkMachines(all);
+  if (isLoopback(host) && !all.every((address) => isLoopback(machineOf(address)))) {
+    invalid(`host is ${host}, where the masters ${masters.join(", ")} cannot reach it: name this machine with --host`);
+  }
+  const runsNats = origins["nats"] === "default";
+  const shared = { ...values, ...(runsNats ? ownNats(config, all) : {}), deploymentId };
+  const raftAddress = all.find((address) => machineOf(address) === host.toLowerCase());
+  const paths = servePaths(data);
+  const master = raftAddress && {
+    raftAddress,
+    values: { ...shared, ...portsOf(values, raftAddress), data: paths.master },
+  };
+  return {
+    deploymentId,
+    masters,
+    master: master || undefined,
+    host: { ...shared, data: paths.host },
+    withNats: runsNats ? all : [],
+  };
+}
+
+/** Clients also have certificates that NATS accepts, so only signatures keep them from giving orders to hosts. */
+function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
+  const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
+  if (stray !== undefined)
+    invalid(`${stray} is set, but nats is not: name the servers that it is for, or leave it out`);
+  const nats = natsServersOf(masters);
+  const { tlsCa, natsCa, controlSignatures } = values;
+  if (natsCa !== undefined && natsCa !== tlsCa) {
+    invalid("natsCa is set, but nats is not: the servers that serve runs use tlsCa, tlsCert and tlsKey");
+  }
+  if (tlsCa === undefined) return { nats };
+  return {
+    nats,
+    natsCa: tlsCa,
+    controlSignatures: origins["controlSignatures"] === "default" ? "require" : controlSignatures,
+  };
+}
+
+/** Explicit addresses are those of the host. The master takes only the interface of `httpAddress` from them. */
+function portsOf({ httpAddress }: ServeConfig, raftAddress: string): Partial<MasterConfig> {
+  const ports = parseHostPort(raftAddress)?.port ?? 0;
+  const httpHost = httpAddress === undefined ? undefined : parseHostPort(httpAddress)?.host;
+  const http = httpHost === undefined ? undefined : hostPortText(httpHost, ports + HTTP_OFFSET);
+  return { ports, raftAddress, apiAddress: undefined, httpAddress: http };
+}
+
+function invalid(what: string): never {
+  throw new OpError("DL_ERR_INVALID_CONFIG", what);
+}

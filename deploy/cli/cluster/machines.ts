@@ -1,0 +1,28 @@
+/** The machines of a deployment that `drumline serve` runs: each master of the setting `masters` has one of its own. */
+import { parseHostPort } from "../../../shared/codec/host-port.js";
+import { OpError } from "../../../shared/errors.js";
+
+/** The number of voters that survives the loss of one machine. */
+export const VOTERS = 3;
+/** Distance of the ports of `nats-server` from the Raft port of the master, which uses three ports itself. */
+export const NATS_OFFSETS = { clients: 3, routes: 4 } as const;
+const PORT_MAX = 65_535 - NATS_OFFSETS.routes;
+
+/** The name or address in `host:port`, in the form in which two can be compared. */
+export function machineOf(address: string): string {
+  return (parseHostPort(address)?.host ?? address).toLowerCase();
+}
+
+/** Throws DL_ERR_INVALID_CONFIG. */
+export function checkMachines(masters: readonly string[]): void {
+  for (const [at, address] of masters.entries()) {
+    const port = parseHostPort(address)?.port ?? 0;
+    if (port < 1 || port > PORT_MAX) {
+      throw new OpError("DL_ERR_INVALID_CONFIG", `the port of master ${address} is ${port}, expected 1 to ${PORT_MAX}`);
+    }
+    const twin = masters.slice(0, at).find((other) => machineOf(other) === machineOf(address));
+    if (twin === undefined) continue;
+    const what = `the masters ${twin} and ${address} are on one machine, and serve runs one master on each`;
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${what}; on one computer, try it with 127.0.0.1,127.0.0.2,127.0.0.3`);
+  }
+}

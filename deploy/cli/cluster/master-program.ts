@@ -1,0 +1,118 @@
+/**
+ * The process of the master that `drumline serve` runs on one of several machines; run-cluster.ts starts it.
+ *
+ * Invariant: an empty directory becomes a master only if running masters have added it, or if it holds the order to
+ * found the deployment and every other machine of the list says that it runs no master.
+ */
+import "../process/quiet-grpc.js";
+import { setTimeout as pause } from "node:timers/promises";
+import { checkSchedules, confirmMove, type KnownMasters } from "../../../master/loop/index.js";
+import { Access } from "../../../shared/access/index.js";
+import { portAbove } from "../../../shared/codec/host-port.js";
+import type { MasterConfig } from "../../../shared/config/index.js";
+import { awaitParent } from "../../../shared/instances/index.js";
+import { securityOf } from "../common/access.js";
+import { EXIT } from "../common/failure.js";
+import { Output } from "../common/output.js";
+import { askMasters } from "../process/find-shard-zero.js";
+import { loggerOf } from "../process/logger.js";
+import { ProcessLife } from "../process/process-life.js";
+import { masterMembers, openMaster } from "../process/run-master.js";
+import { readGrowth, removeGrowth } from "./growth-file.js";
+import { isVacant } from "./vacant.js";
+
+const ASK_AGAIN_MS = 500;
+
+/** What the parent sends. */
+export interface MasterInput {
+  readonly json: boolean;
+  /** The directory of `serve`. That of the master is `values.data`. */
+  readonly data: string;
+  readonly raftAddress: string;
+  readonly values: MasterConfig;
+}
+
+const parent = await awaitParent();
+const { json, data, raftAddress, values } = parent.data as MasterInput;
+const output = new Output(json);
+const life = new ProcessLife(json);
+const logger = loggerOf(output, values.logLevel);
+
+/** Resolves when this master may start; to undefined if it needs nothing from the others. */
+async function untilMember(
+  present: readonly number[],
+  onWaiting: (why: string) => void,
+): Promise<KnownMasters | undefined> {
+  const { masters = [], spareMasters = [], deploymentId } = values;
+  const others = [...masters, ...spareMasters].filter((address) => address !== raftAddress);
+  const apiAddresses = others.map((address) => portAbove(address, 1));
+  const access = new Access({ tls: securityOf(values).mutualTls });
+  const isSpare = spareMasters.includes(raftAddress);
+  for (;;) {
+    const known = await askMasters(apiAddresses, deploymentId, access, isSpare ? raftAddress : "");
+    const here = known?.members.find((member) => member.raftAddress === raftAddress);
+    const isAdded = known?.led === true && here?.role === "nonVoting" && here.replicaId > Math.max(0, ...present);
+    // Other answers are not passed on: a master that replays its log names the address from before the growth.
+    if (isAdded || present.length > 0) return isAdded ? known : undefined;
+    const growth = await readGrowth(data);
+    const founds = growth?.kind === "found" && growth.step === "order" && known === undefined;
+    const unsure = founds ? await notVacant(masters.filter((address) => address !== raftAddress)) : [];
+    if (founds && unsure.length === 0) return undefined;
+    if (growth !== undefined && known !== undefined) {
+      logger.warn({ deploymentId }, "the deployment has masters already, so the order in this directory is dropped");
+      await removeGrowth(data);
+    }
+    if (founds) onWaiting(`before it founds the deployment, it must know that no master runs at ${unsure.join(", ")}`);
+    else onWaiting(isSpare ? "it is a spare, and no master is lost" : whyWaiting(known, others));
+    await pause(ASK_AGAIN_MS);
+  }
+}
+
+/** The masters that may run although they do not answer. */
+async function notVacant(raftAddresses: readonly string[]): Promise<string[]> {
+  const vacant = await Promise.all(raftAddresses.map((address) => isVacant(portAbove(address, 1))));
+  return raftAddresses.filter((_, at) => !vacant[at]);
+}
+
+function whyWaiting(known: KnownMasters | undefined, others: readonly string[]): string {
+  if (known === undefined) {
+    const order = "a deployment begins with drumline cluster found or drumline cluster grow on its first machine";
+    return `no master answers at ${others.join(", ")} (do the certificates fit?); ${order}`;
+  }
+  if (!known.led) return "the other masters have no leader";
+  if (known.members.some((member) => member.raftAddress === raftAddress)) {
+    return `its data is gone; if that is for good, run drumline master replace ${raftAddress} --yes`;
+  }
+  return `founding and growth add it when all machines run; otherwise run drumline master add ${raftAddress}`;
+}
+
+async function open(): Promise<void> {
+  try {
+    checkSchedules(values);
+    const members = masterMembers(values);
+    const initial = members.slice(0, 1).filter((member) => member.raftAddress === raftAddress);
+    let waiting = "";
+    const onWaiting = (why: string): void => {
+      if (why !== waiting) logger.warn({ why }, "the master's directory is empty, so it waits to be added");
+      waiting = why;
+    };
+    const known = async (present: readonly number[]): Promise<KnownMasters | undefined> => {
+      const answer = await untilMember(present, onWaiting);
+      waiting = "";
+      return answer;
+    };
+    const whyStarting = (): string => (waiting === "" ? "" : `waits to be added: ${waiting}`);
+    const context = { output, values, life, members, raftAddress, known, assumeNew: false };
+    const master = await openMaster({ ...context, joining: { initial, whyStarting } });
+    const growth = await readGrowth(data);
+    if (growth !== undefined) await confirmMove(master.store, master.options.env, growth);
+    parent.sendReady();
+  } catch (error) {
+    // The failure must be sent before `life` closes the channel.
+    await parent.sendFailure(error);
+    throw error;
+  }
+}
+
+// Exits without a message, because the parent process prints why the master did not start.
+await life.run(values.shutdownTimeout, open).catch(() => process.exit(EXIT.failed));

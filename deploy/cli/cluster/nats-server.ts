@@ -1,0 +1,106 @@
+/**
+ * Runs `nats-server` beside a master, for deployments whose settings name no NATS servers. The servers of all masters
+ * form one cluster. With certificates it uses those of the machine, and lets in only holders of a certificate.
+ */
+import { spawn, spawnSync } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join, resolve } from "node:path";
+import { createInterface } from "node:readline";
+import { hostPortText, parseHostPort, portAbove } from "../../../shared/codec/host-port.js";
+import type { Logger } from "../../../shared/env/env.js";
+import { OpError } from "../../../shared/errors.js";
+import type { Child, ChildListener, StartChild } from "../../../shared/instances/index.js";
+import type { MutualTls } from "../../../shared/tls/index.js";
+import { NATS_OFFSETS } from "./machines.js";
+
+const PROGRAM = "nats-server";
+/** Ends the server when its standard input closes, so that it does not outlive this process even after SIGKILL. */
+const TETHER = `exec 3<&0; (read _ <&3; kill -INT $$) >/dev/null 2>&1 & exec ${PROGRAM} -c "$1"`;
+/** As often as hosts read their certificates again. */
+const RENEWAL_MS = 10_000;
+const TLS_TIMEOUT_S = 5;
+
+/** Where one server listens, and whom it joins. */
+export interface NatsServerOptions {
+  /** Raft addresses of all masters, and of the one on this machine. */
+  readonly masters: readonly string[];
+  readonly own: string;
+  readonly listenHost: string;
+  readonly tls: MutualTls | undefined;
+  /** Gets the configuration file. */
+  readonly directory: string;
+  readonly logger: Logger;
+}
+
+/** The addresses of the servers beside these masters. */
+export function natsServersOf(masters: readonly string[]): string[] {
+  return masters.map((address) => `nats://${portAbove(address, NATS_OFFSETS.clients)}`);
+}
+
+/** Throws DL_ERR_INVALID_CONFIG if the program is not installed. */
+export function checkNatsServer(): void {
+  const { error } = spawnSync(PROGRAM, ["--version"], { stdio: "ignore" });
+  if (error === undefined) return;
+  const todo = "install it, for example with apt install nats-server, or name running servers in the setting nats";
+  throw new OpError("DL_ERR_INVALID_CONFIG", `cannot run ${PROGRAM} (${error.message}): ${todo}`);
+}
+
+/** Writes the configuration, and returns the function with which a Supervisor starts the server. */
+export function natsServerStarter(options: NatsServerOptions): StartChild {
+  const path = join(options.directory, "nats.conf");
+  writeFileSync(path, `${JSON.stringify(configOf(options), null, 2)}\n`);
+  return (_instance, listener) => start(path, options, listener);
+}
+
+function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object {
+  const listen = (offset: number): string => hostPortText(listenHost, (parseHostPort(own)?.port ?? 0) + offset);
+  const files = tls && {
+    ca_file: resolve(tls.caFile),
+    cert_file: resolve(tls.certFile),
+    key_file: resolve(tls.keyFile),
+  };
+  const secured = files === undefined ? {} : { tls: { ...files, verify: true, timeout: TLS_TIMEOUT_S } };
+  const others = masters.filter((address) => address !== own);
+  const routes = others.map((address) => `nats://${portAbove(address, NATS_OFFSETS.routes)}`);
+  return {
+    server_name: own,
+    listen: listen(NATS_OFFSETS.clients),
+    logtime: false,
+    ...secured,
+    cluster: { name: "drumline", listen: listen(NATS_OFFSETS.routes), no_advertise: true, routes, ...secured },
+  };
+}
+
+function start(path: string, { tls, logger }: NatsServerOptions, listener: ChildListener): Child {
+  // Detached, so that Ctrl-C does not end it before the hosts.
+  const child = spawn("/bin/sh", ["-c", TETHER, PROGRAM, path], { detached: true, stdio: ["pipe", "ignore", "pipe"] });
+  child.stdin.on("error", () => {});
+  createInterface({ input: child.stderr }).on("line", (line) => {
+    const [, level = "FTL", text = line] = /^\[\d+\] \[(\w+)\] (.*)$/.exec(line) ?? [];
+    if (text === "Server is ready") listener.ready(undefined);
+    if (level === "FTL") listener.failed(new OpError("DL_ERR_INVALID_CONFIG", `${PROGRAM}: ${text}`));
+    // Hosts look whether a server answers before they connect, which the server takes for a failed handshake.
+    const isNoise = level === "INF" || /TLS handshake error: (EOF|.*reset by peer)/.test(text);
+    logger[isNoise ? "debug" : "warn"]({ text }, PROGRAM);
+  });
+  let certificates = certificatesOf(tls);
+  const renewal = setInterval(() => {
+    const now = certificatesOf(tls);
+    if (now !== certificates) child.kill("SIGHUP");
+    certificates = now;
+  }, RENEWAL_MS).unref();
+  child.once("error", (error) => listener.failed(error));
+  child.once("close", (code, signal) => {
+    clearInterval(renewal);
+    listener.exited({ code, signal });
+  });
+  return { send: () => {}, release: () => void child.kill("SIGINT"), kill: () => void child.kill("SIGKILL") };
+}
+
+function certificatesOf(tls: MutualTls | undefined): string {
+  try {
+    return tls === undefined ? "" : [tls.caFile, tls.certFile, tls.keyFile].map((file) => readFileSync(file)).join();
+  } catch {
+    return "";
+  }
+}

@@ -1,0 +1,121 @@
+/** Tests the orders to found and to grow on real directories, and what `serve` makes of a directory and its settings. */
+import assert from "node:assert/strict";
+import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { shrinkToSurvivors } from "../../../nodehost/index.js";
+import { loadConfig } from "../../../shared/config/index.js";
+import { tempDir } from "../../../test/kit/temp.js";
+import { readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
+import { startSingle } from "../../server/single.js";
+import { Output } from "../common/output.js";
+import { type Growth, readGrowth, removeGrowth, writeGrowth } from "./growth-file.js";
+import { claimDirectory } from "./machine-directory.js";
+import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
+import { type ClusterFlags, giveOrder } from "./orders.js";
+
+class Silent extends Output {
+  override line(): void {}
+}
+
+async function project() {
+  const dir = await tempDir();
+  const [data, config] = [join(dir, "my däta"), join(dir, "drumline.yaml")];
+  const order = (kind: Growth["kind"], flags: ClusterFlags = {}, path = config): Promise<void> =>
+    giveOrder(new Silent(false), kind, { data, masters: "a,b,c", nats: "nats://n:4222", ...flags }, path);
+  const claim = (host: string): Promise<void> => {
+    const file = { path: config, text: readFileSync(config, "utf8") };
+    return claimDirectory(data, machineSettingsOf(loadConfig("serve", { flags: { data, host }, env: {}, file })));
+  };
+  return { dir, data, config, order, claim };
+}
+
+async function masterOf(data: string): Promise<unknown> {
+  const place = { dataDir: servePaths(data).master, shardId: 0 };
+  const { before } = await shrinkToSurvivors({ ...place, target: "x:1", dryRun: true });
+  return [...before.voters.values(), before.lineage];
+}
+
+function settingsOf(flags: object): MachineSettings {
+  const all = { data: "d", deploymentId: "7", masters: "a:7400,B:7400,c:8400", host: "b", ...flags };
+  return machineSettingsOf(loadConfig("serve", { flags: all, env: {}, file: undefined }));
+}
+
+test("grow moves the master once, goes on after each interruption, and closes the directory to one process", async () => {
+  const { dir, data, config, order, claim } = await project();
+  await assert.rejects(order("grow"), /holds no deployment/);
+  assert.ok(!existsSync(data) && !existsSync(config));
+  const options = { settings: { data }, apps: [], shards: 1, calls: {}, logger: undefined, onFatal: assert.ifError };
+  const single = await startSingle(options);
+  await assert.rejects(order("grow"), /stop it first/).finally(() => single.close());
+  const { deploymentId = 0 } = (await readServeFile(data)) ?? {};
+
+  await assert.rejects(order("found"), /keep its data with drumline cluster grow/);
+  await assert.rejects(order("grow", {}, join(dir, "missing", "x.yaml")), /cannot write/);
+  writeFileSync(config, "deploymentId: 5\n");
+  await assert.rejects(order("grow"), { code: "DL_ERR_DEPLOYMENT_MISMATCH" });
+  writeFileSync(config, `deploymentId: ${deploymentId}\nmasters: a:7400,b:7400,c:7400\n`);
+  await assert.rejects(claim("a"), /holds a deployment of one process/);
+  assert.equal((await readServeFile(data))?.mode, "single", "a refusal changes nothing");
+
+  writeFileSync(config, "\uFEFF# mine\r\nlabels: {rack: 007} # too\r\n");
+  const moving = { version: 1, kind: "grow", master: "a:7400", step: "move", lineageBefore: 0, lineage: 0 } as const;
+  await writeGrowth(data, moving);
+  await writeServeFile(data, { deploymentId, mode: "cluster" });
+  for (const isInterrupted of [true, false, false]) {
+    await order("grow");
+    assert.deepEqual(await masterOf(data), ["a:7400", 1]);
+    assert.deepEqual(await readGrowth(data), { ...moving, step: "order", lineage: 1 });
+    if (!isInterrupted) continue;
+    await writeGrowth(data, moving);
+    await assert.rejects(claim("a"), /was interrupted/);
+  }
+  assert.match(
+    readFileSync(config, "utf8"),
+    new RegExp(`^# mine\\s+labels: .*007.* # too\\s+deploymentId: ${deploymentId}`),
+  );
+  await assert.rejects(startSingle(options), /several machines/);
+  await claim("a");
+  for (const host of ["b", "d"]) await assert.rejects(claim(host), /directory of the master at a:7400/);
+
+  await order("grow", { masters: "::1,b:9400,c" });
+  assert.deepEqual(await masterOf(data), ["[::1]:7400", 2]);
+  assert.deepEqual(await readGrowth(data), { ...moving, master: "[::1]:7400", step: "order", lineage: 2 });
+  await removeGrowth(data);
+  for (const kind of ["grow", "found"] as const) await assert.rejects(order(kind), /already/);
+});
+
+test("found keeps its id when it is repeated, and refuses lists that cannot lose a machine", async () => {
+  const { data, config, order, claim } = await project();
+  await assert.rejects(order("found", { masters: "a,b" }), /names 2 machines/);
+  await assert.rejects(order("found", { masters: "a,b,c,d,e,f,g,h" }), /names 8 machines/);
+  await assert.rejects(order("found", { masters: "a,A:8400,c" }), /on one machine/);
+  await assert.rejects(order("found", { masters: "a:65532,b,c" }), /expected 1 to 65531/);
+  await assert.rejects(order("found", { masters: "a:x,b,c" }), { code: "DL_ERR_INVALID_CONFIG" });
+  assert.ok(!existsSync(data) && !existsSync(config));
+  await order("found");
+  const text = readFileSync(config, "utf8");
+  await order("found");
+  assert.equal(readFileSync(config, "utf8"), text);
+  await claim("a");
+  await assert.rejects(claim("b"), /start with an empty directory/);
+  await assert.rejects(order("grow"), /holds no deployment/);
+  writeFileSync(join(data, "growth.json"), "{");
+  await assert.rejects(claim("a"), /growth.json is damaged/);
+});
+
+test("a machine finds its master by its name, and the NATS servers beside the masters", () => {
+  const { master, host, withNats } = settingsOf({ httpAddress: "127.0.0.1:7502" });
+  assert.deepEqual([master?.raftAddress, master?.values.httpAddress], ["B:7400", "127.0.0.1:7402"]);
+  assert.deepEqual(host.nats, ["nats://a:7403", "nats://B:7403", "nats://c:8403"]);
+  assert.equal(withNats.length, 3);
+  assert.equal(settingsOf({ host: "d" }).master, undefined);
+  assert.equal(settingsOf({ host: "d", spareMasters: "d:7400" }).master?.raftAddress, "d:7400");
+  assert.deepEqual(settingsOf({ nats: "n:4222" }).withNats, []);
+  const tls = { tlsCa: "ca", tlsCert: "cert", tlsKey: "key" };
+  assert.deepEqual([settingsOf(tls).host.natsCa, settingsOf(tls).host.controlSignatures], ["ca", "require"]);
+  assert.equal(settingsOf({ ...tls, controlSignatures: "accept" }).host.controlSignatures, "accept");
+  assert.throws(() => settingsOf({ host: undefined }), /name this machine with --host/);
+  assert.throws(() => settingsOf({ deploymentId: undefined }), /cluster found or drumline cluster grow/);
+  assert.throws(() => settingsOf({ natsToken: "secret" }), /natsToken is set, but nats is not/);
+});

@@ -1,0 +1,190 @@
+/**
+ * `drumline cluster found` and `drumline cluster grow`: prepare the directory of the first machine, and write the
+ * settings that all machines share. They contact nobody; `drumline serve` does the rest (growth.ts).
+ *
+ * Invariants: an order may be interrupted anywhere and repeated. A directory is closed to `open` before its master
+ * moves. Only the first master of the list can hold an order, so one list never founds two deployments.
+ */
+import { existsSync } from "node:fs";
+import { readIdentity, shrinkToSurvivors } from "../../../nodehost/index.js";
+import { hostPortText, parseHostPort, parseMasterList, splitList } from "../../../shared/codec/host-port.js";
+import { type LoadedConfig, loadConfig, newDeploymentId } from "../../../shared/config/index.js";
+import { createRealEnv } from "../../../shared/env/real-env.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+import { MASTER_SHARD } from "../../../shared/types/ids.js";
+import { type Membership, membersOf } from "../../../shared/types/membership.js";
+import { lockServeDirectory, readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
+import { configFileKeys, readConfigFile } from "../common/config-file.js";
+import { shellWord } from "../common/escape.js";
+import type { Output } from "../common/output.js";
+import { type Growth, readGrowth, writeGrowth } from "./growth-file.js";
+import { checkMachines, machineOf, VOTERS } from "./machines.js";
+import { checkNatsServer } from "./nats-server.js";
+import { type SharedSettings, withSettingsFile } from "./settings-file.js";
+
+const MASTER_PORT = 7400;
+const MASTERS_MAX = 7;
+
+/** Options of both orders. The settings give those that are absent. */
+export interface ClusterFlags {
+  readonly data?: string;
+  readonly masters?: string;
+  readonly nats?: string;
+  readonly tlsDir?: string;
+}
+
+interface Order {
+  readonly data: string;
+  /** Raft address of the master in `data`. */
+  readonly first: string;
+  /** The id in the settings, if they have one. */
+  readonly named: number | undefined;
+}
+
+/** Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_INVALID_OPERATION, DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_DIRECTORY_LOCKED. */
+export async function giveOrder(
+  output: Output,
+  kind: Growth["kind"],
+  flags: ClusterFlags,
+  configPath: string | undefined,
+): Promise<void> {
+  const { values, origins } = settingsOf(flags, configPath);
+  const { data, masters = [], deploymentId: named } = values;
+  const [first] = masters;
+  if (first === undefined || masters.length < VOTERS || masters.length > MASTERS_MAX) {
+    const expected = `expected ${VOTERS} to ${MASTERS_MAX}, such as --masters a,b,c: fewer do not survive the loss of one`;
+    throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${masters.length} machines, ${expected}`);
+  }
+  checkMachines(masters);
+  // Growth cannot be taken back, so this must not show only at the next start.
+  if (kind === "grow" && origins["nats"] === "default") checkNatsServer();
+  const order = { data, first, named };
+  const deploymentId = kind === "found" ? await idToFound(order) : await idToGrow(order);
+  const shared: SharedSettings = {
+    ...(named === undefined ? { deploymentId } : {}),
+    ...(flags.masters === undefined ? {} : { masters }),
+    ...(flags.nats === undefined ? {} : { nats: values.nats }),
+    ...(flags.tlsDir === undefined ? {} : { tlsDir: flags.tlsDir }),
+  };
+  const path = await withSettingsFile(configPath, shared, () => (kind === "found" ? found : grow)(order, deploymentId));
+  if (output.json) {
+    output.object({ kind, deploymentId, masters, data, ...(path === undefined ? {} : { path }) });
+    return;
+  }
+  const what = kind === "found" ? "begins in" : "grows from";
+  output.line(`deployment ${deploymentId} ${what} ${data}, which is the directory of machine ${machineOf(first)}`);
+  if (path !== undefined) output.line(`wrote ${path}: copy it to the other machines, but never ${data}`);
+  output.line(`on each machine:  npx drumline serve MODULE --data ${shellWord(data)} --host NAME`);
+  output.line("then, anywhere:   npx drumline cluster status --wait");
+}
+
+function settingsOf(flags: ClusterFlags, configPath: string | undefined): LoadedConfig<"serve"> {
+  const masters = flags.masters === undefined ? undefined : splitList(flags.masters).map(withPort).join(",");
+  const file = configPath === undefined || existsSync(configPath) ? readConfigFile(configPath) : undefined;
+  const listed =
+    masters ?? process.env["DRUMLINE_MASTERS"] ?? (file && configFileKeys(configPath).get("masters")?.value);
+  const [first] = (listed === undefined ? undefined : parseMasterList(listed)) ?? [];
+  // As on the first machine, so that its certificate is looked for.
+  const host = first === undefined ? undefined : machineOf(first);
+  return loadConfig("serve", { flags: { ...flags, masters, host }, env: process.env, file });
+}
+
+/** A number alone is a port of this machine, as in the setting. */
+function withPort(word: string): string {
+  if (/^\d+$/.test(word) || parseHostPort(word) !== undefined) return word;
+  return /^[^:]*:[^:]*$/.test(word) ? word : hostPortText(word.replace(/^\[(.*)\]$/, "$1"), MASTER_PORT);
+}
+
+async function idToFound({ data, named }: Order): Promise<number> {
+  const stored = await readServeFile(data);
+  if (stored?.mode === "single") {
+    throw refusal(`${data} holds a deployment of one process: keep its data with drumline cluster grow`);
+  }
+  const growth = await readGrowth(data);
+  if (growth?.kind === "grow" || (growth === undefined && (await hasMaster(data)))) {
+    throw refusal(`${data} is a master of deployment ${stored?.deploymentId} already`);
+  }
+  checkSameId(data, stored?.deploymentId, named);
+  return stored?.deploymentId ?? named ?? newDeploymentId(createRealEnv().random);
+}
+
+async function idToGrow({ data, named }: Order): Promise<number> {
+  const stored = await readServeFile(data);
+  if (stored === undefined || !(await hasMaster(data))) {
+    throw refusal(`${data} holds no deployment: check --data, or begin an empty one with drumline cluster found`);
+  }
+  if (stored.mode === "cluster" && (await readGrowth(data))?.kind !== "grow") {
+    throw refusal(`${data} is part of a deployment of several machines already: add masters with drumline master add`);
+  }
+  checkSameId(data, stored.deploymentId, named);
+  return stored.deploymentId;
+}
+
+async function hasMaster(data: string): Promise<boolean> {
+  return (await readIdentity(createRealFiles(), servePaths(data).master)) !== undefined;
+}
+
+function checkSameId(data: string, stored: number | undefined, named: number | undefined): void {
+  if (stored === undefined || named === undefined || stored === named) return;
+  const what = `${data} belongs to deployment ${stored}, but the settings have deploymentId ${named}`;
+  throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
+}
+
+/** Works beside a `drumline serve` that waits on this directory, which has written serve.json itself. */
+async function found({ data, first }: Order, deploymentId: number): Promise<void> {
+  if ((await readServeFile(data)) === undefined) {
+    const lock = await lockServeDirectory(data);
+    try {
+      if ((await readServeFile(data)) !== undefined) throw refusal(`another process has just begun to use ${data}`);
+      await writeServeFile(data, { deploymentId, mode: "cluster" });
+    } finally {
+      await lock.release();
+    }
+  }
+  const earlier = await readGrowth(data);
+  if (earlier?.master === first) return;
+  if (earlier !== undefined && (await hasMaster(data))) {
+    throw refusal(
+      `${data} has run as the master at ${earlier.master}: keep that one first, or begin in an empty directory`,
+    );
+  }
+  await writeGrowth(data, { version: 1, kind: "found", master: first, step: "order", lineageBefore: 0, lineage: 0 });
+}
+
+async function grow({ data, first }: Order, deploymentId: number): Promise<void> {
+  const lock = await lockServeDirectory(data).catch((error: unknown) => {
+    if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED") throw error;
+    error.message += ": stop it first";
+    throw error;
+  });
+  try {
+    const place = { dataDir: servePaths(data).master, shardId: MASTER_SHARD };
+    // A dry run of a move to an address that no master has reads the membership at the end of the log.
+    const { before, replicaId } = await shrinkToSurvivors({ ...place, target: "nowhere:0", dryRun: true });
+    const earlier = (await readServeFile(data))?.mode === "cluster" ? await readGrowth(data) : undefined;
+    const hasMoved = before.voters.get(replicaId) === first;
+    if (hasMoved && earlier !== undefined && earlier.step !== "move") return;
+    checkAlone(before, data);
+    const lineageBefore = earlier?.lineageBefore ?? before.lineage;
+    const growth = { version: 1, kind: "grow", master: first, lineageBefore } as const;
+    await writeGrowth(data, { ...growth, step: "move", lineage: 0 });
+    await writeServeFile(data, { deploymentId, mode: "cluster" });
+    const { lineage } = hasMoved ? before : (await shrinkToSurvivors({ ...place, target: first })).after;
+    await writeGrowth(data, { ...growth, step: "order", lineage });
+  } finally {
+    await lock.release();
+  }
+}
+
+/** A move removes all other members, so it is safe only while there are none. */
+function checkAlone(membership: Membership, data: string): void {
+  const addresses = [...membersOf(membership)].map(([, address]) => address);
+  if (addresses.length === 1) return;
+  const what = `the master in ${data} cannot move any more, because the masters are ${addresses.join(", ")}`;
+  throw refusal(`${what}: keep their order, and change them later with drumline master replace`);
+}
+
+function refusal(what: string): OpError {
+  return new OpError("DL_ERR_INVALID_OPERATION", what);
+}

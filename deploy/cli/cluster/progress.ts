@@ -1,0 +1,100 @@
+/**
+ * Determines whether a deployment survives the loss of any one machine, and what it still lacks for that. It judges by
+ * the members that vote and run now, not by those that are wanted.
+ */
+import type {
+  DetailedStatus,
+  ManagedHost,
+  ManagedKeyspace,
+  ManagedShard,
+  MasterClient,
+} from "../../../shared/client/index.js";
+import { machineOf, VOTERS } from "./machines.js";
+
+type Host = Pick<ManagedHost, "hostId" | "state" | "raftAddress" | "labels">;
+type Shard = Pick<ManagedShard, "shardId" | "state" | "reason" | "voters"> & {
+  readonly replicas: readonly Pick<ManagedShard["replicas"][number], "hostId" | "role" | "running">[];
+};
+
+/** What the leading master knows. */
+export interface Facts {
+  readonly masters: readonly Pick<DetailedStatus["masters"][number], "raftAddress" | "role" | "reachable">[];
+  readonly hosts: readonly Host[];
+  readonly shards: readonly Shard[];
+  readonly keyspaces: readonly Pick<ManagedKeyspace, "name" | "shards">[];
+}
+
+/** How far a deployment is from surviving the loss of a machine. */
+export interface Progress {
+  readonly complete: boolean;
+  readonly masters: { readonly voting: number; readonly wanted: number };
+  readonly shards: { readonly safe: number; readonly total: number };
+  /** One sentence for each thing that is missing; empty if it is complete. */
+  readonly waiting: readonly string[];
+}
+
+const SHARDS_SHOWN = 3;
+
+/** Rejects if no master leads. */
+export async function askFacts(admin: MasterClient): Promise<Facts> {
+  const [hosts, shards, keyspaces] = await Promise.all([admin.hosts(), admin.shards(), admin.keyspaces()]);
+  const { masters } = await admin.detailed.status();
+  return { masters, hosts, shards: shards.filter(({ state }) => state !== "tombstoned"), keyspaces };
+}
+
+/** The machines of these masters on which no host is up. */
+export function absentMachines(listed: readonly string[], hosts: readonly Host[]): string[] {
+  const up = new Set(hosts.filter(({ state }) => state === "up").map(({ raftAddress }) => machineOf(raftAddress)));
+  return listed.map(machineOf).filter((machine) => !up.has(machine));
+}
+
+/** `listed`: the Raft addresses of the setting `masters`. */
+export function progressOf(listed: readonly string[], facts: Facts): Progress {
+  const voting = facts.masters.filter(({ role, reachable }) => role === "voter" && reachable).length;
+  const wanted = Math.max(VOTERS, listed.length, facts.masters.length);
+  const hosts = new Map(facts.hosts.map((host) => [host.hostId, host]));
+  const unsafe = facts.shards.flatMap((shard) => whyUnsafe(shard, hosts) ?? []);
+  const missing = facts.keyspaces.flatMap(({ name, shards }) =>
+    shards.filter(({ shardId }) => shardId === 0).map(({ reason }) => `keyspace ${name} lacks a shard: ${reason}`),
+  );
+  const shards = [...missing, ...unsafe];
+  const more = shards.length > SHARDS_SHOWN ? [`${shards.length - SHARDS_SHOWN} more shards`] : [];
+  const lacking = [...(voting < wanted ? whyFewMasters(listed, facts) : []), ...shards.slice(0, SHARDS_SHOWN), ...more];
+  const absent = absentMachines(listed, facts.hosts).map((machine) => `no host is up on machine ${machine}`);
+  return {
+    complete: lacking.length === 0,
+    masters: { voting, wanted },
+    shards: { safe: facts.shards.length - unsafe.length, total: facts.shards.length + missing.length },
+    waiting: lacking.length === 0 ? [] : [...absent, ...lacking],
+  };
+}
+
+function whyFewMasters(listed: readonly string[], { masters }: Facts): string[] {
+  const strangers = listed.filter((address) => !masters.some(({ raftAddress }) => raftAddress === address));
+  const reasons = strangers.map((address) => `master ${address} is not added yet`);
+  for (const { raftAddress, role, reachable } of masters) {
+    if (!reachable) reasons.push(`master ${raftAddress} does not answer`);
+    else if (role !== "voter") reasons.push(`master ${raftAddress} is catching up`);
+  }
+  return reasons.length > 0 ? reasons : [`${VOTERS} masters are needed, and there are only ${masters.length}`];
+}
+
+function whyUnsafe(shard: Shard, hosts: ReadonlyMap<string, Host>): string | undefined {
+  const votes = shard.replicas.filter(({ role }) => role === "voter" || role === "witness");
+  const machines = votes.flatMap(({ hostId, running }) => {
+    const host = hosts.get(hostId);
+    return running && host?.state === "up" ? [host.labels["machine"] || machineOf(host.raftAddress)] : [];
+  });
+  const name = `shard ${shard.shardId}`;
+  const vital = machines.find((lost) => 2 * machines.filter((machine) => machine !== lost).length <= votes.length);
+  if (shard.state !== "healthy") return `${name} is ${shard.state}: ${shard.reason.split("\n")[0]}`;
+  if (machines.length === 0) return `${name} has no voter that runs`;
+  if (vital === undefined) return undefined;
+  return `${name} needs machine ${vital}: ${machines.length} of ${shard.voters} voters run, on ${machines.join(", ")}`;
+}
+
+/** One line for people. */
+export function progressText({ complete, masters, shards }: Progress): string {
+  const counts = `${masters.voting} of ${masters.wanted} masters vote, ${shards.safe} of ${shards.total} shards are safe`;
+  return `${complete ? "complete: any one machine may be lost" : "not complete"}; ${counts}`;
+}

@@ -1,0 +1,155 @@
+/**
+ * `drumline serve` on one machine of several: supervises its hosts and, if the machine is in the list of masters, its
+ * master and NATS server. Each is a process of its own, so a command that hangs or crashes a host costs no master. None
+ * outlives this process.
+ */
+import { existsSync } from "node:fs";
+import { MasterClient } from "../../../shared/client/index.js";
+import { portAbove } from "../../../shared/codec/host-port.js";
+import type { LoadedConfig } from "../../../shared/config/index.js";
+import type { Logger } from "../../../shared/env/env.js";
+import { createRealEnv } from "../../../shared/env/real-env.js";
+import { type StartChild, Supervisor, startChild } from "../../../shared/instances/index.js";
+import { lockServeDirectory, servePaths } from "../../server/directory.js";
+import { asMain } from "../../server/names.js";
+import { securityOf } from "../common/access.js";
+import type { Output } from "../common/output.js";
+import { loggerOf } from "../process/logger.js";
+import { ProcessLife } from "../process/process-life.js";
+import { EXIT_MS, INSTANCE_PROGRAM, type InstanceInput } from "../process/run-instances.js";
+import { countInstances } from "../process/run-nodehost.js";
+import { carryOut } from "./growth.js";
+import { readGrowth } from "./growth-file.js";
+import { claimDirectory, untilVacated } from "./machine-directory.js";
+import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
+import type { MasterInput } from "./master-program.js";
+import { checkNatsServer, natsServerStarter } from "./nats-server.js";
+import { progressText } from "./progress.js";
+
+const MASTER_PROGRAM = new URL("./master-program.js", import.meta.url);
+
+/** A start of `serve` whose settings have `masters`. */
+export interface ClusterServing {
+  readonly output: Output;
+  /** Path of the module of objects. */
+  readonly module: string | undefined;
+  readonly shards: number | undefined;
+  readonly config: LoadedConfig<"serve">;
+}
+
+interface Machine extends ClusterServing {
+  readonly settings: MachineSettings;
+  readonly life: ProcessLife;
+  readonly logger: Logger;
+  /** Time for one child to stop. */
+  readonly stopMs: number;
+}
+
+interface Children {
+  readonly name: string;
+  readonly count: number;
+  readonly data: unknown;
+  readonly startChild: StartChild;
+}
+
+/** Runs until the process is told to stop, and then ends it. */
+export async function runCluster(serving: ClusterServing): Promise<never> {
+  const { output, config } = serving;
+  const { data, logLevel, shutdownTimeout } = config.values;
+  const logger = loggerOf(output, logLevel);
+  for (const text of config.warnings) logger.warn({}, text);
+  const settings = machineSettingsOf(config);
+  const life = new ProcessLife(output.json);
+  const machine = { ...serving, settings, life, logger, stopMs: shutdownTimeout + EXIT_MS };
+  return await life.run(2 * machine.stopMs, async () => {
+    const lock = await lockServeDirectory(data);
+    life.defer(() => lock.release());
+    await claimDirectory(data, settings);
+    await untilVacated(data, machine.stopMs);
+    const count = await countInstances(settings.host);
+    await startNats(machine);
+    const master = startMaster(machine);
+    await Promise.all([startHosts(machine, count), master.then(() => grow(machine))]);
+    life.becomeReady();
+  });
+}
+
+/** Resolves when all are ready for the first time, and rejects if none of them starts. */
+function supervise({ output, life, logger, stopMs }: Machine, { name, ...children }: Children): Promise<void> {
+  if (life.signal.aborted) return Promise.resolve();
+  const env = createRealEnv({ logger: logger.child({ process: name }) });
+  const onReady = (line: unknown): void => {
+    if (typeof line === "string") output.line(line);
+  };
+  const supervisor = new Supervisor({ ...children, env, onReady });
+  let stopping: Promise<boolean> | undefined;
+  const stop = (): Promise<boolean> => (stopping ??= supervisor.stop(stopMs));
+  life.defer(stop);
+  // Ctrl-C also reaches master and hosts, which must not be started again meanwhile. NATS stays until they have ended.
+  if (name !== "nats-server") life.signal.addEventListener("abort", stop);
+  // Also for the immediate exit after a second signal.
+  process.once("exit", () => supervisor.kill());
+  return supervisor.ready;
+}
+
+async function startNats(machine: Machine): Promise<void> {
+  const { settings, logger, config } = machine;
+  const { master, withNats } = settings;
+  if (master === undefined || withNats.length === 0) return;
+  checkNatsServer();
+  const { data, host, listenHost = host } = config.values;
+  const tls = securityOf(master.values).mutualTls;
+  const starter = natsServerStarter({
+    masters: withNats,
+    own: master.raftAddress,
+    listenHost,
+    tls,
+    directory: data,
+    logger,
+  });
+  await supervise(machine, { name: "nats-server", count: 1, data: undefined, startChild: starter });
+}
+
+async function startMaster(machine: Machine): Promise<void> {
+  const { output, settings, logger, config } = machine;
+  const { data, host } = config.values;
+  if (settings.master === undefined) {
+    const level = existsSync(servePaths(data).master) ? "warn" : "info";
+    logger[level](
+      { host, masters: settings.masters.join(" ") },
+      "this machine is not in masters, so it runs hosts only",
+    );
+    return;
+  }
+  const input: MasterInput = { json: output.json, data, ...settings.master };
+  const start: StartChild = (instance, listener) => startChild(MASTER_PROGRAM, instance, listener);
+  await supervise(machine, { name: "master", count: 1, data: input, startChild: start });
+}
+
+function startHosts(machine: Machine, count: number): Promise<void> {
+  const { output, module, settings } = machine;
+  const apps = module === undefined ? settings.host.apps : [...settings.host.apps, asMain(module)];
+  const input: InstanceInput = { json: output.json, values: { ...settings.host, apps }, hasNats: true };
+  const start: StartChild = (instance, listener) => startChild(INSTANCE_PROGRAM, instance, listener);
+  return supervise(machine, { name: "host", count, data: input, startChild: start });
+}
+
+async function grow({ output, shards, config, settings, logger, life }: Machine): Promise<void> {
+  const { data } = config.values;
+  const growth = await readGrowth(data);
+  if (shards !== undefined && growth?.kind !== "found") {
+    logger.info({ shards }, "--shards has no effect here: the first machine fixes it when the deployment begins");
+  }
+  if (growth === undefined) return;
+  const { masters, deploymentId } = settings;
+  const apiAddresses = masters.map((address) => portAbove(address, 1));
+  const admin = new MasterClient(apiAddresses, { tls: securityOf(settings.host).mutualTls });
+  try {
+    const progress = await carryOut(growth, { data, admin, masters, shards, logger, signal: life.signal });
+    if (progress === undefined) return;
+    if (output.json) output.object({ event: "complete", deploymentId, ...progress });
+    else output.line(`deployment ${deploymentId} is ${progressText(progress)}`);
+  } finally {
+    admin.close();
+  }
+}

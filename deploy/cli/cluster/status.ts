@@ -1,0 +1,48 @@
+/** `drumline cluster status`: says whether the deployment survives the loss of any one machine. */
+import { setTimeout as pause } from "node:timers/promises";
+import type { MasterClient } from "../../../shared/client/index.js";
+import { isOpError } from "../../../shared/errors.js";
+import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
+import type { Output } from "../common/output.js";
+import { askFacts, type Progress, progressOf, progressText } from "./progress.js";
+
+const POLL_MS = 500;
+/** Waiting does not help against these errors. Masters that start, or elect a leader, cause the others. */
+const LASTING = /^DL_ERR_(PERMISSION_DENIED|VERSION|INVALID_)/;
+
+/** The masters to ask, and the Raft addresses of those that the settings list. */
+export interface StatusOptions {
+  readonly admin: MasterClient;
+  readonly listed: readonly string[];
+  readonly wait: boolean;
+}
+
+/** Returns exit code 0 only if it does. With `wait` it prints a line at each change until then. */
+export async function showCluster(output: Output, { admin, listed, wait }: StatusOptions): Promise<number> {
+  let shown = "";
+  for (;;) {
+    try {
+      const progress = progressOf(listed, await askFacts(admin));
+      const news = `${progressText(progress)} ${progress.waiting[0]?.split(":")[0]}`;
+      if (news !== shown) await show(output, progress);
+      shown = news;
+      if (progress.complete || !wait) return progress.complete ? EXIT.ok : EXIT.failed;
+    } catch (error) {
+      if (!wait || !isOpError(error) || LASTING.test(error.code)) throw error;
+      if (error.code !== shown) output.note(`waiting for the masters: ${escaped(error.message)}`);
+      shown = error.code;
+    }
+    await pause(POLL_MS);
+  }
+}
+
+async function show(output: Output, progress: Progress): Promise<void> {
+  if (output.json) {
+    output.object(progress);
+    return;
+  }
+  await output.learnNames(progress.waiting);
+  output.line(progressText(progress));
+  for (const line of progress.waiting) output.line(`  ${escaped(output.named(line))}`);
+}

@@ -1,0 +1,25 @@
+/** Tells a machine without a master from one whose master is only slow, or which cannot be reached. */
+import { connect } from "node:net";
+import { parseHostPort } from "../../../shared/codec/host-port.js";
+import { systemCode } from "../../../shared/errors.js";
+
+const ANSWER_MS = 2_000;
+
+/**
+ * True only if the machine says that nobody listens at this `host:port`. A proxy in front of the port, as for
+ * containers, says that by closing the connection at once.
+ */
+export function isVacant(address: string): Promise<boolean> {
+  const { host = "", port = 0 } = parseHostPort(address) ?? {};
+  return new Promise((resolve) => {
+    const socket = connect({ host, port, timeout: ANSWER_MS });
+    const end = (answer: boolean): void => {
+      socket.destroy();
+      resolve(answer);
+    };
+    socket.on("data", () => end(false));
+    socket.on("timeout", () => end(false));
+    socket.on("end", () => end(true));
+    socket.on("error", (error) => end(["ECONNREFUSED", "ECONNRESET"].includes(systemCode(error) ?? "")));
+  });
+}

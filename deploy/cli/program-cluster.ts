@@ -1,0 +1,44 @@
+/** Definitions of `drumline cluster found|grow|status`. The files in cluster/ implement them. */
+import type { Command } from "commander";
+import type { Run } from "./call.js";
+import type { ClusterFlags } from "./cluster/orders.js";
+import { configuredMasters } from "./masters.js";
+
+const ORDERS = {
+  found: "begin a new deployment in the empty directory of its first machine",
+  grow: "turn the directory of one stopped process into the first machine of several",
+} as const;
+
+/** Adds the verbs of `cluster`. */
+export function addClusterVerbs(program: Command, run: Run): void {
+  const cluster = program
+    .command("cluster")
+    .description("prepare and watch a deployment that serve runs on several machines");
+  for (const kind of ["found", "grow"] as const) {
+    cluster
+      .command(kind)
+      .description(`${ORDERS[kind]}, and write drumline.yaml`)
+      .option("--data <dir>", "data directory of the first machine in --masters")
+      .option("--masters <list>", "name or name:port of each machine that runs a master (default port 7400)")
+      .option("--nats <list>", "NATS servers; without them, serve runs nats-server beside each master")
+      .option("--tls-dir <dir>", "directory of the certificates, as all machines see it")
+      .action((flags: ClusterFlags) =>
+        run(async ({ output, configPath }) => {
+          const { giveOrder } = await import("./cluster/orders.js");
+          await giveOrder(output, kind, flags, configPath);
+        })(),
+      );
+  }
+  cluster
+    .command("status")
+    .description("say whether any one machine may be lost, and what is missing; exit with 1 if not")
+    .option("--wait", "wait until it may, and show the progress")
+    .action((flags: { readonly wait?: boolean }) =>
+      run(async ({ output, admin, configPath }) => {
+        const { showCluster } = await import("./cluster/status.js");
+        const isOfFile = program.opts()["master"] === undefined;
+        const listed = isOfFile ? configuredMasters(configPath) : [];
+        return await showCluster(output, { admin, listed, wait: flags.wait === true });
+      })(),
+    );
+}

@@ -1,0 +1,118 @@
+/** Machines in network namespaces that run `drumline serve`, each in a working directory of its own. */
+import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { mkdirSync, readFileSync, rmSync } from "node:fs";
+import { join } from "node:path";
+import { childEnvironment } from "../../deploy/cli/demo/demo-process.js";
+import { DRUMLINE } from "../e2e/kit.js";
+import { type Answer, OpenCommand } from "../e2e/kit-terminal.js";
+import { eventually, HANG_MS } from "../kit/wait.js";
+import type { Cleanup } from "./cleanup.js";
+import type { Namespaces } from "./namespaces.js";
+
+export class Machine {
+  readonly address: string;
+  readonly dir: string;
+  /** What all commands on this machine have printed. */
+  readonly #commands: OpenCommand[] = [];
+  readonly #prefix: readonly string[];
+  #child: ChildProcess | undefined;
+
+  constructor(cleanup: Cleanup, net: Namespaces, at: number, root: string) {
+    this.address = net.address(at);
+    this.dir = join(root, `machine ${at} ü`);
+    this.#prefix = net.prefix(at);
+    mkdirSync(this.dir);
+    cleanup.add(() => this.#killAll());
+  }
+
+  get data(): string {
+    return join(this.dir, "data");
+  }
+
+  get log(): string {
+    return this.#commands.map(({ output }) => output).join("--- next start\n");
+  }
+
+  /** Starts `drumline <words>`, which keeps running. */
+  open(words: string): OpenCommand {
+    const [name = "", ...args] = this.#argv(words);
+    this.#child = spawn(name, args, { cwd: this.dir, env: childEnvironment(), stdio: ["ignore", "pipe", "pipe"] });
+    const command = new OpenCommand(this.#child);
+    this.#commands.push(command);
+    return command;
+  }
+
+  /** The one command of every machine. */
+  serve(): OpenCommand {
+    return this.open(`serve ./app.mjs --data ./data --host ${this.address}`);
+  }
+
+  /** Runs `drumline <words>` to its end. */
+  run(words: string): Promise<Answer> {
+    const [name = "", ...args] = this.#argv(words);
+    return new Promise((resolve) => {
+      execFile(name, args, { cwd: this.dir, env: childEnvironment(), timeout: HANG_MS }, (error, stdout, stderr) => {
+        resolve({ code: error === null ? 0 : Number(error.code), stdout, stderr });
+      });
+    });
+  }
+
+  /** Waits until the running command has printed this. Fails at once if it ends without. */
+  async says(pattern: RegExp): Promise<void> {
+    const command = this.#commands.at(-1);
+    const isOver = (): boolean => command === undefined || !command.running || pattern.test(command.output);
+    await eventually(`${this.address} says ${pattern}`, isOver, HANG_MS / 4);
+    if (command?.running === false) await command.exited;
+    if (!pattern.test(command?.output ?? "")) throw new Error(`${this.address} ended without ${pattern}`);
+  }
+
+  /** The processes that the running command has started, whose command line has this text. */
+  children(text = ""): number[] {
+    const pid = this.#child?.pid;
+    const pids = pid === undefined ? [] : read(`/proc/${pid}/task/${pid}/children`).split(" ");
+    return pids.filter((child) => child !== "" && read(`/proc/${child}/cmdline`).includes(text)).map(Number);
+  }
+
+  /** Kills all its processes at once. The disk stays. */
+  async crash(): Promise<void> {
+    const pids = this.#killAll();
+    await eventually(`the processes of ${this.address} are gone`, () => !pids.some(isAlive));
+    await this.#commands.at(-1)?.exited;
+  }
+
+  /** Kills all its processes, and removes its data. */
+  async lose(): Promise<void> {
+    await this.crash();
+    rmSync(this.data, { recursive: true });
+  }
+
+  #killAll(): number[] {
+    const child = this.#child;
+    if (child?.pid === undefined || child.exitCode !== null || child.signalCode !== null) return [];
+    // It must not start another child while they are listed.
+    child.kill("SIGSTOP");
+    const pids = this.children();
+    for (const pid of pids) process.kill(pid, "SIGKILL");
+    child.kill("SIGKILL");
+    return pids;
+  }
+
+  #argv(words: string): string[] {
+    return [...this.#prefix, process.execPath, DRUMLINE, ...words.split(" ")];
+  }
+}
+
+/** False also for a process that has ended and waits to be collected. */
+export function isAlive(pid: number): boolean {
+  return (
+    /^State:\s+[^Z]/m.test(read(`/proc/${pid}/status`)) || /^Threads:\s+(?!1$)\d+$/m.test(read(`/proc/${pid}/status`))
+  );
+}
+
+function read(path: string): string {
+  try {
+    return readFileSync(path, "utf8");
+  } catch {
+    return "";
+  }
+}
