@@ -120,7 +120,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_COMMAND_FAILED: rejected(
     "the object's command or query threw an error, and changed nothing",
-    "correct the object's module; the host's log has the stack under the id named in the message",
+    "correct the object's module; drumline object errors and the host's log have the stack under the id in the message",
   ),
   DL_ERR_NOT_AUTHORIZED: rejected(
     "the object does not allow this caller",
