@@ -27,7 +27,7 @@ import type { BrokerFlags } from "./process/run-broker.js";
 import { addClusterVerbs } from "./program-cluster.js";
 import { addMasterVerbs } from "./program-master.js";
 import { addOperateVerbs, addShardOrderVerbs } from "./program-operate.js";
-import { addServeVerbs } from "./serve/program-serve.js";
+import { addServeVerbs } from "./program-serve.js";
 import { type CreateFlags, createShard, type ListFlags, listShards, showShard } from "./shard.js";
 import { withMemberFlags } from "./shard-defaults.js";
 

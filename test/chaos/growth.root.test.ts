@@ -16,6 +16,7 @@ import { isOpError } from "../../shared/errors.js";
 import { ROOT } from "../e2e/kit.js";
 import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
+import { linesOf } from "../pack/reader.js";
 import { Cleanup } from "./cleanup.js";
 import type { Ledger } from "./ledger-app.js";
 import { isAlive, Machine } from "./machines.js";
@@ -36,6 +37,14 @@ interface World {
   readonly tls: { readonly caFile: string; readonly certFile: string; readonly keyFile: string };
 }
 
+/** The words of a command as "From dev to production" has it. */
+function typed(verb: string): string {
+  const lines = linesOf("docs/guide/production.md", "4. Three machines").map((line) =>
+    line.replace("npx drumline ", ""),
+  );
+  return lines.find((line) => line.startsWith(`${verb} `)) ?? assert.fail(`the page has no command ${verb}`);
+}
+
 async function worldOf(t: TestContext): Promise<World> {
   const cleanup = new Cleanup(t);
   const net = new Namespaces(cleanup, 4);
@@ -47,7 +56,7 @@ async function worldOf(t: TestContext): Promise<World> {
   const [first] = machines;
   const addresses = machines.map(({ address }) => address);
   writeFileSync(join(first.dir, "drumline.yaml"), "# Short, for a test.\ndownAfter: 5s\nrttMs: 100\n");
-  await succeeds(first, `certificates certs ${addresses.join(" ")}`);
+  await succeeds(first, typed("certificates").replace("a b c", addresses.join(" ")));
   const file = (name: string): string => join(first.dir, "certs", name);
   const tls = { caFile: file("admin/ca.crt"), certFile: file("admin/tls.crt"), keyFile: file("admin/tls.key") };
   const listed = addresses.slice(0, 3);
@@ -217,7 +226,7 @@ test("one process grows to three machines through crashes, and then loses the fi
     a.open(alone);
     await callers.start(() => connect(`${a.address}:7501`));
     await callers.goOn("in one process");
-    const order = `cluster grow --data ./data --masters ${masters} --tls-dir certs`;
+    const order = typed("cluster grow").replace("a,b,c", masters);
     assert.match((await a.run(order)).stderr, /DL_ERR_DIRECTORY_LOCKED.*stop it first/);
     await a.crash();
     await callers.stop();
@@ -239,7 +248,7 @@ test("one process grows to three machines through crashes, and then loses the fi
       );
     await callers.start(all);
     await growThroughCrashes(world, callers);
-    assert.match(await succeeds(c, "cluster status --wait"), /^complete: any one machine may be lost; 3 of 3/m);
+    assert.match(await succeeds(c, typed("cluster status")), /^complete: any one machine may be lost; 3 of 3/m);
     assert.deepEqual(await until("the masters answer", () => votersOf(admin)), new Array(SHARDS).fill(3));
     await a.says(/is complete/);
     assert.ok(!existsSync(join(a.data, "growth.json")));

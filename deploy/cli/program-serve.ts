@@ -1,8 +1,8 @@
 /** Definitions of `drumline serve` and `drumline certificates`. Other files implement them. */
 import type { Command } from "commander";
-import type { Run } from "../call.js";
-import type { CertificatesFlags } from "../certificates.js";
-import type { AddSettings, Flags } from "../common/settings.js";
+import type { Run } from "./call.js";
+import type { CertificatesFlags } from "./certificates.js";
+import type { AddSettings, Flags } from "./common/settings.js";
 
 /** Adds the commands. `serve` has the settings of hosts and of masters. */
 export function addServeVerbs(program: Command, run: Run, addSettings: AddSettings): void {
@@ -12,7 +12,7 @@ export function addServeVerbs(program: Command, run: Run, addSettings: AddSettin
     .option("--shards <number>", "shards of the keyspace main, fixed at the first start (default 12)");
   addSettings(serve, "serve").action((module: string | undefined, flags: Flags) =>
     run(async ({ output, configPath }) => {
-      const { runServe } = await import("./run-serve.js");
+      const { runServe } = await import("./serve/run-serve.js");
       return await runServe(output, module, flags, configPath);
     })(),
   );
@@ -26,7 +26,7 @@ export function addServeVerbs(program: Command, run: Run, addSettings: AddSettin
     )
     .action((dir: string, machines: readonly string[], flags: CertificatesFlags) =>
       run(async ({ output }) => {
-        const { runCertificates } = await import("../certificates.js");
+        const { runCertificates } = await import("./certificates.js");
         await runCertificates(output, dir, machines, flags);
       })(),
     );
