@@ -40,8 +40,9 @@ export class HostPeers implements ObjectPeers {
     return this.#connection?.slots.beside(from, slotOf(key));
   }
 
-  async call(call: ObjectCall, options: ClientCallOptions): Promise<ObjectAnswer> {
-    return await (await this.connection()).shards.callObject(call, options);
+  call(call: ObjectCall, options: ClientCallOptions): Promise<ObjectAnswer> {
+    if (this.#connection !== undefined) return this.#connection.shards.callObject(call, options);
+    return this.connection().then(({ shards }) => shards.callObject(call, options));
   }
 
   connection(): Promise<Connection> {

@@ -54,11 +54,11 @@ const WARNING_CHARS_MAX = 200;
 const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
 /** Answers up to this size are not counted, because the limit of connections bounds their memory. */
 const SMALL_BYTES = 4_096;
-const HEADERS = {
+const HEADERS = Object.entries({
   "content-type": "application/json",
   "cache-control": "no-store",
   "x-content-type-options": "nosniff",
-};
+}).flat();
 
 /**
  * Serves the objects of the host's deployment over HTTP, or over HTTPS with the host's certificate and roles. Close it
@@ -152,7 +152,7 @@ class Gateway {
   }
 
   async #serve(read: HttpCall, caller: string | undefined, exchange: Exchange): Promise<void> {
-    const { keyspace, ignored, ...message } = read;
+    const { keyspace, ignored, type, key, name, args } = read;
     const { request, response, watch } = exchange;
     const { socket } = request;
     if (ignored.length > 0) {
@@ -164,7 +164,8 @@ class Gateway {
     this.#calls += counted;
     this.#waiting.beginCall(socket);
     try {
-      const call = { ...message, shardId: await this.#shardOf(keyspace, message.key), caller, needsSchema: true };
+      const shardId = await this.#shardOf(keyspace, key);
+      const call = { shardId, type, key, name, args, id: undefined, caller, needsSchema: true };
       if (watch !== undefined) await this.#watch(call, { request, response, watch });
       else
         this.#send(exchange, { status: 200, json: valueToJson(returnedBy(await this.#call(call, request)) ?? null) });
@@ -189,11 +190,14 @@ class Gateway {
   /** A GET has no call id, so it cannot run a command. */
   #call(call: ObjectCall, request: IncomingMessage): Promise<ObjectAnswer> {
     if (request.method !== "POST") return this.#peers.call(call, { timeoutMs: this.#timeoutMs });
-    const attempt: SendCommand<ObjectAnswer> = (id, timeoutMs) => this.#peers.call({ ...call, id }, { timeoutMs });
-    const keys = request.headersDistinct["idempotency-key"];
-    if (keys === undefined) return this.#ids.send(call.shardId, this.#timeoutMs, attempt);
+    const { shardId, type, key, name, args, caller } = call;
+    // No spread: in Node 20 each `{ ...call, id }` has a hidden class of its own, which slows down all its readers.
+    const attempt: SendCommand<ObjectAnswer> = (id, timeoutMs) =>
+      this.#peers.call({ shardId, type, key, name, args, id, caller, needsSchema: true }, { timeoutMs });
+    const keys = "idempotency-key" in request.headers ? request.headersDistinct["idempotency-key"] : undefined;
+    if (keys === undefined) return this.#ids.send(shardId, this.#timeoutMs, attempt);
     const { client, alias } = namesOf(call, keys);
-    return this.#ids.sendNamed(call.shardId, client, this.#timeoutMs, (id, leftMs) =>
+    return this.#ids.sendNamed(shardId, client, this.#timeoutMs, (id, leftMs) =>
       attempt({ ...id, alias }, leftMs),
     );
   }
@@ -233,7 +237,8 @@ class Gateway {
   ): void {
     const body = `${json}\n`;
     const bytes = Buffer.byteLength(body);
-    response.writeHead(status, { ...HEADERS, ...headers, "content-length": bytes }).end(body);
+    for (const [name, value] of Object.entries(headers ?? {})) response.setHeader(name, String(value));
+    response.writeHead(status, [...HEADERS, "content-length", `${bytes}`]).end(body);
     if (bytes <= SMALL_BYTES) return;
     response.once("finish", () => this.#waiting.hold(socket, -bytes));
     this.#waiting.hold(socket, bytes);

@@ -120,23 +120,42 @@ function checkType({ headers }: IncomingMessage): void {
 async function bodyOf(request: IncomingMessage, onBytes: (bytes: number) => void): Promise<string> {
   const { headers } = request;
   if (headers["content-length"] === undefined && headers["transfer-encoding"] === undefined) return "";
-  const chunks: Buffer[] = [];
-  let bytes = 0;
-  try {
-    for await (const chunk of request.iterator({ destroyOnReturn: false })) {
+  return textOf(await bytesOf(request, onBytes), headers["content-type"] ?? "");
+}
+
+/** Uses events, because an iterator over the stream costs more than all the rest of this file. */
+function bytesOf(request: IncomingMessage, onBytes: (bytes: number) => void): Promise<Buffer> {
+  return new Promise((resolve, reject) => {
+    const chunks: Buffer[] = [];
+    let bytes = 0;
+    const stop = (): void => {
+      request.off("data", onData).off("end", onEnd).off("close", onClose);
+      onBytes(-bytes);
+    };
+    const onData = (chunk: Buffer): void => {
       bytes += chunk.length;
       onBytes(chunk.length);
-      if (bytes > BODY_BYTES_MAX)
-        throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the body has over ${BODY_BYTES_MAX} bytes`);
       chunks.push(chunk);
-    }
-  } finally {
-    onBytes(-bytes);
-  }
-  return textOf(Buffer.concat(chunks), headers["content-type"] ?? "");
+      if (bytes <= BODY_BYTES_MAX) return;
+      stop();
+      reject(new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the body has over ${BODY_BYTES_MAX} bytes`));
+    };
+    const onEnd = (): void => {
+      stop();
+      resolve(Buffer.concat(chunks));
+    };
+    const onClose = (): void => {
+      stop();
+      reject(new OpError("DL_ERR_ABORTED", "the connection closed before the end of the body"));
+    };
+    request.on("data", onData).on("end", onEnd).on("close", onClose);
+  });
 }
 
 function textOf(body: Buffer, type: string): string {
+  // The usual body needs no decoder, which is slow to create.
+  const plain = body.toString("latin1");
+  if (/^\[[ -~\n]*$/.test(plain)) return plain;
   const problem = encodingProblem(body);
   if (problem !== undefined) throw invalid(`the body is ${problem}: send it as plain UTF-8`);
   let text: string;
