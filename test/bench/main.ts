@@ -1,6 +1,6 @@
 /**
- * `npm run bench`: measures each system with three processes on this machine, with a real fsync. See
- * docs/performance.md.
+ * `npm run bench`: measures each system with three processes on this machine, with a real fsync. It begins with the
+ * path that users take (accounts/), and goes on with the engine. See docs/performance.md.
  */
 import { tmpdir } from "node:os";
 import { SingleBar } from "cli-progress";
@@ -26,6 +26,7 @@ import { type Results, saveResults, updatePage } from "./results.js";
 import { familyOf, GOAL_ROWS, rowsFor, SCENARIOS, type Scenario, takes, WITH_GROUPS, WITH_READS } from "./scenarios.js";
 import { type Traced, traceRun } from "./trace.js";
 
+const ACCOUNTS = "accounts/main.js";
 const PROCESSES = 3;
 const TRACED_COMMANDS = 1000;
 /** Systems without which the comparison is incomplete. */
@@ -59,6 +60,7 @@ interface Flags {
 
 function defined(): Command {
   return command("bench", "Three processes of this library and of a bare pipeline on this machine, fsync on")
+    .addHelpText("after", "\nA whole run begins with objects beside other databases: npm run bench -- accounts --help")
     .option("--quick", "few rows once, under a minute", false)
     .option("--compare", "also the peers of test/bench/peers, as far as they can be built here", false)
     .addOption(
@@ -144,7 +146,9 @@ function withSystems(scenario: Scenario, { goals, released }: Flags): Scenario {
 }
 
 async function main(): Promise<number> {
+  if (process.argv[2] === "accounts") return runSeparate(ACCOUNTS, process.argv.slice(3)) ? 0 : 1;
   const flags = read<Flags>(defined(), mistake);
+  if (isWhole(flags) && !runSeparate(ACCOUNTS, ["--dir", flags.dir])) return 1;
   for (const [id, file] of SEPARATE) if (flags.rows?.includes(id) && !runSeparate(file)) return 1;
   const scenarios = chosen(flags).map((scenario) => withSystems(scenario, flags));
   if (scenarios.length === 0) return 0;

@@ -69,7 +69,7 @@ export const SEPARATE: ReadonlyMap<string, string> = new Map([
 ]);
 
 /** True if the program succeeds. */
-export function runSeparate(file: string): boolean {
+export function runSeparate(file: string, args: readonly string[] = []): boolean {
   const script = path.join(ROOT, "dist", "test", "bench", file);
-  return spawnSync(process.execPath, [script], { stdio: "inherit" }).status === 0;
+  return spawnSync(process.execPath, [script, ...args], { stdio: "inherit" }).status === 0;
 }
