@@ -197,9 +197,7 @@ class Gateway {
     const keys = "idempotency-key" in request.headers ? request.headersDistinct["idempotency-key"] : undefined;
     if (keys === undefined) return this.#ids.send(shardId, this.#timeoutMs, attempt);
     const { client, alias } = namesOf(call, keys);
-    return this.#ids.sendNamed(shardId, client, this.#timeoutMs, (id, leftMs) =>
-      attempt({ ...id, alias }, leftMs),
-    );
+    return this.#ids.sendNamed(shardId, client, this.#timeoutMs, (id, leftMs) => attempt({ ...id, alias }, leftMs));
   }
 
   async #watch(call: ObjectCall, { request, response, watch }: Exchange & { watch: AbortController }): Promise<void> {
