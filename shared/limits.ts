@@ -115,6 +115,8 @@ export const LIMITS = {
   backupHoldMsPerShard: 50,
   /** Size of the pieces in which a stored backup is read, and sent to a host. */
   backupPieceBytes: 1024 * 1024,
+  /** A download ends when its caller has taken nothing for this long, because no other backup can run meanwhile. */
+  backupStallMs: 300_000,
   /** Size of the answers that a shard keeps for repeated calls. Above it, the largest users are refused. */
   objectAnswersBytesMax: 64 * 1024 * 1024,
   /** Total size of the messages that one command sends. Each counts 300 bytes besides its key and arguments. */

@@ -172,6 +172,7 @@ async function metrics() {
     {
       store: { leadership: () => ({ leading: false, term: 0 }), view: () => ({ featureLevel: 1 }) },
       loop: { view: () => undefined },
+      backups: { endedAtMs: { complete: 0, failed: 0 } },
       options: { bus: { status: () => ({ connected: false }) } },
     },
     recorder,

@@ -121,7 +121,7 @@ export async function prepareCopy(
 
 export function planLine({ original, order, exportedAtMs }: Copy): string {
   const copy = `${order.isKeyspace ? "keyspace" : "shard"} ${order.name}`;
-  const size = `${order.shards} ${order.shards === 1 ? "shard" : "shards"} of app ${order.app}, ${order.voters} voters each`;
+  const size = `${order.shards} ${order.shards === 1 ? "shard" : "shards"} of app ${order.app}, voters: ${order.voters}`;
   return `${copy} has the state of ${original.what} at ${new Date(exportedAtMs).toISOString()}: ${size}`;
 }
 
@@ -159,7 +159,7 @@ export async function fill(call: Call, copy: Copy, options: { reason: string; fi
     }
     if (lacking.length > 0) continue;
     await waiting.pause(
-      `${others.length + 1} shards of ${copy.order.name}; shard ${first.shardId} has ${first.waiting}`,
+      `shard ${first.shardId} of ${copy.order.name} (${others.length + 1} are incomplete), which has ${first.waiting}`,
     );
   }
 }

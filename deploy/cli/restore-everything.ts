@@ -80,7 +80,11 @@ async function inPlace(
   if (flags.app !== undefined || Object.keys(membersOfFlags(flags)).length > 0) {
     throw new OpError("DL_ERR_INVALID_ARGUMENT", "these masters know the shards, so app and members stay as they are");
   }
-  if (unhealthy.length === 0) throw new OpError("DL_ERR_REJECTED", "nothing is lost: all shards are healthy");
+  const begun = (await admin.operations({ finished: true })).filter(({ reason }) => /^restore from /.test(reason));
+  const isRepeat = unhealthy.some(({ shardId }) => begun.some((operation) => operation.shardId === shardId));
+  if (!isRepeat && !unhealthy.some(({ state }) => state === "unavailable")) {
+    throw new OpError("DL_ERR_REJECTED", "nothing is lost: all shards have a leader");
+  }
   if (flags.force !== true) for (const shardId of backup.manifest?.shardIds ?? []) await backup.verify(shardId);
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
   const plan = [
@@ -99,7 +103,6 @@ async function inPlace(
   }
   if (output.json) output.object({ event: "restored", shardIds: [...orders.keys()] });
   else output.line(`${orders.size} shards are restored, and all shards have their replicas`);
-  const isRepeat = unhealthy.some(({ state }) => state === "degraded");
   return orders.size > 0 || isRepeat ? EXIT.ok : EXIT.failed;
 }
 

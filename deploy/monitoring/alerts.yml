@@ -56,6 +56,13 @@ groups:
         annotations:
           summary: "The clocks of the hosts stepped by {{ $value }} s, and objects will follow"
           runbook: "RUNBOOK.md#the-clocks-stepped"
+      - alert: DrumlineBackupFailed
+        expr: max(drumline_master_backup_failed_timestamp_seconds) > max(drumline_master_backup_complete_timestamp_seconds)
+        for: 10m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The last backup has failed"
+          runbook: "RUNBOOK.md#a-backup-has-failed"
       - alert: DrumlineReplicasFaulty
         expr: drumline_replicas_faulty > 0
         for: 10m

@@ -12,6 +12,7 @@ test("a host that its peers cannot reach counts as away, although the masters he
     store: { leadership: () => ({ leading: true, term: 1 }), view: () => world.view().db },
     loop: { view: () => world.view(), lastPlan: undefined },
     clock: { heldMs: -60_000 },
+    backups: { endedAtMs: { complete: 2_000, failed: 0 } },
     options: { bus: { status: () => ({ connected: true }) } },
   } as unknown as Master;
   const values = new Map<string, number>();
@@ -22,6 +23,7 @@ test("a host that its peers cannot reach counts as away, although the masters he
   };
   assert.deepEqual(hosts(), [5, 0]);
   assert.equal(values.get("drumline_master_clock_step_seconds"), -60);
+  assert.equal(values.get("drumline_master_backup_complete_timestamp_seconds"), 2);
   world.host(1).isolatedMs = world.nowMs;
   world.run(2 * TIMING.reachMs);
   assert.deepEqual(hosts(), [4, 1]);

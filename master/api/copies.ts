@@ -153,7 +153,8 @@ export async function resumeCopy({ env, master, view }: OrderContext, request: R
   const record = keyspaces.get(name);
   if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
   const state = copyStateOf(record, shards);
-  if (state === "") invalid(`keyspace ${name} is no copy from a backup, so its alarms and messages are not paused`);
+  // An ordinary keyspace may be resumed, because `keyspace create --existing` can make one from paused shards.
+  if (state === "" && promoteAs !== "") invalid(`keyspace ${name} is no copy from a backup, so it cannot be promoted`);
   if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);
   const reason = auditText(request);
   const plan = [

@@ -4,6 +4,7 @@ import { SnapshotReader } from "../../nodehost/backups.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
+import { LIMITS } from "../../shared/limits.js";
 import type { Index, ShardId } from "../../shared/types/ids.js";
 import type { Source } from "./backup-hosts.js";
 import { exportName, type Manifest, manifestText, prune, writeManifest } from "./backup-runs.js";
@@ -66,7 +67,22 @@ export interface DownloadPart {
 }
 
 /** Nothing is stored on the way. Each shard is sent completely before the next, at the pace of the caller. */
-export function downloadTarget(env: Env, send: (part: DownloadPart) => Promise<void>, left: AbortSignal): BackupTarget {
+export function downloadTarget(
+  env: Env,
+  offer: (part: DownloadPart) => Promise<void>,
+  left: AbortSignal,
+): BackupTarget {
+  let stall: OpError | undefined;
+  const send = (part: DownloadPart): Promise<void> =>
+    new Promise((resolve, reject) => {
+      const timer = env.timers.after(LIMITS.backupStallMs, () => {
+        stall = new OpError("DL_ERR_ABORTED", `the caller has not read the download for ${LIMITS.backupStallMs} ms`);
+        reject(stall);
+      });
+      offer(part)
+        .finally(() => timer.cancel())
+        .then(resolve, () => reject(interrupted()));
+    });
   return {
     directory: "",
     atOnce: 1,
@@ -87,7 +103,12 @@ export function downloadTarget(env: Env, send: (part: DownloadPart) => Promise<v
       return [];
     },
     checkWanted() {
-      if (left.aborted) throw new OpError("DL_ERR_ABORTED", "the download was interrupted");
+      if (stall !== undefined) throw stall;
+      if (left.aborted) throw interrupted();
     },
   };
+}
+
+function interrupted(): OpError {
+  return new OpError("DL_ERR_ABORTED", "the download was interrupted");
 }

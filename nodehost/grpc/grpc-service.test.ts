@@ -10,7 +10,9 @@ import * as path from "node:path";
 import { after, before, test } from "node:test";
 import * as grpc from "@grpc/grpc-js";
 import * as loader from "@grpc/proto-loader";
+import { createRealEnv } from "../../shared/env/real-env.js";
 import { encodeKvCommand, encodeKvQuery, kvApp, kvBytes } from "../apps/index.js";
+import { SnapshotReader } from "../backups.js";
 import { type App, NodeHost } from "../index.js";
 import { bindServer } from "./grpc-service.js";
 
@@ -270,6 +272,41 @@ test("PinState refuses a shard that holds no objects", async () => {
   await assert.rejects(stream.toArray(), /shard 1 holds no objects/);
 });
 
+test("an export is streamed and uploaded; only the chosen data set imports it, and never a second time", async () => {
+  await ready(1);
+  const { path: at, requestSerialize, responseDeserialize } = method("StreamExport");
+  const stream = client.makeServerStreamRequest(at, requestSerialize, responseDeserialize, { shardId: 1 });
+  const [first, ...parts] = await stream.toArray();
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for (const { data } of parts) yield data;
+  }
+  const pieces: Buffer[] = [];
+  const reader = new SnapshotReader(chunks(), createRealEnv().crc32, "the export");
+  const change = { header: { shardId: 70 }, payload: (same: AsyncIterable<Uint8Array>) => same };
+  await reader.copyTo(async (bytes) => void pieces.push(Buffer.from(bytes)), change);
+  const data = Buffer.concat(pieces);
+  const description = JSON.stringify({
+    ...JSON.parse(first.description),
+    version: 1,
+    shardId: 70,
+    sizeBytes: data.length,
+  });
+  const order = { shardId: 70, replicaId: 9, dataSetId: host.identity.dataSetId, app: "kv" };
+  const restore = async (other: object = {}): Promise<unknown> => {
+    await call("UploadExport", { shardId: 70, data, description });
+    return await call("ImportUpload", { ...order, ...other });
+  };
+  await assert.rejects(call("UploadExport", { shardId: 70, offset: 5, data }), /does not end at byte 5/);
+  await assert.rejects(restore({ dataSetId: "other" }), /does not belong on this host/);
+  await assert.rejects(restore({ holdsObjects: true }), /holds objects, but app kv has none/);
+  await restore();
+  await restore();
+  await ready(70);
+  await host.stopReplica(70, 9);
+  await host.removeData(70, 9);
+  await assert.rejects(restore(), /does not belong on this host/);
+});
+
 test("Ping replies; WatchRegistry begins with the host's own knowledge, which is empty without masters", async () => {
   assert.deepEqual(await call("Ping", {}), {});
   const { path: at, requestSerialize, responseDeserialize } = method("WatchRegistry");
@@ -382,6 +419,9 @@ test("every method of the service was called in this file", () => {
     "Watch",
     "Calls",
     "PinState",
+    "StreamExport",
+    "UploadExport",
+    "ImportUpload",
   ])
     called.add(name);
   assert.deepEqual([...called].sort(), Object.keys(service()).sort());

@@ -5,6 +5,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import * as objects from "../../nodehost/objects.js";
 import { BackedUp, messagesOf, objectsOf, runCaptured } from "../kit/backups.js";
+import { tempDir } from "../kit/temp.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { BANK, type Bank, defineBank } from "./bank-app.js";
 import { oldBuild } from "./old-build.js";
@@ -16,9 +17,10 @@ for (const release of releases()) {
 
   test(`${release}: its backup is verified, exported and restored as a copy, which its client does not count`, async (t) => {
     const b = await BackedUp.open(t, { shards: 1, app: objects.objectApp(BANK, Object.values(defineBank(objects))) });
-    unpack(release, b.d.pathOf(""), ["backup"]);
+    const top = await tempDir();
+    unpack(release, top, ["backup"]);
     const below = (directory: string): string => join(directory, readdirSync(directory)[0] ?? "");
-    const from = below(below(b.d.pathOf("backup")));
+    const from = below(below(join(top, "backup")));
     const records = objects.decodeValue(Buffer.from(recorded.records, "base64")) as objects.ObjectRecord[];
     const byName = (all: readonly objects.ObjectRecord[]) => new Map(all.map((r) => [`${r.type} ${r.key}`, r]));
     await b.ok("backup", "verify", from);

@@ -26,9 +26,9 @@ export interface AlertCase {
   readonly firing: readonly string[];
 }
 
-/** Checks which alerts about objects fire. */
-export async function checkAlerts(cases: readonly AlertCase[]): Promise<void> {
-  const expr = 'sum without (alertstate) (ALERTS{alertstate="firing", alertname=~"DrumlineObject.*"})';
+/** Checks which alerts fire, of those whose names match. */
+export async function checkAlerts(cases: readonly AlertCase[], names = "DrumlineObject.*"): Promise<void> {
+  const expr = `sum without (alertstate) (ALERTS{alertstate="firing", alertname=~"${names}"})`;
   const tests = cases.map(({ series, at, firing }) => ({
     interval: "15s",
     input_series: Object.entries(series).map(([name, values]) => ({ series: name, values })),

@@ -48,3 +48,16 @@ test("alerts about objects fire for lasting trouble, also while leaders move, an
     at("3m", { [budget]: "0.79x20" }),
   ]);
 });
+
+test("the alert about a failed backup lasts until any master completes one", { skip }, () => {
+  const series = (complete: string) => ({
+    'drumline_master_backup_failed_timestamp_seconds{instance="a"}': "200x60",
+    'drumline_master_backup_complete_timestamp_seconds{instance="a"}': "100x60",
+    'drumline_master_backup_complete_timestamp_seconds{instance="b"}': complete,
+  });
+  const cases = [
+    { at: "11m", series: series("0x60"), firing: ['{alertname="DrumlineBackupFailed",severity="ticket"}'] },
+    { at: "11m", series: series("0x42 300x17"), firing: [] },
+  ];
+  return checkAlerts(cases, "DrumlineBackup.*");
+});

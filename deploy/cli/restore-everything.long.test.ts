@@ -21,11 +21,22 @@ test("rebuilt masters and new hosts with the old names get everything back, with
   for (const id of [1, 2, 3]) await b.d.closeMaster(id);
   for (const i of [0, 1]) await b.d.closeHost(i);
   const [port = 0] = await freePortTriples(1);
-  const settings = ["--data", b.d.pathOf("rebuilt"), "--ports", String(port)];
+  const settings = [
+    "--data",
+    b.d.pathOf("rebuilt"),
+    "--ports",
+    String(port),
+    "--deployment-id",
+    "77",
+    "--masters",
+    String(port),
+  ];
   const rebuilt = await runCaptured("master", "recover", "--from", from, ...settings, "--yes");
   assert.equal(rebuilt.code, 0, rebuilt.err);
   const { options } = await b.d.openMasterAt("rebuilt", `127.0.0.1:${port}`);
   // Without the end of the warm-up the command would wait for ever.
+  const { warmUpCapMs } = options.timing;
+  t.after(() => Object.assign(options.timing, { warmUpCapMs }));
   Object.assign(options.timing, { warmUpCapMs: Number.POSITIVE_INFINITY });
   for (const i of [0, 1]) await b.openHost(i + 2, { labels: { machine: `new${i}`, name: `host-${i}` } });
   await eventually("the old hosts are silent, and the new ones known", async () => {

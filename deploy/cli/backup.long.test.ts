@@ -115,7 +115,7 @@ test("a host that dies between pin and write costs a second cut, not the backup"
   await b.ok("backup", "verify", downloaded);
 });
 
-test("a backup shows its progress, outlasts the timeout of a call, and a download that is left ends", async (t) => {
+test("through any master a backup shows its progress, and a download that is left ends", async (t) => {
   const b = await BackedUp.open(t, { shards: 1 });
   const leaderId = await b.d.leaderId();
   const [, follower] = [...b.d.masters].find(([id]) => id !== leaderId) ?? assert.fail();

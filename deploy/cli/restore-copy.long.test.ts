@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { randomBytes } from "node:crypto";
 import { existsSync, readdirSync } from "node:fs";
 import { test } from "node:test";
-import { kvApp } from "../../nodehost/apps/index.js";
+import { kvDiskApp } from "../../nodehost/apps/index.js";
 import { OpError } from "../../nodehost/index.js";
 import { type ObjectClient, type ObjectRecord, valueFromJson } from "../../nodehost/objects.js";
 import { SLOTS, slotOf } from "../../shared/codec/slots.js";
@@ -194,9 +194,9 @@ test("an interrupted restore continues, and begins again if a host is lost meanw
   assert.deepEqual(await objectsOf(await b.connect("second")), expected);
 });
 
-test("a deleted shard of another app comes back under a new name, from a backup that only the masters are asked for", async (t) => {
-  const b = await BackedUp.open(t, { app: kvApp() });
-  await b.d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 1, key: "k", name: "orders" });
+test("a deleted shard on disk comes back, from a backup that is read through the masters", async (t) => {
+  const b = await BackedUp.open(t, { app: kvDiskApp() });
+  await b.d.call(MASTER_SERVICE.createShard, { app: "kv-disk", voters: 1, key: "k", name: "orders" });
   await b.d.allHealthy();
   await b.d.put(1, "key", "value");
   // Several pieces of a file.
@@ -208,6 +208,7 @@ test("a deleted shard of another app comes back under a new name, from a backup 
   assert.match(await b.ok("backup", "wait", id), /2 of 2 shards are in/);
   assert.match(await b.ok("backup", "list"), new RegExp(`${id} +complete +2 of 2`));
   assert.match((await b.run("backup", "wait", "yesterday")).err, /DL_ERR_OPERATION_NOT_FOUND/);
+  await b.ok("backup", "verify", await b.download());
   await b.ok("shard", "delete", "orders", "--yes");
   assert.equal(existsSync(id), false);
   assert.match((await b.run("restore", "--from", id, "--shard", "9", "--as", "x")).err, /has no shard "9"/);
