@@ -56,6 +56,8 @@ over the default. \`npx drumline config print\` shows every value and where it c
 
 Durations are numbers with a unit, such as \`500ms\`, \`10s\`, \`5m\` or \`1h\`. In lists, commas separate the parts.
 
+\`serve\` takes the settings of all three tables. Its \`ports\` are 7500 by default.
+
 ## Masters and hosts
 
 ${table(head, rows(shared, "nodehost"))}
@@ -113,7 +115,7 @@ async function commands() {
   return `# Commands
 
 ${source("`deploy/cli/program.ts`")}
-\`npx drumline <command> --help\` prints the same. \`master\` and \`nodehost\` also take every
+\`npx drumline <command> --help\` prints the same. \`serve\`, \`master\` and \`nodehost\` also take every
 [setting](configuration.md) as an option. A host is named by its id, the beginning of its id, or its Raft address; a
 shard by its id or name.
 
