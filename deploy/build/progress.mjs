@@ -4,6 +4,8 @@
  */
 import { closeSync, openSync, writeSync } from "node:fs";
 
+/** npm runs `prepare` twice. The second run has nothing to do, and should say nothing. */
+const QUIET_MS = 1_000;
 const EVERY_MS = 10_000;
 
 /** Runs `work`, and says meanwhile that it runs. Says nothing without a terminal, or if npm was told to be silent. */
@@ -21,11 +23,16 @@ export async function withProgress(work) {
     }
   };
   const timer = setInterval(() => say(`still building, ${seconds()} s so far`), EVERY_MS);
-  say("building from source, which can take a few minutes");
+  let hasSpoken = false;
+  const first = setTimeout(() => {
+    hasSpoken = true;
+    say("building from source, which can take a few minutes");
+  }, QUIET_MS);
   try {
     await work();
-    say(`built in ${seconds()} s`);
+    if (hasSpoken) say(`built in ${seconds()} s`);
   } finally {
+    clearTimeout(first);
     clearInterval(timer);
     closeSync(terminal);
   }

@@ -16,7 +16,8 @@ test("a build with hidden output reports to the terminal, and runs without one",
   const module = JSON.stringify(pathToFileURL(join(ROOT, "deploy/build/progress.mjs")));
   writeFileSync(
     join(cwd, "build.mjs"),
-    `import { withProgress } from ${module}; await withProgress(() => console.log("work"));`,
+    `import { withProgress } from ${module}; 
+    await withProgress(() => new Promise((done) => setTimeout(done, 1_100)).then(() => console.log("work")));`,
   );
   const run = (program: string, args: readonly string[], level = "notice"): string => {
     const env = { ...process.env, BUILD_NODE: process.execPath, npm_config_loglevel: level };
