@@ -15,7 +15,7 @@ import { machineOf } from "./machines.js";
 
 const LOOK_AGAIN_MS = 100;
 
-/** The caller holds the lock of `data`. Rejects with DL_ERR_INVALID_OPERATION or DL_ERR_DEPLOYMENT_MISMATCH. */
+/** The caller holds the lock of `data`. Rejects with DL_ERR_INVALID_CONFIG or DL_ERR_DEPLOYMENT_MISMATCH. */
 export async function claimDirectory(data: string, { deploymentId, masters, master }: MachineSettings): Promise<void> {
   const stored = await readServeFile(data);
   const growth = await readGrowth(data);
@@ -58,5 +58,5 @@ export async function untilVacated(data: string, limitMs: number): Promise<void>
 }
 
 function refuse(what: string): never {
-  throw new OpError("DL_ERR_INVALID_OPERATION", what);
+  throw new OpError("DL_ERR_INVALID_CONFIG", what);
 }

@@ -42,7 +42,7 @@ interface Order {
   readonly named: number | undefined;
 }
 
-/** Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_INVALID_OPERATION, DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_DIRECTORY_LOCKED. */
+/** Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_DIRECTORY_LOCKED. */
 export async function giveOrder(
   output: Output,
   kind: Growth["kind"],
@@ -186,5 +186,5 @@ function checkAlone(membership: Membership, data: string): void {
 }
 
 function refusal(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_OPERATION", what);
+  return new OpError("DL_ERR_INVALID_CONFIG", what);
 }
