@@ -9,7 +9,7 @@ export {
   writeExport,
 } from "./api/index.js";
 export {
-  copiedPayload,
+  copiedPayload, indexOfPayload,
   isObjectPayload,
   readStoredObjects,
   readStoredWork,

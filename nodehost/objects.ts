@@ -6,6 +6,14 @@
 export { type ConnectOptions, connect, type ObjectClient } from "../shared/client/objects/index.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
 export {
+  type Collection,
+  type CollectionDefinition,
+  collection,
+  type ListOptions,
+  type ReadonlyCollection,
+  type Row,
+} from "../shared/objects/collection.js";
+export {
   type CommandContext,
   defineObject,
   isObjectDefinition,
@@ -16,6 +24,8 @@ export {
   type QueryContext,
   Refusal,
 } from "../shared/objects/define.js";
+export type { FindOptions, Hit } from "../shared/objects/find.js";
+export type { FollowOptions } from "../shared/objects/follow.js";
 export { valueFromJson, valueToJson } from "../shared/objects/json.js";
 export type {
   AmendedCounts,
@@ -23,12 +33,14 @@ export type {
   FailingTask,
   FailureDetails,
   FailureReport,
+  IndexStatus,
   ObjectFailure,
   ObjectInspection,
   ObjectRecord,
   ObjectShardStatus,
   TaskSelection,
 } from "../shared/objects/operations.js";
+export type { IndexValue, RowKey } from "../shared/objects/order.js";
 /** @internal */
 export type {
   CallId,

@@ -130,6 +130,14 @@ export const ERROR_CODES = {
     "the call arrived after its latest time",
     "call again; read first if an earlier attempt of this call ended unknown",
   ),
+  DL_ERR_INDEX_NOT_READY: rejected(
+    "the index is not filled yet",
+    "try again later; drumline object status shows the progress",
+  ),
+  DL_ERR_OBJECT_REPLACED: rejected(
+    "the collection is not the one whose rows were read before",
+    "discard the rows that were read, and follow again without after",
+  ),
   DL_ERR_CALL_ID_REUSED: rejected(
     "the call id or idempotency key was already used for another call",
     "use a new one for each command, and repeat a command only with the same arguments",

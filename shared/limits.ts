@@ -103,9 +103,26 @@ export const LIMITS = {
    * Larger environments are checked in place instead of in a copy, and their checksums are skipped after a clean close.
    */
   lmdbCopyBytesMax: 256 * 1024 * 1024,
-  /** Size of the state of one replicated object, and of the arguments or the answer of one call. */
+  /** Size of the state of one replicated object, and of the arguments of a message or the answer of a command. */
   objectStateBytesMax: 1024 * 1024,
   objectCallBytesMax: 64 * 1024,
+  /** Size of the arguments of a command or query, and of the answer of a query. */
+  objectArgumentBytesMax: 1024 * 1024,
+  objectQueryBytesMax: 4 * 1024 * 1024,
+  /** Size of one row of a collection. */
+  objectRowBytesMax: 1024 * 1024,
+  /** Size of everything that a command with rows writes. It shares an entry of 4 MiB with up to 512 KiB of others. */
+  objectOutcomeBytesMax: 3 * 1024 * 1024,
+  /** Number and size of the rows that one `list` of a collection returns. */
+  objectListRowsMax: 10_000,
+  objectListBytesMax: 16 * 1024 * 1024,
+  /** Characters of the key of a row, and of all strings in one value of an index. */
+  objectOrderedCharsMax: 512,
+  /** Items of a list that is a value of an index. */
+  objectIndexItemsMax: 16,
+  /** Collections and indexes of one type of objects. */
+  objectCollectionsMax: 64,
+  objectIndexesMax: 16,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */

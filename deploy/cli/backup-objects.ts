@@ -35,7 +35,7 @@ export async function storedObjects(call: Call, selection: Selection): Promise<A
   }
   return (async function* records() {
     for (const [shardId, work] of works) {
-      for await (const batch of readStoredObjects(backup.snapshot(shardId).payload(), work)) {
+      for await (const batch of readStoredObjects(() => backup.snapshot(shardId).payload(), work)) {
         yield* batch.filter((record) => (type ?? record.type) === record.type);
       }
     }

@@ -46,12 +46,14 @@ export class ImportFile {
     for await (const { record, number } of readObjectLines(this.#file)) {
       this.#number = number;
       types.add(record.type);
+      const isObject = record.rows === undefined;
       if (!this.#isChosen(record)) {
-        this.leftOut += 1;
+        if (isObject) this.leftOut += 1;
         continue;
       }
-      this.checked += 1;
       yield record;
+      if (!isObject) continue;
+      this.checked += 1;
       const other = seen.add(record, number);
       if (other === undefined) continue;
       const what = `${record.type} ${JSON.stringify(record.key)}`;

@@ -6,8 +6,8 @@ import { decoderFor, encodingProblem } from "../../shared/codec/input-text.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 
-/** One byte of a state takes up to 20 characters of JSON. */
-const LINE_CHARS_MAX = 24 * LIMITS.objectStateBytesMax;
+/** One byte of a state or row takes up to 20 characters of JSON, and a line has up to 1.25 MiB of them. */
+const LINE_CHARS_MAX = 32 * LIMITS.objectStateBytesMax;
 const EXAMPLE = '{"type":"account","key":"alice","state":{…}}';
 const ONE_PER_LINE = `expected one object on each line, as jq -c 'if type == "array" then .[] else . end' writes them`;
 
@@ -71,19 +71,26 @@ function recordOf(line: string, place: string): ObjectRecord {
   }
   // Blanks keep the columns in messages right. Files that were joined have byte-order marks in the middle.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
-  const { type, key, state, version, wakeAt, ...others } = Object(valueFromJson(json, place));
-  if (type === undefined || key === undefined || state === undefined) {
+  const { type, key, state, version, wakeAt, collections, collection, rows, ...others } = Object(
+    valueFromJson(json, place),
+  );
+  if (type === undefined || key === undefined || (state === undefined && rows === undefined)) {
     throw invalid(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
   }
   const [other] = Object.keys(others);
-  if (other !== undefined) throw invalid(`${place}: ${other} is unknown, expected type, key, version, state, wakeAt`);
+  if (other !== undefined)
+    throw invalid(`${place}: ${other} is unknown, expected type, key, version, state, wakeAt, collections`);
   for (const [name, value] of Object.entries({ type, key })) {
     if (typeof value !== "string") throw invalid(`${place}: ${name} is no string: put it in double quotes`);
   }
   for (const [name, value] of Object.entries({ version, wakeAt })) {
     if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} is no whole number`);
   }
-  return { type, key, state, version: version ?? undefined, wakeAt: wakeAt ?? undefined };
+  const data = {
+    ...(collections !== undefined && { collections }),
+    ...((collection ?? rows) !== undefined && { collection, rows }),
+  };
+  return { type, key, state, version: version ?? undefined, wakeAt: wakeAt ?? undefined, ...data };
 }
 
 function invalid(what: string): OpError {

@@ -33,7 +33,7 @@ export async function exportObjects(
   const write = async (records: AsyncIterable<ObjectRecord>): Promise<void> => {
     async function* lines(): AsyncGenerator<string> {
       for await (const record of records) {
-        exported += 1;
+        if (record.rows === undefined) exported += 1;
         yield `${valueToJson(record)}\n`;
       }
     }

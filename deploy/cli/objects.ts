@@ -2,6 +2,7 @@
 import { connect, type ObjectClient, type ObjectShardStatus } from "../../nodehost/objects.js";
 import type { Call } from "./call.js";
 import { credentialsOf } from "./common/access.js";
+import { escaped } from "./common/escape.js";
 
 export async function withKeyspace<T>(
   call: Call,
@@ -42,6 +43,7 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
     const seconds = Math.round(aheadMs / 1000);
     output.line(`the time of shard ${shardId} is ${seconds} s ahead of the hosts, and runs slower until they catch up`);
   }
+  for (const line of dataLines(shards)) output.line(escaped(line));
   const delays = shards.flatMap(({ shardId, delays: all = [] }) => all.map((delay) => ({ shardId, ...delay })));
   if (delays.length > 0) {
     output.line("");
@@ -63,6 +65,29 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
       task.error,
     ]),
   );
+}
+
+/** The rows of collections, and the indexes of each type over all shards. */
+export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
+  const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
+  const rows = sum(shards.map((shard) => shard.rows ?? 0));
+  const lines = rows > 0 ? [`collections have ${rows} rows`] : [];
+  for (const type of new Set(shards.flatMap(({ indexes = [] }) => indexes.map((index) => index.type)))) {
+    const parts = shards.map(({ objects, indexes }) => {
+      const index = indexes?.find((one) => one.type === type);
+      const count = Object.hasOwn(objects, type) ? (objects[type] ?? 0) : 0;
+      return { ...index, count, filled: index?.isReady === true ? count : Math.min(index?.filled ?? 0, count) };
+    });
+    const names = [...new Set(parts.flatMap((part) => part.names ?? []))].join(", ");
+    const progress = `${sum(parts.map(({ filled }) => filled))} of ${sum(parts.map(({ count }) => count))} objects`;
+    const isReady = parts.every((part) => part.isReady ?? part.count === 0);
+    lines.push(`indexes of ${type} (${names}): ${isReady ? "ready" : `filled for ${progress}`}`);
+    const failed = sum(parts.map((part) => part.failed ?? 0));
+    const first = parts.find(({ error }) => error)?.error;
+    if (failed > 0)
+      lines.push(`  the fill has left out ${failed} objects whose values could not be calculated, first ${first}`);
+  }
+  return lines;
 }
 
 /** For example "account: code 1 and 2, states up to 1". */

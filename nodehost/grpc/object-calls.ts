@@ -74,7 +74,9 @@ export class ObjectService {
           alias: callId.alias ?? "",
         }
       : undefined;
-    if (!type) demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);
+    // These two operations pass `authorize`.
+    const isAuthorized = name === "find" || name === "follow";
+    if (!type && !isAuthorized) demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);
     // A backup must tell a shard of another app from one that is not ready, also on a host without objects.
     if (!type && name === "hold") demandObjects(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);

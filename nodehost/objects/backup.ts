@@ -1,19 +1,25 @@
 /** Works on the snapshot of an object shard as a stream, without a host: makes that of a copy, and reads its objects. */
 import { MalformedError } from "../../shared/codec/bytes.js";
-import type { ObjectRecord } from "../../shared/objects/operations.js";
+import type { Row } from "../../shared/objects/collection.js";
+import { type ObjectRecord, PAGE } from "../../shared/objects/operations.js";
+import { decodeRowKey, encodeNumber, NUMBER_CHARS } from "../../shared/objects/order.js";
 import { decodeValue, EXACT, encodeWith, ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { pulled } from "../../shared/pulled.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { Answers } from "./answers.js";
 import { readSent } from "./outbox.js";
 import { PAUSE_ROW } from "./pause.js";
-import { readHead, readObject, readSnapshot, type SnapshotParts, writeHead } from "./snapshot.js";
+import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "./snapshot.js";
+import { bytesOfRow, readObject } from "./stored.js";
 import { objectOf, Tasks } from "./tasks.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
 const LENGTH_BYTES = 4;
 const HEAD_BYTES_MAX = 16 * 1024 * 1024;
+/** Memory for the rows that wait until their object is exported, and that of one row besides its key and value. */
+const WAITING_BYTES_MAX = 64 * 1024 * 1024;
+const ROW_BYTES = 100;
 
 /** True if this payload begins like that of an object shard. A backup names only the app of a shard. */
 export async function isObjectPayload(payload: Chunks): Promise<boolean> {
@@ -23,6 +29,14 @@ export async function isObjectPayload(payload: Chunks): Promise<boolean> {
     if (!(error instanceof MalformedError)) throw error;
   }
   return false;
+}
+
+/** The log index of the last entry in this payload. Throws MalformedError. */
+export async function indexOfPayload(payload: Chunks): Promise<number> {
+  for await (const head of copiedPayload(payload, new Map())) {
+    return readHead(new ValueReader(head.subarray(LENGTH_BYTES))).index;
+  }
+  return 0;
 }
 
 /**
@@ -51,8 +65,6 @@ export async function* copiedPayload(payload: Chunks, shardIds: ReadonlyMap<Shar
 /** The replicas that announced versions, and the backup that held the shard, belong to the original. */
 function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Uint8Array {
   const head = readHead(r);
-  const count = () => ({ length: r.varint() });
-  const counts = { objects: count(), answers: count(), tasks: count(), sent: count() };
   r.end();
   const received = new Map<number, number>([PAUSE_ROW]);
   for (const [from, last] of head.received) {
@@ -61,7 +73,7 @@ function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Ui
   }
   const w = new ValueWriter();
   const frame = w.beginFrame();
-  writeHead(w, { ...head, ...counts, received, announced: new Map(), holds: [] }).endFrame(frame);
+  writeHead(w, { ...head, received, announced: new Map(), holds: [] }).endFrame(frame);
   return w.finish();
 }
 
@@ -72,15 +84,24 @@ export interface StoredWork {
   readonly messages: number;
   /** Times of the alarms, by type and key. */
   readonly alarms: ReadonlyMap<string, number>;
+  /** The collections that have rows, by the beginning of their rows' keys. */
+  readonly collections: ReadonlyMap<string, Pick<ObjectRecord, "type" | "key" | "collection">>;
 }
 
 /** Throws MalformedError. */
 export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
   const types = new Set<string>();
   const tasks = new Tasks(() => {});
+  const collections = new Map<string, Pick<ObjectRecord, "type" | "key" | "collection">>();
   let sent = 0;
   await readParts(payload, {
-    object: (r) => types.add(readObject(r, String).type),
+    object: (r) => {
+      const { type, key, extra } = readObject(r, String);
+      types.add(type);
+      for (const { id, name, size } of extra?.collections ?? []) {
+        if (size > 0) collections.set(encodeNumber(id), { type, key, collection: name });
+      }
+    },
     task: (r) => tasks.restore(r),
     sent: (r) => {
       readSent(r);
@@ -89,11 +110,55 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
   });
   const alarms = [...tasks.all.values()].filter((task) => tasks.alarmOf(task.type, task.key) === task);
   const times = new Map(alarms.map((task) => [objectOf(task), task.dueMs]));
-  return { types, messages: tasks.all.size - tasks.alarms + sent, alarms: times };
+  return { types, messages: tasks.all.size - tasks.alarms + sent, alarms: times, collections };
 }
 
-/** Yields the objects in batches. A snapshot has its alarms after its objects, so `readStoredWork` must come first. */
-export function readStoredObjects(payload: Chunks, { alarms }: StoredWork): AsyncIterable<readonly ObjectRecord[]> {
+/** The rows of a collection that are read and not yet exported. */
+interface WaitingRows {
+  readonly rows: [key: string, value: string][];
+  bytes: number;
+}
+
+/**
+ * Yields the records in batches. A snapshot has its alarms and rows after its objects, and an export needs them before,
+ * so `readStoredWork` must come first, and the rows take a pass of their own.
+ */
+export async function* readStoredObjects(payload: () => Chunks, work: StoredWork): AsyncIterable<readonly ObjectRecord[]> {
+  const waiting = new Map<string, WaitingRows>();
+  let waitingBytes = 0;
+  const take = (prefix: string): Row[] => {
+    const { rows = [], bytes = 0 } = waiting.get(prefix) ?? {};
+    waiting.delete(prefix);
+    waitingBytes -= bytes;
+    rows.sort(([a], [b]) => (a < b ? -1 : 1));
+    return rows.map(([key, value]) => ({ key: decodeRowKey(key), value: decodeValue(bytesOfRow(value)) }));
+  };
+  const row = (r: ValueReader, batch: ObjectRecord[]): void => {
+    const { space, key, value } = readRow(r);
+    const prefix = key.slice(0, NUMBER_CHARS);
+    const owner = space === "rows" ? work.collections.get(prefix) : undefined;
+    if (owner === undefined) return;
+    const ofOwner = waiting.get(prefix) ?? { rows: [], bytes: 0 };
+    waiting.set(prefix, ofOwner);
+    ofOwner.rows.push([key.slice(NUMBER_CHARS), value]);
+    ofOwner.bytes += ROW_BYTES + key.length + value.length;
+    waitingBytes += ROW_BYTES + key.length + value.length;
+    if (ofOwner.bytes >= PAGE.bytes || waitingBytes > WAITING_BYTES_MAX) batch.push({ ...owner, rows: take(prefix) });
+  };
+  const object = (r: ValueReader, batch: ObjectRecord[]): void => {
+    const { type, key, version, state: tree, extra } = readObject(r, String);
+    const wakeAt = work.alarms.get(objectOf({ type, key }));
+    const state = decodeValue(encodeWith(tree, "state", EXACT));
+    const named = (extra?.collections ?? []).map(({ name, id, last }) => [name, { last, rows: take(encodeNumber(id)) }]);
+    const collections = named.length > 0 && { collections: Object.fromEntries(named) };
+    batch.push({ type, key, version, state, ...(wakeAt !== undefined && { wakeAt }), ...collections });
+  };
+  if (work.collections.size > 0) yield* batchesOf(payload(), (batch) => ({ row: (r) => row(r, batch) }));
+  yield* batchesOf(payload(), (batch) => ({ object: (r) => object(r, batch) }));
+}
+
+/** Yields what the parts have added to the batch, after each chunk. */
+function batchesOf(payload: Chunks, partsOf: (batch: ObjectRecord[]) => Partial<SnapshotParts>): AsyncIterable<readonly ObjectRecord[]> {
   return pulled((send) => {
     const batch: ObjectRecord[] = [];
     async function* paced(): Chunks {
@@ -102,18 +167,14 @@ export function readStoredObjects(payload: Chunks, { alarms }: StoredWork): Asyn
         await send(batch.splice(0));
       }
     }
-    const object = (r: ValueReader): void => {
-      const { type, key, version, state: tree } = readObject(r, String);
-      const wakeAt = alarms.get(objectOf({ type, key }));
-      const state = decodeValue(encodeWith(tree, "state", EXACT));
-      batch.push({ type, key, version, state, ...(wakeAt !== undefined && { wakeAt }) });
-    };
-    return readParts(paced(), { object });
+    return readParts(paced(), partsOf(batch));
   });
 }
 
-function readParts(payload: Chunks, parts: Pick<SnapshotParts, "object"> & Partial<SnapshotParts>): Promise<unknown> {
+function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unknown> {
   return readSnapshot(payload, new AbortController().signal, {
+    object: (r) => readObject(r, String),
+    row: readRow,
     client: (r, version) => new Answers().restore(r, version),
     task: (r) => new Tasks(() => {}).restore(r),
     sent: readSent,

@@ -52,9 +52,9 @@ export class Draft implements PartOwner {
   #closed: string | undefined;
   #isRemoved = false;
 
-  /** With `writable` false every change throws a TypeError. */
-  constructor(state: Tree, writable: boolean) {
-    this.#closed = writable ? undefined : "a query cannot change the state";
+  /** With `writable` false every change throws a TypeError that names the `reader`. */
+  constructor(state: Tree, writable: boolean, reader = "a query") {
+    this.#closed = writable ? undefined : `${reader} cannot change the state`;
     this.#root = new Part(this, state, undefined, "");
   }
 

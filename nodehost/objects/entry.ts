@@ -13,6 +13,10 @@
  *   suspect    (8) varint task, varint id of the process that ended while the task ran (crashes.ts)
  *   amend      (9) varint count, tasks as in an outcome, where an empty text keeps the failures as they are; varint
  *              count, each a text type and a text key of an object to remove
+ *   data       (10) bound outcomes, each with the changes of its collections and indexes: outcome.ts
+ *   fill       (11) indexes of a type, and their values for a page of objects: data-changes.ts, as are the next two
+ *   stage      (12) rows that an import sends ahead of their object
+ *   sweep      (13) removes rows that nothing leads to
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
@@ -36,6 +40,10 @@ export const EntryKind = {
   Rewind: 7,
   Suspect: 8,
   Amend: 9,
+  DataOutcomes: 10,
+  Fill: 11,
+  Stage: 12,
+  Sweep: 13,
 } as const;
 
 /** The feature level of a shard without an entry that raises it, and the highest one that this version knows. */

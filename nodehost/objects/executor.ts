@@ -24,7 +24,7 @@ import { LEVEL_3 } from "./entry.js";
 import { ObjectRun } from "./object-run.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "./outcome.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
-import { type Application, failure, type Method, tooNew } from "./run.js";
+import { type Application, failure, type Method, tooNew, tooOld } from "./run.js";
 import type { RunMeter } from "./run-meter.js";
 import type { RunnerRole } from "./runner-role.js";
 import { ALARM, methodOf, type Task } from "./tasks.js";
@@ -270,7 +270,7 @@ export class Executor {
   #knownResult(command: Command, { machine, now, stored }: ObjectRun): ObjectAnswer | OpError | undefined {
     const known = storedResult(machine.answers, command, command.method.what, now);
     if (known !== undefined) return known;
-    const refusal = tooNew(stored, command.method.definition);
+    const refusal = tooNew(stored, command.method.definition) ?? tooOld(machine, command.method.definition);
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }
 
@@ -319,7 +319,8 @@ export class Executor {
     const definition = run.machine.definitions.get(task.type);
     const method = definition && this.#application.methods(definition).get(task.name);
     if (method === undefined) return failure(`the module has no ${methodOf(task)}`);
-    const refusal = this.#crashes.refusalOf(task) ?? tooNew(run.stored, method.definition);
+    const refusal =
+      this.#crashes.refusalOf(task) ?? tooNew(run.stored, method.definition) ?? tooOld(run.machine, method.definition);
     if (refusal !== undefined) return failure(refusal);
     this.#crashes.begin(task);
     const ran = this.#application.run(method, task, run);

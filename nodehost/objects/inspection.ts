@@ -29,9 +29,15 @@ export function inspect(shard: Shard, type: string, key: string): EncodedInspect
     else if (task.name !== ALARM) waiting.push(task);
   }
   const state = stored && encodeWith(stored.state, "state", EXACT);
+  const heads = stored?.extra?.collections ?? [];
+  const indexes = stored === undefined ? {} : machine.data.valuesOf(stored);
   return {
     shardId,
     ...(stored && state && { state, version: stored.version, revision: stored.revision, sizeBytes: state.length }),
+    ...(heads.length > 0 && {
+      collections: Object.fromEntries(heads.map(({ name, size, last }) => [name, { size, last }])),
+    }),
+    ...(Object.keys(indexes).length > 0 && { indexes }),
     ...(alarm && !isStopped(alarm) && { wakeAt: alarm.dueMs }),
     waitingCount: waiting.length,
     waiting: pageOf(waiting).map(({ name, args }) => ({ name, args })),

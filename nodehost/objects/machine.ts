@@ -1,6 +1,6 @@
 /**
- * The state machine of an object shard: its objects, the answers of recent calls, alarms and messages. It applies
- * entries (entry.ts) and never runs code of the application.
+ * The state machine of an object shard: its objects with their rows (shard-data.ts), the answers of recent calls, alarms
+ * and messages. It applies entries (entry.ts) and never runs code of the application.
  *
  * Invariants: an outcome changes something only if its object still has the revision on which the commands ran, none
  * of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last change,
@@ -13,27 +13,30 @@ import { hex32, mix32 } from "../../shared/codec/mix.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { OUTCOMES_MAX } from "../../shared/objects/operations.js";
+import { justAfter } from "../../shared/objects/order.js";
 import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { versionOfLevel } from "../../shared/types/features.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../rsm/state-machine.js";
 import { Answers } from "./answers.js";
+import { readFill, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import { EntryKind, FIRST_LEVEL, LEVEL_3, readKind, readLevel, readVersions, type Versions } from "./entry.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EffectKind, EntryReader } from "./outcome.js";
+import { memoryTable, ShardData, type Table } from "./shard-data.js";
 import {
   type Announcement,
   type MachineOptions,
   type MachineView,
-  readObject,
+  readRow,
   readSnapshot,
-  type Stored,
+  type SnapshotHead,
   writeHead,
-  writeObject,
   writeSnapshot,
 } from "./snapshot.js";
+import { readObject, type Stored } from "./stored.js";
 import { readTaskResult, type Task, Tasks, writeTask } from "./tasks.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
@@ -48,6 +51,8 @@ export interface MachineListener {
   onSent(message: SentMessage): void;
   /** Called when `announced`, `written` or `level` has changed. */
   onVersions(): void;
+  /** Called when there are indexes to fill, or rows to remove. */
+  onChore(): void;
   /** Called when a snapshot has replaced the whole state. */
   onRestored(): void;
   onClosed(): void;
@@ -62,7 +67,7 @@ export class ObjectMachine implements ConcurrentStateMachine {
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
   listener: MachineListener | undefined;
   readonly #options: MachineOptions;
-  #types = new Map<string, Map<string, Stored>>();
+  #data: ShardData;
   #answers = new Answers();
   #tasks = this.#newTasks();
   #outbox = new Outbox();
@@ -72,13 +77,12 @@ export class ObjectMachine implements ConcurrentStateMachine {
   #index = 0;
   #level = FIRST_LEVEL;
   #holds: Holds = [];
-  /** Keys in order, by type. Made when a listing needs them. */
-  #sorted = new Map<string, readonly string[]>();
 
   constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions) {
     this.replicaId = replicaId;
     this.definitions = definitions;
     this.#options = options;
+    this.#data = this.#dataIn(memoryTable(options.giveWay));
   }
 
   /** Log index of the last applied entry. */
@@ -93,6 +97,10 @@ export class ObjectMachine implements ConcurrentStateMachine {
 
   get holds(): Holds {
     return this.#holds;
+  }
+
+  get data(): Omit<ShardData, "put" | "remove" | "fill" | "stage" | "sweep"> {
+    return this.#data;
   }
 
   get answers(): Pick<Answers, "find" | "shortage" | "timeMs" | "bytes"> {
@@ -124,22 +132,16 @@ export class ObjectMachine implements ConcurrentStateMachine {
 
   /** Number of objects, by type. */
   counts(): Map<string, number> {
-    return new Map([...this.#types].map(([type, { size }]) => [type, size]));
+    return this.#data.table.objects.counts();
   }
 
   find(type: string, key: string): Stored | undefined {
-    return this.#types.get(type)?.get(key);
+    return this.#data.table.objects.get(type, key);
   }
 
   /** Up to `limit` keys after `after`. */
   keys(type: string, after: string | undefined, limit: number): readonly string[] {
-    let sorted = this.#sorted.get(type);
-    if (sorted === undefined) {
-      sorted = [...(this.#types.get(type)?.keys() ?? [])].sort();
-      this.#sorted.set(type, sorted);
-    }
-    const start = after === undefined ? 0 : firstAfter(sorted, after);
-    return sorted.slice(start, start + limit);
+    return this.#data.table.objects.keys(type, { from: after === undefined ? "" : justAfter(after) }, limit);
   }
 
   update(entries: readonly SmEntry[]): readonly Result[] {
@@ -152,8 +154,8 @@ export class ObjectMachine implements ConcurrentStateMachine {
       const r = new ValueReader(cmd);
       const kind = readKind(r);
       if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
-      if (kind === EntryKind.Outcomes || kind === EntryKind.BoundOutcomes) {
-        return this.#applyOutcomes(new EntryReader(r, index, kind === EntryKind.BoundOutcomes));
+      if (kind === EntryKind.Outcomes || kind === EntryKind.BoundOutcomes || kind === EntryKind.DataOutcomes) {
+        return this.#applyOutcomes(new EntryReader(r, index, kind));
       }
       if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
       if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
@@ -163,6 +165,9 @@ export class ObjectMachine implements ConcurrentStateMachine {
       else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
       else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
       else if (kind === EntryKind.Amend) this.#amend(r);
+      else if (kind === EntryKind.Fill) this.#data.fill(readFill(r));
+      else if (kind === EntryKind.Stage) this.#data.stage(readStage(r));
+      else if (kind === EntryKind.Sweep) this.#data.sweep(readTexts(r));
       else return MALFORMED;
       return ALL_APPLIED;
     } catch (error) {
@@ -199,7 +204,7 @@ export class ObjectMachine implements ConcurrentStateMachine {
       this.#tasks.add(task, retryMs, task.failures + (error === "" ? 0 : 1), error || task.error);
     }
     for (const object of removed) {
-      this.#replace(object, this.find(object.type, object.key), undefined);
+      this.#data.remove(this.find(object.type, object.key));
       this.#tasks.setAlarm(object.type, object.key, null);
     }
   }
@@ -236,7 +241,11 @@ export class ObjectMachine implements ConcurrentStateMachine {
       if (this.#answers.find(call, call.caller) !== undefined) return false;
     }
     for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;
-    if (outcome.effect !== EffectKind.None) this.#replace(outcome, before, this.#after(outcome, before, reader, end));
+    if (outcome.effect !== EffectKind.None) {
+      if (!this.#data.fits(type, outcome.version, outcome.data)) return false;
+      if (outcome.effect === EffectKind.Removed) this.#data.remove(before);
+      else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data);
+    }
     for (const call of calls) this.#answers.store(call, outcome);
     for (const { id, retryMs, error } of tasks) {
       const task = this.#tasks.remove(id);
@@ -255,32 +264,36 @@ export class ObjectMachine implements ConcurrentStateMachine {
     before: Stored | undefined,
     reader: ValueReader,
     end: number,
-  ): Stored | undefined {
-    if (effect === EffectKind.Removed) return undefined;
+  ): Stored {
     const state = readState(effect, before, reader, end);
-    if (version !== before?.version && version > (this.#written.get(type) ?? 0)) {
-      this.#written.set(type, version);
-      this.listener?.onVersions();
-    }
+    if (version !== before?.version) this.#noteWritten(type, version);
     // Reuse the existing strings for type and key, to save memory.
     const names = before ?? { type: this.#shared(type), key };
-    return { type: names.type, key: names.key, state, revision: this.#index, version, size, hash: undefined };
+    return {
+      type: names.type,
+      key: names.key,
+      state,
+      revision: this.#index,
+      version,
+      size,
+      extra: undefined,
+      hash: undefined,
+    };
+  }
+
+  #noteWritten(type: string, version: number): void {
+    if (version <= (this.#written.get(type) ?? 0)) return;
+    this.#written.set(type, version);
+    this.listener?.onVersions();
   }
 
   readonly #shared = (type: string): string => this.definitions.get(type)?.name ?? type;
 
-  #replace({ type, key }: Pick<Stored, "type" | "key">, before: Stored | undefined, after: Stored | undefined): void {
-    let objects = this.#types.get(type);
-    if (objects === undefined) {
-      objects = new Map();
-      this.#types.set(type, objects);
-    }
-    if ((before === undefined) !== (after === undefined)) this.#sorted.delete(type);
-    if (after === undefined) {
-      objects.delete(key);
-      // A restored replica has no empty map either, so both keep the same order of types.
-      if (objects.size === 0) this.#types.delete(type);
-    } else objects.set(key, after);
+  #dataIn(table: Table): ShardData {
+    return new ShardData(table, {
+      onDeclared: (type, version) => this.#noteWritten(type, version),
+      onChore: () => this.listener?.onChore(),
+    });
   }
 
   /** A query is a function of the same process, which runs while the state may be read. */
@@ -290,10 +303,15 @@ export class ObjectMachine implements ConcurrentStateMachine {
   }
 
   prepareSnapshot(): MachineView {
+    const { objects, rows } = this.#data.table;
+    return { ...this.#smallParts(), objects: objects.view(), rows: rows.view() };
+  }
+
+  /** Everything that is not in the table. */
+  #smallParts(): Omit<MachineView, "objects" | "rows"> {
     return {
       index: this.#index,
       timeMs: this.#answers.timeMs,
-      objects: this.#objects(),
       answers: this.#answers.view(),
       tasks: [...this.#tasks.all.values()],
       lastTaskId: this.#tasks.lastId,
@@ -314,15 +332,25 @@ export class ObjectMachine implements ConcurrentStateMachine {
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
     this.#clear();
+    const { table } = this.#data;
     const head = await readSnapshot(source, signal, {
       object: (r) => {
         const stored = readObject(r, this.#shared);
-        this.#replace(stored, undefined, stored);
+        table.objects.set(stored.type, stored.key, stored);
+      },
+      row: (r) => {
+        const { space, key, value } = readRow(r);
+        table.rows.set(space, key, value);
       },
       client: (r, version) => this.#answers.restore(r, version),
       task: (r) => this.#tasks.restore(r),
       sent: (r) => this.#outbox.put(readSent(r)),
     });
+    this.#restore(head, table);
+  }
+
+  #restore(head: SnapshotHead, table: Table): void {
+    this.#data = this.#dataIn(table);
     this.#index = head.index;
     this.#answers.startAt(head.timeMs);
     this.#tasks.lastId = head.lastTaskId;
@@ -338,8 +366,7 @@ export class ObjectMachine implements ConcurrentStateMachine {
   }
 
   #clear(): void {
-    this.#types = new Map();
-    this.#sorted = new Map();
+    this.#data = this.#dataIn(memoryTable(this.#options.giveWay));
     this.#answers = new Answers();
     this.#tasks = this.#newTasks();
     this.#outbox = new Outbox();
@@ -354,15 +381,11 @@ export class ObjectMachine implements ConcurrentStateMachine {
     this.listener?.onClosed();
   }
 
-  #objects(): readonly Stored[] {
-    const all: Stored[] = [];
-    for (const objects of this.#types.values()) for (const stored of objects.values()) all.push(stored);
-    return all;
-  }
-
-  /** The sum of the hashes of all parts. That of an object is calculated once for each revision that is asked for. */
+  /** The sum of the hashes of all parts. */
   async getHash(): Promise<string> {
-    const view = this.prepareSnapshot();
+    const { objects, rows } = this.#data.table;
+    const view = { ...this.#smallParts(), objects: sizeOf(objects), rows: sizeOf(rows) };
+    const sheets = await Promise.all([objects.hash(), rows.hash()]);
     const w = new ValueWriter();
     let sum = 0;
     let bytes = 0;
@@ -378,8 +401,7 @@ export class ObjectMachine implements ConcurrentStateMachine {
         bytes = 0;
       }
     };
-    sum = hashOf(writeHead, view);
-    await add(view.objects, (stored) => (stored.hash ??= hashOf(writeObject, stored)));
+    sum = (hashOf(writeHead, view) + sheets[0] + sheets[1]) | 0;
     await add(view.tasks, (task) => hashOf(writeTask, task));
     await add(view.sent, (message) => hashOf(writeSent, message));
     return `${view.objects.length}:${hex32(sum)}`;
@@ -394,13 +416,6 @@ function readState(effect: number, before: Stored | undefined, reader: ValueRead
   return state;
 }
 
-function firstAfter(sorted: readonly string[], key: string): number {
-  let low = 0;
-  let high = sorted.length;
-  while (low < high) {
-    const middle = (low + high) >>> 1;
-    if ((sorted[middle] ?? "") <= key) low = middle + 1;
-    else high = middle;
-  }
-  return low;
+function sizeOf(sheet: Table[keyof Table]): { readonly length: number } {
+  return { length: [...sheet.counts().values()].reduce((sum, count) => sum + count, 0) };
 }

@@ -5,6 +5,7 @@
 import { type ErrorCode, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
+import type { Followed } from "../../shared/objects/follow.js";
 import type { Delay } from "../../shared/objects/operations.js";
 import type {
   ObjectAnswer,
@@ -19,14 +20,17 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { WaitList } from "./backlog.js";
+import { Chores } from "./chores.js";
 import { Courier } from "./courier.js";
 import { Crashes } from "./crashes.js";
+import { checkFollowed, findRequestOf, followedOf, followedPage, foundPage, tailOf } from "./data-reads.js";
 import { Executor } from "./executor.js";
 import { Inbox } from "./inbox.js";
 import type { ObjectMachine } from "./machine.js";
 import { AnswerKind, resultOf } from "./outcome.js";
 import { type ReplicaPort, shardTime } from "./replica-port.js";
 import { type MethodNames, UnknownMethod } from "./rollout.js";
+import { RowDraft } from "./row-draft.js";
 import { type Application, AuthorizeFailure, type Method, stateOf, tooNew } from "./run.js";
 import { RunMeter, type TakenRuns } from "./run-meter.js";
 import { RunnerRole } from "./runner-role.js";
@@ -51,6 +55,7 @@ export class ObjectReplica {
   readonly #scheduler: Scheduler;
   readonly #courier: Courier;
   readonly #crashes: Crashes;
+  readonly #chores: Chores;
   readonly #waiting = new WaitList();
   readonly #operated: Operated;
   readonly #meter: RunMeter;
@@ -65,6 +70,7 @@ export class ObjectReplica {
       this.#scheduler.loop.wake();
       this.#courier.loop.wake();
       this.#clock.loop.wake();
+      this.#chores.loop.wake();
     });
     const role = this.#role;
     this.#clock = new ShardClock(replica, role);
@@ -80,10 +86,12 @@ export class ObjectReplica {
       courier: this.#courier,
       waiting: this.#waiting,
     });
-    this.#operated = { replica, inbox, delays: () => this.#delays() };
+    this.#chores = new Chores(replica, role, application);
+    this.#operated = { replica, inbox, application, delays: () => this.#delays() };
     replica.machine.listener = {
       onTask: (task) => this.#scheduler.onTask(task),
       onSent: (message) => this.#courier.onSent(message),
+      onChore: () => this.#chores.loop.wake(),
       onVersions: () => this.review(),
       onRestored: () => {
         this.#scheduler.reset();
@@ -105,7 +113,10 @@ export class ObjectReplica {
 
   /** Throws or rejects with an OpError. */
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
-    if (call.type === "") return runOperation(this.#operated, call, options);
+    if (call.type === "") {
+      if (call.name === "find") return this.#find(call, options);
+      return call.name === "follow" ? this.#follow(call, options) : runOperation(this.#operated, call, options);
+    }
     const method = this.#admit(call);
     if (method.kind === "query") {
       const arrivedMs = this.#replica.env.now();
@@ -124,14 +135,27 @@ export class ObjectReplica {
   watch(query: Uint8Array, { callerOf, ...options }: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>> {
     const named = decodeWatchQuery(query);
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
+    if (call.type === "" && call.name === "follow") {
+      const followed = this.#admitReader(call);
+      const tail = (machine: ObjectMachine) => encodeValue(tailOf(machine, followed), "follow");
+      return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
+    }
     const method = this.#admit(call);
     if (method.kind !== "query") throw invalid(`${method.what} is a command, expected a query to watch`);
+    return this.#watch(call, options, (machine) => this.#query(machine, call, method, this.#replica.env.now()));
+  }
+
+  #watch(
+    { type, key }: Pick<Call, "type" | "key">,
+    options: ObjectWatchOptions,
+    answer: (machine: ObjectMachine) => ObjectAnswer,
+  ): AsyncIterable<WatchedValue<unknown>> {
     let seen: number | undefined;
     return this.#replica.watch((machine) => {
-      const revision = machine.find(call.type, call.key)?.revision ?? 0;
+      const revision = machine.find(type, key)?.revision ?? 0;
       if (revision === seen) return UNCHANGED;
       seen = revision;
-      return encodeWatchAnswer(this.#query(machine, call, method, this.#replica.env.now()));
+      return encodeWatchAnswer(answer(machine));
     }, options);
   }
 
@@ -155,10 +179,45 @@ export class ObjectReplica {
     this.#role.stop();
     this.#clock.loop.stop();
     this.#crashes.loop.stop();
+    this.#chores.loop.stop();
     this.#scheduler.loop.stop();
     this.#courier.loop.stop();
     this.#courier.reset();
     this.#executor.close(code);
+  }
+
+  #find({ args, caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
+    const request = findRequestOf(args);
+    const { type, query: name } = request;
+    const definition = this.#definition(type);
+    this.#application.authorize(definition, caller, "", "keys");
+    if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
+      throw invalid(`"${type}" has no query "${name}", expected one of ${Object.keys(definition.queries).join(", ")}`);
+    }
+    return this.#read(options, (machine) => {
+      const answerOf = (key: string): ObjectAnswer => {
+        const call = { type, key, name: name ?? "", args: NO_ARGUMENTS, caller };
+        return this.#query(machine, call, this.#admit(call), this.#replica.env.now());
+      };
+      const page = foundPage(machine, definition, request, name === undefined ? undefined : answerOf);
+      return { value: encodeValue(page, "find"), index: machine.index };
+    });
+  }
+
+  #follow(call: Call, options: CallOptions): Promise<ObjectAnswer> {
+    const followed = this.#admitReader(call);
+    return this.#read(options, (machine) => {
+      return { value: encodeValue(followedPage(machine, followed), "follow"), index: machine.index };
+    });
+  }
+
+  /** Returns the collection that a caller may follow. */
+  #admitReader({ args, caller }: Call): Followed & { readonly after: number } {
+    const followed = followedOf(args);
+    const definition = this.#definition(followed.type);
+    checkFollowed(definition, followed.collection);
+    this.#application.authorize(definition, caller, followed.key, followed.collection);
+    return followed;
   }
 
   *#delays(): Iterable<Delay> {
@@ -191,8 +250,8 @@ export class ObjectReplica {
       const names = Object.keys({ ...definition.commands, ...definition.queries }).join(", ");
       throw new UnknownMethod(`"${type}" has no command or query "${name}", expected one of ${names}`, type, name);
     }
-    if (args.length > LIMITS.objectCallBytesMax) {
-      const what = `${args.length} bytes of arguments of ${method.what}, at most ${LIMITS.objectCallBytesMax}`;
+    if (args.length > LIMITS.objectArgumentBytesMax) {
+      const what = `${args.length} bytes of arguments of ${method.what}, at most ${LIMITS.objectArgumentBytesMax}`;
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
     }
     this.#authorize(call, method);
@@ -224,7 +283,7 @@ export class ObjectReplica {
   #query(machine: ObjectMachine, call: Call, method: Method, arrivedMs: number): ObjectAnswer {
     const stored = machine.find(call.type, call.key);
     const state = () => stateOf(stored, method.definition, machine.level);
-    const subject = { machine, now: shardTime(this.#replica), state };
+    const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
     const refusal = tooNew(stored, method.definition);
     // DL_ERR_VERSION makes the client try the other replicas.
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);

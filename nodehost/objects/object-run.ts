@@ -3,11 +3,14 @@ import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { Message } from "../../shared/objects/message.js";
 import { EXACT, encodeWith, type Tree } from "../../shared/objects/value.js";
+import { outcomeTooLarge } from "./collections.js";
+import type { DataChanges, Indexed } from "./data-changes.js";
 import { applyChanges } from "./draft.js";
 import type { ObjectMachine } from "./machine.js";
 import { type Answer, AnswerKind, type CallResult, EffectKind, type Outcome } from "./outcome.js";
-import { failure, type Ran, type Subject, stateOf } from "./run.js";
-import type { Stored } from "./snapshot.js";
+import { RowDraft } from "./row-draft.js";
+import { failure, type Ran, type Subject, stateOf, writesState } from "./run.js";
+import type { Stored } from "./stored.js";
 import type { Task, TaskResult } from "./tasks.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
@@ -34,6 +37,10 @@ export class ObjectRun implements Subject {
   #hasState = false;
   /** Changes that `#state` lacks. Most objects get one command per entry, and never need their next state here. */
   #unapplied: Uint8Array | undefined;
+  #rows: RowDraft | undefined;
+  #indexed: Indexed | undefined;
+  /** A command has removed the object, so its stored rows are gone. */
+  #wasRemoved = false;
   #size: number;
   #bytes = 0;
 
@@ -66,15 +73,23 @@ export class ObjectRun implements Subject {
     return this.#current();
   }
 
-  /** Takes the effects of a run and returns its answer, which is a failure if the state would be too big. */
-  keep({ answer, changes, removed, alarmMs, sent, sentBytes }: Ran): Answer {
+  rows(): RowDraft {
+    this.#rows ??= new RowDraft(this.machine.data, this.#wasRemoved ? undefined : this.stored);
+    this.#rows.rollBack();
+    return this.#rows;
+  }
+
+  /** Takes the effects of a run and returns its answer, which is a failure if the state or outcome would be too big. */
+  keep(ran: Ran): Answer {
+    const { answer, removed, alarmMs, sent, sentBytes } = ran;
     if (removed) {
       this.#effect = EffectKind.Removed;
       this.#hasState = false;
       this.#alarmMs = null;
+      this.#wasRemoved = true;
+      this.#rows = undefined;
     } else {
-      // An object with an alarm exists, even if it has its initial state.
-      const refusal = changes !== undefined || typeof alarmMs === "number" ? this.#change(changes) : undefined;
+      const refusal = writesState(ran) ? this.#change(ran) : undefined;
       if (refusal !== undefined) return refusal;
       if (alarmMs !== undefined) this.#alarmMs = alarmMs;
     }
@@ -109,10 +124,19 @@ export class ObjectRun implements Subject {
       tasks: this.#tasks,
       sent: this.#sent,
       alarmMs: this.#alarmMs,
+      data: effect === EffectKind.None || effect === EffectKind.Removed ? undefined : this.#data(),
       effect,
       size: whole?.length ?? this.#size,
       bytes: effect === EffectKind.Changed ? this.#changes : whole === undefined ? [] : [whole],
     };
+  }
+
+  #data(): DataChanges | undefined {
+    const isReset = this.#wasRemoved && this.stored?.extra !== undefined;
+    if (!isReset && this.#rows === undefined && this.#indexed === undefined) return undefined;
+    const collections = this.#rows?.changes() ?? [];
+    if (!isReset && collections.length === 0 && this.#indexed === undefined) return undefined;
+    return { isReset, collections, indexed: this.#indexed };
   }
 
   #current(): Tree {
@@ -121,7 +145,7 @@ export class ObjectRun implements Subject {
     return this.#state;
   }
 
-  #change(changes: Uint8Array | undefined): Answer | undefined {
+  #change({ changes, rowBytes, indexed, sentBytes, answer }: Ran): Answer | undefined {
     // Replicas have neither an initial nor a migrated state, so these are written whole.
     const isNew =
       this.#effect === EffectKind.None ? this.#state !== this.stored?.state : this.#effect === EffectKind.Removed;
@@ -134,11 +158,27 @@ export class ObjectRun implements Subject {
     if (size > LIMITS.objectStateBytesMax) {
       return failure(`${this.#type}: the state would have ${size} bytes, at most ${LIMITS.objectStateBytesMax}`);
     }
-    this.#effect = isNew || this.#effect === EffectKind.Whole ? EffectKind.Whole : EffectKind.Changed;
+    const isWhole = isNew || this.#effect === EffectKind.Whole;
+    if (rowBytes > 0) {
+      const bytes = rowBytes + (isWhole ? size : (changes?.length ?? 0)) + sentBytes + answer.value.length;
+      if (bytes > LIMITS.objectOutcomeBytesMax) return failure(outcomeTooLarge(`a command of ${this.#type}`));
+      this.#rows?.commit();
+    }
+    // Only the last values are written.
+    this.#bytes += rowBytes + indexedBytes(indexed) - indexedBytes(this.#indexed);
+    this.#indexed = indexed;
+    this.#effect = isWhole ? EffectKind.Whole : EffectKind.Changed;
     this.#size = size;
     this.#unapplied = changes;
     if (changes !== undefined) this.#changes.push(changes);
     this.#bytes += changes?.length ?? 0;
     return undefined;
   }
+}
+
+/** Upper bound of their size in an entry. */
+export function indexedBytes(indexed: Indexed | undefined): number {
+  return indexed === undefined
+    ? 0
+    : [...indexed.names, ...indexed.values].reduce((sum, text) => sum + 3 * text.length + 3, 0);
 }

@@ -72,7 +72,10 @@ test("what fails changes nothing, and says why", async () => {
   await assert.rejects(job.later(), failed(/job\.later returned a promise/));
   await assert.rejects(job.spoil(), failed(/a query cannot change the state/));
   await assert.rejects(job.store({ a: [1, new Date(0)] }), fails("DL_ERR_INVALID_ARGUMENT", /\[0\]\.a\[1\] is a Date/));
-  await assert.rejects(job.store("x".repeat(LIMITS.objectCallBytesMax)), fails("DL_ERR_PAYLOAD_TOO_BIG", /job\.store/));
+  await assert.rejects(
+    job.store("x".repeat(LIMITS.objectArgumentBytesMax)),
+    fails("DL_ERR_PAYLOAD_TOO_BIG", /job\.store/),
+  );
   await job.mark(1, 7);
   const { state, notes, blob } = await job.read();
   assert.deepEqual([state, notes, [...blob]], ["open", ["first"], [0, 7]]);

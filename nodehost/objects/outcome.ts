@@ -3,7 +3,8 @@
  *
  *   outcomes varint time, varint count, each an outcome
  *   outcome  text type, text key, varint revision, varint version; varint count, calls; varint count, tasks; varint
- *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); effect
+ *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); in an
+ *            entry of data outcomes, data (data-changes.ts); effect
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
  *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
@@ -15,6 +16,7 @@ import { OpError } from "../../shared/errors.js";
 import { type Message, readMessage, writeMessage } from "../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../shared/objects/port.js";
 import type { ValueReader } from "../../shared/objects/value.js";
+import { type DataChanges, readData, writeData } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { readTaskResult, type TaskResult } from "./tasks.js";
 
@@ -51,6 +53,8 @@ export interface Outcome {
   readonly sent: readonly Message[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
+  /** From feature level 3 on, and only together with an effect. */
+  readonly data?: DataChanges | undefined;
   readonly effect: number;
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
@@ -70,10 +74,11 @@ export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
 
 export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
   const isBound = outcomes.some(({ calls }) => calls[0]?.binding !== undefined);
-  const w = beginEntry(isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes);
+  const hasData = outcomes.some(({ data }) => data !== undefined);
+  const w = beginEntry(hasData ? EntryKind.DataOutcomes : isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes);
   w.varint(timeMs).varint(outcomes.length);
   let last: CallResult | undefined;
-  for (const { type, key, revision, version, calls, tasks, sent, alarmMs, effect, size, bytes } of outcomes) {
+  for (const { type, key, revision, version, calls, tasks, sent, alarmMs, data, effect, size, bytes } of outcomes) {
     w.text(type).text(key).varint(revision).varint(version).varint(calls.length);
     for (const call of calls) {
       const { id, answer, binding } = call;
@@ -92,6 +97,7 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
     w.varint(sent.length);
     for (const message of sent) writeMessage(w, message);
     w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
+    if (hasData) writeData(w, data);
     w.u8(effect).varint(size).blobs(bytes);
   }
   return w.finish();
@@ -101,15 +107,17 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
 export class EntryReader {
   readonly #reader: ValueReader;
   readonly #index: number;
+  readonly #hasData: boolean;
   #client = "";
   #caller: string | undefined;
   #isKeyed = false;
   readonly timeMs: number;
   readonly count: number;
 
-  constructor(r: ValueReader, index: number, isBound: boolean) {
+  constructor(r: ValueReader, index: number, kind: number) {
     this.#reader = r;
-    this.#caller = isBound ? "" : undefined;
+    this.#caller = kind === EntryKind.Outcomes ? undefined : "";
+    this.#hasData = kind === EntryKind.DataOutcomes;
     this.#index = index;
     this.timeMs = r.varint();
     this.count = r.varint();
@@ -126,10 +134,11 @@ export class EntryReader {
     const sent = r.items(readMessage);
     const alarm = r.varint();
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
+    const data = this.#hasData ? readData(r) : undefined;
     const effect = r.u8();
     const size = r.varint();
     const end = r.varint() + r.offset;
-    const applied = apply({ type, key, revision, version, calls, tasks, sent, alarmMs, effect, size }, r, end);
+    const applied = apply({ type, key, revision, version, calls, tasks, sent, alarmMs, data, effect, size }, r, end);
     r.seek(end);
     return applied;
   }

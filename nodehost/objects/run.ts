@@ -1,6 +1,6 @@
 /**
- * Runs the application's code: commands, queries, alarms, `authorize` and `migrate`. States stay as they are, because a
- * command works on a draft and returns its changes. No exception of the application leaves this file.
+ * Runs the application's code: commands, queries, alarms, indexes, `authorize` and `migrate`. States stay as they are,
+ * because a command works on a draft and returns its changes. No exception of the application leaves this file.
  */
 
 import { MalformedError } from "../../shared/codec/bytes.js";
@@ -18,26 +18,25 @@ import {
   TIME_MAX_MS,
 } from "../../shared/objects/define.js";
 import type { Message } from "../../shared/objects/message.js";
+import { encodeIndexValue } from "../../shared/objects/order.js";
 import { type ArgumentSchema, checkArguments, isPromised, WrongArguments } from "../../shared/objects/schemas.js";
-import {
-  copyValue,
-  decodeValue,
-  type Encoding,
-  isExactAt,
-  type Tree,
-  ValueWriter,
-} from "../../shared/objects/value.js";
+import { copyValue, decodeValue, isExactAt, type Tree, ValueWriter } from "../../shared/objects/value.js";
 import { placeOf } from "../../shared/objects/value-kinds.js";
-import { Draft } from "./draft.js";
+import { collectionsOf } from "./collections.js";
+import type { Declaration, Indexed } from "./data-changes.js";
+import { applyChanges, Draft } from "./draft.js";
 import { Mistake } from "./draft-part.js";
+import { LEVEL_3 } from "./entry.js";
 import { cut, Failures } from "./failures.js";
 import type { ObjectMachine } from "./machine.js";
 import { type Answer, AnswerKind } from "./outcome.js";
-import type { Stored } from "./snapshot.js";
+import type { RowDraft } from "./row-draft.js";
+import type { Stored } from "./stored.js";
 import { ALARM, bytesOf } from "./tasks.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
+const NO_COLLECTIONS = Object.freeze({});
 /** Length of the text of a failure. */
 const ERROR_CHARS_MAX = 1000;
 const STACK_CHARS_MAX = 2000;
@@ -69,6 +68,8 @@ export interface Subject {
   readonly now: number;
   /** May throw, because `initial` and `migrate` are the application's. */
   state(definition: ObjectDefinition): Tree;
+  /** Its rows, without tentative changes. */
+  rows(): RowDraft;
 }
 
 /** The answer of one run, and its effects. */
@@ -76,6 +77,10 @@ export interface Ran {
   answer: Answer;
   /** Undefined if nothing changed. */
   changes: Uint8Array | undefined;
+  /** Size of the tentative changes in the subject's rows; 0 if none count. */
+  rowBytes: number;
+  /** The values of the next state, if it is written and its type has indexes. */
+  indexed: Indexed | undefined;
   removed: boolean;
   /** `null` clears the alarm, `undefined` leaves it. */
   alarmMs: number | null | undefined;
@@ -157,28 +162,53 @@ export class Application {
     const { key, args, caller } = invocation;
     const { what, kind } = method;
     const ran = answered(NO_ANSWER);
-    let draft: Draft | undefined;
+    let running: Running | undefined;
     const inherited = inheritedKeys();
     this.#options.watchdog?.begin(what, "dueMs" in invocation);
     try {
       const given = argumentsOf(args, method);
-      draft = new Draft(subject.state(method.definition), kind !== "query");
-      const seen = { state: draft.state, key, now: subject.now, caller };
-      const running: Running = { method, subject, draft, ran, refusalOfSend, atRemoval: undefined };
+      const state = subject.state(method.definition);
+      const draft = new Draft(state, kind !== "query");
+      const rows = method.definition.collections === undefined ? undefined : subject.rows();
+      running = { method, subject, draft, rows, ran, refusalOfSend, atRemoval: undefined, hasEnded: false };
+      const seen = { state: draft.state, collections: collectionsIn(running), key, now: subject.now, caller };
       const context = kind === "query" ? seen : commandContext(seen, running);
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
-      const answer = encoded(value, `the answer of ${what}`, this.#writer, { exact: false, strict: false, draft });
-      ran.answer = { kind: AnswerKind.Returned, code: "", value: answer };
+      const writer = this.#writer.begin(`the answer of ${what}`, { exact: false, strict: false, draft });
+      const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
+      ran.answer = { kind: AnswerKind.Returned, code: "", value: within(bytesMax, writer.value(value)) };
       draft.close();
+      running.hasEnded = true;
       const polluted = restorePrototype(inherited);
       if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
       if (kind === "query") this.#checkQuery(method, draft);
       else ran.changes = finalChanges(context.state, running, this.#writer);
+      ran.rowBytes = rows?.bytes ?? 0;
+      if (method.definition.indexes !== undefined && subject.machine.level >= LEVEL_3 && writesState(ran)) {
+        ran.indexed = indexedOf(
+          method.definition,
+          ran.changes === undefined ? state : applyChanges(state, ran.changes),
+        );
+      }
       return ran;
     } catch (error) {
-      draft?.close();
+      running?.draft.close();
+      if (running !== undefined) running.hasEnded = true;
       restorePrototype(inherited);
       return answered(this.#failed(error, what, key));
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
+  /** The index values of a state that no command has written, or the text of the failure. */
+  indexed(definition: ObjectDefinition, key: string, state: () => Tree): Indexed | string {
+    const what = `${definition.name}.indexes`;
+    this.#options.watchdog?.begin(what);
+    try {
+      return indexedOf(definition, state());
+    } catch (error) {
+      return this.#failed(error, what, key).code || what;
     } finally {
       this.#options.watchdog?.end();
     }
@@ -231,7 +261,50 @@ export function failure(text: string, kind: number = AnswerKind.Failed): Answer 
 }
 
 function answered(answer: Answer): Ran {
-  return { answer, changes: undefined, removed: false, alarmMs: undefined, sent: undefined, sentBytes: 0 };
+  return {
+    answer,
+    changes: undefined,
+    rowBytes: 0,
+    indexed: undefined,
+    removed: false,
+    alarmMs: undefined,
+    sent: undefined,
+    sentBytes: 0,
+  };
+}
+
+/** An object with an alarm or with rows exists, even if it has its initial state. */
+export function writesState({ removed, changes, rowBytes, alarmMs }: Ran): boolean {
+  return !removed && (changes !== undefined || rowBytes > 0 || typeof alarmMs === "number");
+}
+
+export function declarationOf({ version, indexes = {} }: ObjectDefinition): Declaration {
+  return { version, names: Object.keys(indexes).sort() };
+}
+
+function indexedOf(definition: ObjectDefinition, state: Tree): Indexed {
+  const { version, names } = declarationOf(definition);
+  const values = names.map((name) => {
+    const what = `the value of index ${definition.name}.${name}`;
+    const draft = new Draft(state, false, "an index function");
+    const value = atOnce(definition.indexes?.[name]?.(draft.state as never), what);
+    return value === undefined ? "" : encodeIndexValue(value, what);
+  });
+  return { version, names, values };
+}
+
+function collectionsIn(running: Running): object {
+  const { method, subject, draft, rows, ran } = running;
+  if (rows === undefined) return NO_COLLECTIONS;
+  const check = (what: string, writes: boolean): void => {
+    if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
+    if (!writes) return;
+    if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
+    if (ran.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
+    if (subject.machine.level >= LEVEL_3) return;
+    throw new Mistake(`${what} needs feature level ${LEVEL_3}: install version 0.3 on all hosts and masters`);
+  };
+  return collectionsOf(method.definition, { rows, draft, check });
 }
 
 function methodsOf(definition: ObjectDefinition): ReadonlyMap<string, Method> {
@@ -259,10 +332,13 @@ interface Running {
   readonly method: Method;
   readonly subject: Subject;
   readonly draft: Draft;
+  /** Undefined if the type has no collections. */
+  readonly rows: RowDraft | undefined;
   readonly ran: Ran;
   readonly refusalOfSend: ((message: Message) => string | undefined) | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
+  hasEnded: boolean;
 }
 
 function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
@@ -281,7 +357,8 @@ function finalChanges(state: unknown, running: Running, writer: ValueWriter): Ui
   throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
 }
 
-function commandContext({ state, key, now, caller }: Record<string, unknown>, running: Running): { state: unknown } {
+function commandContext(seen: Record<string, unknown>, running: Running): { state: unknown } {
+  const { state, collections, key, now, caller } = seen;
   const { method, subject, draft, ran } = running;
   const remove = (): void => {
     draft.checkOpen();
@@ -309,7 +386,7 @@ function commandContext({ state, key, now, caller }: Record<string, unknown>, ru
     ran.sent ??= [];
     ran.sent.push(message);
   };
-  const context = { state, key, now, caller, remove, wakeAt, send };
+  const context = { state, collections, key, now, caller, remove, wakeAt, send };
   return context;
 }
 
@@ -373,10 +450,13 @@ function atOnce(value: unknown, what: string): unknown {
   throw new Mistake(`${what} returned a promise, but commands and queries run at once`);
 }
 
-function encoded(value: unknown, what: string, writer: ValueWriter, encoding?: Encoding): Uint8Array {
-  const bytes = writer.begin(what, encoding).value(value).take();
-  if (bytes.length <= LIMITS.objectCallBytesMax) return bytes;
-  throw new Mistake(`${what} has ${bytes.length} bytes, at most ${LIMITS.objectCallBytesMax}`);
+function encoded(value: unknown, what: string, writer: ValueWriter): Uint8Array {
+  return within(LIMITS.objectCallBytesMax, writer.begin(what).value(value));
+}
+
+function within(bytesMax: number, writer: ValueWriter): Uint8Array {
+  if (writer.length <= bytesMax) return writer.take();
+  throw new Mistake(`${writer.what} has ${writer.length} bytes, at most ${bytesMax}`);
 }
 
 /** `String` throws for some values that an application may throw, such as objects without a prototype. */
@@ -404,6 +484,13 @@ function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
 export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefinition): string | undefined {
   if (stored === undefined || stored.version <= version) return undefined;
   return `version ${stored.version} wrote ${name} ${JSON.stringify(stored.key)}, and this host has version ${version}`;
+}
+
+/** Returns an error text if the shard's indexes are of a newer version, because this code could not keep them. */
+export function tooOld({ data }: ObjectMachine, { name, version }: ObjectDefinition): string | undefined {
+  const needed = data.indexes.get(name)?.version ?? 0;
+  if (needed <= version) return undefined;
+  return `version ${needed} made the indexes of ${name}, and this host has version ${version}`;
 }
 
 /** The state of an object in the form of the definition's version. For `Subject.state`. */

@@ -7,16 +7,18 @@
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkNotTooFar } from "../../shared/objects/deadline.js";
-import { checkKey, checkState, invalid } from "../../shared/objects/define.js";
+import { checkKey, checkState, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
 import {
   type Amendment,
   type Delay,
   type EncodedRecord,
   type ExportPage,
   type FailingTask,
+  type IndexStatus,
   type ObjectShardStatus,
   OUTCOMES_MAX,
   PAGE,
+  sizeOfCollections,
 } from "../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import {
@@ -31,6 +33,7 @@ import {
 import type { CallOptions } from "../api/call-options.js";
 import { amend } from "./amendments.js";
 import { bindingOf, checkId, storedResult } from "./answers.js";
+import { type DataChanges, sweepEntry } from "./data-changes.js";
 import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
 import { readTaskError } from "./failures.js";
 import { HoldState } from "./holds.js";
@@ -40,14 +43,17 @@ import type { ObjectMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
 import { isPaused, resumeEntry } from "./pause.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
-import { alarmOf } from "./run.js";
+import { exportedCollections, exportedRows, importedCollections, stageRows } from "./row-transfer.js";
+import { type Application, alarmOf, stateOf, tooOld } from "./run.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "./shard-clock.js";
+import type { Stored } from "./stored.js";
 import { isStopped, objectOf, type Task } from "./tasks.js";
 
 /** The parts of a replica that operations use. */
 export interface Operated {
   readonly replica: ReplicaPort;
   readonly inbox: Inbox;
+  readonly application: Application;
   delays(): Iterable<Delay>;
 }
 const HOLD_MAX_MS = 3_600_000;
@@ -78,22 +84,28 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
   if (name === "keys") return keysOf(machine, String(type), after, String(fields["prefix"] ?? ""));
   if (name === "inspect") return inspect(replica, String(type), String(fields["key"]));
   if (name === "failing") return failingPage(replica, fields);
+  if (name === "rows") return exportedRows(machine, fields);
   if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
     // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
-    if (replica.level() >= LEVEL_3 && records.some((record) => isPlain(record) && "exact" in record)) {
+    if (replica.level() >= LEVEL_3 || records.some((record) => isPlain(record) && "collections" in record)) {
       await demandLevel(replica, options);
     }
-    const outcomes = records.map((record) => outcomeOf(machine, record, replace === true));
-    return await importPage(replica, outcomes, call, options);
+    const outcomes = records.map((record) => outcomeOf(parts, record, replace === true));
+    const written = await importPage(replica, outcomes, call, options);
+    // The rows of an object that was skipped.
+    const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
+    if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
+    return written;
   }
   if (name === "resume") {
     await demandLevel(replica, options);
     return void (await commit(replica, resumeEntry(), options.timeoutMs));
   }
-  if (name !== "amend" && name !== "hold" && name !== "release") {
+  if (name !== "amend" && name !== "hold" && name !== "release" && name !== "stage") {
     throw invalid('the type of the object is "", expected the name given to defineObject');
   }
   await demandLevel(replica, options);
+  if (name === "stage") return await stageRows(replica, fields, options.timeoutMs);
   if (name === "amend") return await amend(replica, amendmentOf(fields), options.timeoutMs);
   return await hold(replica, name, fields, options);
 }
@@ -164,6 +176,9 @@ async function importPage(
   };
   const known = stored();
   if (known !== undefined) return decodeValue(known.value);
+  if (stagedOf(outcomes).some((staged) => machine.data.staged(staged.id)?.parts !== staged.parts)) {
+    throw new OpError("DL_ERR_INVALID_OPERATION", "the import has paused for so long that its rows were discarded");
+  }
   const fitting = outcomes.filter(({ type, key, revision }) => (machine.find(type, key)?.revision ?? 0) === revision);
   const value = encodeValue(new Set(fitting.map(objectOf)).size, "import");
   const answer = { kind: AnswerKind.Returned, code: "", value };
@@ -177,6 +192,18 @@ async function importPage(
   return first === undefined ? outcomes.length - refused : decodeValue(first.value);
 }
 
+function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly parts: number }[] {
+  return outcomes.flatMap(({ data }) => data?.collections.flatMap(({ staged }) => staged ?? []) ?? []);
+}
+
+function dataStatusOf({ data }: ObjectMachine): Pick<ObjectShardStatus, "rows" | "indexes"> {
+  const { rows } = data.rowCounts();
+  const indexes = [...data.indexes].map(([type, { version, names, next, filled, failed, error }]): IndexStatus => {
+    return { type, version, names, isReady: next === undefined, filled, failed, error };
+  });
+  return { ...(rows > 0 && { rows }), ...(indexes.length > 0 && { indexes }) };
+}
+
 export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): ObjectShardStatus {
   const { tasks, outbox, announced, written } = machine;
   const failing = [
@@ -186,6 +213,7 @@ export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "ma
   return {
     shardId,
     objects: Object.fromEntries(machine.counts()),
+    ...dataStatusOf(machine),
     alarms: tasks.alarms,
     messages: tasks.all.size - tasks.alarms + outbox.all.size,
     ...(isPaused(machine) && { isPaused: true }),
@@ -210,14 +238,21 @@ function pageOf(machine: ObjectMachine, { type, after, exact }: ExportPage): Enc
     if (stored === undefined || bytes >= PAGE.bytes) break;
     const alarm = machine.tasks.alarmOf(type, key);
     const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
-    records.push({ type, key, version: stored.version, state, ...(alarm && { wakeAt: alarm.dueMs }) });
-    bytes += state.length + key.length;
+    const collections = exportedCollections(machine, stored);
+    if (collections.length > 0 && exact !== true) {
+      throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has collections: export it with version 0.3 or later`);
+    }
+    const more = { ...(alarm && { wakeAt: alarm.dueMs }), ...(collections.length > 0 && { collections }) };
+    const record = { type, key, version: stored.version, state, ...more };
+    records.push(record);
+    bytes += state.length + key.length + sizeOfCollections(record);
   }
   return records;
 }
 
 /** With revision 0 the outcome fits only if the object does not exist. */
-function outcomeOf(machine: ObjectMachine, record: unknown, replace: boolean): Outcome {
+function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome {
+  const { machine } = parts.replica;
   const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
   checkKey(key);
   const definition = machine.definitions.get(String(type));
@@ -238,5 +273,37 @@ function outcomeOf(machine: ObjectMachine, record: unknown, replace: boolean): O
   }
   const revision = replace ? (machine.find(definition.name, key)?.revision ?? 0) : 0;
   const effect = { alarmMs: alarmOf(wakeAt, definition), effect: EffectKind.Whole, size: bytes.length, bytes: [bytes] };
-  return { type: definition.name, key, revision, version, calls: [], tasks: [], sent: [], ...effect };
+  const stored = {
+    type: definition.name,
+    key,
+    state: value,
+    revision,
+    version,
+    size: 0,
+    extra: undefined,
+    hash: undefined,
+  };
+  const data = dataOf(parts, definition, stored, rest["collections"]);
+  return { type: definition.name, key, revision, version, calls: [], tasks: [], sent: [], data, ...effect };
+}
+
+/** The rows and index values of an imported object, which replace all that it had. */
+function dataOf(
+  { replica: { machine }, application }: Operated,
+  definition: ObjectDefinition,
+  stored: Stored,
+  given: unknown,
+): DataChanges | undefined {
+  if (machine.level < LEVEL_3) return undefined;
+  const { type, key } = stored;
+  const refusal = tooOld(machine, definition);
+  if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+  const collections = importedCollections(definition, given);
+  const hasIndexes = definition.indexes !== undefined || machine.data.indexes.has(type);
+  if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.extra === undefined) return undefined;
+  const indexed = hasIndexes
+    ? application.indexed(definition, key, () => stateOf(stored, definition, machine.level))
+    : undefined;
+  if (typeof indexed === "string") throw invalid(`${type} ${JSON.stringify(key)} cannot be indexed: ${indexed}`);
+  return { isReset: true, collections, indexed };
 }

@@ -1,39 +1,29 @@
 /**
  * The snapshot of an object shard: frames of u32 length and content. The first frame is the head; each further one
- * holds one object, client (answers.ts), task (tasks.ts) or sent message (outbox.ts), in this order.
+ * holds one object (stored.ts), client (answers.ts), task (tasks.ts), sent message (outbox.ts) or row, in this order.
  *
- *   head    u8 version (1, 2); varints: log index, time, last task id, last message number; varint count, each a varint
+ *   head    u8 version (1 to 3); varints: log index, time, last task id, last message number; varint count, each a varint
  *           sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
- *           varint log index and its versions; in version 2 varint feature level, varint count and holds (holds.ts),
+ *           varint log index and its versions; from version 2 varint feature level, varint count and holds (holds.ts),
  *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages
- *   object  text type, text key, varint revision, varint version, varint size, state
+ *           and in version 3 of rows
+ *   row     text space, text key, bytes of the value (shard-data.ts)
  *
- * A shard writes version 2 from feature level 3 on.
+ * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index.
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
-import { readTree, type Tree, ValueReader, ValueWriter } from "../../shared/objects/value.js";
+import { ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../rsm/state-machine.js";
 import { type ClientView, writeClient } from "./answers.js";
 import { FIRST_LEVEL, LEVEL_3, readVersions, type Versions, writeVersions } from "./entry.js";
 import { type Holds, readHold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
+import { bytesOfRow, type Stored, writeObject } from "./stored.js";
+import type { Entry, SheetView } from "./table/port.js";
 import { type Task, writeTask } from "./tasks.js";
 
 const HEAD_BYTES = 4;
 const CHUNK_BYTES = 64 * 1024;
-
-/** One object at one revision. Never changed, apart from the cached hash. */
-export interface Stored {
-  readonly type: string;
-  readonly key: string;
-  readonly state: Tree;
-  readonly revision: number;
-  /** Version of the definition that wrote the state. */
-  readonly version: number;
-  /** Upper bound of the encoded state, in bytes. */
-  readonly size: number;
-  hash: number | undefined;
-}
 
 /** The versions that one replica's code has. */
 export interface Announcement {
@@ -61,7 +51,8 @@ export interface SnapshotHead {
 
 /** Everything in a snapshot. */
 export interface MachineView extends SnapshotHead {
-  readonly objects: readonly Stored[];
+  readonly objects: SheetView<Stored>;
+  readonly rows: SheetView<string>;
   readonly answers: readonly ClientView[];
   readonly tasks: readonly Task[];
   readonly sent: readonly SentMessage[];
@@ -84,7 +75,7 @@ export async function writeSnapshot(
     w.cut(0);
     await giveWay();
   };
-  const frames = async <T>(items: readonly T[], write: (w: ValueWriter, item: T) => unknown): Promise<void> => {
+  const frames = async <T>(items: Iterable<T>, write: (w: ValueWriter, item: T) => unknown): Promise<void> => {
     for (const item of items) {
       const start = w.beginFrame();
       write(w, item);
@@ -93,20 +84,23 @@ export async function writeSnapshot(
     }
   };
   await frames([view], writeHead);
-  await frames(view.objects, writeObject);
+  await frames(view.objects, (to, { value }) => writeObject(to, value));
   await frames(view.answers, (to, client) => writeClient(to, client, versionOf(view)));
   await frames(view.tasks, writeTask);
   await frames(view.sent, writeSent);
+  await frames(view.rows, (to, { space, key, value }) => to.text(space).text(key).blob(bytesOfRow(value)));
   await flush();
 }
 
-function versionOf({ level }: SnapshotHead): number {
-  return level >= LEVEL_3 ? 2 : 1;
+/** What the head says of the other parts. */
+export type HeadView = SnapshotHead &
+  Readonly<Record<Exclude<keyof MachineView, keyof SnapshotHead>, { readonly length: number }>>;
+
+function versionOf({ level, rows }: HeadView): number {
+  return level < LEVEL_3 ? 1 : rows.length === 0 ? 2 : 3;
 }
 
-type Counts = Readonly<Record<"objects" | "answers" | "tasks" | "sent", { readonly length: number }>>;
-
-export function writeHead(w: ValueWriter, view: SnapshotHead & Counts): ValueWriter {
+export function writeHead(w: ValueWriter, view: HeadView): ValueWriter {
   w.u8(versionOf(view)).varint(view.index).varint(view.timeMs).varint(view.lastTaskId).varint(view.lastNumber);
   w.varint(view.received.size);
   for (const [shardId, number] of view.received) w.varint(shardId).varint(number);
@@ -121,13 +115,13 @@ export function writeHead(w: ValueWriter, view: SnapshotHead & Counts): ValueWri
     for (const [taskId, processId] of view.suspects) w.varint(taskId).varint(processId);
   }
   for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
-  return w;
+  return versionOf(view) > 2 ? w.varint(view.rows.length) : w;
 }
 
-/** Leaves the four numbers at its end unread. */
-export function readHead(r: ValueReader): SnapshotHead {
+/** Also reads the numbers of the other parts. */
+export function readHead(r: ValueReader): HeadView {
   const version = r.u8();
-  if (version !== 1 && version !== 2) throw new MalformedError(`a snapshot of objects of version ${version}`);
+  if (version < 1 || version > 3) throw new MalformedError(`a snapshot of objects of version ${version}`);
   return {
     index: r.varint(),
     timeMs: r.varint(),
@@ -139,36 +133,36 @@ export function readHead(r: ValueReader): SnapshotHead {
     level: version > 1 ? r.varint() : FIRST_LEVEL,
     holds: version > 1 ? r.items(readHold) : [],
     suspects: new Map(version > 1 ? r.items(() => [r.varint(), r.varint()]) : []),
+    objects: { length: r.varint() },
+    answers: { length: r.varint() },
+    tasks: { length: r.varint() },
+    sent: { length: r.varint() },
+    rows: { length: version > 2 ? r.varint() : 0 },
   };
 }
 
-export function writeObject(w: ValueWriter, { type, key, revision, version, size, state }: Stored): ValueWriter {
-  return w.text(type).text(key).varint(revision).varint(version).varint(size).exact(state);
-}
-
-/** `shared` returns one copy of a type's name for all its objects. */
-export function readObject(r: ValueReader, shared: (type: string) => string): Stored {
-  const [type, key, revision, version, size] = [shared(r.text()), r.text(), r.varint(), r.varint(), r.varint()];
-  return { type, key, state: readTree(r), revision, version, size, hash: undefined };
+export function readRow(r: ValueReader): Entry<string> {
+  return { space: r.text(), key: r.text(), value: r.latin1() };
 }
 
 export type SnapshotParts = Readonly<
-  Record<"object" | "client" | "task" | "sent", (reader: ValueReader, version: number) => void>
+  Record<"object" | "client" | "task" | "sent" | "row", (reader: ValueReader, version: number) => void>
 >;
 
 /** Throws MalformedError if the stream is not a complete snapshot. */
 export async function readSnapshot(
   source: SnapshotSource,
   signal: AbortSignal,
-  { object, client, task, sent }: SnapshotParts,
+  { object, client, task, sent, row }: SnapshotParts,
 ): Promise<SnapshotHead> {
-  let head: SnapshotHead | undefined;
-  const sections = [object, client, task, sent].map((read) => ({ read, left: 0 }));
+  let head: HeadView | undefined;
+  const sections = [object, client, task, sent, row].map((read) => ({ read, left: 0 }));
   await readFrames(source, (r) => {
     signal.throwIfAborted();
     if (head === undefined) {
       head = readHead(r);
-      for (const section of sections) section.left = r.varint();
+      const counts = [head.objects, head.answers, head.tasks, head.sent, head.rows];
+      for (const [at, section] of sections.entries()) section.left = counts[at]?.length ?? 0;
     } else {
       const section = sections.find(({ left }) => left > 0);
       if (section === undefined) throw new MalformedError("a snapshot of objects goes on after its end");

@@ -234,11 +234,11 @@ test("export and import keep dictionaries and holes, and version 0.2 gets neithe
     const shards = new ObjectShards([Words]);
     shards.level = level;
     const operate: Operate = (shardId, name, argument) => shards.operate(shardId, name, argument);
-    const write: Parameters<typeof importRecords>[2] = (shardId, records) => {
+    const write: Parameters<typeof importRecords>[1]["write"] = (shardId, records) => {
       assert.deepEqual(decodeValue(records[0]?.state ?? assert.fail()), PORTABLE, "what an old host reads");
       return operate(shardId, "import", { records, replace: true });
     };
-    await importRecords([{ type: "words", key: "a", state }], async () => 1, write);
+    await importRecords([{ type: "words", key: "a", state }], { shardOf: async () => 1, write, operate });
     const { value } = await exportShard(operate, 1, "words").next();
     assert.deepEqual(value, { type: "words", key: "a", version: 1, state: level === 3 ? state : PORTABLE });
     const [old] = await operate(1, "export", { type: "words", after: undefined });

@@ -4,12 +4,28 @@
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
-import { importRecords } from "../../shared/client/objects/transfer.js";
+import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
+import { exportShard, type ImportTarget, importRecords } from "../../shared/client/objects/transfer.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import type { ObjectDefinition, ObjectHandle } from "../../shared/objects/define.js";
-import { handleOf, returnedBy } from "../../shared/objects/handle.js";
-import { type FailingTask, type ObjectRecord, operationCall } from "../../shared/objects/operations.js";
+import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../shared/objects/define.js";
+import { type FindOptions, findIn, type Hit, type IndexName } from "../../shared/objects/find.js";
+import {
+  type CollectionName,
+  type FollowedRow,
+  type FollowOptions,
+  followIn,
+  positionOf,
+} from "../../shared/objects/follow.js";
+import { handleOf } from "../../shared/objects/handle.js";
+import {
+  type FailingTask,
+  type ObjectRecord,
+  type Operate,
+  type Operations,
+  operationCall,
+} from "../../shared/objects/operations.js";
+import { decodeValue } from "../../shared/objects/value.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { LEVEL_3, levelEntry } from "../objects/entry.js";
 import { ObjectMachine } from "../objects/machine.js";
@@ -105,19 +121,58 @@ export class TestObjects {
     return this.#machine.keys(name, undefined, Number.MAX_SAFE_INTEGER);
   }
 
+  /** Yields objects by their values in an index, as a client's `find` does for `options.caller`. */
+  async *find<
+    Definition extends ObjectDefinition,
+    Name extends IndexName<Definition>,
+    Query extends (keyof Definition["queries"] & string) | undefined = undefined,
+  >(
+    definition: Definition,
+    index: Name,
+    { caller, ...options }: FindOptions<Query> & { readonly caller?: string | undefined } = {},
+  ): AsyncGenerator<Hit<Definition, Name, Query>> {
+    await this.#started;
+    const hits = findIn(finders(this.#route(caller), [SHARD]), { type: definition.name, index }, options);
+    yield* hits as AsyncGenerator<Hit<Definition, Name, Query>>;
+  }
+
+  /** Yields the appended rows of a collection, as a client's `follow` does for `options.caller`. */
+  follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition>>(
+    definition: Definition,
+    key: string,
+    collection: Name,
+    { caller, ...options }: FollowOptions & { readonly caller?: string | undefined } = {},
+  ): ObjectWatch<FollowedRow<Definition, Name>> {
+    const transport = follower(this.#route(caller), async () => SHARD);
+    const rows = followIn(transport, { type: definition.name, key, collection }, positionOf(options));
+    return rows as ObjectWatch<FollowedRow<Definition, Name>>;
+  }
+
+  /** Yields all objects with their rows, as a client's `export` does. */
+  export(): AsyncGenerator<ObjectRecord> {
+    return exportShard(this.#operate, SHARD, undefined);
+  }
+
   /** Stores objects as they are, for example states of an older version for a test of `migrate`. */
   async import(objects: Iterable<ObjectRecord>): Promise<void> {
     await this.#started;
     this.#resume();
-    await importRecords(
-      objects,
-      async () => SHARD,
-      async (shardId, records) => {
-        return Number(
-          returnedBy(await this.#replica.call(operationCall(shardId, "import", { records, replace: true }), {})),
-        );
-      },
-    );
+    const write: ImportTarget["write"] = (shardId, records) =>
+      this.#operate(shardId, "import", { records, replace: true });
+    await importRecords(objects, { shardOf: async () => SHARD, write, operate: this.#operate });
+  }
+
+  readonly #operate: Operate = async (shardId, name, argument) => {
+    const { value } = await this.#replica.call(operationCall(shardId, name, argument), {});
+    return decodeValue(value) as Operations[typeof name][1];
+  };
+
+  #route(caller: string | undefined): DataRoute {
+    return {
+      caller,
+      call: (call) => this.#replica.call(call, {}),
+      watch: (_, query, signal) => this.#replica.watch(query, { signal }),
+    };
   }
 
   #resume(): void {

@@ -70,7 +70,9 @@ export class HostLink {
       // No host accepts it, and a message beyond the limit of gRPC would end the stream with all its other calls.
       if (bytes > LIMITS.commandBytesMax) {
         const what = `${bytes} bytes of arguments of ${question.objectCall.name}`;
-        return Promise.reject(new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectCallBytesMax}`));
+        return Promise.reject(
+          new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectArgumentBytesMax}`),
+        );
       }
     }
     if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, convert);

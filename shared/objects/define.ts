@@ -5,13 +5,18 @@
 
 import { errorText, OpError } from "../errors.js";
 import { isError } from "../kinds.js";
+import { LIMITS } from "../limits.js";
+import type { CollectionDefinition, CollectionsOf, ReadonlyCollectionsOf } from "./collection.js";
+import type { IndexValue } from "./order.js";
 import { type ArgumentSchema, type ArgumentsOf, isArgumentSchema, type WithOptional } from "./schemas.js";
 import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
 
 /** First argument of a query, which cannot change the state. */
-export interface QueryContext<State> {
+export interface QueryContext<State, Collections = unknown> {
   /** A proxy of the object's state. A command changes it in place, and the changes count when the command returns. */
   readonly state: State;
+  /** The collections of the object, by the names in its definition. */
+  readonly collections: ReadonlyCollectionsOf<Collections>;
   readonly key: string;
   /** Time of the host in milliseconds since 1970. It never goes back, on whatever host the next command runs. */
   readonly now: number;
@@ -20,8 +25,9 @@ export interface QueryContext<State> {
 }
 
 /** First argument of a command. Its functions take effect together with the changes of the state, or not at all. */
-export interface CommandContext<State> extends QueryContext<State> {
-  /** Deletes the object and its alarm. The next command finds the initial state. Later changes and alarms throw. */
+export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
+  readonly collections: CollectionsOf<Collections>;
+  /** Deletes the object, its rows and its alarm. The next command finds the initial state. Later changes throw. */
   remove(): void;
   /** Sets the object's one alarm, in milliseconds since 1970. `undefined` clears it. */
   wakeAt(timeMs: number | undefined): void;
@@ -48,6 +54,8 @@ type Synchronous<M> = {
 };
 
 type Schemas = Readonly<Record<string, readonly ArgumentSchema[]>>;
+type CollectionDefinitions = Readonly<Record<string, CollectionDefinition>>;
+type IndexFunctions<State> = Readonly<Record<string, (state: State) => IndexValue | undefined>>;
 type None = Readonly<Record<never, never>>;
 
 /** Gives the parameters of methods the types of their schemas. */
@@ -56,16 +64,19 @@ type Checked<Context, Args> = {
 };
 
 /** The parts of a definition besides its methods. */
-interface Hooks<State> {
+interface Hooks<State, Collections = unknown> {
   /** Returns the state of an object that does not exist yet. */
   readonly initial: () => State;
   /** Runs like a command when the time of `wakeAt` has come. */
-  alarm?(context: CommandContext<State>): void;
+  alarm?(context: CommandContext<State, NoInfer<Collections>>): void;
   /** Version of the state's form, from 1. Raise it when older code could not work with the new form. Default 1. */
   readonly version?: number;
   /** Returns the state of this version for one that the older version `from` wrote. */
   migrate?(state: never, from: number): NoInfer<State>;
-  /** Returns true if the caller may call this command or query. A listing asks with key "" and name "keys". */
+  /**
+   * Returns true if the caller may call this command or query, or follow the collection of this name. `keys` and `find`
+   * ask with key "" and name "keys".
+   */
   authorize?(caller: string | undefined, key: string, name: string): boolean;
 }
 
@@ -75,12 +86,16 @@ export interface ObjectDefinition<
   Commands = Methods<never>,
   Queries = Methods<never>,
   Args = unknown,
-> extends Hooks<State> {
+  Collections = unknown,
+  Indexes = unknown,
+> extends Hooks<State, Collections> {
   readonly name: string;
   readonly version: number;
   readonly commands: Commands;
   readonly queries: Queries;
   readonly args: Args & Schemas;
+  readonly collections?: Collections & CollectionDefinitions;
+  readonly indexes?: Indexes & IndexFunctions<never>;
 }
 
 type CallArguments<Definition, Name, M> =
@@ -117,9 +132,20 @@ export type ObjectHandle<Definition extends ObjectDefinition> = Remote<Definitio
 /** Names with a meaning in JavaScript or for callers: an object with `then` would be taken for a promise. */
 const RESERVED: readonly string[] = ["", "then", "watch", "toJSON", "constructor", "prototype", "__proto__"];
 const NAME = /^[A-Za-z][\w.-]{0,63}$/;
+/** Names of collections and indexes. */
+const PART_NAME = /^\P{C}{1,64}$/u;
 const KEY_CHARS_MAX = 1024;
 const HOOKS = ["alarm", "migrate", "authorize"] as const;
-const PARTS: readonly string[] = ["initial", "args", "commands", "queries", "version", ...HOOKS];
+const PARTS: readonly string[] = [
+  "initial",
+  "args",
+  "commands",
+  "queries",
+  "collections",
+  "indexes",
+  "version",
+  ...HOOKS,
+];
 
 /**
  * Describes a type of objects. `commands` may change the state, `queries` only read it. Both run synchronously on one
@@ -127,22 +153,28 @@ const PARTS: readonly string[] = ["initial", "args", "commands", "queries", "ver
  */
 export function defineObject<
   State extends object,
-  Commands extends Methods<CommandContext<State>>,
-  Queries extends Methods<QueryContext<State>> = None,
+  Commands extends Methods<CommandContext<State, Collections>>,
+  Queries extends Methods<QueryContext<State, Collections>> = None,
   const Args extends Schemas = None,
+  Collections extends CollectionDefinitions = None,
+  Indexes extends IndexFunctions<State> = None,
 >(
   name: string,
-  definition: Hooks<State> & {
+  definition: Hooks<State, Collections> & {
     /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
     readonly args?: Args;
-    readonly commands: Commands & Synchronous<Commands> & NoInfer<Checked<CommandContext<State>, Args>>;
+    /** Ordered maps of any size that belong to each object: `{ messages: collection<Message>() }`. */
+    readonly collections?: Collections;
+    /** For `find`: functions from the state to a value, or to `undefined`. After a change, raise `version`. */
+    readonly indexes?: Indexes & NoInfer<IndexFunctions<State>>;
+    readonly commands: Commands & Synchronous<Commands> & NoInfer<Checked<CommandContext<State, Collections>, Args>>;
     // TypeScript 5.5 needs `Methods` here to know the type of the context.
     readonly queries?: Queries &
-      Methods<QueryContext<State>> &
+      Methods<QueryContext<State, NoInfer<Collections>>> &
       Synchronous<Queries> &
-      NoInfer<Checked<QueryContext<State>, Args>>;
+      NoInfer<Checked<QueryContext<State, Collections>, Args>>;
   },
-): ObjectDefinition<State, Commands, Queries, Args> {
+): ObjectDefinition<State, Commands, Queries, Args, Collections, Indexes> {
   const { initial, commands, queries = {}, args = {}, version = 1 } = definition;
   if (typeof name !== "string" || !NAME.test(name)) {
     throw invalid(`the name of an object is ${JSON.stringify(name)}, expected up to 64 letters, digits, "_", "-", "."`);
@@ -155,6 +187,7 @@ export function defineObject<
   if (twice !== undefined) throw invalid(`${name}: ${twice} is both a command and a query`);
   checkHooks(name, definition);
   checkSchemas(name, args, { ...commands, ...queries });
+  checkData(name, definition, { ...commands, ...queries });
   return Object.freeze({ ...definition, name, version, queries: queries as Queries, args: args as Args });
 }
 
@@ -165,6 +198,31 @@ function checkHooks(name: string, definition: Hooks<object>): void {
   const { version = 1, migrate } = definition;
   if (!Number.isSafeInteger(version) || version < 1) throw invalid(`${name}: version is ${version}, expected 1, 2, …`);
   if (migrate !== undefined && version === 1) throw invalid(`${name}: migrate never runs, expected version 2 or more`);
+}
+
+function checkData(name: string, parts: { collections?: unknown; indexes?: unknown }, methods: object): void {
+  for (const [what, index] of namedParts(parts.indexes, `${name}: indexes`, LIMITS.objectIndexesMax)) {
+    checkFunction(`${name}: indexes.${what}`, index);
+  }
+  for (const [what, value] of namedParts(parts.collections, `${name}: collections`, LIMITS.objectCollectionsMax)) {
+    if (!isPlain(value) || typeof value["follow"] !== "boolean") {
+      throw invalid(`${name}: collections.${what} is not made by collection()`);
+    }
+    // `authorize` gets only the name.
+    if (value["follow"] && Object.hasOwn(methods, what)) {
+      throw invalid(`${name}: ${what} is both a collection to follow and a command or query, choose another name`);
+    }
+  }
+}
+
+function namedParts(parts: unknown, what: string, max: number): [string, unknown][] {
+  if (parts === undefined) return [];
+  if (!isPlain(parts)) throw invalid(`${what} is no object with one property for each`);
+  const entries = Object.entries(parts);
+  if (entries.length > max) throw invalid(`${what} has ${entries.length} properties, at most ${max}`);
+  const [wrong] = entries.find(([name]) => !PART_NAME.test(name) || RESERVED.includes(name)) ?? [];
+  if (wrong === undefined) return entries;
+  throw invalid(`${what} has the name ${JSON.stringify(wrong)}, expected 1 to 64 characters that are no reserved word`);
 }
 
 function checkSchemas(name: string, args: unknown, methods: object): void {

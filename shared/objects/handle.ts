@@ -45,14 +45,18 @@ export function returnedBy({ value: bytes, refusal }: ObjectAnswer): unknown {
 }
 
 function watchOf(query: Message, transport: HandleTransport): ObjectWatch<unknown> {
-  const left = new AbortController();
-  async function* read(): AsyncGenerator<unknown> {
-    for await (const { value, index } of transport.watch(query.key, encodeWatchQuery(query), left.signal)) {
+  return stoppable(async function* (signal) {
+    for await (const { value, index } of transport.watch(query.key, encodeWatchQuery(query), signal)) {
       yield returnedBy(decodeWatchAnswer(value, index));
     }
-  }
-  const answers = read();
-  const watch: ObjectWatch<unknown> = {
+  });
+}
+
+/** The signal aborts when the reader leaves. */
+export function stoppable<Answer>(read: (signal: AbortSignal) => AsyncGenerator<Answer>): ObjectWatch<Answer> {
+  const left = new AbortController();
+  const answers = read(left.signal);
+  const watch: ObjectWatch<Answer> = {
     next: () => answers.next(),
     // Abort first: a generator that waits for a change would not handle `return` until that change arrives.
     return: () => {

@@ -2,31 +2,66 @@
 
 import type { ShardId } from "../types/ids.js";
 
+import type { Row } from "./collection.js";
+import type { FindRequest, FoundPage } from "./find.js";
+import type { Followed, FollowedPage } from "./follow.js";
+import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
 import { encodeValue } from "./value.js";
 
-/** One object, as it is exported and imported. */
+/**
+ * One object, as it is exported and imported. The rows of a large collection come before it, in records that have
+ * `collection` and `rows` and no `state`.
+ */
 export interface ObjectRecord {
   readonly type: string;
   readonly key: string;
   /** Version of the definition that wrote the state. An import without one takes the version of the hosts. */
   readonly version?: number;
-  readonly state: unknown;
+  readonly state?: unknown;
   /** Time of its alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
+  /** Its collections by name. `last` is the last key that `append` has used; the default is the highest one. */
+  readonly collections?: Readonly<Record<string, { readonly last?: number; readonly rows?: readonly Row[] }>>;
+  /** Name of the collection to which `rows` belong. */
+  readonly collection?: string;
+  readonly rows?: readonly Row[];
+}
+
+export type EncodedRow = readonly [key: RowKey, value: Uint8Array];
+
+/** Upper bound of the bytes that a row takes in a page. */
+export function sizeOfRow([key, value]: EncodedRow): number {
+  return value.length + 32 + (typeof key === "string" ? 3 * key.length : 0);
+}
+
+export interface EncodedCollection {
+  readonly name: string;
+  readonly last: number;
+  readonly rows: readonly EncodedRow[];
+  /** In an export: the rows must be fetched page by page. */
+  readonly isLarge?: true;
+  /** In an import: rows that were sent ahead. */
+  readonly staged?: { readonly id: string; readonly parts: number };
 }
 
 /** A record on its way to or from a shard. */
-export type EncodedRecord = ObjectRecord & {
+export type EncodedRecord = Omit<ObjectRecord, "collections" | "collection" | "rows"> & {
+  readonly collections?: readonly EncodedCollection[];
   readonly state: Uint8Array;
   /** In an import: the state with its dictionaries and holes, if it has any. Hosts of version 0.2 ignore it. */
   readonly exact?: Uint8Array;
 };
 
+/** Upper bound of the bytes that the collections of a record take in a page. */
+export function sizeOfCollections({ collections = [] }: EncodedRecord): number {
+  return collections.reduce((sum, { rows }) => rows.reduce((bytes, row) => bytes + sizeOfRow(row), sum + 320), 0);
+}
+
 export interface ExportPage {
   readonly type: string;
   readonly after: string | undefined;
-  /** The client can read dictionaries and holes. Clients of version 0.2 cannot. */
+  /** The client can read dictionaries, holes and collections. Clients of version 0.2 cannot. */
   readonly exact?: boolean;
 }
 
@@ -52,11 +87,29 @@ export interface Delay {
   readonly reason: string;
 }
 
+/** The indexes of one type in one shard. */
+export interface IndexStatus {
+  readonly type: string;
+  /** Version of the definition that they belong to. */
+  readonly version: number;
+  readonly names: readonly string[];
+  /** False while they are filled. `filled` counts the objects that the fill has passed. */
+  readonly isReady: boolean;
+  readonly filled: number;
+  /** Objects that the fill has left out because `migrate` or an index function threw, and the first one's failure. */
+  readonly failed: number;
+  readonly error: string;
+}
+
 /** The objects of one shard, and their open work. */
 export interface ObjectShardStatus {
   readonly shardId: ShardId;
   /** Number of objects, by type. */
   readonly objects: Readonly<Record<string, number>>;
+  /** Rows of collections, with removed ones that are not freed yet. Absent if there are none. */
+  readonly rows?: number;
+  /** Absent if there are none. */
+  readonly indexes?: readonly IndexStatus[];
   readonly alarms: number;
   /** Messages that wait to be delivered or to run. */
   readonly messages: number;
@@ -147,6 +200,10 @@ export interface ObjectInspection {
   readonly revision?: number;
   /** Size of the encoded state. */
   readonly sizeBytes?: number;
+  /** For each collection the number of its rows, and the last key that `append` has used. */
+  readonly collections?: Readonly<Record<string, { readonly size: number; readonly last: number }>>;
+  /** Its values in the indexes that it is in. */
+  readonly indexes?: Readonly<Record<string, IndexValue>>;
   /** Time of its alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
   /** The first 100 messages that have arrived and not run yet, and the number of all. */
@@ -170,6 +227,16 @@ export interface Operations {
   readonly status: readonly [undefined, ObjectShardStatus];
   /** An empty page is the last. */
   readonly export: readonly [ExportPage, readonly EncodedRecord[]];
+  /** The next rows of a large collection. An empty page is the last. */
+  readonly rows: readonly [Followed & { readonly after: RowKey | undefined }, readonly EncodedRow[]];
+  /** Stores rows for an object that an import writes later. Parts count from 0. */
+  readonly stage: readonly [
+    Omit<Followed, "key"> & { readonly id: string; readonly part: number; readonly rows: readonly EncodedRow[] },
+    undefined,
+  ];
+  /** The next two pass `authorize`, and need only role data. */
+  readonly find: readonly [FindRequest, FoundPage];
+  readonly follow: readonly [Followed & { readonly after: number }, FollowedPage];
   /** Resolves to the number of objects that were written. */
   readonly import: readonly [{ readonly records: readonly EncodedRecord[]; readonly replace: boolean }, number];
   /** Lists keys also if the module lacks the type. An empty page is the last. */
@@ -191,6 +258,12 @@ export interface Operations {
   /** Resolves to true if the hold has lasted unbroken until its release. */
   readonly release: readonly [{ readonly id: string }, boolean];
 }
+
+export type Operate = <Name extends keyof Operations>(
+  shardId: ShardId,
+  name: Name,
+  argument: Operations[Name][0],
+) => Promise<Operations[Name][1]>;
 
 /** Maximum number of outcomes in an entry: a position is one byte. */
 export const OUTCOMES_MAX = 255;

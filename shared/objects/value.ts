@@ -129,6 +129,11 @@ export class ValueWriter {
     return this;
   }
 
+  /** The name that `begin` gave the value. */
+  get what(): string {
+    return this.#what;
+  }
+
   get length(): number {
     return this.#length;
   }
@@ -381,6 +386,10 @@ export class ValueReader {
 
   get offset(): number {
     return this.#at;
+  }
+
+  get isAtEnd(): boolean {
+    return this.#at === this.#bytes.length;
   }
 
   seek(offset: number): void {

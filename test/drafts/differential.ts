@@ -9,7 +9,7 @@ import { ObjectMachine } from "../../nodehost/objects/machine.js";
 import { ObjectRun } from "../../nodehost/objects/object-run.js";
 import { AnswerKind, encodeEntry } from "../../nodehost/objects/outcome.js";
 import { Application } from "../../nodehost/objects/run.js";
-import { readObject, writeObject } from "../../nodehost/objects/snapshot.js";
+import { readObject, writeObject } from "../../nodehost/objects/stored.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { type CommandContext, defineObject, type ObjectDefinition } from "../../shared/objects/define.js";

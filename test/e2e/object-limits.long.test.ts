@@ -40,6 +40,8 @@ const watchRoutes = (): Route[] => [deployment.watch(), ...cluster.hosts.map((ho
 
 const STATE = charsFor(MIB, (value) => ({ value }));
 const ARGUMENT = charsFor(64 * KIB, (value) => [value]);
+const CALL_ARGUMENT = charsFor(MIB, (value) => [value]);
+const QUERY_ANSWER = charsFor(4 * MIB, (value) => value);
 const ANSWER = charsFor(64 * KIB, (value) => value);
 const DATA = charsFor(64 * KIB, (value) => ({ value }));
 
@@ -99,18 +101,18 @@ test("a state has up to 1 MiB and 100 levels, whether it is written at once or g
   }
 });
 
-test("arguments have up to 64 KiB and 100 levels", async () => {
+test("arguments have up to 1 MiB and 100 levels", async () => {
   const calls = [
     ...callRoutes().flatMap((route) => [[route, "count"] as const, [route, "takes"] as const]),
     [deployment.watch(), "takes"] as const,
   ];
   for (const [{ name, call }, method] of calls) {
     // JSON needs six characters for each of these.
-    for (const value of [make({ chars: ARGUMENT }), "\u0001".repeat(ARGUMENT), make({ levels: 99 })]) {
+    for (const value of [make({ chars: CALL_ARGUMENT }), "\u0001".repeat(CALL_ARGUMENT), make({ levels: 99 })]) {
       const result = await call("arguments", method, value);
       assert.equal(typeof result.value, "number", `${name}: ${result.message}`);
     }
-    for (const chars of [ARGUMENT + 1, 300 * KIB, 5 * MIB]) {
+    for (const chars of [CALL_ARGUMENT + 1, 2 * MIB, 5 * MIB, 9 * MIB]) {
       fails(await call("arguments", method, make({ chars })), "DL_ERR_PAYLOAD_TOO_BIG", /bytes/, `${name}, ${chars}`);
     }
     fails(await call("arguments", method, make({ levels: 100 })), "DL_ERR_INVALID_ARGUMENT", /deeper than 100/, name);
@@ -118,7 +120,7 @@ test("arguments have up to 64 KiB and 100 levels", async () => {
   await counts("arguments", 3 * callRoutes().length);
 });
 
-test("answers and the data of refusals have up to 64 KiB and 100 levels, and codes 200 characters", async () => {
+test("answers have up to 64 KiB, those of queries 4 MiB, data of refusals 64 KiB, and codes 200 characters", async () => {
   const methods = [
     ...callRoutes().map((route) => [route, "give", "refuse"] as const),
     ...[...callRoutes(), ...watchRoutes()].map((route) => [route, "look", "object"] as const),
@@ -126,13 +128,15 @@ test("answers and the data of refusals have up to 64 KiB and 100 levels, and cod
   const code = "c".repeat(200);
   const failed = "DL_ERR_COMMAND_FAILED";
   for (const [{ name, call }, give, refuse] of methods) {
-    for (const shape of [{ chars: ANSWER }, { levels: 100 }]) {
+    const [chars, tooLarge] =
+      give === "look" ? [QUERY_ANSWER, /4194305 bytes, at most 4194304/] : [ANSWER, /65537 bytes, at most 65536/];
+    for (const shape of [{ chars }, { levels: 100 }]) {
       same(await call("answers", give, shape), { value: make(shape) }, name);
     }
     for (const shape of [{ chars: DATA }, { levels: 99 }]) {
       same(await call("answers", refuse, code, shape), { refusal: code, data: { value: make(shape) } }, name);
     }
-    fails(await call("answers", give, { chars: ANSWER + 1 }), failed, /65537 bytes, at most 65536/, name);
+    fails(await call("answers", give, { chars: chars + 1 }), failed, tooLarge, name);
     fails(await call("answers", give, { levels: 101 }), failed, /deeper than 100/, name);
     fails(await call("answers", refuse, code, { chars: DATA + 1 }), failed, /65537 bytes, at most 65536/, name);
     fails(await call("answers", refuse, code, { levels: 100 }), failed, /deeper than 100/, name);
@@ -184,7 +188,7 @@ test("an array has up to 1,048,576 elements while a command runs", async () => {
   }
 });
 
-test("a command sends up to 512 KiB of messages, each with arguments as a call may have them", async () => {
+test("a command sends up to 512 KiB of messages, each with arguments of up to 64 KiB", async () => {
   for (const keyspace of ["main", "single"] as const) {
     const { call } = deployment.node(keyspace);
     const sender = deployment.keyAwayFrom("to", "sender");
@@ -256,15 +260,15 @@ test("import and export carry the largest states and keys, in a program and in t
   same(await exported("too much"), [], "refused objects");
 });
 
-test("a body has up to 512 KiB, and a URL with its headers 16 KiB", async () => {
+test("a body has up to 8 MiB, and a URL with its headers 16 KiB", async () => {
   const [host = assert.fail("no host")] = cluster.hosts;
   const url = deployment.url(host, "main", "http", "takes");
   const post = async (bytes: number): Promise<Result> => {
     const headers = { "content-type": "application/json" };
     return await resultOfHttp(await fetch(url, { method: "POST", headers, body: "[1]".padEnd(bytes) }));
   };
-  same(await post(512 * KIB), { value: 1 }, "a body");
-  fails(await post(512 * KIB + 1), "DL_ERR_PAYLOAD_TOO_BIG", /524288 bytes/, "a body");
+  same(await post(8 * MIB), { value: 1 }, "a body");
+  fails(await post(8 * MIB + 1), "DL_ERR_PAYLOAD_TOO_BIG", /8388608 bytes/, "a body");
   const status = async (bytes: number): Promise<number> => {
     const response = await fetch(`${url}?args=[1]&_=`.padEnd(bytes, "x"));
     await response.body?.cancel();

@@ -19,11 +19,16 @@ const HEADERS = {
 /** Resolves when the reader has taken the event. `json` is one line. */
 export async function sendAnswer(
   response: ServerResponse,
-  { index, json }: { readonly index: number; readonly json: string },
+  { index, json }: { readonly index: number | string; readonly json: string },
   signal: AbortSignal,
 ): Promise<void> {
   if (!response.headersSent) response.writeHead(200, HEADERS);
   if (!response.write(`id: ${index}\ndata: ${json}\n\n`)) await once(response, "drain", { signal });
+}
+
+/** Tells a reader that it is accepted, although there is no event yet. */
+export function sendHeaders(response: ServerResponse): void {
+  if (!response.headersSent) response.writeHead(200, HEADERS).flushHeaders();
 }
 
 export function sendKeepalive(response: ServerResponse): void {

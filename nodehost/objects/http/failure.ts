@@ -35,6 +35,8 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   DL_ERR_PERMISSION_DENIED: 403,
   DL_ERR_NOT_AUTHORIZED: 403,
   DL_ERR_KEYSPACE_NOT_FOUND: 404,
+  DL_ERR_OBJECT_REPLACED: 410,
+  DL_ERR_INDEX_NOT_READY: 503,
   DL_ERR_PAYLOAD_TOO_BIG: 413,
   DL_ERR_CALL_ID_REUSED: 422,
   DL_ERR_SYSTEM_BUSY: 429,
@@ -66,7 +68,7 @@ function statusOf(error: OpError, call: Message | undefined): { status: number; 
     // Hosts report these with the same code as wrong arguments, so only the text tells them apart.
     const says = (beginning: string): boolean => error.message.startsWith(invalid(beginning).message);
     const { type, name } = call;
-    if (says(`there is no object "`) || says(`"${type}" has no command or query`)) return { status: 404 };
+    if (says(`there is no object "`) || says(`"${type}" has no `)) return { status: 404 };
     if (says(`${type}.${name} is a command`)) return { status: 405, headers: { allow: "POST" } };
   }
   return { status: STATUS[error.code] ?? (error.retryable ? 503 : 500) };

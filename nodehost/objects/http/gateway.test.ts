@@ -13,7 +13,16 @@ import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { Deployment } from "../../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { connect, defineObject, encodeValue, objectApp, objectCalls, Refusal, serveObjects } from "../../objects.js";
+import {
+  collection,
+  connect,
+  defineObject,
+  encodeValue,
+  objectApp,
+  objectCalls,
+  Refusal,
+  serveObjects,
+} from "../../objects.js";
 import { namesOf } from "./idempotency-key.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
@@ -46,6 +55,22 @@ const Account = defineObject("account", {
   authorize: (caller, key) => key.startsWith(`${caller}`) || key === "shared",
 });
 
+const Room = defineObject("room", {
+  initial: () => ({ said: 0 }),
+  args: { say: [String], close: [] },
+  collections: { lines: collection<string>({ follow: true }) },
+  indexes: { said: (state) => state.said },
+  commands: {
+    say({ state, collections }, text) {
+      state.said += 1;
+      return collections.lines.append(text);
+    },
+    close: ({ remove }) => remove(),
+  },
+  queries: { who: ({ caller }) => caller },
+  authorize: (caller) => caller === "alice",
+});
+
 async function open(t: TestContext) {
   const ca = new TestCa();
   const tokenFile = ca.path("tokens");
@@ -60,7 +85,9 @@ async function open(t: TestContext) {
   const deployment = await Deployment.open(t, 0);
   t.after(() => ca.remove());
   const options = { mutualTls: ca.issue("host"), tokenFile };
-  const hosts = await Promise.all([0, 1].map((i) => deployment.openHost(i, objectApp("bank", [Account]), options)));
+  const hosts = await Promise.all(
+    [0, 1].map((i) => deployment.openHost(i, objectApp("bank", [Account, Room]), options)),
+  );
   for (const host of hosts) objectCalls(host, { commandLimitMs: 0 });
   const servers = await Promise.all(hosts.map((host) => serveObjects(host, { address: "127.0.0.1:0", ...PATIENT })));
   const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
@@ -112,8 +139,63 @@ test("objects behind certificates and tokens", async (t) => {
   await t.test("a wrong request gets its status and a remedy", () => wrongRequests(opened));
   await t.test("headers say what a client can do next", () => headers(opened));
   await t.test("gRPC has no way around authorize", (inner) => overGrpc(inner, opened));
+  await t.test("find and follow pass authorize, over HTTP and gRPC", (inner) => findAndFollow(inner, opened));
   await t.test("a watch is a stream of events, which ends with its token", () => events(opened));
 });
+
+async function findAndFollow(t: TestContext, { call, send, ca, hosts }: Opened): Promise<void> {
+  await eventually("the shards are at level 3", async () => (await call("/main/room/a/say", '["one"]')) === "200 1");
+  await eventually("both are", async () => (await call("/main/room/d/say", '["one"]')) === "200 1");
+  const follow = async (headers = {}, search = "") => {
+    const response = await send(`/main/room/a/lines/follow${search}`, undefined, {
+      headers: { ...WATCH.headers, ...headers },
+    });
+    const lines = createInterface({ input: response })[Symbol.asyncIterator]();
+    t.after(() => response.destroy());
+    return async (): Promise<string> =>
+      `${(await lines.next()).value} ${(await lines.next()).value}${(await lines.next()).value}`;
+  };
+  const next = await follow({}, "?args=%5B%7B%22after%22:1%7D%5D");
+  await call("/main/room/a/say", '["two"]');
+  const [, born] = /^id: (\d+)-2 data: \{"key":2,"value":"two"\}$/.exec(await next()) ?? assert.fail();
+  assert.match(await (await follow({ "last-event-id": `${born}-1` }))(), /"two"/);
+  const find = (options: object, as = "alice") =>
+    call("/main/room/indexes/said/find", JSON.stringify([options]), { as });
+  assert.equal(
+    await find({ limit: 5, query: "who" }),
+    '200 [{"key":"d","value":1,"answer":"alice"},{"key":"a","value":2,"answer":"alice"}]',
+  );
+  assert.equal(await find({ limit: 5, after: { key: "d", value: 1 } }), '200 [{"key":"a","value":2}]');
+  assert.match(await find({}), /^400 .*limit of find is undefined/);
+  assert.match(await find({ limit: 1 }, "eve"), /^403 /);
+  assert.match(await call("/main/room/indexes/other/find", '[{"limit":1}]'), /^404 .*no index/);
+  assert.match(await call("/main/room/a/lines/follow"), /^406 /);
+  assert.match(await call("/main/room/a/lines/follow", undefined, { ...WATCH, as: "eve" }), /^403 /);
+  assert.equal((await send("/main/room/a/lines/follow", undefined, { ...WATCH, method: "HEAD" })).statusCode, 200);
+  const open = async (name: string) => {
+    const client = await connect(hosts[0]?.apiAddress ?? "", {
+      tls: { caFile: ca.caFile },
+      token: tokenOf(name),
+      ...PATIENT,
+    });
+    t.after(() => client.close());
+    return client;
+  };
+  const [alice, eve] = [await open("alice"), await open("eve")];
+  assert.deepEqual((await alice.find(Room, "said", { reverse: true }).next()).value, { key: "a", value: 2 });
+  const rows = alice.follow<typeof Room>("room", "a", "lines", { after: 1 });
+  assert.deepEqual((await rows.next()).value, { key: 2, value: "two" });
+  await assert.rejects(eve.find(Room, "said").next(), { code: "DL_ERR_NOT_AUTHORIZED" });
+  await assert.rejects(eve.follow(Room, "a", "lines").next(), { code: "DL_ERR_NOT_AUTHORIZED" });
+  await call("/main/room/a/close", "[]");
+  await call("/main/room/a/say", '["again"]');
+  await assert.rejects(rows.next(), { code: "DL_ERR_OBJECT_REPLACED" });
+  const again = { headers: { ...WATCH.headers, "last-event-id": `${born}-1` } };
+  assert.match(await call("/main/room/a/lines/follow", undefined, again), /^410 /);
+  const waiting = alice.follow(Room, "nobody", "lines").next();
+  alice.close();
+  assert.equal((await waiting).done, true);
+}
 
 async function calls({ call, ca }: Opened): Promise<void> {
   assert.equal(await call("alice/add", "\ufeff[5]\r\n"), "200 5");
@@ -174,7 +256,7 @@ async function wrongRequests({ call, send }: Opened): Promise<void> {
     [/^400 .*is not UTF-8/, "alice/pay", Buffer.from('["ü",1]', "latin1")],
     [/^415 .*Content-Encoding is gzip/, "alice/add", gzipSync("[1]"), { headers: { "content-encoding": "gzip" } }],
     [/^415 .*charset of the body is latin1/, "alice/pay", '["ü",1]', LATIN_1],
-    [/^413 .*at most 65536/, "alice/add", `[${"0.5,".repeat(100_000)}1]`],
+    [/^413 .*at most 1048576/, "alice/add", `[${"0.5,".repeat(120_000)}1]`],
     [/^404 .*DL_ERR_INVALID_ARGUMENT.*there is no object/, "/main/acount/alice/balance"],
     [/^404 .*has no command or query/, "alice/ad", "[1]"],
     [/^400 .*without schemas: add args/, "alice/unchecked", "[]"],
@@ -188,7 +270,7 @@ async function wrongRequests({ call, send }: Opened): Promise<void> {
     [/^404 .*expected one of main/, "/other/account/alice/balance"],
     [/^404 .*KEYSPACE\/TYPE/, "/main//alice/status"],
     [/^405 /, "alice/add", "[1]", { method: "PUT" }],
-    [/^413 /, "alice/add", " ".repeat(600_000), { headers: { connection: "keep-alive" } }],
+    [/^413 /, "alice/add", " ".repeat(8_400_000), { headers: { connection: "keep-alive" } }],
     [/^415 /, "alice/add", "[1]", { headers: { "content-type": "text/plain" } }],
     [/^500 .*account\.fail, [0-9a-f]{8}"/, "alice/fail", ""],
   ];

@@ -3,11 +3,12 @@
  * caller as its gRPC API does, and calls the object's host in the caller's name.
  *
  * Invariant: a caller gains no rights. The calls show this host's certificate, so each one names its caller, and none
- * is an operation on a whole shard.
+ * is an operation that bypasses `authorize`.
  */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type Admission, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
 import { CallIds, type SendCommand } from "../../../shared/client/objects/call-ids.js";
+import type { DataRoute } from "../../../shared/client/objects/data-calls.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -20,7 +21,8 @@ import type { ShardId } from "../../../shared/types/ids.js";
 import { envOf } from "../host.js";
 import { HostPeers } from "../host-peers.js";
 import type { ObjectHost } from "../object-host.js";
-import { sendAnswer, sendFailure, sendKeepalive } from "./event-stream.js";
+import { findJson, followEvents, type ServerEvent } from "./data-requests.js";
+import { sendAnswer, sendFailure, sendHeaders, sendKeepalive } from "./event-stream.js";
 import { type Failure, failureOf, HttpError } from "./failure.js";
 import { namesOf } from "./idempotency-key.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
@@ -48,8 +50,9 @@ const KEEPALIVE_MS = 15_000;
 const IDLE_MS = 620_000;
 /** A request that has not arrived completely in this time gets 408. */
 const REQUEST_MS = 60_000;
-/** Maximum number of calls in progress. Bounds the memory of their arguments. */
+/** Maximum number of calls in progress, and the size of their arguments. */
 const CALLS_MAX = 1_024;
+const ARGUMENTS_BYTES_MAX = 64 * 1024 * 1024;
 const WARNING_CHARS_MAX = 200;
 const WAITING_MAX = { connections: 4_096, bytes: 64 * 1024 * 1024 };
 /** Answers up to this size are not counted, because the limit of connections bounds their memory. */
@@ -92,6 +95,7 @@ class Gateway {
   readonly #ids: CallIds;
   readonly #waiting: WaitingConnections;
   #calls = 0;
+  #argumentBytes = 0;
 
   constructor(host: ObjectHost, options: ServeObjectsOptions) {
     const { mutualTls, tokenFile } = host.options;
@@ -138,7 +142,7 @@ class Gateway {
       call = await readCall(request, target, (bytes) => this.#waiting.hold(socket, bytes));
       await this.#serve(call, admission?.caller.name, exchange);
     } catch (error) {
-      if (socket.destroyed) return;
+      if (socket.destroyed || response.writableEnded) return;
       if (!isOpError(error) && !isRefusal(error))
         this.#env.logger.error({ error: errorText(error) }, "an HTTP call failed");
       // The rest of a body is discarded, because many clients read no answer before they have sent it.
@@ -152,7 +156,7 @@ class Gateway {
   }
 
   async #serve(read: HttpCall, caller: string | undefined, exchange: Exchange): Promise<void> {
-    const { keyspace, ignored, type, key, name, args } = read;
+    const { keyspace, ignored, action, type, key, name, args } = read;
     const { request, response, watch } = exchange;
     const { socket } = request;
     if (ignored.length > 0) {
@@ -161,16 +165,22 @@ class Gateway {
     }
     const counted = watch === undefined ? 1 : 0;
     if (this.#calls + counted > CALLS_MAX) throw new OpError("DL_ERR_SYSTEM_BUSY", `${CALLS_MAX} requests are open`);
+    if (this.#argumentBytes + args.length > ARGUMENTS_BYTES_MAX) {
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `the open requests have ${this.#argumentBytes} bytes of arguments`);
+    }
     this.#calls += counted;
+    this.#argumentBytes += counted * args.length;
     this.#waiting.beginCall(socket);
     try {
       const shardId = await this.#shardOf(keyspace, key);
       const call = { shardId, type, key, name, args, id: undefined, caller, needsSchema: true };
-      if (watch !== undefined) await this.#watch(call, { request, response, watch });
+      if (action !== undefined) await this.#serveData(read, call, exchange);
+      else if (watch !== undefined) await this.#stream({ request, response, watch }, this.#answers(call, watch.signal));
       else
         this.#send(exchange, { status: 200, json: valueToJson(returnedBy(await this.#call(call, request)) ?? null) });
     } finally {
       this.#calls -= counted;
+      this.#argumentBytes -= counted * args.length;
       this.#waiting.endCall(socket);
     }
   }
@@ -200,8 +210,51 @@ class Gateway {
     return this.#ids.sendNamed(shardId, client, this.#timeoutMs, (id, leftMs) => attempt({ ...id, alias }, leftMs));
   }
 
-  async #watch(call: ObjectCall, { request, response, watch }: Exchange & { watch: AbortController }): Promise<void> {
+  async #serveData({ keyspace, action }: HttpCall, call: ObjectCall, exchange: Exchange): Promise<void> {
+    const { request, response, watch } = exchange;
+    if ((watch !== undefined) !== (action === "follow")) {
+      throw new HttpError(
+        406,
+        action === "find" ? "find answers with JSON" : "follow needs a GET with Accept: text/event-stream",
+      );
+    }
+    const { shards, slots } = await this.#peers.connection();
+    const timeoutMs = this.#timeoutMs;
+    const route: DataRoute = {
+      caller: call.caller,
+      call: (sent, signal) => shards.callObject(sent, { timeoutMs, ...(signal && { signal }) }),
+      watch: (shardId, query, signal) => shards.watch(shardId, query, { timeoutMs, signal }),
+    };
+    if (watch === undefined) {
+      this.#send(exchange, { status: 200, json: await findJson(route, await slots.allWithin(keyspace), call) });
+      return;
+    }
+    const onTail = (): void => {
+      sendHeaders(response);
+      if (request.method !== "HEAD") return;
+      response.end();
+      watch.abort();
+    };
+    const lastId = request.headersDistinct["last-event-id"]?.[0];
+    await this.#stream(
+      { request, response, watch },
+      followEvents(route, call, { lastId, onTail, signal: watch.signal }),
+    );
+  }
+
+  async *#answers(call: ObjectCall, signal: AbortSignal): AsyncGenerator<ServerEvent> {
     const { shards } = await this.#peers.connection();
+    // The first value is a linearizable read, so a reader that connects again needs no Last-Event-ID.
+    const values = shards.watch(call.shardId, encodeWatchQuery(call), { signal, timeoutMs: this.#timeoutMs });
+    for await (const { value, index } of values) {
+      if (!signal.aborted) yield { index, json: valueToJson(returnedBy(decodeWatchAnswer(value, index)) ?? null) };
+    }
+  }
+
+  async #stream(
+    { request, response, watch }: Exchange & { watch: AbortController },
+    events: AsyncIterable<ServerEvent>,
+  ): Promise<void> {
     const { socket } = request;
     if (socket.destroyed) return;
     const { signal } = watch;
@@ -210,11 +263,8 @@ class Gateway {
     socket.setMaxListeners(0).once("close", leave);
     const keepalive = this.#env.timers.every(KEEPALIVE_MS, () => sendKeepalive(response));
     try {
-      // The first value is a linearizable read, so a reader that connects again needs no Last-Event-ID.
-      const values = shards.watch(call.shardId, encodeWatchQuery(call), { signal, timeoutMs: this.#timeoutMs });
-      for await (const { value, index } of values) {
+      for await (const { index, json } of events) {
         if (signal.aborted) break;
-        const json = valueToJson(returnedBy(decodeWatchAnswer(value, index)) ?? null);
         this.#waiting.hold(socket, json.length);
         await sendAnswer(response, { index, json }, signal).finally(() => this.#waiting.hold(socket, -json.length));
         if (request.method === "HEAD") break;

@@ -15,11 +15,13 @@ import { encodeValue } from "../../../shared/objects/value.js";
 import { HttpError } from "./failure.js";
 
 /** JSON needs up to six characters for a byte of the arguments. */
-const BODY_BYTES_MAX = 8 * LIMITS.objectCallBytesMax;
+const BODY_BYTES_MAX = 8 * LIMITS.objectArgumentBytesMax;
 export const METHODS = "GET, HEAD, POST";
 
 export interface HttpCall extends Message {
   readonly keyspace: string;
+  /** Set if `name` is a collection or an index. */
+  readonly action: "follow" | "find" | undefined;
   /** Parameters of the URL that have no effect, such as cache busters. The caller is warned of them. */
   readonly ignored: readonly string[];
 }
@@ -52,7 +54,9 @@ export async function readCall(
     throw new HttpError(405, `method is ${method}, expected GET or POST`, { headers: { allow: METHODS } });
   }
   const [, keyspace = "", type = "", key = "", name = "", ...more] = path.split("/").map(unescaped);
-  if (type === "" || name === "" || more.length > 0) {
+  const action =
+    more.join("/") === "follow" ? "follow" : key === "indexes" && more.join("/") === "find" ? "find" : undefined;
+  if (type === "" || name === "" || (more.length > 0 && action === undefined)) {
     throw new HttpError(404, `path is ${path}, expected /KEYSPACE/TYPE/KEY/METHOD, with %2F for a / in the key`);
   }
   checkKey(key);
@@ -73,8 +77,8 @@ export async function readCall(
   const list = text.trim() === "" ? [] : valueFromJson(text, what);
   if (!Array.isArray(list)) throw invalid(`${what} is no list, expected the arguments in brackets: [100]`);
   const args = encodeValue(list, `the arguments of ${type}.${name}`);
-  if (args.length <= LIMITS.objectCallBytesMax) return { keyspace, type, key, name, args, ignored };
-  const size = `${args.length} bytes of arguments of ${type}.${name}, at most ${LIMITS.objectCallBytesMax}`;
+  if (args.length <= LIMITS.objectArgumentBytesMax) return { keyspace, type, key, name, args, action, ignored };
+  const size = `${args.length} bytes of arguments of ${type}.${name}, at most ${LIMITS.objectArgumentBytesMax}`;
   throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", size);
 }
 

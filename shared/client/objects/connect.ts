@@ -8,7 +8,15 @@ import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
 import { isOpError, OpError } from "../../errors.js";
-import { checkKey, isObjectDefinition, type ObjectDefinition, type ObjectHandle } from "../../objects/define.js";
+import { checkKey, isObjectDefinition, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../objects/define.js";
+import { type FindOptions, findIn, type Hit, type IndexName } from "../../objects/find.js";
+import {
+  type CollectionName,
+  type FollowedRow,
+  type FollowOptions,
+  followIn,
+  positionOf,
+} from "../../objects/follow.js";
 import { type HandleTransport, handleOf } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
 import type {
@@ -26,9 +34,17 @@ import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
 import { CallIds } from "./call-ids.js";
+import { type DataRoute, finders, follower } from "./data-calls.js";
 import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
 import { SlotMap } from "./slot-map.js";
-import { exportShard, type ImportCounts, type ImportOptions, importRecords, type Operate } from "./transfer.js";
+import {
+  exportShard,
+  type ImportCounts,
+  type ImportOptions,
+  type ImportTarget,
+  importRecords,
+  type Operate,
+} from "./transfer.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -145,6 +161,41 @@ export class ObjectClient {
     }
   }
 
+  /**
+   * Yields the objects of a type in the order of their values in an index, and of their keys. `type` is the definition,
+   * or its name. Each page of a shard is a linearizable read, so an object that changes meanwhile may be missing or come
+   * twice. Fails with DL_ERR_INDEX_NOT_READY while the index is filled.
+   */
+  async *find<
+    Definition extends ObjectDefinition,
+    Name extends IndexName<Definition> = IndexName<Definition>,
+    Query extends (keyof Definition["queries"] & string) | undefined = undefined,
+  >(
+    type: Definition | string,
+    index: Name,
+    options?: FindOptions<Query>,
+  ): AsyncGenerator<Hit<Definition, Name, Query>> {
+    const shards = finders(this.#route, await this.#shardIds());
+    const hits = findIn(shards, { type: typeof type === "string" ? type : type.name, index }, options);
+    yield* hits as AsyncGenerator<Hit<Definition, Name, Query>>;
+  }
+
+  /**
+   * Yields the appended rows of a collection in order, first those that it has and then each new one, without a gap or
+   * a repeat. Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and made again.
+   */
+  follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
+    type: Definition | string,
+    key: string,
+    collection: Name,
+    options?: FollowOptions,
+  ): ObjectWatch<FollowedRow<Definition, Name>> {
+    const followed = { type: typeof type === "string" ? type : type.name, key, collection };
+    const transport = follower(this.#route, (of) => this.#shardOf(of));
+    const rows = followIn(transport, followed, positionOf(options), { hasEnded: () => this.#isClosed });
+    return rows as ObjectWatch<FollowedRow<Definition, Name>>;
+  }
+
   /** Resolves to the objects, alarms, messages and versions of each shard. Needs role operate. */
   async status(): Promise<ObjectShardStatus[]> {
     return await Promise.all(
@@ -187,7 +238,7 @@ export class ObjectClient {
   }
 
   /**
-   * Creates objects with these states and alarms. Existing ones stay, unless `replace` is set. An array is checked
+   * Creates objects with these states, rows and alarms. Existing ones stay, unless `replace` is set. An array is checked
    * completely before anything is written; for other sources, call with `dryRun` first. An error names the record and
    * the number of objects written. Needs role admin.
    */
@@ -198,17 +249,17 @@ export class ObjectClient {
     this.#check.names(options, { replace: true, dryRun: true, placeOf: true });
     const replace = options?.replace === true;
     if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
+    const write: ImportTarget["write"] = async (shardId, records) => {
+      const call = operationCall(shardId, "import", { records, replace });
+      // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
+      const { value } = await this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
+        this.#shards.callObject({ ...call, id }, { timeoutMs }),
+      );
+      return Number(decodeValue(value));
+    };
     return importRecords(
       objects,
-      (key) => this.#shardOf(key),
-      async (shardId, records) => {
-        const call = operationCall(shardId, "import", { records, replace });
-        // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
-        const { value } = await this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
-          this.#shards.callObject({ ...call, id }, { timeoutMs }),
-        );
-        return Number(decodeValue(value));
-      },
+      { shardOf: (key) => this.#shardOf(key), write, operate: this.#operate },
       options ?? {},
     );
   }
@@ -319,6 +370,11 @@ export class ObjectClient {
       if (!this.#isClosed) throw error;
     }
   }
+
+  readonly #route: DataRoute = {
+    call: (call, signal) => this.#shards.callObject(call, { timeoutMs: this.#timeoutMs, ...(signal && { signal }) }),
+    watch: (shardId, query, signal) => this.#shards.watch(shardId, query, { timeoutMs: this.#timeoutMs, signal }),
+  };
 
   readonly #operate: Operate = async (shardId, name, argument) => {
     const { value } = await sendOperation(this.#links, operationCall(shardId, name, argument));

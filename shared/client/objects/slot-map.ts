@@ -60,6 +60,14 @@ export class SlotMap {
     return shardId;
   }
 
+  /** Resolves to all shards of any keyspace, and does not wait either. */
+  async allWithin(keyspace: string): Promise<readonly ShardId[]> {
+    await this.within(keyspace, 0);
+    const slots = this.#slots(keyspace);
+    if (slots === undefined || slots.includes(0)) throw this.#problem(keyspace);
+    return [...new Set(slots)];
+  }
+
   /** Resolves to the shard of a slot as soon as the registry knows it. */
   async shardOf(slot: number, signal: AbortSignal): Promise<ShardId> {
     for (;;) {

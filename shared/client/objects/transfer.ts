@@ -2,16 +2,19 @@
 import { detailOf, isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { checkKey, checkState, invalid, TIME_MAX_MS } from "../../objects/define.js";
-import { type EncodedRecord, type ObjectRecord, type Operations, PAGE } from "../../objects/operations.js";
-import { decodeValue, EXACT, encodeValue, encodeWith } from "../../objects/value.js";
+import {
+  type EncodedRecord,
+  type ObjectRecord,
+  type Operate,
+  PAGE,
+  sizeOfCollections,
+} from "../../objects/operations.js";
+import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
+import { RowImport, recordsOf } from "./row-transfer.js";
 
-export type Operate = <Name extends keyof Operations>(
-  shardId: ShardId,
-  name: Name,
-  argument: Operations[Name][0],
-) => Promise<Operations[Name][1]>;
+export type { Operate };
 
 /** Upper bound of the names and numbers of an encoded record. */
 const RECORD_BYTES = 64;
@@ -45,7 +48,7 @@ export async function* exportShard(
     let after: string | undefined;
     do {
       const page: readonly EncodedRecord[] = await operate(shardId, "export", { type, after, exact: true });
-      for (const record of page) yield { ...record, state: decodeValue(record.state) };
+      for (const record of page) yield* recordsOf(operate, shardId, record);
       after = page.at(-1)?.key;
     } while (after !== undefined);
   }
@@ -67,18 +70,21 @@ interface Page {
  */
 export async function importRecords(
   records: Records,
-  shardOf: (key: string) => Promise<ShardId>,
-  write: WritePage,
+  shards: ImportTarget,
   { dryRun = false, placeOf = (position) => `record ${position}` }: ImportOptions = {},
 ): Promise<ImportCounts> {
-  const run = new Import({ shardOf, write, placeOf });
+  const run = new Import({ ...shards, placeOf });
   if (dryRun || Array.isArray(records)) await run.pass(records, false);
   return dryRun ? { imported: 0, skipped: 0 } : await run.pass(records, true);
 }
 
-interface ImportParts {
+export interface ImportTarget {
   readonly shardOf: (key: string) => Promise<ShardId>;
   readonly write: WritePage;
+  readonly operate: Operate;
+}
+
+interface ImportParts extends ImportTarget {
   readonly placeOf: (position: number) => string;
 }
 
@@ -87,6 +93,9 @@ class Import {
   readonly #pages = new Map<ShardId, Page>();
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
+  /** The types that have indexes, by shard. */
+  readonly #indexed = new Map<ShardId, readonly string[]>();
+  #writes = false;
   #imported = 0;
   /** Number of records in the page that is being written. */
   #writing = 0;
@@ -96,14 +105,24 @@ class Import {
   }
 
   async pass(records: Records, writes: boolean): Promise<ImportCounts> {
+    const rows = new RowImport(this.#parts.operate, writes);
+    let position = 0;
     let total = 0;
+    this.#writes = writes;
     try {
       for await (const given of records) {
+        position += 1;
+        const place = this.#parts.placeOf(position);
+        const placed = (error: unknown): Promise<never> => Promise.reject(reworded(error, place));
+        if ((given?.collection ?? given?.rows ?? null) !== null) {
+          await rows.addPart(given, this.#parts.shardOf).catch(placed);
+          continue;
+        }
         total += 1;
-        const place = this.#parts.placeOf(total);
-        const { shardId, record } = await this.#check(given).catch((error) => Promise.reject(reworded(error, place)));
-        if (writes) await this.#add(shardId, record, place);
+        const { shardId, record } = await this.#check(given, rows).catch(placed);
+        if (writes || (await this.#hasIndexes(shardId, record.type))) await this.#add(shardId, record, place);
       }
+      rows.end();
       for (const [shardId, page] of this.#pages) await this.#write(shardId, page);
     } catch (error) {
       throw this.#withCount(error);
@@ -111,23 +130,36 @@ class Import {
     return { imported: this.#imported, skipped: total - this.#imported };
   }
 
-  async #check(given: ObjectRecord): Promise<{ shardId: ShardId; record: EncodedRecord }> {
+  async #check(given: ObjectRecord, rows: RowImport): Promise<{ shardId: ShardId; record: EncodedRecord }> {
     const record = encodeRecord(given);
     const shardId = await this.#parts.shardOf(record.key);
     const kind = `${shardId} ${record.version} ${record.wakeAt === undefined} ${record.type}`;
-    if (!this.#accepted.has(kind)) await this.#askShard(shardId, record);
+    if (!this.#accepted.has(kind)) await this.#askShard(shardId, [record]);
     this.#accepted.add(kind);
-    return { shardId, record };
+    const collections = await rows.collectionsOf({ shardId, type: record.type, key: record.key }, given.collections);
+    return { shardId, record: collections.length === 0 ? record : { ...record, collections } };
+  }
+
+  /** An index function may throw for any state, so a host must check each record of such a type. */
+  async #hasIndexes(shardId: ShardId, type: string): Promise<boolean> {
+    if (!this.#indexed.has(shardId)) {
+      const { indexes = [] } = await this.#parts.operate(shardId, "status", undefined);
+      this.#indexed.set(
+        shardId,
+        indexes.map((index) => index.type),
+      );
+    }
+    return this.#indexed.get(shardId)?.includes(type) === true;
   }
 
   /**
    * Only a host knows whether its module has the type, the version and an alarm. Hosts of all versions check the
    * records of a page in order before they write any. So a page that ends with a wrong record checks those before it.
    */
-  async #askShard(shardId: ShardId, record: EncodedRecord): Promise<void> {
-    const last = { type: "", key: record.key === "" ? "last" : "", state: encodeValue({}, "state") };
+  async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
+    const last = { type: "", key: records[0]?.key === "" ? "last" : "", state: encodeValue({}, "state") };
     try {
-      await this.#parts.write(shardId, [record, last]);
+      await this.#parts.write(shardId, [...records, last]);
     } catch (error) {
       if (isOpError(error) && detailOf(error).startsWith(` "${last.key}": expected type`)) return;
       // Whatever became of the call, it has written nothing.
@@ -138,7 +170,7 @@ class Import {
 
   /** A page ends before it passes its size, so only a single large object exceeds it. */
   async #add(shardId: ShardId, record: EncodedRecord, place: string): Promise<void> {
-    const stateBytes = record.state.length + (record.exact?.length ?? 0);
+    const stateBytes = record.state.length + (record.exact?.length ?? 0) + sizeOfCollections(record);
     const bytes = stateBytes + Buffer.byteLength(record.type + record.key) + RECORD_BYTES;
     const open = this.#pages.get(shardId);
     if (open !== undefined && (open.records.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
@@ -154,7 +186,8 @@ class Import {
     this.#pages.delete(shardId);
     this.#writing = records.length;
     try {
-      this.#imported += await this.#parts.write(shardId, records);
+      if (this.#writes) this.#imported += await this.#parts.write(shardId, records);
+      else await this.#askShard(shardId, records);
     } catch (error) {
       throw reworded(error, `the page for shard ${shardId} that begins at ${place}`);
     }

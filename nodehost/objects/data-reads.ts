@@ -1,0 +1,130 @@
+/** One shard's part of `find` and `follow`: pages of an index, and of the appended rows of a collection. */
+import { detailOf, isOpError, OpError } from "../../shared/errors.js";
+import { countOf } from "../../shared/objects/collection.js";
+import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
+import { type FindRequest, type FoundPage, type FoundPlace, PAGE_HITS } from "../../shared/objects/find.js";
+import type { Followed, FollowedPage, Tail } from "../../shared/objects/follow.js";
+import { PAGE } from "../../shared/objects/operations.js";
+import { decodeIndexValue, decodeRowKey, encodeRowKey } from "../../shared/objects/order.js";
+import type { ObjectAnswer } from "../../shared/objects/port.js";
+import { decodeValue, isPlain, type Plain } from "../../shared/objects/value.js";
+import { LEVEL_3 } from "./entry.js";
+import type { ObjectMachine } from "./machine.js";
+import type { IndexState } from "./shard-data.js";
+import { bytesOfRow, collectionOf } from "./stored.js";
+
+const PAGE_ROWS = 1_000;
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+function fieldsOf(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): Plain {
+  const value = decodeValue(args);
+  const fields = isPlain(value) ? value : {};
+  const given = [...texts, ...optionalTexts.filter((name) => fields[name] !== undefined)];
+  const wrong = given.find((name) => typeof fields[name] !== "string");
+  if (wrong === undefined) return fields;
+  throw invalid(`${wrong} of find or follow is no string`);
+}
+
+export function findRequestOf(args: Uint8Array): FindRequest {
+  const fields = fieldsOf(args, ["type", "index"], ["from", "to", "query"]);
+  const limit = countOf(fields["limit"], "the size of a page", PAGE_HITS);
+  return { ...(fields as Plain & FindRequest), reverse: fields["reverse"] === true, limit };
+}
+
+export function followedOf(args: Uint8Array): Followed & { readonly after: number } {
+  const fields = fieldsOf(args, ["type", "collection"]);
+  checkKey(fields["key"]);
+  return { ...(fields as Plain & Followed), after: countOf(fields["after"] ?? 0, "after of follow") };
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
+export function checkFollowed({ name: type, collections = {} }: ObjectDefinition, name: string): void {
+  if (!Object.hasOwn(collections, name)) throw invalid(`"${type}" has no collection "${name}"${choiceOf(collections)}`);
+  if (collections[name]?.follow === true) return;
+  throw invalid(`${type}.${name} cannot be followed: define it with collection({ follow: true })`);
+}
+
+function choiceOf(named: object): string {
+  const names = Object.keys(named);
+  return names.length === 0 ? "" : `, expected one of ${names.join(", ")}`;
+}
+
+export function tailOf(machine: ObjectMachine, { type, key, collection }: Followed): Tail {
+  const stored = machine.find(type, key);
+  const { born = 0, last = 0 } = collectionOf(stored, collection) ?? {};
+  return { exists: stored !== undefined, born, last };
+}
+
+export function followedPage(machine: ObjectMachine, followed: Followed & { readonly after: number }): FollowedPage {
+  const { data } = machine;
+  const tail = tailOf(machine, followed);
+  const id = collectionOf(machine.find(followed.type, followed.key), followed.collection)?.id ?? 0;
+  const range = { from: encodeRowKey(followed.after + 1, "after"), to: encodeRowKey(tail.last + 1, "last") };
+  const rows: [number, Uint8Array][] = [];
+  let bytes = 0;
+  let seen = 0;
+  for (const encoded of data.rowKeys(id, range, PAGE_ROWS)) {
+    const key = Number(decodeRowKey(encoded));
+    const row = Number.isInteger(key) ? data.row(id, encoded) : undefined;
+    if (row !== undefined) rows.push([key, bytesOfRow(row)]);
+    bytes += row?.length ?? 0;
+    seen += 1;
+    if (bytes >= PAGE.bytes || seen === PAGE_ROWS) return { ...tail, rows, upTo: Math.floor(key) };
+  }
+  return { ...tail, rows, upTo: tail.last };
+}
+
+/** `answerOf` runs the query of the request on one object. */
+export function foundPage(
+  machine: ObjectMachine,
+  definition: ObjectDefinition,
+  request: FindRequest,
+  answerOf: ((key: string) => ObjectAnswer) | undefined,
+): FoundPage {
+  const state = filledIndex(machine, definition, request.index);
+  const places = state === undefined ? [] : machine.data.places(state, request.index, request, request.limit);
+  const found: FoundPlace[] = [];
+  let bytes = 0;
+  for (const place of places) {
+    const hit = answerOf === undefined ? { place } : answered(place, answerOf);
+    bytes += place.length + (hit.value?.length ?? 0);
+    if (found.length > 0 && bytes > PAGE.bytes) break;
+    found.push(hit);
+    if (hit.error !== undefined) break;
+  }
+  return { found, isLast: found.length === places.length && places.length < request.limit };
+}
+
+function answered(place: string, answerOf: (key: string) => ObjectAnswer): FoundPlace {
+  try {
+    const { value, refusal } = answerOf(decodeIndexValue(place).rest);
+    return refusal === undefined ? { place, value } : { place, value, refusal };
+  } catch (error) {
+    // With DL_ERR_VERSION the client asks another replica for the whole page.
+    if (!isOpError(error) || error.code === "DL_ERR_VERSION") throw error;
+    return { place, error: { code: error.code, detail: detailOf(error) } };
+  }
+}
+
+/**
+ * Undefined if the shard has no objects of the type. During an upgrade the shard's indexes count, and not those of this
+ * host's code, because they are the ones that the commands keep up to date.
+ */
+function filledIndex(machine: ObjectMachine, definition: ObjectDefinition, name: string): IndexState | undefined {
+  const { name: type, indexes = {} } = definition;
+  const stored = machine.data.indexes.get(type);
+  const state = stored?.names.includes(name) === true ? stored : undefined;
+  if (state !== undefined && state.next === undefined) return state;
+  if (state === undefined && !Object.hasOwn(indexes, name)) {
+    throw invalid(`"${type}" has no index "${name}"${choiceOf(indexes)}`);
+  }
+  const count = machine.counts().get(type) ?? 0;
+  if (count === 0) return undefined;
+  const waits =
+    machine.level < LEVEL_3 ? "all hosts and masters have version 0.3" : "all hosts have the code with this index";
+  const progress =
+    state === undefined
+      ? `it is filled when ${waits}`
+      : `a shard has filled it for ${Math.min(state.filled, count)} of its ${count} objects`;
+  throw new OpError("DL_ERR_INDEX_NOT_READY", `${type}.${name}: ${progress}`);
+}

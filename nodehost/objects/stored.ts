@@ -1,0 +1,103 @@
+/**
+ * One object in the table and in a snapshot.
+ *
+ *   object  text type, text key, body
+ *   body    varint revision, varint version, varint size, state; if it has collections or is in an index: varint count,
+ *           each a text name and varints id, born, size and last; varint count, each the text of an index entry
+ */
+import { crc32 } from "node:zlib";
+import { mix32 } from "../../shared/codec/mix.js";
+import { readTree, type Tree, type ValueReader, ValueWriter } from "../../shared/objects/value.js";
+import type { ValueKind } from "./table/port.js";
+
+/** One object at one revision. Never changed, apart from the cached hash. */
+export interface Stored {
+  readonly type: string;
+  readonly key: string;
+  readonly state: Tree;
+  readonly revision: number;
+  /** Version of the definition that wrote the state. */
+  readonly version: number;
+  /** Upper bound of the encoded state, in bytes. */
+  readonly size: number;
+  /** Undefined if it has neither collections nor index entries, as always below feature level 3. */
+  readonly extra: Extra | undefined;
+  hash: number | undefined;
+}
+
+/** Leads to the rows of an object, so that a replica can remove them without the application. */
+export interface Extra {
+  readonly collections: readonly CollectionHead[];
+  /** The keys of its index entries, without the object's key at their end. */
+  readonly entries: readonly string[];
+}
+
+export interface CollectionHead {
+  readonly name: string;
+  /** The keys of its rows begin with this number. `clear` takes a new one. */
+  readonly id: number;
+  /** Log index of its first change. */
+  readonly born: number;
+  /** Number of rows. */
+  readonly size: number;
+  /** The last key that `append` must not use. */
+  readonly last: number;
+}
+
+export function collectionOf(stored: Stored | undefined, name: string): CollectionHead | undefined {
+  return stored?.extra?.collections.find((head) => head.name === name);
+}
+
+export function writeObject(w: ValueWriter, stored: Stored): ValueWriter {
+  return writeBody(w.text(stored.type).text(stored.key), stored);
+}
+
+export function writeBody(w: ValueWriter, { revision, version, size, state, extra }: Stored): ValueWriter {
+  w.varint(revision).varint(version).varint(size).exact(state);
+  if (extra === undefined) return w;
+  w.varint(extra.collections.length);
+  for (const head of extra.collections) {
+    w.text(head.name).varint(head.id).varint(head.born).varint(head.size).varint(head.last);
+  }
+  w.varint(extra.entries.length);
+  for (const entry of extra.entries) w.text(entry);
+  return w;
+}
+
+/** The object must be the rest of the input. `shared` returns one copy of a type's name for all its objects. */
+export function readObject(r: ValueReader, shared: (type: string) => string): Stored {
+  return readBody(r, shared(r.text()), r.text());
+}
+
+export function readBody(r: ValueReader, type: string, key: string): Stored {
+  const [revision, version, size] = [r.varint(), r.varint(), r.varint()];
+  const state = readTree(r);
+  const extra = r.isAtEnd ? undefined : { collections: r.items(readHead), entries: r.items(() => r.text()) };
+  return { type, key, state, revision, version, size, extra, hash: undefined };
+}
+
+function readHead(r: ValueReader): CollectionHead {
+  return { name: r.text(), id: r.varint(), born: r.varint(), size: r.varint(), last: r.varint() };
+}
+
+/** The hash of an object is calculated once for each revision that is asked for. */
+export function objectKind(): ValueKind<Stored> {
+  const w = new ValueWriter();
+  return {
+    hash: (_type, _key, stored) => (stored.hash ??= mix32(crc32(writeObject(w.begin("state"), stored).since(0)))),
+    hashCost: ({ hash, size, key }) => (hash === undefined ? size + key.length : 0),
+  };
+}
+
+/** The value of a row has one character per byte, because a string costs less memory than an array. */
+export const ROW_KIND: ValueKind<string> = {
+  hash: (space, key, value) => mix32(crc32(value, crc32(`${space} ${key.length} ${key}`))),
+};
+
+export function latin1Of(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
+}
+
+export function bytesOfRow(value: string): Uint8Array {
+  return Buffer.from(value, "latin1");
+}

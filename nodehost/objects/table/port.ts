@@ -1,0 +1,41 @@
+/**
+ * The ordered table below the state machine of an object shard. A sheet holds values of one kind, in named spaces. The
+ * keys of a space are ordered as JavaScript compares strings. sheet.test.ts is the test suite of this port.
+ *
+ * Invariant: values are never changed in place, so a view may share them with its sheet.
+ */
+import type { KeyRange } from "../../../shared/objects/order.js";
+
+export interface Entry<Value> {
+  readonly space: string;
+  readonly key: string;
+  readonly value: Value;
+}
+
+/** All entries of a sheet at one moment, in any order. */
+export interface SheetView<Value> extends Iterable<Entry<Value>> {
+  readonly length: number;
+}
+
+export interface Sheet<Value> {
+  get(space: string, key: string): Value | undefined;
+  /** Returns true if the key is new. */
+  set(space: string, key: string, value: Value): boolean;
+  /** Returns true if the key existed. */
+  delete(space: string, key: string): boolean;
+  /** The first `limit` keys of the range, in its direction. */
+  keys(space: string, range: KeyRange, limit: number): string[];
+  /** Numbers of keys of the spaces that have any. */
+  counts(): Map<string, number>;
+  /** Later changes do not show in the view. */
+  view(): SheetView<Value>;
+  /** The sum of the hashes of all entries at the time of the call, as a 32-bit integer. */
+  hash(): Promise<number>;
+}
+
+/** What a sheet must know of its values. */
+export interface ValueKind<Value> {
+  hash(space: string, key: string, value: Value): number;
+  /** The work of `hash` in bytes, for values whose hash is too costly to calculate at every change. */
+  readonly hashCost?: (value: Value) => number;
+}

@@ -1,0 +1,296 @@
+/**
+ * Random programs on states, collections and indexes, and a model of plain Maps and arrays that says what they must
+ * return. The model shares no code with the product, not even the order of keys.
+ */
+import assert from "node:assert/strict";
+import type { FindOptions, IndexValue, ListOptions, Row, RowKey } from "../../nodehost/objects.js";
+import { type Collection, collection, defineObject, isRefusal, Refusal } from "../../nodehost/objects.js";
+import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
+
+const NAMES = ["log", "map"] as const;
+type Name = (typeof NAMES)[number];
+type Rows = Readonly<Record<Name, Collection>>;
+
+interface State {
+  rank: IndexValue | undefined;
+  count: number;
+}
+
+export type Step =
+  | { readonly op: "get" | "delete"; readonly in: Name; readonly key: RowKey }
+  | { readonly op: "set"; readonly in: Name; readonly key: RowKey; readonly value: unknown }
+  | { readonly op: "append"; readonly in: Name; readonly value: unknown; readonly times: number }
+  | { readonly op: "list"; readonly in: Name; readonly options: ListOptions }
+  | { readonly op: "size" | "clear"; readonly in: Name }
+  | { readonly op: "rank"; readonly value: IndexValue | undefined }
+  | { readonly op: "remove" | "refuse" };
+
+function perform(step: Step, state: State, rows: Rows, remove: () => void): unknown {
+  switch (step.op) {
+    case "rank":
+      state.rank = step.value;
+      return ++state.count;
+    case "remove":
+      return remove();
+    case "refuse":
+      throw new Refusal("refused");
+    case "get":
+    case "delete":
+      return rows[step.in][step.op](step.key);
+    case "set":
+      return rows[step.in].set(step.key, step.value);
+    case "append":
+      return Array.from({ length: step.times }, () => rows[step.in].append(step.value)).at(-1);
+    case "list":
+      return rows[step.in].list(step.options);
+    case "size":
+      return rows[step.in].size;
+    case "clear":
+      return rows[step.in].clear();
+  }
+}
+
+const INDEXES = {
+  rank: (state: State) => state.rank,
+  count: (state: State) => state.count % 3,
+};
+
+/** Later versions have the same indexes, so each upgrade fills them again. */
+export function boxOf(version: number) {
+  return defineObject("box", {
+    version,
+    initial: (): State => ({ rank: undefined, count: 0 }),
+    collections: { log: collection({ follow: true }), map: collection() },
+    indexes: INDEXES,
+    commands: {
+      run: ({ state, collections, remove }, steps: Step[]) =>
+        steps.map((step) => perform(step, state, collections, remove)),
+    },
+    queries: {
+      count: ({ state }) => state.count,
+      all: ({ state, collections }) => [state.rank, ...NAMES.map((name) => collections[name].list({ limit: 10_000 }))],
+    },
+  });
+}
+
+function compare(a: IndexValue, b: IndexValue): number {
+  const kinds = ["number", "string", "object"];
+  if (typeof a !== typeof b) return kinds.indexOf(typeof a) - kinds.indexOf(typeof b);
+  if (typeof a !== "object" || typeof b !== "object") return a < b ? -1 : a > b ? 1 : 0;
+  for (const [at, item] of a.entries()) {
+    const order = at < b.length ? compare(item, b[at] ?? 0) : 1;
+    if (order !== 0) return order;
+  }
+  return a.length - b.length;
+}
+
+function begins(value: IndexValue, prefix: IndexValue): boolean {
+  if (typeof value === "string" && typeof prefix === "string") return value.startsWith(prefix);
+  return typeof value === "object" && typeof prefix === "object" && prefix.every((item, at) => item === value[at]);
+}
+
+class ModelCollection implements Collection {
+  rows = new Map<RowKey, unknown>();
+  last = 0;
+  changes = 0;
+
+  get size(): number {
+    return this.rows.size;
+  }
+
+  get(key: RowKey): unknown {
+    return this.rows.get(key);
+  }
+
+  set(key: RowKey, value: unknown): void {
+    this.rows.set(key, value);
+    this.changes += 1;
+    if (typeof key === "number") this.last = Math.max(this.last, Math.floor(key));
+  }
+
+  append(value: unknown): number {
+    this.set(this.last + 1, value);
+    return this.last;
+  }
+
+  delete(key: RowKey): boolean {
+    this.changes += Number(this.rows.has(key));
+    return this.rows.delete(key);
+  }
+
+  clear(): void {
+    this.changes += this.size;
+    this.rows.clear();
+  }
+
+  list({ limit, after, before, prefix, reverse }: ListOptions): Row[] {
+    const keys = [...this.rows.keys()]
+      .filter((key) => after === undefined || compare(key, after) > 0)
+      .filter((key) => before === undefined || compare(key, before) < 0)
+      .filter((key) => prefix === undefined || begins(key, prefix))
+      .sort(compare);
+    return (reverse === true ? keys.reverse() : keys).slice(0, limit).map((key) => ({ key, value: this.get(key) }));
+  }
+
+  copy(): ModelCollection {
+    return Object.assign(new ModelCollection(), { rows: new Map(this.rows), last: this.last });
+  }
+}
+
+interface ModelObject {
+  readonly state: State;
+  readonly rows: Record<Name, ModelCollection>;
+}
+
+/** The objects under test. */
+export interface Subject {
+  call(key: string, name: string, ...args: unknown[]): Promise<unknown>;
+  find(index: string, options: FindOptions): Promise<unknown[]>;
+  keys(): Promise<readonly string[]>;
+}
+
+/** Longer than a key of LMDB, and equal in all that it can hold. */
+const LONG = "€".repeat(1_000);
+const KEYS = ["", "a", "b", "\uffff", "😀", "a\u0000", `${LONG}1`, `${LONG}2`, `${LONG}3`];
+const NUMBERS = [-1e300, -2.5, -1, 0, 0.5, 1, 2, 3, 7, 40, 255, 256];
+const TEXTS = [
+  "",
+  "a",
+  "ab",
+  "a\u0000",
+  "a\u0001",
+  "a\u0000b",
+  "b",
+  "é",
+  "\uffff",
+  "\uffff\uffff",
+  "😀",
+  "€".repeat(170),
+];
+
+export class DataModel {
+  readonly random: ReturnType<typeof seededRandom>;
+  readonly #objects = new Map<string, ModelObject>();
+
+  constructor(seed: number) {
+    this.random = seededRandom(seed);
+  }
+
+  /** Runs programs at the same time, and compares their answers. With `isOrdered` several may share an object. */
+  async runPrograms(subject: Subject, count: number, isOrdered: boolean): Promise<void> {
+    const picked = Array.from({ length: count }, () => this.#pick(isOrdered ? KEYS.slice(this.random.int(9)) : KEYS));
+    const runs = (isOrdered ? picked : [...new Set(picked)]).map(async (key) => {
+      const steps = Array.from({ length: 1 + this.random.int(6) }, () => this.#step());
+      const end = this.random.int(25);
+      if (end < 3) steps.push({ op: end === 0 ? "remove" : "refuse" });
+      const expected = this.#run(key, steps);
+      const refused = (error: unknown) => (isRefusal(error, "refused") ? "refused" : Promise.reject(error));
+      assert.deepEqual(await subject.call(key, "run", steps).catch(refused), expected, JSON.stringify(steps));
+    });
+    await Promise.all(runs);
+  }
+
+  async checkFind(subject: Subject): Promise<void> {
+    const index = this.#pick(["rank", "rank", "count"] as const);
+    const maybe = <T>(value: T): T | undefined => (this.random.int(4) === 0 ? value : undefined);
+    const all = this.#find(index, {});
+    const options = {
+      equals: maybe(all.length > 0 ? this.#pick(all).value : 0),
+      from: maybe(this.#indexValue()),
+      to: maybe(this.#indexValue()),
+      prefix: maybe(maybe(this.#pick([this.#pick(TEXTS), [], [this.#key()]]))),
+      reverse: this.random.int(2) === 0,
+      limit: maybe(this.random.int(5)),
+      after: maybe({ key: this.#pick(KEYS), value: all.length > 0 ? this.#pick(all).value : 0 }),
+      query: maybe("count"),
+    };
+    assert.deepEqual(await subject.find(index, options), this.#find(index, options), JSON.stringify(options));
+  }
+
+  async checkAll(subject: Subject): Promise<void> {
+    assert.deepEqual(await subject.keys(), [...this.#objects.keys()].sort());
+    for (const key of KEYS) {
+      const { state, rows } = this.#objects.get(key) ?? newObject();
+      const expected = [state.rank, ...NAMES.map((name) => rows[name].list({ limit: 10_000 }))];
+      assert.deepEqual(await subject.call(key, "all"), expected);
+    }
+    for (const index of ["rank", "count"] as const)
+      assert.deepEqual(await subject.find(index, {}), this.#find(index, {}));
+  }
+
+  /** The rows and index entries that a table holds when all garbage is gone. */
+  counts(): { rows: number; entries: number } {
+    const rows = [...this.#objects.values()].reduce((sum, { rows: { log, map } }) => sum + log.size + map.size, 0);
+    return { rows, entries: this.#find("rank", {}).length + this.#objects.size };
+  }
+
+  #run(key: string, steps: readonly Step[]): unknown {
+    const { state: before, rows: old } = this.#objects.get(key) ?? newObject();
+    const [state, rows] = [{ ...before }, { log: old.log.copy(), map: old.map.copy() }];
+    if (steps.at(-1)?.op === "refuse") return "refused";
+    const results = steps.map((step) => perform(step, state, rows, () => {}));
+    if (steps.at(-1)?.op === "remove") this.#objects.delete(key);
+    else if (state.count > before.count || rows.log.changes + rows.map.changes > 0)
+      this.#objects.set(key, { state, rows });
+    return results;
+  }
+
+  #find(index: keyof typeof INDEXES, options: FindOptions): { key: string; value: IndexValue }[] {
+    const { equals, from, to, prefix, reverse, limit, after, query } = options;
+    const order = (a: { key: string; value: IndexValue }, b: typeof a): number =>
+      (compare(a.value, b.value) || compare(a.key, b.key)) * (reverse === true ? -1 : 1);
+    return [...this.#objects]
+      .flatMap(([key, { state }]) => {
+        const value = INDEXES[index](state);
+        return value === undefined ? [] : { key, value, ...(query !== undefined && { answer: state.count }) };
+      })
+      .filter(({ value }) => compare(value, equals ?? value) === 0 && (prefix === undefined || begins(value, prefix)))
+      .filter(({ value }) => compare(value, from ?? value) >= 0 && compare(value, to ?? value) <= 0)
+      .filter((hit) => after === undefined || order(hit, after) > 0)
+      .sort(order)
+      .slice(0, limit);
+  }
+
+  #step(): Step {
+    const name = this.#pick(NAMES);
+    const value = this.#pick([null, 0, "", { n: this.random.int(1000) }]);
+    const maybe = <T>(one: T): T | undefined => (this.random.int(3) === 0 ? one : undefined);
+    const bounds = { after: maybe(this.#key()), before: maybe(this.#key()), prefix: maybe(maybe(this.#pick(TEXTS))) };
+    const options = { ...bounds, limit: this.#pick([0, 1, 2, 5, 50]), reverse: this.random.int(2) === 0 };
+    if (this.random.int(30) === 0) return { op: "clear", in: name };
+    return this.#pick<Step>([
+      { op: "get", in: name, key: this.#key() },
+      { op: "delete", in: name, key: this.#key() },
+      { op: "delete", in: name, key: this.#key() },
+      { op: "set", in: name, key: this.#key(), value },
+      { op: "set", in: name, key: this.#key(), value },
+      { op: "append", in: name, value, times: this.random.int(40) === 0 ? 600 : 1 + this.random.int(3) },
+      { op: "list", in: name, options },
+      { op: "list", in: name, options },
+      { op: "size", in: name },
+      { op: "rank", value: this.random.int(6) === 0 ? undefined : this.#indexValue() },
+    ]);
+  }
+
+  #key(): RowKey {
+    return this.#pick<RowKey>(this.random.int(2) === 0 ? NUMBERS : TEXTS);
+  }
+
+  #indexValue(): IndexValue {
+    return this.random.int(3) > 0 ? this.#key() : Array.from({ length: this.random.int(4) }, () => this.#key());
+  }
+
+  #pick<T>(items: readonly T[]): T {
+    return items[this.random.int(items.length)] as T;
+  }
+}
+
+function newObject(): ModelObject {
+  return { state: { rank: undefined, count: 0 }, rows: { log: new ModelCollection(), map: new ModelCollection() } };
+}
+
+export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {
+  const list: T[] = [];
+  for await (const item of items) list.push(item);
+  return list;
+}

@@ -1,0 +1,120 @@
+/** Objects on three NodeHosts in this process, with real disks and sockets, two shards and a client, and no masters. */
+import assert from "node:assert/strict";
+import type { TestContext } from "node:test";
+import { ObjectMachine } from "../../nodehost/objects/machine.js";
+import { encodeValue, type ObjectDefinition, objectApp, objectCalls } from "../../nodehost/objects.js";
+import { ShardClient } from "../../shared/client/index.js";
+import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
+import { slotOf } from "../../shared/codec/slots.js";
+import { isOpError } from "../../shared/errors.js";
+import { findIn } from "../../shared/objects/find.js";
+import { followIn, positionOf } from "../../shared/objects/follow.js";
+import { returnedBy } from "../../shared/objects/handle.js";
+import { all, type Subject } from "./data-model.js";
+import { Hosts } from "./hosts.js";
+import { eventually, HANG_MS } from "./wait.js";
+
+export const SHARDS = [1, 2];
+const HOSTS = [0, 1, 2];
+/** Short logs, so that replicas that were away get snapshots. */
+const CONFIG = { snapshotEntries: 20, compactionOverhead: 2 };
+const PATIENT = { timeoutMs: HANG_MS };
+
+function shardOf(key: string): number {
+  return 1 + (slotOf(key) % SHARDS.length);
+}
+
+export class ObjectHosts implements Subject {
+  readonly hosts: Hosts;
+  /** The code with which hosts start. */
+  definition: ObjectDefinition;
+  readonly #client = new ShardClient(async () => this.hosts.hosts.flatMap((host) => host?.apiAddress ?? []));
+  readonly #route: DataRoute = {
+    call: (call) => this.#client.callObject(call, PATIENT),
+    watch: (shardId, query, signal) => this.#client.watch(shardId, query, { ...PATIENT, signal }),
+  };
+  #number = 0;
+
+  private constructor(hosts: Hosts, definition: ObjectDefinition) {
+    this.hosts = hosts;
+    this.definition = definition;
+  }
+
+  static async open(t: TestContext, definition: ObjectDefinition): Promise<ObjectHosts> {
+    const objects = new ObjectHosts(await Hosts.open(t, HOSTS.length, { apiAddress: "127.0.0.1:0" }), definition);
+    t.after(() => objects.#client.close());
+    for (const i of HOSTS) await objects.#start(i);
+    await eventually("all replicas take part, at level 3", () =>
+      objects.machines().every(({ announced, level }) => announced.size === 3 && level === 3),
+    );
+    return objects;
+  }
+
+  async stop(i: number): Promise<void> {
+    const host = this.hosts.host(i);
+    this.hosts.hosts[i] = undefined;
+    await host.close();
+  }
+
+  async restart(i: number): Promise<void> {
+    if (this.hosts.hosts[i] !== undefined) await this.stop(i);
+    await this.hosts.openHost(i);
+    await this.#start(i);
+  }
+
+  machines(shardIds = SHARDS): ObjectMachine[] {
+    const machines = this.hosts.hosts.flatMap((host) => shardIds.map((shardId) => host?.machineOf(shardId)));
+    return machines.filter((machine) => machine instanceof ObjectMachine);
+  }
+
+  async call(key: string, name: string, ...args: unknown[]): Promise<unknown> {
+    const id = { client: "test", number: ++this.#number, latestMs: Date.now() + 250_000, confirmed: 0 };
+    const call = { shardId: shardOf(key), type: this.definition.name, key, name, args: encodeValue(args, name), id };
+    return returnedBy(await this.#route.call(call));
+  }
+
+  /** Waits while the index is filled. */
+  async find(index: string, options: unknown): Promise<unknown[]> {
+    const hits = () => all(findIn(finders(this.#route, SHARDS), { type: this.definition.name, index }, options));
+    const { found, error } = await eventually<{ found?: unknown[]; error?: unknown }>("the index is filled", () =>
+      hits().then(
+        (list) => ({ found: list }),
+        (thrown) => (isOpError(thrown) && thrown.code === "DL_ERR_INDEX_NOT_READY" ? undefined : { error: thrown }),
+      ),
+    );
+    return found ?? Promise.reject(error);
+  }
+
+  follow(key: string, collection: string) {
+    const transport = follower(this.#route, async () => shardOf(key));
+    return followIn(transport, { type: this.definition.name, key, collection }, positionOf());
+  }
+
+  async keys(): Promise<string[]> {
+    const list = (shardId: number) =>
+      this.#client.listObjects({ shardId, type: this.definition.name, limit: 1000 }, PATIENT);
+    return (await Promise.all(SHARDS.map(list))).flat().sort();
+  }
+
+  /** Waits until the replicas have done their chores and have the same entries, and compares them. */
+  async settle(): Promise<void> {
+    for (const shardId of SHARDS) {
+      const hashes = await eventually("the replicas are even", () => {
+        const machines = this.machines([shardId]);
+        const isEven = machines.length === 3 && new Set(machines.map(({ index }) => index)).size === 1;
+        const isIdle = isEven && machines.every(({ data }) => !data.hasGarbage);
+        return isIdle ? Promise.all(machines.map((machine) => machine.getHash())) : undefined;
+      });
+      assert.equal(new Set(hashes).size, 1, `the replicas of shard ${shardId} are equal: ${hashes}`);
+    }
+  }
+
+  async #start(i: number): Promise<void> {
+    const host = this.hosts.host(i);
+    const app = objectApp("objects", [this.definition]);
+    objectCalls(host, { commandLimitMs: 0, showErrors: true });
+    for (const shardId of SHARDS) {
+      await host.startApp(this.hosts.members(3), false, app, { shardId, replicaId: i + 1, ...CONFIG });
+    }
+  }
+}
