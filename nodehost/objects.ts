@@ -52,6 +52,7 @@ export type {
 } from "../shared/objects/port.js";
 export type { ArgumentSchema } from "../shared/objects/schemas.js";
 export { copyValue, decodeValue, encodeValue } from "../shared/objects/value.js";
+export type { ObjectStorage } from "../shared/types/storage.js";
 export { isObjectApp, type ObjectAppOptions, type ObjectCallsOptions, objectApp, objectCalls } from "./objects/host.js";
 export { type ServeObjectsOptions, serveObjects } from "./objects/http/gateway.js";
 export type { ObjectPeers } from "./objects/replica-port.js";

@@ -123,6 +123,8 @@ export const LIMITS = {
   /** Collections and indexes of one type of objects. */
   objectCollectionsMax: 64,
   objectIndexesMax: 16,
+  /** Memory for the decoded objects and rows of all shards on disk that run one app on one host. */
+  objectCacheBytes: 64 * 1024 * 1024,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */

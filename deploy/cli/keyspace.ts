@@ -1,6 +1,7 @@
 /** `keyspace create|list|show|change|delete`. */
 import type { Command } from "commander";
 import type { MasterClient } from "../../shared/client/index.js";
+import { appWith } from "../../shared/types/storage.js";
 import type { Call, Run } from "./call.js";
 import { type Output, stateCell } from "./common/output.js";
 import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
@@ -11,6 +12,7 @@ import { countIfGiven, given, type MemberFlags, membersOfFlags } from "./words.j
 
 interface CreateFlags extends MemberFlags {
   readonly app: string;
+  readonly storage?: string;
   readonly shards?: string;
   readonly existing?: readonly string[];
   readonly dryRun?: boolean;
@@ -36,6 +38,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
   withMemberFlags(keyspace.command("create <name>"))
     .description("create a keyspace with its shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that defines the objects")
+    .option("--storage <kind>", "where replicas keep the objects: disk or memory (default: memory)")
     .option("--shards <number>", "number of shards, which can never be changed (default: 16)")
     .option("--existing <shard...>", "existing shards that already have the objects, in the order of their slots")
     .option("--dry-run", "only show the effect")
@@ -75,7 +78,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
 async function createKeyspace({ output, admin }: Call, name: string, flags: CreateFlags): Promise<void> {
   const dryRun = flags.dryRun === true;
   const shards = given({ shards: countIfGiven("shards", flags.shards), existingShards: flags.existing });
-  const options = { app: flags.app, ...shards, ...membersOfFlags(flags), dryRun };
+  const options = { app: appWith(flags.app, flags.storage), ...shards, ...membersOfFlags(flags), dryRun };
   const { created, plan } = await admin.detailed.createKeyspace(name, options);
   if (output.json) {
     output.object({ name, created, dryRun, plan });

@@ -130,7 +130,8 @@ async function lostAnswer(t: TestContext, { host, client }: Opened): Promise<voi
   const account = client.object<typeof Account>("account", "alice");
   const call = host.calls.call.bind(host.calls);
   const lossy = t.mock.method(host.calls, "call", async (...args: Parameters<typeof call>) => {
-    await call(...args);
+    const answer = await call(...args);
+    if (args[0].name !== "import") return answer;
     lossy.mock.restore();
     await account.add();
     throw new OpError("DL_ERR_TIMEOUT");

@@ -10,6 +10,7 @@ import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import { appWith, CREATE_ON_DISK } from "../../shared/types/storage.js";
 import { MasterAgent } from "../agent/agent.js";
 import { awaitDeployment } from "../agent/find-deployment.js";
 import { FullestDisk } from "../agent/fullest-disk.js";
@@ -66,7 +67,7 @@ const REGISTRY_PAGE_MS = 1_000;
 export async function startServices(context: ServicesContext): Promise<Services> {
   const { host, env, files } = context;
   const { options } = host;
-  const apps = new Map((options.apps ?? []).map((app) => [app.name, app]));
+  const apps = appsByName(options.apps ?? []);
   const startFailures = await restartAll(host, apps, env);
   const meter = new LoadMeter(env, context.logDb, () => context.metrics.totals("drumline_propose_ms"));
   const openedMs = env.now();
@@ -110,6 +111,17 @@ export async function startServices(context: ServicesContext): Promise<Services>
 }
 
 /** A replica that cannot start is logged and skipped, so that the others run. */
+/** An app of objects comes a second time, for keyspaces on disk. */
+function appsByName(given: readonly App[]): Map<string, App> {
+  const apps = new Map(given.map((app) => [app.name, app]));
+  for (const app of given) {
+    const create = Reflect.get(app, CREATE_ON_DISK);
+    const name = appWith(app.name, "disk");
+    if (create !== undefined && !apps.has(name)) apps.set(name, { ...app, name, kind: "onDisk", create });
+  }
+  return apps;
+}
+
 async function restartAll(host: HostCalls, apps: ReadonlyMap<string, App>, env: Env): Promise<Map<ShardId, string>> {
   const failures = new Map<ShardId, string>();
   if (apps.size === 0) return failures;

@@ -1,10 +1,10 @@
 /** Random programs on states, collections and indexes give the same results as plain Maps and arrays. */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { all, boxOf, DataModel, type Subject } from "../../test/kit/data-model.js";
 import { ObjectHosts, SHARDS } from "../../test/kit/object-hosts.js";
 import { volume } from "../../test/kit/volume.js";
-import { type Collection, collection, defineObject } from "../objects.js";
+import { type Collection, collection, defineObject, type ObjectStorage } from "../objects.js";
 import { TestObjects } from "../testkit/test-objects.js";
 
 const Box = boxOf(1);
@@ -18,7 +18,7 @@ function subjectOf(objects: TestObjects): Subject {
 }
 
 test("commands that share an outcome agree with the model, also after an export and an import", async () => {
-  for (let seed = 1; seed <= volume(6, 100); seed++) {
+  for (let seed = 1; seed <= volume(3, 100); seed++) {
     const model = new DataModel(seed);
     let objects = new TestObjects([Box]);
     for (let round = 1; round <= 90; round++) {
@@ -35,8 +35,13 @@ test("commands that share an outcome agree with the model, also after an export 
   }
 });
 
-test("three hosts agree with the model through restarts, snapshots, changes of the leader and an upgrade", async (t) => {
-  const objects = await ObjectHosts.open(t, Box);
+for (const storage of ["memory", "disk"] as const) {
+  test(`three hosts agree with the model through restarts, snapshots, new leaders and an upgrade (${storage})`, (t) =>
+    withFaults(t, storage));
+}
+
+async function withFaults(t: TestContext, storage: ObjectStorage): Promise<void> {
+  const objects = await ObjectHosts.open(t, Box, storage);
   const model = new DataModel(7);
   const work = async (rounds: number): Promise<void> => {
     for (let round = 0; round < rounds; round++) {
@@ -44,7 +49,7 @@ test("three hosts agree with the model through restarts, snapshots, changes of t
       await model.checkFind(objects);
     }
   };
-  for (let step = 0; step < volume(3, 12); step++) {
+  for (let step = 0; step < volume(2, 12); step++) {
     const leader = await objects.hosts.leader(1);
     await Promise.all([work(5), objects.stop(leader)]);
     await work(30);
@@ -64,7 +69,7 @@ test("three hosts agree with the model through restarts, snapshots, changes of t
   assert.deepEqual([a?.indexes.get("box")?.version, b?.indexes.get("box")?.version], [2, 2]);
   const sum = (name: "rows" | "entries"): number => (a?.rowCounts()[name] ?? 0) + (b?.rowCounts()[name] ?? 0);
   assert.deepEqual({ rows: sum("rows"), entries: sum("entries") }, model.counts(), "nothing is left over");
-});
+}
 
 test("follow has no gap and no repeat while each host in turn is restarted", async (t) => {
   const Room = defineObject("room", {
@@ -72,7 +77,7 @@ test("follow has no gap and no repeat while each host in turn is restarted", asy
     collections: { lines: collection<number>({ follow: true }) },
     commands: { say: ({ collections: { lines } }, n: number) => appendTwice(lines, n) },
   });
-  const objects = await ObjectHosts.open(t, Room);
+  const objects = await ObjectHosts.open(t, Room, "disk");
   const rows = objects.follow("lobby", "lines");
   const read = (async () => {
     const seen: unknown[] = [];

@@ -9,7 +9,7 @@ import { decodeIndexValue, decodeRowKey, encodeRowKey } from "../../shared/objec
 import type { ObjectAnswer } from "../../shared/objects/port.js";
 import { decodeValue, isPlain, type Plain } from "../../shared/objects/value.js";
 import { LEVEL_3 } from "./entry.js";
-import type { ObjectMachine } from "./machine.js";
+import type { ShardMachine } from "./machine.js";
 import type { IndexState } from "./shard-data.js";
 import { bytesOfRow, collectionOf } from "./stored.js";
 
@@ -49,13 +49,13 @@ function choiceOf(named: object): string {
   return names.length === 0 ? "" : `, expected one of ${names.join(", ")}`;
 }
 
-export function tailOf(machine: ObjectMachine, { type, key, collection }: Followed): Tail {
+export function tailOf(machine: ShardMachine, { type, key, collection }: Followed): Tail {
   const stored = machine.find(type, key);
   const { born = 0, last = 0 } = collectionOf(stored, collection) ?? {};
   return { exists: stored !== undefined, born, last };
 }
 
-export function followedPage(machine: ObjectMachine, followed: Followed & { readonly after: number }): FollowedPage {
+export function followedPage(machine: ShardMachine, followed: Followed & { readonly after: number }): FollowedPage {
   const { data } = machine;
   const tail = tailOf(machine, followed);
   const id = collectionOf(machine.find(followed.type, followed.key), followed.collection)?.id ?? 0;
@@ -76,7 +76,7 @@ export function followedPage(machine: ObjectMachine, followed: Followed & { read
 
 /** `answerOf` runs the query of the request on one object. */
 export function foundPage(
-  machine: ObjectMachine,
+  machine: ShardMachine,
   definition: ObjectDefinition,
   request: FindRequest,
   answerOf: ((key: string) => ObjectAnswer) | undefined,
@@ -110,7 +110,7 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
  * Undefined if the shard has no objects of the type. During an upgrade the shard's indexes count, and not those of this
  * host's code, because they are the ones that the commands keep up to date.
  */
-function filledIndex(machine: ObjectMachine, definition: ObjectDefinition, name: string): IndexState | undefined {
+function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): IndexState | undefined {
   const { name: type, indexes = {} } = definition;
   const stored = machine.data.indexes.get(type);
   const state = stored?.names.includes(name) === true ? stored : undefined;

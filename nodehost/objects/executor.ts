@@ -225,7 +225,7 @@ export class Executor {
         this.#runSoon(queue);
         continue;
       }
-      const group = this.#runQueue(queue, now, endMs);
+      const group = this.#runUnlessDamaged(queue, now, endMs);
       if (group === undefined) {
         queue.busy = false;
         continue;
@@ -238,6 +238,20 @@ export class Executor {
       bytes = 0;
     }
     if (groups.length > 0) this.#propose(groups, now);
+  }
+
+  /** An outcome must not rest on a read of a damaged table, also if the command has caught the error. */
+  #runUnlessDamaged(queue: Queue, now: number, endMs: number): Group | undefined {
+    let group: Group | undefined;
+    try {
+      group = this.#runQueue(queue, now, endMs);
+      this.#replica.machine.checkSound();
+      return group;
+    } catch (error) {
+      if (!isOpError(error) || error.code !== "DL_ERR_LOGDB_CORRUPT") throw error;
+      for (const pending of [...(group?.calls ?? []), ...queue.waiting.splice(0)]) this.#settle(pending, error);
+      return undefined;
+    }
   }
 
   /** Runs commands of one object until their outcomes fill an entry, or `endMs`. Undefined if none had to run. */

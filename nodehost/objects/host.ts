@@ -6,6 +6,7 @@ import type { Env, MetricFamily } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
+import { countOf } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { operationCall } from "../../shared/objects/operations.js";
 import type {
@@ -19,23 +20,29 @@ import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue, isPlain } from "../../shared/objects/value.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
+import { appWith, CREATE_ON_DISK, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
-import type { App } from "../rsm/state-machine.js";
+import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./keyspace-meter.js";
-import { ObjectMachine } from "./machine.js";
+import { ObjectMachine, ShardMachine } from "./machine.js";
 import type { ObjectHost } from "./object-host.js";
 import { objectMetrics } from "./object-metrics.js";
 import { ObjectReplica } from "./object-replica.js";
 import type { ObjectPeers, ReplicaPort } from "./replica-port.js";
 import { type MethodNames, Rollout, UnknownMethod } from "./rollout.js";
 import { Application } from "./run.js";
+import { SlotCache } from "./table/slot-cache.js";
 import { TaskNote } from "./task-note.js";
 import { Watchdog } from "./watchdog.js";
 
-/** Replaces the scheduling of an `objectApp` in simulations. */
+/** Storage, cache and scheduling of an `objectApp`. */
 export interface ObjectAppOptions {
+  /** For shards that are started with `startApp`. Masters follow the storage of the keyspace. Default "memory". */
+  readonly storage?: ObjectStorage;
+  /** Memory for the objects and rows that all shards on disk have read lately, in bytes. Default 64 MiB. */
+  readonly cacheBytes?: number;
   /** Resolves after one turn of the event loop. For simulated time. */
   readonly giveWay?: () => Promise<void>;
 }
@@ -67,13 +74,18 @@ export function objectApp(name: string, definitions: readonly ObjectDefinition[]
   if (byName.size < definitions.length) {
     throw new OpError("DL_ERR_APP_INVALID", `app ${name} has two objects of one name`);
   }
-  const { giveWay = nextTurn } = options;
-  const app: App = {
-    name,
-    kind: "concurrent",
-    create: (_, replicaId) => new ObjectMachine(replicaId, byName, { giveWay }),
+  const { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes } = options;
+  const cache = new SlotCache(countOf(cacheBytes, "cacheBytes"));
+  const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) => {
+    // Loaded here because only shards on disk need it.
+    const { DiskObjectMachine } = await import("./disk-machine.js");
+    return new DiskObjectMachine(replicaId, byName, { giveWay, cache, directory: dataDir });
   };
-  return Object.assign(app, { [HOLDS_OBJECTS]: true });
+  const app: App =
+    storageOf(appWith("", storage)) === "disk"
+      ? { name, kind: "onDisk", create: onDisk }
+      : { name, kind: "concurrent", create: (_, replicaId) => new ObjectMachine(replicaId, byName, { giveWay }) };
+  return Object.assign(app, { [HOLDS_OBJECTS]: true, [CREATE_ON_DISK]: Object.assign(onDisk, { cacheBytes }) });
 }
 
 /** True if `objectApp` made the app. @internal */
@@ -219,7 +231,7 @@ class HostObjects implements ObjectCalls {
   /** Alarms and messages must run without any call, so each replica is found when it learns of a leader. */
   async #followLeaders(): Promise<void> {
     for await (const { shardId } of this.#host.leaderUpdates()) {
-      if (!this.#isClosed && this.#host.machineOf(shardId) instanceof ObjectMachine) this.#replica(shardId).review();
+      if (!this.#isClosed && this.#host.machineOf(shardId) instanceof ShardMachine) this.#replica(shardId).review();
     }
   }
 
@@ -228,7 +240,7 @@ class HostObjects implements ObjectCalls {
     const machine = this.#host.machineOf(shardId);
     const known = this.#replicas.get(machine);
     if (known !== undefined) return known;
-    if (!(machine instanceof ObjectMachine)) {
+    if (!(machine instanceof ShardMachine)) {
       // Throws if the host has no replica.
       const { role } = this.#host.getShardInfo(shardId, { skipStateHash: true });
       throw new OpError(
@@ -242,10 +254,10 @@ class HostObjects implements ObjectCalls {
     return replica;
   }
 
-  #portOf(shardId: ShardId, machine: ObjectMachine): ReplicaPort {
+  #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
     const host = this.#host;
     const session = host.getNoOPSession(shardId);
-    const isThis = (running: ObjectMachine): void => {
+    const isThis = (running: ShardMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");
     };
     return {

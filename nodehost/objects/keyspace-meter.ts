@@ -45,6 +45,9 @@ interface Peak {
 /** The shards of one keyspace that this host leads. */
 export interface LedShards {
   shards: number;
+  rows: number;
+  unfilled: number;
+  leftOut: number;
   alarms: number;
   messages: number;
   waitingMs: Peak;
@@ -195,12 +198,15 @@ class Table<Counts extends object> {
 
 function noShards(): LedShards {
   const budgets = { answers: NO_PEAK, inbox: NO_PEAK, outbox: NO_PEAK, failed: NO_PEAK };
-  return { shards: 0, alarms: 0, messages: 0, waitingMs: NO_PEAK, budgets };
+  return { shards: 0, rows: 0, unfilled: 0, leftOut: 0, alarms: 0, messages: 0, waitingMs: NO_PEAK, budgets };
 }
 
 function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void {
   const higher = (peak: Peak, value: number): Peak => (value > peak.value ? { value, shardId } : peak);
   led.shards += 1;
+  led.rows += figures.rows;
+  led.unfilled += figures.unfilled;
+  led.leftOut += figures.leftOut;
   led.alarms += figures.alarms;
   led.messages += figures.messages;
   led.waitingMs = higher(led.waitingMs, figures.waitingMs);

@@ -32,6 +32,7 @@ import {
   type MachineView,
   readRow,
   readSnapshot,
+  type SmallParts,
   type SnapshotHead,
   writeHead,
   writeSnapshot,
@@ -55,13 +56,16 @@ export interface MachineListener {
   onChore(): void;
   /** Called when a snapshot has replaced the whole state. */
   onRestored(): void;
+  /** Called when a read has found the disk damaged. The machine fails at the next entry. */
+  onDamaged(): void;
   onClosed(): void;
 }
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SLICE_BYTES = 256 * 1024;
 
-export class ObjectMachine implements ConcurrentStateMachine {
+/** Everything but the place of the table. */
+export abstract class ShardMachine {
   readonly [HOLDS_OBJECTS] = true;
   readonly replicaId: number;
   readonly definitions: ReadonlyMap<string, ObjectDefinition>;
@@ -144,7 +148,7 @@ export class ObjectMachine implements ConcurrentStateMachine {
     return this.#data.table.objects.keys(type, { from: after === undefined ? "" : justAfter(after) }, limit);
   }
 
-  update(entries: readonly SmEntry[]): readonly Result[] {
+  protected applyAll(entries: readonly SmEntry[]): readonly Result[] {
     return entries.map((entry) => this.#apply(entry));
   }
 
@@ -296,6 +300,9 @@ export class ObjectMachine implements ConcurrentStateMachine {
     });
   }
 
+  /** Throws DL_ERR_LOGDB_CORRUPT once a read has found the table damaged. */
+  checkSound(): void {}
+
   /** A query is a function of the same process, which runs while the state may be read. */
   lookup(query: unknown): unknown {
     if (typeof query === "function") return query(this);
@@ -304,11 +311,10 @@ export class ObjectMachine implements ConcurrentStateMachine {
 
   prepareSnapshot(): MachineView {
     const { objects, rows } = this.#data.table;
-    return { ...this.#smallParts(), objects: objects.view(), rows: rows.view() };
+    return { ...this.smallParts(), objects: objects.view(), rows: rows.view() };
   }
 
-  /** Everything that is not in the table. */
-  #smallParts(): Omit<MachineView, "objects" | "rows"> {
+  protected smallParts(): SmallParts {
     return {
       index: this.#index,
       timeMs: this.#answers.timeMs,
@@ -327,12 +333,18 @@ export class ObjectMachine implements ConcurrentStateMachine {
   }
 
   async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
-    await writeSnapshot(prepared as MachineView, sink, { signal, giveWay: this.#options.giveWay });
+    const view = prepared as MachineView;
+    try {
+      await writeSnapshot(view, sink, { signal, giveWay: this.#options.giveWay });
+    } finally {
+      view.objects.close();
+      view.rows.close();
+    }
   }
 
-  async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
-    this.#clear();
-    const { table } = this.#data;
+  /** Replaces the state by that of a snapshot, whose objects and rows are added to `table`. */
+  protected async recoverInto(table: Table, source: SnapshotSource, signal: AbortSignal): Promise<void> {
+    this.clear();
     const head = await readSnapshot(source, signal, {
       object: (r) => {
         const stored = readObject(r, this.#shared);
@@ -365,7 +377,7 @@ export class ObjectMachine implements ConcurrentStateMachine {
     this.listener?.onRestored();
   }
 
-  #clear(): void {
+  protected clear(): void {
     this.#data = this.#dataIn(memoryTable(this.#options.giveWay));
     this.#answers = new Answers();
     this.#tasks = this.#newTasks();
@@ -377,14 +389,14 @@ export class ObjectMachine implements ConcurrentStateMachine {
   }
 
   close(): void {
-    this.#clear();
+    this.clear();
     this.listener?.onClosed();
   }
 
   /** The sum of the hashes of all parts. */
   async getHash(): Promise<string> {
     const { objects, rows } = this.#data.table;
-    const view = { ...this.#smallParts(), objects: sizeOf(objects), rows: sizeOf(rows) };
+    const view = { ...this.smallParts(), objects: sizeOf(objects), rows: sizeOf(rows) };
     const sheets = await Promise.all([objects.hash(), rows.hash()]);
     const w = new ValueWriter();
     let sum = 0;
@@ -405,6 +417,17 @@ export class ObjectMachine implements ConcurrentStateMachine {
     await add(view.tasks, (task) => hashOf(writeTask, task));
     await add(view.sent, (message) => hashOf(writeSent, message));
     return `${view.objects.length}:${hex32(sum)}`;
+  }
+}
+
+export class ObjectMachine extends ShardMachine implements ConcurrentStateMachine {
+  update(entries: readonly SmEntry[]): readonly Result[] {
+    return this.applyAll(entries);
+  }
+
+  async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
+    this.clear();
+    await this.recoverInto(this.data.table, source, signal);
   }
 }
 

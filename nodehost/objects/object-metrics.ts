@@ -9,6 +9,16 @@ import { DURATION_BOUNDS_MS, RUN_OUTCOMES } from "../../shared/types/object-repo
 import type { LedShards, Measurement, Row } from "./keyspace-meter.js";
 import type { TimedRuns } from "./run-meter.js";
 
+const DATA_GAUGES = [
+  ["object_rows", "rows", "Rows of collections, with removed ones that are not freed yet, by keyspace"],
+  ["object_index_unfilled", "unfilled", "Objects that the fill of new indexes has not reached yet, by keyspace"],
+  [
+    "object_index_left_out",
+    "leftOut",
+    "Objects that the last fill of indexes left out because they threw, by keyspace",
+  ],
+] as const;
+
 /** All metrics, also those without any series. */
 export function objectMetrics({ keyspaces, objects, failing, runs }: Measurement): MetricFamily[] {
   const gauge = (name: string, help: string, samples: readonly MetricSample[]): MetricFamily => {
@@ -21,6 +31,13 @@ export function objectMetrics({ keyspaces, objects, failing, runs }: Measurement
       "objects",
       "Objects, by keyspace and type",
       objects.map(({ keyspace, type, count }) => ({ labels: { keyspace, type }, value: count })),
+    ),
+    ...DATA_GAUGES.map(([name, field, help]) =>
+      gauge(
+        name,
+        help,
+        ofKeyspaces((led) => led[field]),
+      ),
     ),
     gauge(
       "object_alarms",

@@ -26,9 +26,9 @@ import { Crashes } from "./crashes.js";
 import { checkFollowed, findRequestOf, followedOf, followedPage, foundPage, tailOf } from "./data-reads.js";
 import { Executor } from "./executor.js";
 import { Inbox } from "./inbox.js";
-import type { ObjectMachine } from "./machine.js";
-import { AnswerKind, resultOf } from "./outcome.js";
-import { type ReplicaPort, shardTime } from "./replica-port.js";
+import type { ShardMachine } from "./machine.js";
+import { AnswerKind, encodeEntry, resultOf } from "./outcome.js";
+import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { type MethodNames, UnknownMethod } from "./rollout.js";
 import { RowDraft } from "./row-draft.js";
 import { type Application, AuthorizeFailure, type Method, stateOf, tooNew } from "./run.js";
@@ -91,6 +91,8 @@ export class ObjectReplica {
     replica.machine.listener = {
       onTask: (task) => this.#scheduler.onTask(task),
       onSent: (message) => this.#courier.onSent(message),
+      // An entry makes the machine fail, so that an idle shard is repaired, too.
+      onDamaged: () => replica.env.timers.soon(() => void commit(replica, encodeEntry(0, [])).catch(() => {})),
       onChore: () => this.#chores.loop.wake(),
       onVersions: () => this.review(),
       onRestored: () => {
@@ -118,6 +120,12 @@ export class ObjectReplica {
       return call.name === "follow" ? this.#follow(call, options) : runOperation(this.#operated, call, options);
     }
     const method = this.#admit(call);
+    // A read that waits for the disk on this thread would stall all shards of the host.
+    const cold = this.#replica.machine.data.table.objects.prefetch(call.type, call.key);
+    return cold === undefined ? this.#run(call, method, options) : cold.then(() => this.#run(call, method, options));
+  }
+
+  #run(call: ObjectCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
     if (method.kind === "query") {
       const arrivedMs = this.#replica.env.now();
       return this.#read(options, (machine) => this.#query(machine, call, method, arrivedMs));
@@ -137,7 +145,7 @@ export class ObjectReplica {
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
     if (call.type === "" && call.name === "follow") {
       const followed = this.#admitReader(call);
-      const tail = (machine: ObjectMachine) => encodeValue(tailOf(machine, followed), "follow");
+      const tail = (machine: ShardMachine) => encodeValue(tailOf(machine, followed), "follow");
       return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
     }
     const method = this.#admit(call);
@@ -148,7 +156,7 @@ export class ObjectReplica {
   #watch(
     { type, key }: Pick<Call, "type" | "key">,
     options: ObjectWatchOptions,
-    answer: (machine: ObjectMachine) => ObjectAnswer,
+    answer: (machine: ShardMachine) => ObjectAnswer,
   ): AsyncIterable<WatchedValue<unknown>> {
     let seen: number | undefined;
     return this.#replica.watch((machine) => {
@@ -271,16 +279,19 @@ export class ObjectReplica {
     }
   }
 
-  async #read<T>(options: ObjectCallOptions, read: (machine: ObjectMachine) => T): Promise<T> {
+  async #read<T>(options: ObjectCallOptions, read: (machine: ShardMachine) => T): Promise<T> {
     await this.#replica.readPoint(options);
     const find = (): T => {
       this.#replica.checkReadable();
-      return read(this.#replica.machine);
+      const answer = read(this.#replica.machine);
+      // The application may have caught the error of a damaged row.
+      this.#replica.machine.checkSound();
+      return answer;
     };
     return options.lookUp === undefined ? find() : options.lookUp(find);
   }
 
-  #query(machine: ObjectMachine, call: Call, method: Method, arrivedMs: number): ObjectAnswer {
+  #query(machine: ShardMachine, call: Call, method: Method, arrivedMs: number): ObjectAnswer {
     const stored = machine.find(call.type, call.key);
     const state = () => stateOf(stored, method.definition, machine.level);
     const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };

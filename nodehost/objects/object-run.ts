@@ -6,7 +6,7 @@ import { EXACT, encodeWith, type Tree } from "../../shared/objects/value.js";
 import { outcomeTooLarge } from "./collections.js";
 import type { DataChanges, Indexed } from "./data-changes.js";
 import { applyChanges } from "./draft.js";
-import type { ObjectMachine } from "./machine.js";
+import type { ShardMachine } from "./machine.js";
 import { type Answer, AnswerKind, type CallResult, EffectKind, type Outcome } from "./outcome.js";
 import { RowDraft } from "./row-draft.js";
 import { failure, type Ran, type Subject, stateOf, writesState } from "./run.js";
@@ -20,7 +20,7 @@ const RETRY_MS = 1_000;
 const RETRY_MAX_MS = 3_600_000;
 
 export class ObjectRun implements Subject {
-  readonly machine: ObjectMachine;
+  readonly machine: ShardMachine;
   readonly now: number;
   readonly stored: Stored | undefined;
   readonly #type: string;
@@ -44,7 +44,7 @@ export class ObjectRun implements Subject {
   #size: number;
   #bytes = 0;
 
-  constructor(machine: ObjectMachine, { type, key }: Pick<Stored, "type" | "key">, now: number) {
+  constructor(machine: ShardMachine, { type, key }: Pick<Stored, "type" | "key">, now: number) {
     this.machine = machine;
     this.now = now;
     this.#type = type;

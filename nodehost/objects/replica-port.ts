@@ -8,7 +8,7 @@ import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { RequestResult } from "../engine/index.js";
 import type { Result } from "../rsm/state-machine.js";
-import type { ObjectMachine } from "./machine.js";
+import type { ShardMachine } from "./machine.js";
 
 /** Time limit of the requests that a replica makes by itself, and repeats. */
 export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
@@ -25,7 +25,7 @@ export interface ObjectPeers {
 export interface ReplicaPort {
   readonly env: Pick<Env, "now" | "timers" | "logger">;
   readonly shardId: ShardId;
-  readonly machine: ObjectMachine;
+  readonly machine: ShardMachine;
   readonly peers: ObjectPeers;
   /** Whole milliseconds since 1970. */
   time(): number;
@@ -44,7 +44,7 @@ export interface ReplicaPort {
   readPoint(options: CallOptions): Promise<void>;
   /** Calls `query` after a read point and after changes of the state, and yields each new answer. */
   watch(
-    query: (machine: ObjectMachine) => Uint8Array,
+    query: (machine: ShardMachine) => Uint8Array,
     options: ObjectWatchOptions,
   ): AsyncIterable<WatchedValue<unknown>>;
 }

@@ -10,14 +10,14 @@ import { type EncodedCollection, type EncodedRow, PAGE, sizeOfRow } from "../../
 import { decodeRowKey, encodeRowKey, justAfter } from "../../shared/objects/order.js";
 import { decodeValue, isPlain, type Plain } from "../../shared/objects/value.js";
 import { type CollectionChange, type RowChange, stageEntry } from "./data-changes.js";
-import type { ObjectMachine } from "./machine.js";
+import type { ShardMachine } from "./machine.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { bytesOfRow, collectionOf, latin1Of, type Stored } from "./stored.js";
 
 const PAGE_ROWS = 4_096;
 
 /** The collections of an object, with the rows of those that fit into one page together. */
-export function exportedCollections(machine: ObjectMachine, stored: Stored): EncodedCollection[] {
+export function exportedCollections(machine: ShardMachine, stored: Stored): EncodedCollection[] {
   let bytes = 0;
   return (stored.extra?.collections ?? []).map(({ name, id, size, last }) => {
     const rows = size > PAGE_ROWS || bytes >= PAGE.bytes ? [] : pageOfRows(machine, id, "");
@@ -26,13 +26,13 @@ export function exportedCollections(machine: ObjectMachine, stored: Stored): Enc
   });
 }
 
-export function exportedRows(machine: ObjectMachine, { type, key, collection, after }: Plain): EncodedRow[] {
+export function exportedRows(machine: ShardMachine, { type, key, collection, after }: Plain): EncodedRow[] {
   const head = collectionOf(machine.find(String(type), String(key)), String(collection));
   const from = after === undefined ? "" : justAfter(encodeRowKey(after, "after"));
   return head === undefined ? [] : pageOfRows(machine, head.id, from);
 }
 
-function pageOfRows({ data }: ObjectMachine, id: number, from: string): EncodedRow[] {
+function pageOfRows({ data }: ShardMachine, id: number, from: string): EncodedRow[] {
   const rows: EncodedRow[] = [];
   let bytes = 0;
   for (const key of data.rowKeys(id, { from }, PAGE_ROWS)) {

@@ -28,7 +28,7 @@ import { applyChanges, Draft } from "./draft.js";
 import { Mistake } from "./draft-part.js";
 import { LEVEL_3 } from "./entry.js";
 import { cut, Failures } from "./failures.js";
-import type { ObjectMachine } from "./machine.js";
+import type { ShardMachine } from "./machine.js";
 import { type Answer, AnswerKind } from "./outcome.js";
 import type { RowDraft } from "./row-draft.js";
 import type { Stored } from "./stored.js";
@@ -64,7 +64,7 @@ export interface Invocation {
 
 /** The object on which a method runs, and its shard. */
 export interface Subject {
-  readonly machine: Pick<ObjectMachine, "definitions" | "level">;
+  readonly machine: Pick<ShardMachine, "definitions" | "level">;
   readonly now: number;
   /** May throw, because `initial` and `migrate` are the application's. */
   state(definition: ObjectDefinition): Tree;
@@ -487,7 +487,7 @@ export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefi
 }
 
 /** Returns an error text if the shard's indexes are of a newer version, because this code could not keep them. */
-export function tooOld({ data }: ObjectMachine, { name, version }: ObjectDefinition): string | undefined {
+export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
   return `version ${needed} made the indexes of ${name}, and this host has version ${version}`;

@@ -12,6 +12,10 @@ import type { Scheduler } from "./scheduler.js";
 export interface ShardFigures {
   /** Number of objects, by type. */
   readonly objects: ReadonlyMap<string, number>;
+  readonly rows: number;
+  /** Objects that the fill of indexes has not reached yet, and those that it has left out. */
+  readonly unfilled: number;
+  readonly leftOut: number;
   readonly alarms: number;
   readonly messages: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
@@ -50,8 +54,18 @@ export class ShardGauge {
     const { machine } = this.#replica;
     const { tasks, outbox, answers } = machine;
     const { courier, waiting } = this.#workers;
+    const objects = machine.counts();
+    let unfilled = 0;
+    let leftOut = 0;
+    for (const [type, { next, filled, failed }] of machine.data.indexes) {
+      if (next !== undefined) unfilled += Math.max(1, (objects.get(type) ?? 0) - filled);
+      leftOut += failed;
+    }
     return {
-      objects: machine.counts(),
+      objects,
+      rows: machine.data.rowCounts().rows,
+      unfilled,
+      leftOut,
       alarms: tasks.alarms,
       messages: tasks.all.size - tasks.alarms + outbox.all.size,
       // Nothing runs in a paused copy, so what had failed before its backup is no reason for an alert.

@@ -39,7 +39,7 @@ import { readTaskError } from "./failures.js";
 import { HoldState } from "./holds.js";
 import type { Inbox } from "./inbox.js";
 import { failingPage, inspect } from "./inspection.js";
-import type { ObjectMachine } from "./machine.js";
+import type { ShardMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
 import { isPaused, resumeEntry } from "./pause.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
@@ -111,7 +111,7 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
 }
 
 /** Keys with the same beginning are neighbours, and follow the key that is only this beginning. */
-function keysOf(machine: ObjectMachine, type: string, after: string | undefined, prefix: string): readonly string[] {
+function keysOf(machine: ShardMachine, type: string, after: string | undefined, prefix: string): readonly string[] {
   if (prefix === "") return machine.keys(type, after, LIMITS.objectListMax);
   const exact = after === undefined && machine.find(type, prefix) !== undefined ? [prefix] : [];
   const longer = machine.keys(type, after ?? prefix, LIMITS.objectListMax - exact.length);
@@ -196,7 +196,7 @@ function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly
   return outcomes.flatMap(({ data }) => data?.collections.flatMap(({ staged }) => staged ?? []) ?? []);
 }
 
-function dataStatusOf({ data }: ObjectMachine): Pick<ObjectShardStatus, "rows" | "indexes"> {
+function dataStatusOf({ data }: ShardMachine): Pick<ObjectShardStatus, "rows" | "indexes"> {
   const { rows } = data.rowCounts();
   const indexes = [...data.indexes].map(([type, { version, names, next, filled, failed, error }]): IndexStatus => {
     return { type, version, names, isReady: next === undefined, filled, failed, error };
@@ -230,7 +230,7 @@ function failingOf(task: Task): FailingTask {
   return { type, key, name: name || "alarm", failures, error, dueMs, ...(isStopped(task) && { isStopped: true }) };
 }
 
-function pageOf(machine: ObjectMachine, { type, after, exact }: ExportPage): EncodedRecord[] {
+function pageOf(machine: ShardMachine, { type, after, exact }: ExportPage): EncodedRecord[] {
   const records: EncodedRecord[] = [];
   let bytes = 0;
   for (const key of machine.keys(type, after, PAGE.records)) {

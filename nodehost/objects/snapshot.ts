@@ -58,6 +58,9 @@ export interface MachineView extends SnapshotHead {
   readonly sent: readonly SentMessage[];
 }
 
+/** Everything that is not in the table. */
+export type SmallParts = Omit<MachineView, "objects" | "rows">;
+
 export interface MachineOptions {
   /** Resolves after one turn of the event loop. */
   readonly giveWay: () => Promise<void>;
@@ -96,7 +99,7 @@ export async function writeSnapshot(
 export type HeadView = SnapshotHead &
   Readonly<Record<Exclude<keyof MachineView, keyof SnapshotHead>, { readonly length: number }>>;
 
-function versionOf({ level, rows }: HeadView): number {
+export function versionOf({ level, rows }: HeadView): number {
   return level < LEVEL_3 ? 1 : rows.length === 0 ? 2 : 3;
 }
 

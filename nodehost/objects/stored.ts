@@ -7,7 +7,7 @@
  */
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../shared/codec/mix.js";
-import { readTree, type Tree, type ValueReader, ValueWriter } from "../../shared/objects/value.js";
+import { readTree, type Tree, ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import type { ValueKind } from "./table/port.js";
 
 /** One object at one revision. Never changed, apart from the cached hash. */
@@ -52,7 +52,7 @@ export function writeObject(w: ValueWriter, stored: Stored): ValueWriter {
   return writeBody(w.text(stored.type).text(stored.key), stored);
 }
 
-export function writeBody(w: ValueWriter, { revision, version, size, state, extra }: Stored): ValueWriter {
+function writeBody(w: ValueWriter, { revision, version, size, state, extra }: Stored): ValueWriter {
   w.varint(revision).varint(version).varint(size).exact(state);
   if (extra === undefined) return w;
   w.varint(extra.collections.length);
@@ -69,7 +69,7 @@ export function readObject(r: ValueReader, shared: (type: string) => string): St
   return readBody(r, shared(r.text()), r.text());
 }
 
-export function readBody(r: ValueReader, type: string, key: string): Stored {
+function readBody(r: ValueReader, type: string, key: string): Stored {
   const [revision, version, size] = [r.varint(), r.varint(), r.varint()];
   const state = readTree(r);
   const extra = r.isAtEnd ? undefined : { collections: r.items(readHead), entries: r.items(() => r.text()) };
@@ -85,6 +85,9 @@ export function objectKind(): ValueKind<Stored> {
   const w = new ValueWriter();
   return {
     hash: (_type, _key, stored) => (stored.hash ??= mix32(crc32(writeObject(w.begin("state"), stored).since(0)))),
+    encode: (stored) => writeBody(w.begin("state"), stored).since(0),
+    decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
+    sizeOf: ({ size, extra }) => size + (extra?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
     hashCost: ({ hash, size, key }) => (hash === undefined ? size + key.length : 0),
   };
 }
@@ -92,6 +95,9 @@ export function objectKind(): ValueKind<Stored> {
 /** The value of a row has one character per byte, because a string costs less memory than an array. */
 export const ROW_KIND: ValueKind<string> = {
   hash: (space, key, value) => mix32(crc32(value, crc32(`${space} ${key.length} ${key}`))),
+  encode: bytesOfRow,
+  decode: (_space, _key, bytes) => latin1Of(bytes),
+  sizeOf: ({ length }) => length,
 };
 
 export function latin1Of(bytes: Uint8Array): string {

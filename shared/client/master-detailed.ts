@@ -1,6 +1,8 @@
 /** `MasterClient.detailed`. The methods of MasterClient with the same names call these, and return a part. */
+
 import { pick } from "../codec/pick.js";
 import type { ShardId } from "../types/ids.js";
+import { appWith } from "../types/storage.js";
 import { MASTER_SERVICE } from "../wire/index.js";
 import type { ClientCallOptions } from "./host-client.js";
 import { idOfShard, idsOfShards, type MasterLink, orderOf, pollOf } from "./master-link.js";
@@ -153,7 +155,8 @@ export class DetailedMasterCalls {
   ): Promise<Planned<{ keyspace: ManagedKeyspace; created: boolean }>> {
     const ask = this.#link.order(options, { ...NAMES.createKeyspace, dryRun: true });
     checkCount("shards", options.shards, 1);
-    const { app, shards = 0, existingShards = [] } = options;
+    const { shards = 0, existingShards = [] } = options;
+    const app = appWith(options.app, options.storage);
     const shardIds = await Promise.all(existingShards.map((shard) => idOfShard(ask, shard)));
     const request = { name, app, ...membersToWire(options), shards, shardIds, dryRun: options.dryRun === true };
     const { keyspace, created, plan } = await ask(MASTER_SERVICE.createKeyspace, request);

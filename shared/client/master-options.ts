@@ -29,7 +29,12 @@ export const NAMES = {
   maintenance: { ...FORCED, forMs: true },
   setting: { ...ORDER, reset: true } satisfies Names<Client.SettingOptions>,
   createShard: { ...CREATE, name: true, key: true } satisfies Names<Client.CreateShardOptions>,
-  createKeyspace: { ...CREATE, shards: true, existingShards: true } satisfies Names<Client.CreateKeyspaceOptions>,
+  createKeyspace: {
+    ...CREATE,
+    storage: true,
+    shards: true,
+    existingShards: true,
+  } satisfies Names<Client.CreateKeyspaceOptions>,
   changeShard: { ...FORCED, ...MEMBERS, name: true, revision: true } satisfies Names<Client.ChangeShardOptions>,
   moveReplica: { ...FORCED, from: true, to: true } satisfies Names<Client.MoveReplicaOptions>,
   restore: { ...ORDER, from: true, shards: true } satisfies Names<Client.RestoreShardsOptions>,

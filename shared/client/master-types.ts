@@ -1,6 +1,7 @@
 /** Options and results of MasterClient. Those that planners see, too, are in shared/client/masters/views.ts. */
 
 import type { ShardId } from "../types/ids.js";
+import type { ObjectStorage } from "../types/storage.js";
 import type { ClientCallOptions } from "./host-client.js";
 import type { ManagedShard } from "./masters/index.js";
 
@@ -33,6 +34,8 @@ export interface CreateShardOptions extends ShardWish, ClientCallOptions {
 export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCallOptions {
   /** Name of the app of its shards, as the hosts define it. */
   readonly app: string;
+  /** Where replicas keep the objects. It can be changed only through a backup. Default "memory". */
+  readonly storage?: ObjectStorage;
   /** Number of shards, which can never be changed. Default 16. */
   readonly shards?: number;
   /** Existing shards that already have the objects, in the order of their slots. Default: new shards. */

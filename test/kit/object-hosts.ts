@@ -1,8 +1,16 @@
 /** Objects on three NodeHosts in this process, with real disks and sockets, two shards and a client, and no masters. */
 import assert from "node:assert/strict";
+import { readdirSync } from "node:fs";
+import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { ObjectMachine } from "../../nodehost/objects/machine.js";
-import { encodeValue, type ObjectDefinition, objectApp, objectCalls } from "../../nodehost/objects.js";
+import { ShardMachine } from "../../nodehost/objects/machine.js";
+import {
+  encodeValue,
+  type ObjectDefinition,
+  type ObjectStorage,
+  objectApp,
+  objectCalls,
+} from "../../nodehost/objects.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
 import { slotOf } from "../../shared/codec/slots.js";
@@ -18,6 +26,8 @@ export const SHARDS = [1, 2];
 const HOSTS = [0, 1, 2];
 /** Short logs, so that replicas that were away get snapshots. */
 const CONFIG = { snapshotEntries: 20, compactionOverhead: 2 };
+/** So small that most reads come from the disk. */
+const CACHE_BYTES = 8_000;
 const PATIENT = { timeoutMs: HANG_MS };
 
 function shardOf(key: string): number {
@@ -33,15 +43,21 @@ export class ObjectHosts implements Subject {
     call: (call) => this.#client.callObject(call, PATIENT),
     watch: (shardId, query, signal) => this.#client.watch(shardId, query, { ...PATIENT, signal }),
   };
+  readonly #storage: ObjectStorage;
   #number = 0;
 
-  private constructor(hosts: Hosts, definition: ObjectDefinition) {
+  private constructor(hosts: Hosts, definition: ObjectDefinition, storage: ObjectStorage) {
+    this.#storage = storage;
     this.hosts = hosts;
     this.definition = definition;
   }
 
-  static async open(t: TestContext, definition: ObjectDefinition): Promise<ObjectHosts> {
-    const objects = new ObjectHosts(await Hosts.open(t, HOSTS.length, { apiAddress: "127.0.0.1:0" }), definition);
+  static async open(t: TestContext, definition: ObjectDefinition, storage: ObjectStorage): Promise<ObjectHosts> {
+    const objects = new ObjectHosts(
+      await Hosts.open(t, HOSTS.length, { apiAddress: "127.0.0.1:0" }),
+      definition,
+      storage,
+    );
     t.after(() => objects.#client.close());
     for (const i of HOSTS) await objects.#start(i);
     await eventually("all replicas take part, at level 3", () =>
@@ -62,9 +78,17 @@ export class ObjectHosts implements Subject {
     await this.#start(i);
   }
 
-  machines(shardIds = SHARDS): ObjectMachine[] {
+  /** The LMDB of a replica on disk. */
+  tableFile(i: number, shardId: number): string {
+    const directory = this.hosts.dataDir(i);
+    const files = readdirSync(directory, { recursive: true, encoding: "utf8" });
+    const found = files.find((file) => new RegExp(`machines/\\D*0*${shardId}\\D.*data.mdb$`).test(file));
+    return join(directory, found ?? assert.fail(files.join(", ")));
+  }
+
+  machines(shardIds = SHARDS): ShardMachine[] {
     const machines = this.hosts.hosts.flatMap((host) => shardIds.map((shardId) => host?.machineOf(shardId)));
-    return machines.filter((machine) => machine instanceof ObjectMachine);
+    return machines.filter((machine) => machine instanceof ShardMachine);
   }
 
   async call(key: string, name: string, ...args: unknown[]): Promise<unknown> {
@@ -97,8 +121,8 @@ export class ObjectHosts implements Subject {
   }
 
   /** Waits until the replicas have done their chores and have the same entries, and compares them. */
-  async settle(): Promise<void> {
-    for (const shardId of SHARDS) {
+  async settle(shardIds = SHARDS): Promise<void> {
+    for (const shardId of shardIds) {
       const hashes = await eventually("the replicas are even", () => {
         const machines = this.machines([shardId]);
         const isEven = machines.length === 3 && new Set(machines.map(({ index }) => index)).size === 1;
@@ -111,7 +135,7 @@ export class ObjectHosts implements Subject {
 
   async #start(i: number): Promise<void> {
     const host = this.hosts.host(i);
-    const app = objectApp("objects", [this.definition]);
+    const app = objectApp("objects", [this.definition], { storage: this.#storage, cacheBytes: CACHE_BYTES });
     objectCalls(host, { commandLimitMs: 0, showErrors: true });
     for (const shardId of SHARDS) {
       await host.startApp(this.hosts.members(3), false, app, { shardId, replicaId: i + 1, ...CONFIG });

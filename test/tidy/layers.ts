@@ -111,6 +111,7 @@ export const LAYERS: readonly Layer[] = [
     ],
     packages: NODE,
   },
+  { folder: "nodehost/objects/table/", may: ["shared/"], packages: [...NODE, "lmdb"] },
   { folder: "nodehost/testkit/", may: ["shared/", "nodehost/"], packages: NODE },
   { folder: "master/", may: [], packages: [] },
   { folder: "master/db/", may: PURE, packages: [] },
@@ -172,7 +173,7 @@ export const LAYERS: readonly Layer[] = [
 /** Packages that only these files may import, whatever their layer allows. */
 export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
-  lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk)\/[\w-]+\.ts$/,
+  lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
   "prom-client": /^(shared\/env\/prom-metrics|deploy\/(cli|server)\/.+)\.ts$/,

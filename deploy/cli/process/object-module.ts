@@ -3,9 +3,10 @@
  * has the name that the module exports as `app`, or else that of the file.
  */
 import { parse } from "node:path";
-import { type App, OpError } from "../../../nodehost/index.js";
+import { type App, type OnDiskStateMachineFactory, OpError } from "../../../nodehost/index.js";
 import { isObjectDefinition, objectApp } from "../../../nodehost/objects.js";
 import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
+import { CREATE_ON_DISK } from "../../../shared/types/storage.js";
 
 const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
@@ -28,12 +29,21 @@ export function objectAppOf(namespace: object, path: string, named?: string): Ap
  * state machine of objects, so it makes one with the same definitions. `exported` is the app as the module has it.
  */
 export function withOwnObjects(app: App, exported: unknown): App {
-  if (app.kind !== "concurrent") return app;
+  const marks = HOLDS_OBJECTS in Object(exported) && { [HOLDS_OBJECTS]: true };
+  if (app.kind !== "concurrent") return { ...app, ...marks };
+  let own: App | undefined;
+  const ownFor = (machine: object): App | undefined => {
+    if (!(HOLDS_OBJECTS in machine && "definitions" in machine)) return undefined;
+    const { cacheBytes } = Object(Object(exported)[CREATE_ON_DISK]);
+    own ??= objectApp(app.name, [...Object(machine.definitions).values()], { cacheBytes });
+    return own;
+  };
   const create: typeof app.create = async (shardId, replicaId) => {
     const machine = await app.create(shardId, replicaId);
-    if (!(HOLDS_OBJECTS in machine && "definitions" in machine)) return machine;
-    const own = objectApp(app.name, [...Object(machine.definitions).values()]);
-    return own.kind === "concurrent" ? await own.create(shardId, replicaId) : machine;
+    const objects = ownFor(machine);
+    return objects?.kind === "concurrent" ? await objects.create(shardId, replicaId) : machine;
   };
-  return { ...app, create, ...(HOLDS_OBJECTS in Object(exported) && { [HOLDS_OBJECTS]: true }) };
+  const onDisk: OnDiskStateMachineFactory = async (shardId, replicaId, place) =>
+    await Object(ownFor(await app.create(shardId, replicaId)))[CREATE_ON_DISK](shardId, replicaId, place);
+  return { ...app, create, ...marks, ...(marks && { [CREATE_ON_DISK]: onDisk }) };
 }

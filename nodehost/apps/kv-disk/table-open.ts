@@ -1,18 +1,12 @@
 /**
- * Opens the LMDB of a kv-disk table, and verifies it first. The file `in-use` exists while a table is open. If it
- * exists at the start, the last process ended abnormally, perhaps because damaged pages crashed it. Then a child
- * process reads all pages first (shared/lmdb), so that damage becomes an error instead of a restart loop. After an
- * abnormal end, and always for small tables, the pairs are also compared with the stored count and hash, to detect
- * missing ones.
+ * Opens the LMDB of a kv-disk table, and verifies it first (shared/lmdb). After an abnormal end, and always for small
+ * tables, the pairs are also compared with the stored count and hash, to detect missing ones.
  */
-import { existsSync } from "node:fs";
-import { open as openFile, rm, stat } from "node:fs/promises";
-import { join } from "node:path";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { commitLmdb, openLmdb, walkLmdb } from "../../../shared/lmdb/index.js";
+import { commitLmdb, openCheckedLmdb } from "../../../shared/lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import { decodePair, nameOf, PAIRS_FROM, PAIRS_TO, ROW_KEY, readRow, type Sums } from "./pair-codec.js";
 
@@ -31,40 +25,11 @@ export interface OpenTable {
 }
 
 /** Removes the remains of an incomplete restore. Rejects with DL_ERR_LOGDB_CORRUPT or DL_ERR_VERSION. */
-export async function openTable(directory: string): Promise<OpenTable> {
-  const file = join(directory, "data.mdb");
-  const mark = join(directory, "in-use");
-  const isUnclean = existsSync(mark);
-  const bytes = existsSync(file) ? (await stat(file)).size : 0;
-  if (isUnclean && bytes > 0) await walkLmdb(directory);
-  const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
-  try {
-    const sums = await readTable({ db, directory, file }, isUnclean || bytes <= LIMITS.lmdbCopyBytesMax);
-    await markInUse(directory, mark);
-    const close = async (): Promise<void> => {
-      await db.close();
-      await rm(mark, { force: true });
-    };
-    return { db, directory, file, sums, close };
-  } catch (error) {
-    await db.close();
-    throw error;
-  }
-}
-
-/** Must be durable before the first pair is written, because a power loss can damage pages too. */
-async function markInUse(directory: string, mark: string): Promise<void> {
-  for (const [path, flags] of [
-    [mark, "w"],
-    [directory, "r"],
-  ] as const) {
-    const file = await openFile(path, flags);
-    try {
-      await file.sync();
-    } finally {
-      await file.close();
-    }
-  }
+export function openTable(directory: string): Promise<OpenTable> {
+  return openCheckedLmdb(directory, async (opened) => {
+    const sums = await readTable(opened, opened.isUnclean || opened.bytes <= LIMITS.lmdbCopyBytesMax);
+    return { ...opened, sums };
+  });
 }
 
 async function readTable(

@@ -64,12 +64,17 @@ export class MemorySheet<Value> implements Sheet<Value> {
     return new Map([...this.#spaces].map(([space, { values }]) => [space, values.size]));
   }
 
+  prefetch(): undefined {
+    return undefined;
+  }
+
   view(): SheetView<Value> {
     const copies = [...this.#spaces].map(([space, { values }]) => {
       return { space, keys: [...values.keys()], values: [...values.values()] };
     });
     return {
       length: copies.reduce((sum, { keys }) => sum + keys.length, 0),
+      close() {},
       *[Symbol.iterator]() {
         for (const { space, keys, values } of copies) {
           let at = 0;

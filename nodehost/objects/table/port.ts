@@ -15,6 +15,8 @@ export interface Entry<Value> {
 /** All entries of a sheet at one moment, in any order. */
 export interface SheetView<Value> extends Iterable<Entry<Value>> {
   readonly length: number;
+  /** Must be called once. */
+  close(): void;
 }
 
 export interface Sheet<Value> {
@@ -27,6 +29,8 @@ export interface Sheet<Value> {
   keys(space: string, range: KeyRange, limit: number): string[];
   /** Numbers of keys of the spaces that have any. */
   counts(): Map<string, number>;
+  /** Resolves when `get` of this key will not wait for the disk. Undefined if that is so already. */
+  prefetch(space: string, key: string): Promise<void> | undefined;
   /** Later changes do not show in the view. */
   view(): SheetView<Value>;
   /** The sum of the hashes of all entries at the time of the call, as a 32-bit integer. */
@@ -36,6 +40,11 @@ export interface Sheet<Value> {
 /** What a sheet must know of its values. */
 export interface ValueKind<Value> {
   hash(space: string, key: string, value: Value): number;
+  /** The bytes are valid until the next call. */
+  encode(value: Value): Uint8Array;
+  decode(space: string, key: string, bytes: Uint8Array): Value;
+  /** Estimate of the encoded size, which grows when the value does. */
+  sizeOf(value: Value): number;
   /** The work of `hash` in bytes, for values whose hash is too costly to calculate at every change. */
   readonly hashCost?: (value: Value) => number;
 }

@@ -1,0 +1,256 @@
+/**
+ * A sheet in LMDB, with slots in memory in front of it. A slot is either clean, and then in the cache, or changed. A
+ * value is encoded only when it is written, so an object that changes often costs what it costs in memory.
+ *
+ * Invariant: a changed slot stays in memory until a transaction with its present value is durable. So it does not
+ * matter whether a read of LMDB sees a transaction that is under way.
+ */
+import type { KeyRange } from "../../../shared/objects/order.js";
+import type { Entry, Sheet, SheetView, ValueKind } from "./port.js";
+import { nameOf, partsOf, type Records } from "./records.js";
+import type { CachedSlot, SlotCache } from "./slot-cache.js";
+import { firstOf, merged, SortedKeys } from "./sorted-keys.js";
+
+/** Memory of a slot besides its key and value, and that of a decoded value for each of its encoded bytes. */
+const SLOT_BYTES = 400;
+const DECODED_BYTES = 4;
+
+/** What is stored of a sheet as a whole. */
+export interface Totals {
+  readonly counts: Map<string, number>;
+  readonly sum: number;
+}
+
+class Space<Value> {
+  readonly name: string;
+  readonly slots = new Map<string, Slot<Value>>();
+  /** The keys of the changed slots that LMDB may lack. */
+  readonly added = new SortedKeys();
+  count = 0;
+
+  constructor(name: string) {
+    this.name = name;
+  }
+}
+
+class Slot<Value> implements CachedSlot {
+  readonly space: Space<Value>;
+  readonly key: string;
+  /** Undefined if the key does not exist. */
+  value: Value | undefined;
+  /** What the sheet's sum has for this key, and the value that it stands for. */
+  hash = 0;
+  hashed: Value | undefined;
+  /** Size of the body in LMDB. */
+  encodedBytes = 0;
+  isUsed = false;
+  isChanged = false;
+  isAdded = false;
+
+  constructor(space: Space<Value>, key: string) {
+    this.space = space;
+    this.key = key;
+  }
+
+  get bytes(): number {
+    return SLOT_BYTES + 2 * this.key.length + DECODED_BYTES * this.encodedBytes;
+  }
+
+  forget(): void {
+    this.space.slots.delete(this.key);
+  }
+}
+
+export interface SheetPlace {
+  /** The first byte of its records' names. */
+  readonly number: number;
+  readonly records: Records;
+  readonly cache: SlotCache;
+}
+
+export class DiskSheet<Value> implements Sheet<Value> {
+  readonly #place: SheetPlace;
+  readonly #kind: ValueKind<Value>;
+  readonly #spaces = new Map<string, Space<Value>>();
+  readonly #changed = new Set<Slot<Value>>();
+  #changedBytes = 0;
+  #sum: number;
+
+  constructor(place: SheetPlace, kind: ValueKind<Value>, { counts, sum }: Totals) {
+    this.#place = place;
+    this.#kind = kind;
+    this.#sum = sum;
+    for (const [name, count] of counts) this.#space(name).count = count;
+  }
+
+  /** Estimate of the memory of the changes that are not durable. */
+  get changedBytes(): number {
+    return this.#changedBytes;
+  }
+
+  get(space: string, key: string): Value | undefined {
+    const found = this.#spaces.get(space);
+    return found === undefined ? undefined : this.#slot(found, key).value;
+  }
+
+  set(space: string, key: string, value: Value): boolean {
+    const slot = this.#slot(this.#space(space), key);
+    const isNew = slot.value === undefined;
+    this.#change(slot, value);
+    if (!isNew) return false;
+    slot.space.count += 1;
+    if (!slot.isAdded) slot.space.added.add(key);
+    slot.isAdded = true;
+    return true;
+  }
+
+  delete(space: string, key: string): boolean {
+    const found = this.#spaces.get(space);
+    const slot = found && this.#slot(found, key);
+    if (slot?.value === undefined) return false;
+    this.#change(slot, undefined);
+    slot.space.count -= 1;
+    return true;
+  }
+
+  keys(space: string, range: KeyRange, limit: number): string[] {
+    const found = this.#spaces.get(space);
+    if (found === undefined || found.count === 0) return [];
+    const { number, records } = this.#place;
+    const all = merged(records.keys(number, space, range), found.added.within(range), range.reverse);
+    return firstOf(all, limit, (key) => !found.slots.has(key) || found.slots.get(key)?.value !== undefined);
+  }
+
+  counts(): Map<string, number> {
+    return new Map([...this.#spaces.values()].flatMap(({ name, count }) => (count > 0 ? [[name, count]] : [])));
+  }
+
+  prefetch(space: string, key: string): Promise<void> | undefined {
+    if (this.#spaces.get(space)?.slots.has(key) !== false) return undefined;
+    return this.#place.records.prefetch(nameOf(this.#place.number, space, key));
+  }
+
+  view(): SheetView<Value> {
+    const { number, records } = this.#place;
+    const kind = this.#kind;
+    const changed = new Map<string, Map<string, Value | undefined>>();
+    for (const { space, key, value } of this.#changed) {
+      changed.set(space.name, (changed.get(space.name) ?? new Map()).set(key, value));
+    }
+    const length = [...this.counts().values()].reduce((sum, count) => sum + count, 0);
+    const transaction = records.beginRead();
+    function* entries(): Generator<Entry<Value>> {
+      for (const { name, body } of records.all(number, transaction)) {
+        const { space, key } = partsOf(name);
+        if (changed.get(space)?.has(key) !== true) yield { space, key, value: kind.decode(space, key, body) };
+      }
+      for (const [space, values] of changed) {
+        for (const [key, value] of values) if (value !== undefined) yield { space, key, value };
+      }
+    }
+    return {
+      length,
+      *[Symbol.iterator]() {
+        let count = 0;
+        for (const entry of entries()) {
+          count += 1;
+          yield entry;
+        }
+        if (count !== length) throw records.damaged(`${count} records are there, ${length} should be`);
+      },
+      close: () => transaction.done(),
+    };
+  }
+
+  async hash(): Promise<number> {
+    return this.totals().sum;
+  }
+
+  totals(): Totals {
+    for (const slot of this.#changed) {
+      if (slot.hashed === slot.value) continue;
+      const hash = slot.value === undefined ? 0 : this.#kind.hash(slot.space.name, slot.key, slot.value);
+      this.#sum = (this.#sum - slot.hash + hash) | 0;
+      slot.hash = hash;
+      slot.hashed = slot.value;
+    }
+    return { counts: this.counts(), sum: this.#sum };
+  }
+
+  /** Writes all changes, within a batch and after `totals`. Returns the function to call when they are durable. */
+  write(): () => void {
+    const { number, records, cache } = this.#place;
+    const bytes = this.#changedBytes;
+    const written = Array.from(this.#changed, (slot) => {
+      const { space, key, value, hash } = slot;
+      const body = value === undefined ? undefined : this.#kind.encode(value);
+      records.write(nameOf(number, space.name, key), body && { hash, body });
+      slot.encodedBytes = body?.length ?? 0;
+      return { slot, value };
+    });
+    return () => {
+      this.#changedBytes -= bytes;
+      for (const { slot, value } of written) {
+        if (slot.value !== value) {
+          this.#changedBytes += slot.bytes;
+          continue;
+        }
+        // A hash may have been asked for while the slot had another value for a time.
+        if (slot.hashed !== value) this.totals();
+        this.#changed.delete(slot);
+        if (slot.isAdded) slot.space.added.delete(slot.key);
+        slot.isAdded = false;
+        slot.isChanged = false;
+        if (value === undefined) slot.forget();
+        else cache.add(slot);
+      }
+    };
+  }
+
+  /** Gives its part of the cache back. The sheet must not be used again. */
+  release(): void {
+    for (const { slots } of this.#spaces.values()) for (const slot of slots.values()) this.#place.cache.delete(slot);
+    this.#spaces.clear();
+  }
+
+  #space(name: string): Space<Value> {
+    let space = this.#spaces.get(name);
+    if (space === undefined) {
+      space = new Space(name);
+      this.#spaces.set(name, space);
+    }
+    return space;
+  }
+
+  #slot(space: Space<Value>, key: string): Slot<Value> {
+    const known = space.slots.get(key);
+    if (known !== undefined) {
+      known.isUsed = true;
+      return known;
+    }
+    const { number, records, cache } = this.#place;
+    const slot = new Slot(space, key);
+    const record = records.get(nameOf(number, space.name, key));
+    if (record !== undefined) {
+      slot.value = this.#kind.decode(space.name, key, record.body);
+      slot.hashed = slot.value;
+      slot.hash = record.hash;
+      slot.encodedBytes = record.body.length;
+    }
+    cache.add(slot);
+    space.slots.set(key, slot);
+    return slot;
+  }
+
+  #change(slot: Slot<Value>, value: Value | undefined): void {
+    if (!slot.isChanged) {
+      this.#place.cache.delete(slot);
+      this.#changed.add(slot);
+      this.#changedBytes += slot.bytes;
+      slot.isChanged = true;
+    }
+    const sizeOf = (one: Value | undefined): number => (one === undefined ? 0 : this.#kind.sizeOf(one));
+    this.#changedBytes += DECODED_BYTES * Math.max(0, sizeOf(value) - sizeOf(slot.value));
+    slot.value = value;
+  }
+}

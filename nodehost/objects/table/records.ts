@@ -1,0 +1,197 @@
+/**
+ * The entries of a table as records of LMDB. The name of an entry sorts as its key does in JavaScript. LMDB's keys are
+ * shorter than names may be, so a long name is stored under its beginning and a digest, and is itself in the value.
+ *
+ *   name   u8 sheet, space, 0xfe, key; each UTF-16 code unit is written as UTF-8 writes a character
+ *   key    the name; or its first NAME_BYTES bytes, and 16 bytes of its SHA-256
+ *   value  u32 CRC of the key and the rest, i32 hash of the entry; for a long name u32 length and the name; the body
+ *
+ * Invariant: damaged data is never returned. It is reported as DL_ERR_LOGDB_CORRUPT, and remembered in `damage`.
+ */
+import { createHash } from "node:crypto";
+import { crc32 } from "node:zlib";
+import type { Transaction } from "lmdb";
+import { errorText, OpError } from "../../../shared/errors.js";
+import type { CheckedLmdb } from "../../../shared/lmdb/index.js";
+import type { KeyRange } from "../../../shared/objects/order.js";
+
+const NAME_BYTES = 1_800;
+const DIGEST_BYTES = 16;
+const HEAD_BYTES = 8;
+/** No code unit is written with these. */
+const SEPARATOR = 0xfe;
+const HIGHEST = 0xff;
+
+export interface StoredRecord {
+  readonly name: Buffer;
+  readonly hash: number;
+  readonly body: Buffer;
+}
+
+export function nameOf(sheet: number, space: string, key: string): Buffer {
+  const bytes = Buffer.allocUnsafe(2 + 3 * (space.length + key.length));
+  bytes[0] = sheet;
+  const end = writeUnits(space, bytes, 1);
+  bytes[end] = SEPARATOR;
+  return bytes.subarray(0, writeUnits(key, bytes, end + 1));
+}
+
+export function partsOf(name: Buffer): { readonly space: string; readonly key: string } {
+  const end = name.indexOf(SEPARATOR, 1);
+  return { space: readUnits(name, 1, end), key: readUnits(name, end + 1, name.length) };
+}
+
+function writeUnits(text: string, bytes: Buffer, start: number): number {
+  let at = start;
+  for (let i = 0; i < text.length; i++) {
+    const unit = text.charCodeAt(i);
+    if (unit >= 0x800) {
+      bytes[at++] = 0xe0 | (unit >> 12);
+      bytes[at++] = 0x80 | ((unit >> 6) & 0x3f);
+    } else if (unit >= 0x80) bytes[at++] = 0xc0 | (unit >> 6);
+    bytes[at++] = unit < 0x80 ? unit : 0x80 | (unit & 0x3f);
+  }
+  return at;
+}
+
+function readUnits(bytes: Buffer, start: number, end: number): string {
+  const text = bytes.toString("utf8", start, end);
+  // Only the halves of surrogate pairs are not UTF-8.
+  if (!text.includes("\ufffd")) return text;
+  const units: number[] = [];
+  for (const byte of bytes.subarray(start, end)) {
+    if (byte >= 0x80 && byte < 0xc0) units.push(((units.pop() ?? 0) << 6) | (byte & 0x3f));
+    else units.push(byte < 0x80 ? byte : byte & (byte < 0xe0 ? 0x1f : 0x0f));
+  }
+  return String.fromCharCode(...units);
+}
+
+function keyOf(name: Buffer): Buffer {
+  if (name.length <= NAME_BYTES) return name;
+  const digest = createHash("sha256").update(name).digest();
+  return Buffer.concat([name.subarray(0, NAME_BYTES), digest.subarray(0, DIGEST_BYTES)]);
+}
+
+export class Records {
+  readonly #lmdb: CheckedLmdb;
+  readonly #onDamage: () => void;
+  readonly #prefetches = new Set<Promise<unknown>>();
+  #damage: OpError | undefined;
+  #isClosed = false;
+
+  constructor(lmdb: CheckedLmdb, onDamage: () => void) {
+    this.#lmdb = lmdb;
+    this.#onDamage = onDamage;
+  }
+
+  /** The first damage that a read has found. */
+  get damage(): OpError | undefined {
+    return this.#damage;
+  }
+
+  get(name: Buffer): StoredRecord | undefined {
+    const key = keyOf(name);
+    try {
+      const value = this.#lmdb.db.get(key);
+      return value === undefined ? undefined : this.#decode(key, value);
+    } catch (error) {
+      throw this.damaged(errorText(error));
+    }
+  }
+
+  /** Only within a batch. Without a record it deletes. */
+  write(name: Buffer, record: { readonly hash: number; readonly body: Uint8Array } | undefined): void {
+    const key = keyOf(name);
+    if (record === undefined) {
+      void this.#lmdb.db.remove(key);
+      return;
+    }
+    const start = HEAD_BYTES + (key === name ? 0 : 4 + name.length);
+    const value = Buffer.allocUnsafe(start + record.body.length);
+    value.writeInt32LE(record.hash, 4);
+    if (key !== name) name.copy(value, value.writeUInt32LE(name.length, HEAD_BYTES));
+    value.set(record.body, start);
+    value.writeUInt32LE(crc32(value.subarray(4), crc32(key)), 0);
+    void this.#lmdb.db.put(key, value);
+  }
+
+  /** The keys of one space, in the order of the range. */
+  *keys(sheet: number, space: string, { from = "", to, reverse = false }: KeyRange): Generator<string> {
+    const prefix = nameOf(sheet, space, "");
+    const low = nameOf(sheet, space, from);
+    const high = to === undefined ? Buffer.concat([prefix, Buffer.of(HIGHEST)]) : nameOf(sheet, space, to);
+    const last =
+      high.length <= NAME_BYTES
+        ? high
+        : Buffer.concat([high.subarray(0, NAME_BYTES), Buffer.alloc(DIGEST_BYTES + 1, HIGHEST)]);
+    for (const name of this.#names(reverse ? last : low.subarray(0, NAME_BYTES), reverse)) {
+      const [isBelow, isAbove] = [name.compare(low) < 0, name.compare(high) >= 0];
+      if (reverse ? isBelow : isAbove) return;
+      if (!isBelow && !isAbove) yield readUnits(name, prefix.length, name.length);
+    }
+  }
+
+  /** All records of a sheet, in any order. */
+  *all(sheet: number, transaction?: Transaction): Generator<StoredRecord> {
+    const range = { start: Buffer.of(sheet), end: Buffer.of(sheet + 1), ...(transaction && { transaction }) };
+    try {
+      for (const { key, value } of this.#lmdb.db.getRange(range)) yield this.#decode(key, value);
+    } catch (error) {
+      throw this.damaged(errorText(error));
+    }
+  }
+
+  /** The caller must end it with `done`. */
+  beginRead(): Transaction {
+    return this.#lmdb.db.useReadTransaction();
+  }
+
+  /** Reads the pages of a record on another thread. Never rejects: the read that follows meets the same problem. */
+  async prefetch(name: Buffer): Promise<void> {
+    if (this.#isClosed) return;
+    const done = this.#lmdb.db.prefetch([keyOf(name)]).catch(() => {});
+    this.#prefetches.add(done);
+    await done;
+    this.#prefetches.delete(done);
+  }
+
+  async close(): Promise<void> {
+    this.#isClosed = true;
+    await Promise.all(this.#prefetches);
+    await this.#lmdb.close(this.#damage !== undefined);
+  }
+
+  /** Returns the error to throw. */
+  damaged(what: string): OpError {
+    if (this.#damage !== undefined) return this.#damage;
+    this.#damage = new OpError("DL_ERR_LOGDB_CORRUPT", `${this.#lmdb.file}: ${what}`, { outcome: "rejected" });
+    this.#onDamage();
+    return this.#damage;
+  }
+
+  /** Long names with the same beginning are neighbours in the order of their digests, so they are sorted here. */
+  *#names(start: Buffer, reverse: boolean): Generator<Buffer> {
+    const long: Buffer[] = [];
+    const sorted = (): Buffer[] => long.splice(0).sort((a, b) => (reverse ? b.compare(a) : a.compare(b)));
+    try {
+      for (const key of this.#lmdb.db.getKeys({ start, reverse })) {
+        const isLong = key.length > NAME_BYTES;
+        if (long.length > 0 && (!isLong || long[0]?.compare(key, 0, NAME_BYTES, 0, NAME_BYTES) !== 0)) yield* sorted();
+        if (isLong) long.push(Buffer.from(this.#decode(key, this.#lmdb.db.get(key) ?? Buffer.alloc(0)).name));
+        else yield key;
+      }
+    } catch (error) {
+      throw this.damaged(errorText(error));
+    }
+    yield* sorted();
+  }
+
+  #decode(key: Buffer, value: Buffer): StoredRecord {
+    if (value.length < HEAD_BYTES || value.readUInt32LE(0) !== crc32(value.subarray(4), crc32(key))) {
+      throw new Error("a record does not have its checksum");
+    }
+    const start = HEAD_BYTES + (key.length > NAME_BYTES ? 4 + value.readUInt32LE(HEAD_BYTES) : 0);
+    const name = key.length > NAME_BYTES ? value.subarray(HEAD_BYTES + 4, start) : key;
+    return { name, hash: value.readInt32LE(4), body: value.subarray(start) };
+  }
+}

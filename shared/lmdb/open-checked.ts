@@ -1,0 +1,61 @@
+/**
+ * Opens the LMDB of a state machine, and verifies it first after a crash. The file `in-use` exists while it is open. If
+ * it exists at the start, the last process ended abnormally, perhaps because damaged pages crashed it. Then a child
+ * process reads all pages first (walk.ts), so that damage becomes an error instead of a restart loop.
+ */
+import { existsSync } from "node:fs";
+import { open as openFile, rm, stat } from "node:fs/promises";
+import { join } from "node:path";
+import type { RootDatabase } from "lmdb";
+import { openLmdb } from "./open.js";
+import { walkLmdb } from "./walk.js";
+
+export interface CheckedLmdb {
+  readonly db: RootDatabase<Buffer, Buffer>;
+  readonly directory: string;
+  /** File name for error messages. */
+  readonly file: string;
+  /** Size of the file when it was opened. */
+  readonly bytes: number;
+  /** The last process did not close it, so the caller should compare the content with its stored sums. */
+  readonly isUnclean: boolean;
+  /** With `isSuspect`, the next start verifies it as after a crash. */
+  close(isSuspect?: boolean): Promise<void>;
+}
+
+/** `read` checks the content before anything is written. Rejects with its error, or with DL_ERR_LOGDB_CORRUPT. */
+export async function openCheckedLmdb<T>(directory: string, read: (opened: CheckedLmdb) => Promise<T>): Promise<T> {
+  const file = join(directory, "data.mdb");
+  const mark = join(directory, "in-use");
+  const isUnclean = existsSync(mark);
+  const bytes = existsSync(file) ? (await stat(file)).size : 0;
+  if (isUnclean && bytes > 0) await walkLmdb(directory);
+  const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
+  const close = async (isSuspect = false): Promise<void> => {
+    await db.close();
+    if (!isSuspect) await rm(mark, { force: true });
+  };
+  try {
+    const result = await read({ db, directory, file, bytes, isUnclean, close });
+    await markInUse(directory, mark);
+    return result;
+  } catch (error) {
+    await db.close();
+    throw error;
+  }
+}
+
+/** Must be durable before the first change is written, because a power loss can damage pages too. */
+async function markInUse(directory: string, mark: string): Promise<void> {
+  for (const [path, flags] of [
+    [mark, "w"],
+    [directory, "r"],
+  ] as const) {
+    const file = await openFile(path, flags);
+    try {
+      await file.sync();
+    } finally {
+      await file.close();
+    }
+  }
+}

@@ -1,0 +1,28 @@
+/**
+ * Where the replicas of a keyspace keep their objects. A host offers each app of objects a second time, under a name
+ * with a suffix, for shards on disk. So masters place, back up and repair such shards like those of any other app, and
+ * never choose a host whose version lacks the storage.
+ */
+import { OpError } from "../errors.js";
+
+/** `memory` keeps all objects in the heap. `disk` keeps them in LMDB, with a cache. */
+export type ObjectStorage = "memory" | "disk";
+
+const DISK_SUFFIX = ":disk";
+
+/** The property of an app that has the factory of its machines on disk. */
+export const CREATE_ON_DISK = Symbol.for("drumline.createOnDisk");
+
+export function storageOf(app: string): ObjectStorage {
+  return app.endsWith(DISK_SUFFIX) ? "disk" : "memory";
+}
+
+/** The name of the app for this storage; without one, the name as it is. Throws DL_ERR_INVALID_ARGUMENT. */
+export function appWith(app: string, storage: unknown): string {
+  if (storage === undefined) return app;
+  if (storage !== "memory" && storage !== "disk") {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `storage is ${JSON.stringify(storage)}, expected disk or memory`);
+  }
+  if (storage === storageOf(app)) return app;
+  return storage === "disk" ? app + DISK_SUFFIX : app.slice(0, -DISK_SUFFIX.length);
+}
