@@ -41,6 +41,7 @@ export async function open(options: OpenDeploymentOptions): Promise<OpenDeployme
     calls: { showErrors, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
+    storage: options.storage,
     logger,
     onFatal,
   });

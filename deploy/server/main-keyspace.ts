@@ -9,6 +9,7 @@ import { MasterClient } from "../../shared/client/index.js";
 import { OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import { appWith, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
 import { markServeFile, readServeFile } from "./directory.js";
 import { DEFAULT_SHARDS, MAIN } from "./names.js";
 
@@ -57,25 +58,36 @@ export async function untilHostKnown({ master, host, signal }: Starting): Promis
   });
 }
 
+/** What is fixed at the first start. */
+interface MainShape {
+  readonly shards: number | undefined;
+  readonly storage?: ObjectStorage | undefined;
+}
+
 /** Creates the keyspace at the first start. `address` is that of the admin API. */
-export async function ensureMain(starting: Starting, address: string, shards: number | undefined): Promise<void> {
+export async function ensureMain(starting: Starting, address: string, shape: MainShape): Promise<void> {
+  const { shards, storage } = shape;
   const { master, data, warn } = starting;
   const file = await readServeFile(data);
   const found = master.store.view().keyspaces.get(MAIN)?.ranges.length;
   if (found === undefined && file?.hadKeyspace === true) {
     const create = `drumline keyspace create ${MAIN} --app ${MAIN} --voters 1`;
     warn(`keyspace ${MAIN} was deleted: restore it from a backup, or begin anew with ${create}`);
-  } else if (found === undefined) await createMain(address, shards);
+  } else if (found === undefined) await createMain(address, shape);
   else if (shards !== undefined && shards !== found) {
     warn(`shards is ${shards}, but keyspace ${MAIN} keeps the ${found} shards of its first start`);
+  }
+  const kept = storageOf(master.store.view().keyspaces.get(MAIN)?.spec.app ?? "");
+  if (found !== undefined && (storage ?? kept) !== kept) {
+    warn(`storage is ${storage}, but keyspace ${MAIN} keeps the storage ${kept}: change it with restore --storage`);
   }
   await markServeFile(data, "hadKeyspace");
 }
 
-async function createMain(address: string, shards: number | undefined): Promise<void> {
+async function createMain(address: string, { shards, storage }: MainShape): Promise<void> {
   const admin = new MasterClient([address], {}, { timeoutMs: STEP_LIMIT_MS });
   try {
-    await admin.createKeyspace(MAIN, { app: MAIN, shards: shards ?? DEFAULT_SHARDS, voters: 1 });
+    await admin.createKeyspace(MAIN, { app: appWith(MAIN, storage), shards: shards ?? DEFAULT_SHARDS, voters: 1 });
   } finally {
     admin.close();
   }

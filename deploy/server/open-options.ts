@@ -1,4 +1,5 @@
 /** The options of `open`, and their checks. */
+
 import { resolve } from "node:path";
 import type { Names } from "../../shared/codec/option-names.js";
 import { unknownFields } from "../../shared/codec/option-names.js";
@@ -6,6 +7,7 @@ import { tlsFilesIn } from "../../shared/config/tls-directory.js";
 import type { Logger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
+import type { ObjectStorage } from "../../shared/types/storage.js";
 import { SHARDS_MAX } from "./names.js";
 import { SINGLE_DEFAULTS, type SingleSettings } from "./settings.js";
 
@@ -48,6 +50,8 @@ export interface OpenDeploymentOptions extends OpenSettings {
   readonly data: string;
   /** Number of shards, 1 to 1,024. It is fixed at the first start. Default 12, which suits three machines. */
   readonly shards?: number | undefined;
+  /** Where the objects are kept beside the log. It is fixed at the first start. Default "memory". */
+  readonly storage?: ObjectStorage | undefined;
   /**
    * If a command or query runs longer, the whole process is killed, with the application in it. Its last line on stderr
    * names the command. Milliseconds, 0 turns this off. Default 10,000, and 0 under a debugger.
@@ -82,7 +86,15 @@ const SETTINGS: Names<OpenSettings> = {
 };
 const OPTIONS: Names<OpenDeploymentOptions> = {
   ...SETTINGS,
-  ...{ objects: true, data: true, shards: true, commandLimitMs: true, showErrors: true, timeoutMs: true },
+  ...{
+    objects: true,
+    data: true,
+    shards: true,
+    storage: true,
+    commandLimitMs: true,
+    showErrors: true,
+    timeoutMs: true,
+  },
   ...{ logger: true, onFatal: true },
 };
 const TIMER_MS_MAX = 2 ** 31 - 1;
@@ -130,6 +142,7 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
   expect("objects", "an array of one or more definitions made by defineObject", isList);
   expect("data", "the path of a directory", (path) => typeof path === "string" && /^[^\0]*[^\s\0][^\0]*$/.test(path));
   integer("shards", 1, SHARDS_MAX);
+  expect("storage", '"disk" or "memory"', (kind) => kind === "disk" || kind === "memory");
   integer("commandLimitMs", 0, TIMER_MS_MAX);
   integer("timeoutMs", 1, TIMER_MS_MAX);
   expect("showErrors", "true or false", (value) => typeof value === "boolean");

@@ -3,6 +3,7 @@
  * the same files, as on several machines; every shard has one voter. This file only composes them. It installs no
  * handlers on the process and writes only to the logger, because the process may be an application's.
  */
+
 import { startAdminService } from "../../master/api/index.js";
 import { deriveTiming } from "../../master/detect/index.js";
 import { checkSchedules, Master, Schedules } from "../../master/loop/index.js";
@@ -19,6 +20,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { newDeploymentId } from "../../shared/types/ids.js";
+import type { ObjectStorage } from "../../shared/types/storage.js";
 import { lockServeDirectory, markServeFile, readServeFile, servePaths, writeServeFile } from "./directory.js";
 import {
   ensureMain,
@@ -46,6 +48,7 @@ export interface SingleOptions {
   /** If one has objects and is named `main`, the keyspace of that name is created for it. */
   readonly apps: readonly App[];
   readonly shards: number | undefined;
+  readonly storage?: ObjectStorage | undefined;
   readonly calls: ObjectCallsOptions;
   readonly logger: Logger | undefined;
   readonly onFatal: (error: unknown) => void;
@@ -176,7 +179,7 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   const starting = { master, host, data: settings.data, signal, warn: (text: string) => void problems.push(text) };
   await untilHostKnown(starting);
   const hasObjects = options.apps.some((app) => app.name === MAIN && isObjectApp(app));
-  if (hasObjects) await ensureMain(starting, sockets.master, options.shards);
+  if (hasObjects) await ensureMain(starting, sockets.master, options);
   else if (master.store.view().keyspaces.has(MAIN)) problems.push(`keyspace ${MAIN} stays stopped without its module`);
   const answering = hasObjects ? await untilMainAnswers(starting) : 0;
   if (answering === 0 && options.needsObjects === true) {

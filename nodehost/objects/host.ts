@@ -20,7 +20,7 @@ import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
 import { decodeValue, encodeValue, isPlain } from "../../shared/objects/value.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
-import { appWith, CREATE_ON_DISK, type ObjectStorage, storageOf } from "../../shared/types/storage.js";
+import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/types/storage.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
@@ -82,7 +82,7 @@ export function objectApp(name: string, definitions: readonly ObjectDefinition[]
     return new DiskObjectMachine(replicaId, byName, { giveWay, cache, directory: dataDir });
   };
   const app: App =
-    storageOf(appWith("", storage)) === "disk"
+    checkStorage(storage) === "disk"
       ? { name, kind: "onDisk", create: onDisk }
       : { name, kind: "concurrent", create: (_, replicaId) => new ObjectMachine(replicaId, byName, { giveWay }) };
   return Object.assign(app, { [HOLDS_OBJECTS]: true, [CREATE_ON_DISK]: Object.assign(onDisk, { cacheBytes }) });

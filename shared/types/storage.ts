@@ -17,12 +17,15 @@ export function storageOf(app: string): ObjectStorage {
   return app.endsWith(DISK_SUFFIX) ? "disk" : "memory";
 }
 
+/** Undefined stays undefined. Throws DL_ERR_INVALID_ARGUMENT. */
+export function checkStorage(storage: unknown): ObjectStorage | undefined {
+  if (storage === undefined || storage === "memory" || storage === "disk") return storage;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `storage is ${JSON.stringify(storage)}, expected disk or memory`);
+}
+
 /** The name of the app for this storage; without one, the name as it is. Throws DL_ERR_INVALID_ARGUMENT. */
 export function appWith(app: string, storage: unknown): string {
-  if (storage === undefined) return app;
-  if (storage !== "memory" && storage !== "disk") {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `storage is ${JSON.stringify(storage)}, expected disk or memory`);
-  }
+  if (checkStorage(storage) === undefined) return app;
   if (storage === storageOf(app)) return app;
   return storage === "disk" ? app + DISK_SUFFIX : app.slice(0, -DISK_SUFFIX.length);
 }

@@ -9,6 +9,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import type { MasterClient } from "../../../shared/client/index.js";
 import type { Logger } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
+import { appWith, type ObjectStorage } from "../../../shared/types/storage.js";
 import { DEFAULT_SHARDS, MAIN } from "../../server/names.js";
 import { type Growth, removeGrowth, writeGrowth } from "./growth-file.js";
 import { VOTERS } from "./machines.js";
@@ -25,6 +26,7 @@ export interface GrowthOptions {
   readonly masters: readonly string[];
   /** For the keyspace of a new deployment. */
   readonly shards: number | undefined;
+  readonly storage?: ObjectStorage | undefined;
   readonly logger: Logger;
   readonly signal: AbortSignal;
 }
@@ -59,14 +61,14 @@ export async function carryOut(growth: Growth, options: GrowthOptions): Promise<
 }
 
 /** Rejects with the reason if an order cannot be given yet. */
-async function giveOrders({ kind }: Growth, { admin, masters, shards }: GrowthOptions): Promise<void> {
+async function giveOrders({ kind }: Growth, { admin, masters, shards, storage }: GrowthOptions): Promise<void> {
   const hosts = await admin.hosts();
   const absent = absentMachines(masters, hosts);
   if (absent.length > 0) throw new Error(`no host is up on ${absent.join(", ")}: run drumline serve there`);
   const hasObjects = hosts.some(({ apps }) => apps.includes(MAIN));
   // Before the masters, so that a deployment without its keyspace never looks complete.
   if (kind === "found" && hasObjects && !(await admin.keyspaces()).some(({ name }) => name === MAIN)) {
-    await admin.createKeyspace(MAIN, { app: MAIN, shards: shards ?? DEFAULT_SHARDS, voters: VOTERS });
+    await admin.createKeyspace(MAIN, { app: appWith(MAIN, storage), shards: shards ?? DEFAULT_SHARDS, voters: VOTERS });
   }
   for (const address of masters) await admin.addMaster(address, AUDIT);
   if (kind === "grow") await addVoters(admin);

@@ -13,6 +13,7 @@ import { type StartChild, Supervisor, startChild } from "../../../shared/instanc
 import { lockServeDirectory, servePaths } from "../../server/directory.js";
 import { asMain } from "../../server/names.js";
 import { securityOf } from "../common/access.js";
+import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "../process/logger.js";
 import { ProcessLife } from "../process/process-life.js";
@@ -34,6 +35,7 @@ export interface ClusterServing {
   /** Path of the module of objects. */
   readonly module: string | undefined;
   readonly shards: number | undefined;
+  readonly storage: ObjectStorage | undefined;
   readonly config: LoadedConfig<"serve">;
 }
 
@@ -134,9 +136,12 @@ function startHosts(machine: Machine, count: number): Promise<void> {
   return supervise(machine, { name: "host", count, data: input, startChild: start });
 }
 
-async function grow({ output, shards, config, settings, logger, life }: Machine): Promise<void> {
+async function grow({ output, shards, storage, config, settings, logger, life }: Machine): Promise<void> {
   const { data } = config.values;
   const growth = await readGrowth(data);
+  if (storage !== undefined && growth?.kind !== "found") {
+    logger.info({ storage }, "--storage has no effect here: the first machine fixes it when the deployment begins");
+  }
   if (shards !== undefined && growth?.kind !== "found") {
     logger.info({ shards }, "--shards has no effect here: the first machine fixes it when the deployment begins");
   }
@@ -145,7 +150,7 @@ async function grow({ output, shards, config, settings, logger, life }: Machine)
   const apiAddresses = masters.map((address) => portAbove(address, 1));
   const admin = new MasterClient(apiAddresses, { tls: securityOf(settings.host).mutualTls });
   try {
-    const progress = await carryOut(growth, { data, admin, masters, shards, logger, signal: life.signal });
+    const progress = await carryOut(growth, { data, admin, masters, shards, storage, logger, signal: life.signal });
     if (progress === undefined) return;
     if (output.json) output.object({ event: "complete", deploymentId, ...progress });
     else output.line(`deployment ${deploymentId} is ${progressText(progress)}`);

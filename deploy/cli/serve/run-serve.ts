@@ -1,5 +1,6 @@
 /** `drumline serve`: runs a module of objects with everything that it needs. On one machine that is one process. */
 import { OpError } from "../../../shared/errors.js";
+import { checkStorage } from "../../../shared/types/storage.js";
 import { SHARDS_MAX } from "../../server/names.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
@@ -11,9 +12,9 @@ export async function runServe(
   flags: Flags,
   configPath: string | undefined,
 ): Promise<never> {
-  const { shards, ...settings } = flags;
+  const { shards, storage, ...settings } = flags;
   const config = loadSettings("serve", settings, configPath);
-  const serving = { output, module, shards: shardsOf(shards), config };
+  const serving = { output, module, shards: shardsOf(shards), storage: checkStorage(storage), config };
   if (config.values.masters !== undefined) {
     const { runCluster } = await import("../cluster/run-cluster.js");
     return await runCluster(serving);

@@ -14,7 +14,7 @@ const USED: ReadonlySet<string> = new Set([...SINGLE_KEYS, "apps", "logLevel", "
 
 /** Runs until the process is told to stop, and then ends it. */
 export async function runSingle(serving: Serving): Promise<never> {
-  const { output, module, shards, config } = serving;
+  const { output, module, shards, storage, config } = serving;
   const { values } = config;
   const logger = loggerOf(output, values.logLevel);
   const life = new ProcessLife(output.json);
@@ -24,7 +24,7 @@ export async function runSingle(serving: Serving): Promise<never> {
     for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
     const calls = { showErrors: process.env["NODE_ENV"] === "development" };
     const { signal, fatal: onFatal } = life;
-    const starting = startSingle({ settings: values, apps, shards, calls, logger, signal, onFatal });
+    const starting = startSingle({ settings: values, apps, shards, storage, calls, logger, signal, onFatal });
     // A signal may come while it starts.
     life.defer(async () => await (await starting.catch(() => undefined))?.close());
     const single = await starting;
@@ -34,11 +34,12 @@ export async function runSingle(serving: Serving): Promise<never> {
   });
 }
 
-function warningsOf({ config: { origins, warnings }, shards }: Serving, hasMain: boolean): string[] {
+function warningsOf({ config: { origins, warnings }, shards, storage }: Serving, hasMain: boolean): string[] {
   const unused = Object.entries(origins).filter(([key, origin]) => origin !== "default" && !USED.has(key));
   return [
     ...warnings,
     ...unused.map(([key, origin]) => `${key} (from ${origin}) has no effect in a deployment of one process`),
+    ...(storage === undefined || hasMain ? [] : ["--storage has no effect without a module of objects"]),
     ...(shards === undefined || hasMain ? [] : ["--shards has no effect without a module of objects"]),
   ];
 }

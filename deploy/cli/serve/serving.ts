@@ -1,5 +1,7 @@
 /** What `drumline serve` is asked to run, on one machine or on several. */
+
 import type { LoadedConfig } from "../../../shared/config/index.js";
+import type { ObjectStorage } from "../../../shared/types/storage.js";
 import type { Output } from "../common/output.js";
 
 /** A start of `serve`, with its checked settings. */
@@ -8,5 +10,6 @@ export interface Serving {
   /** Path of the module of objects. */
   readonly module: string | undefined;
   readonly shards: number | undefined;
+  readonly storage: ObjectStorage | undefined;
   readonly config: LoadedConfig<"serve">;
 }

@@ -1,0 +1,153 @@
+/** A keyspace on disk on real processes, with writers and followers that check every row as it comes. */
+import assert from "node:assert/strict";
+import type { TestContext } from "node:test";
+import { setTimeout as pause } from "node:timers/promises";
+import { fileURLToPath } from "node:url";
+import { DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
+import { connect, type ObjectClient } from "../../nodehost/objects.js";
+import { HostClient } from "../../shared/client/index.js";
+import { all } from "../kit/data-model.js";
+import { tempDir } from "../kit/temp.js";
+import { eventually } from "../kit/wait.js";
+import { Room } from "./kit-rooms-app.js";
+
+/** Almost the longest time for which a call is repeated, so that no outcome is unknown. */
+export const PATIENT = { timeoutMs: 280_000 };
+const KEYS = ["a", "b", "c", "d", "e", "f"];
+const SHARDS = 3;
+/** Pause between two calls of a writer, because starting processes needs the processors. */
+const THINK_MS = 30;
+
+export class Rooms {
+  readonly cluster: DemoCluster;
+  /** Size of the next rows. */
+  chars = 100;
+  readonly #said = new Map(KEYS.map((key) => [key, 0]));
+  readonly #seen = new Map(KEYS.map((key) => [key, 0]));
+  #client: ObjectClient | undefined;
+  #writers: Promise<unknown> = Promise.resolve();
+  #failed: Promise<unknown> = Promise.resolve();
+  #isStopped = false;
+
+  private constructor(cluster: DemoCluster) {
+    this.cluster = cluster;
+  }
+
+  /** Resolves when the master runs. The test starts the hosts. */
+  static async open(t: TestContext): Promise<Rooms> {
+    const hostFlags = (): string[] => ["--app-module", fileURLToPath(new URL("kit-rooms-app.js", import.meta.url))];
+    const opened: Rooms[] = [];
+    // Hooks run in order, so the processes end before their directory is removed.
+    t.after(() => opened[0]?.close());
+    const cluster = new DemoCluster({
+      directory: await tempDir(),
+      downAfterMs: 8_000,
+      hostFlags,
+      fixedHostPorts: true,
+    });
+    const rooms = new Rooms(cluster);
+    opened.push(rooms);
+    await cluster.startBroker();
+    await cluster.startMasters(1);
+    return rooms;
+  }
+
+  async start(): Promise<void> {
+    const { cluster } = this;
+    await eventually("level 3", async () => (await cluster.control.status()).featureLevel >= 3);
+    const create = [
+      "keyspace",
+      "create",
+      "main",
+      "--app",
+      "kit-rooms-app",
+      "--storage",
+      "disk",
+      "--shards",
+      `${SHARDS}`,
+    ];
+    await eventually("the keyspace is accepted", () => cluster.run(create));
+    await this.healthy();
+    const client = await connect(
+      cluster.hosts.map(({ apiAddress }) => apiAddress),
+      PATIENT,
+    );
+    this.#client = client;
+    const probe = client.object<typeof Room>("room", "");
+    await eventually("the hosts know the level", () => probe.say(0, ""));
+    this.#writers = Promise.all(KEYS.map((key) => this.#write(client, key)));
+    this.#failed = Promise.all([this.#writers, ...KEYS.map((key) => this.#follow(client, key))]);
+    this.#failed.catch(() => {}); // `progress` rejects with it
+  }
+
+  healthy(): Promise<unknown> {
+    return eventually("all shards are healthy", () => this.cluster.control.waitForKeyspace("main"), PATIENT.timeoutMs);
+  }
+
+  /** Resolves when every follower has got this many more rows. */
+  async progress(rows = 10): Promise<void> {
+    const before = new Map(this.#said);
+    await this.#until("more rows", () =>
+      KEYS.every((key) => (this.#seen.get(key) ?? 0) >= (before.get(key) ?? 0) + rows),
+    );
+  }
+
+  /** Afterwards a new member needs the whole state. */
+  async compactLogs(): Promise<void> {
+    for (const { apiAddress } of this.cluster.liveHosts) {
+      const host = new HostClient(apiAddress);
+      for (const { shardId } of (await host.info()).clusterInfo) {
+        await eventually("a snapshot", () => host.requestSnapshot(shardId, { compactionOverhead: 1 }));
+      }
+      host.close();
+    }
+  }
+
+  /** Stops the writers, and compares followers, index, objects and replicas. */
+  async check(): Promise<void> {
+    this.#isStopped = true;
+    await this.#writers;
+    await this.#until("all rows", () => KEYS.every((key) => this.#seen.get(key) === this.#said.get(key)));
+    const client = this.#client ?? assert.fail();
+    const scanned = (await all(client.export())).flatMap(({ key, state }) => {
+      const value = state === undefined ? undefined : Room.indexes?.said(state as { said: number });
+      return value === undefined ? [] : { key, value };
+    });
+    scanned.sort((a, b) => a.value - b.value || (a.key < b.key ? -1 : 1));
+    assert.deepEqual(await all(client.find(Room, "said")), scanned);
+    for (const key of KEYS) {
+      const said = this.#said.get(key);
+      const { state, collections } = { ...(await all(client.export())).findLast((record) => record.key === key) };
+      assert.deepEqual([state, collections?.["lines"]?.last], [{ said }, said]);
+    }
+    await this.healthy();
+    const { equal, findings } = await this.cluster.control.scrub(PATIENT);
+    assert.deepEqual([equal, findings], [SHARDS, []]);
+  }
+
+  async close(): Promise<void> {
+    this.#isStopped = true;
+    this.#client?.close();
+    await this.cluster.stop();
+  }
+
+  #until(what: string, isDone: () => boolean): Promise<unknown> {
+    return Promise.race([this.#failed, eventually(what, isDone, PATIENT.timeoutMs)]);
+  }
+
+  async #write(client: ObjectClient, key: string): Promise<void> {
+    for (let n = 1; !this.#isStopped; n++) {
+      assert.equal(await client.object<typeof Room>("room", key).say(n, "x".repeat(this.chars)), n);
+      this.#said.set(key, n);
+      await pause(THINK_MS);
+    }
+  }
+
+  async #follow(client: ObjectClient, room: string): Promise<void> {
+    for await (const { key, value } of client.follow(Room, room, "lines")) {
+      const next = (this.#seen.get(room) ?? 0) + 1;
+      assert.deepEqual([key, value.n], [next, next], `the follower of ${room}`);
+      this.#seen.set(room, key);
+    }
+  }
+}
