@@ -9,7 +9,8 @@ export {
   writeExport,
 } from "./api/index.js";
 export {
-  copiedPayload, indexOfPayload,
+  copiedPayload,
+  indexOfPayload,
   isObjectPayload,
   readStoredObjects,
   readStoredWork,

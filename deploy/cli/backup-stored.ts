@@ -148,7 +148,8 @@ export class StoredBackup {
   async holdsObjects(shardId: ShardId): Promise<boolean> {
     const { kind } = await this.description(shardId);
     return (
-      kind === "concurrent" && (await this.checked(shardId, () => isObjectPayload(this.snapshot(shardId).payload())))
+      (kind === "concurrent" || kind === "onDisk") &&
+      (await this.checked(shardId, () => isObjectPayload(this.snapshot(shardId).payload())))
     );
   }
 

@@ -93,7 +93,7 @@ const RULES: Readonly<Record<string, readonly Rule[]>> = {
   "backup create": BACKUP,
   restore: [
     ...["keyspace", "shard"].map((name) => onlyWith(name, "as")),
-    ...["app", "voters", "non-voters", "witnesses", "place", "no-place"].map((name) => onlyWithCopy(name)),
+    ...["app", "storage", "voters", "non-voters", "witnesses", "place", "no-place"].map((name) => onlyWithCopy(name)),
     onlyWithCopy("force", warning),
     notWith("shard", "keyspace"),
     notWith("as", "everything"),

@@ -52,7 +52,8 @@ function addRestoreVerb(program: Command, run: Run): void {
     .option(
       "--app <name>",
       "app of a copy. It has the app, members and placement of its original, unless they are given",
-    );
+    )
+    .option("--storage <kind>", "where a copy keeps its objects: disk or memory");
   withMemberFlags(restore)
     .option("--force", "use a backup that has failed or was interrupted, as far as it goes")
     .option(...REASON)

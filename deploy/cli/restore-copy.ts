@@ -7,10 +7,11 @@
  */
 import { createHash } from "node:crypto";
 import type { MasterView, ShardSpec } from "../../master/db/index.js";
-import { copiedPayload } from "../../nodehost/backups.js";
+import { copiedPayload, indexOfPayload } from "../../nodehost/backups.js";
 import type { CopyOrder, CopyShard } from "../../shared/client/master-backups.js";
 import { OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
+import { appWith, storageOf } from "../../shared/types/storage.js";
 import { keyspaceIn, StoredBackup } from "./backup-stored.js";
 import type { Call } from "./call.js";
 import { escaped } from "./common/escape.js";
@@ -28,6 +29,7 @@ export interface CopyFlags extends OrderFlags, MemberFlags {
   readonly keyspace?: string;
   readonly shard?: string;
   readonly app?: string;
+  readonly storage?: string;
 }
 
 /** A keyspace or a shard of a backup. */
@@ -107,7 +109,7 @@ export async function prepareCopy(
   const order: CopyOrder = {
     name,
     source: `${what} of ${new Date(exportedAtMs).toISOString()} (${digest})`,
-    app: flags.app ?? spec.app,
+    app: appOf(spec.app, holdsObjects, flags),
     voters: given.voters ?? spec.voters,
     nonVotings: given.nonVoters ?? spec.nonVotings,
     witnesses: given.witnesses ?? spec.witnesses,
@@ -117,6 +119,13 @@ export async function prepareCopy(
     isKeyspace: original.isKeyspace || holdsObjects,
   };
   return { backup, original, order, holdsObjects, exportedAtMs };
+}
+
+/** A copy of objects keeps its storage, also with another app. With --everything, other shards have none to change. */
+function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: CopyFlags): string {
+  if (holdsObjects) return appWith(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
+  if (storage === undefined || shard === undefined) return app;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `--storage is for objects, and shard ${shard} holds none`);
 }
 
 export function planLine({ original, order, exportedAtMs }: Copy): string {
@@ -164,6 +173,15 @@ export async function fill(call: Call, copy: Copy, options: { reason: string; fi
   }
 }
 
+/** Both storages have the same payload, so only the description of the snapshot changes. Undefined if the storage stays. */
+async function movedOf({ backup, original, order, holdsObjects }: Copy, from: ShardId) {
+  const storage = storageOf(order.app);
+  if (!holdsObjects || storage === storageOf(original.spec.app)) return undefined;
+  if (storage === "memory") return { kind: "concurrent", disk: undefined } as const;
+  const machineIndex = await backup.checked(from, () => indexOfPayload(backup.snapshot(from).payload()));
+  return { kind: "onDisk", disk: { machineIndex, shrunk: false } } as const;
+}
+
 async function send(call: Call, copy: Copy, all: readonly CopyShard[], shard: CopyShard): Promise<void> {
   const { backup, original, holdsObjects } = copy;
   const { shardId, replicaId, dataSetId, apiAddress } = shard;
@@ -171,14 +189,16 @@ async function send(call: Call, copy: Copy, all: readonly CopyShard[], shard: Co
   const from = original.shardIds[all.indexOf(shard)] ?? 0;
   const shardIds = new Map(original.shardIds.map((old, at) => [old, all[at]?.shardId ?? 0]));
   // The new shard has no past members. Their ids may be those of another deployment.
-  const header = { shardId, replicaId, membership: { ...NO_MEMBERS, removed: new Set<number>() } };
+  const membership = { ...NO_MEMBERS, removed: new Set<number>() };
+  const moved = await movedOf(copy, from);
+  const header = { shardId, replicaId, membership, ...(moved && { disk: moved.disk }) };
   const payload = (bytes: AsyncIterable<Uint8Array>) => (holdsObjects ? copiedPayload(bytes, shardIds) : bytes);
   const { description } = await backup.verify(from);
   // The replica that was exported may have had no vote.
   const config = JSON.stringify({ ...JSON.parse(description.config), isNonVoting: undefined });
   await upload(call, {
     apiAddress,
-    description: { ...description, shardId, app, config },
+    description: { ...description, shardId, app, config, kind: moved?.kind ?? description.kind },
     write: (output) => backup.checked(from, () => backup.snapshot(from).copyTo(output, { header, payload })),
     use: (host) => host.import({ shardId, replicaId, dataSetId, app, holdsObjects }, IMPORT_MS),
   });

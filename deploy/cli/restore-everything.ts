@@ -77,8 +77,11 @@ async function inPlace(
 ): Promise<number> {
   const { call, backup, flags, waiting } = restoring;
   const { output, admin } = call;
-  if (flags.app !== undefined || Object.keys(membersOfFlags(flags)).length > 0) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", "these masters know the shards, so app and members stay as they are");
+  if ((flags.app ?? flags.storage) !== undefined || Object.keys(membersOfFlags(flags)).length > 0) {
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      "these masters know the shards, so app, storage and members stay as they are",
+    );
   }
   const begun = (await admin.operations({ finished: true })).filter(({ reason }) => /^restore from /.test(reason));
   const isRepeat = unhealthy.some(({ shardId }) => begun.some((operation) => operation.shardId === shardId));

@@ -123,7 +123,10 @@ interface WaitingRows {
  * Yields the records in batches. A snapshot has its alarms and rows after its objects, and an export needs them before,
  * so `readStoredWork` must come first, and the rows take a pass of their own.
  */
-export async function* readStoredObjects(payload: () => Chunks, work: StoredWork): AsyncIterable<readonly ObjectRecord[]> {
+export async function* readStoredObjects(
+  payload: () => Chunks,
+  work: StoredWork,
+): AsyncIterable<readonly ObjectRecord[]> {
   const waiting = new Map<string, WaitingRows>();
   let waitingBytes = 0;
   const take = (prefix: string): Row[] => {
@@ -149,7 +152,10 @@ export async function* readStoredObjects(payload: () => Chunks, work: StoredWork
     const { type, key, version, state: tree, extra } = readObject(r, String);
     const wakeAt = work.alarms.get(objectOf({ type, key }));
     const state = decodeValue(encodeWith(tree, "state", EXACT));
-    const named = (extra?.collections ?? []).map(({ name, id, last }) => [name, { last, rows: take(encodeNumber(id)) }]);
+    const named = (extra?.collections ?? []).map(({ name, id, last }) => [
+      name,
+      { last, rows: take(encodeNumber(id)) },
+    ]);
     const collections = named.length > 0 && { collections: Object.fromEntries(named) };
     batch.push({ type, key, version, state, ...(wakeAt !== undefined && { wakeAt }), ...collections });
   };
@@ -158,7 +164,10 @@ export async function* readStoredObjects(payload: () => Chunks, work: StoredWork
 }
 
 /** Yields what the parts have added to the batch, after each chunk. */
-function batchesOf(payload: Chunks, partsOf: (batch: ObjectRecord[]) => Partial<SnapshotParts>): AsyncIterable<readonly ObjectRecord[]> {
+function batchesOf(
+  payload: Chunks,
+  partsOf: (batch: ObjectRecord[]) => Partial<SnapshotParts>,
+): AsyncIterable<readonly ObjectRecord[]> {
   return pulled((send) => {
     const batch: ObjectRecord[] = [];
     async function* paced(): Chunks {

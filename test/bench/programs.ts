@@ -65,6 +65,7 @@ export function commit(): string {
 /** Rows that are programs of their own and print their own lines. They only run if `--rows` names them. */
 export const SEPARATE: ReadonlyMap<string, string> = new Map([
   ["objects", "objects.js"],
+  ["objects-data", "objects-data.js"],
   ["workers", "worker-cost.js"],
 ]);
 

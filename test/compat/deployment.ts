@@ -34,6 +34,8 @@ export function isHost(name: Name): boolean {
 
 export class MixedDeployment {
   readonly control: MasterClient;
+  /** Hosts that start from now on have the next version of the till. */
+  hasTill2 = false;
   readonly #dir: string;
   readonly #ports: ReadonlyMap<Name, number>;
   readonly #limit: Limit;
@@ -172,7 +174,7 @@ export class MixedDeployment {
     const args = [program, verb, "--data", name, "--ports", ports, "--json"];
     if (this.#withBank && isHost(name)) {
       const objectsUrl = exportUrl(join(program, "../../../.."), "drumline/objects");
-      args.push("--app-module", writeBankModule(join(this.#dir, `${name}-app`), objectsUrl));
+      args.push("--app-module", writeBankModule(join(this.#dir, `${name}-app`), objectsUrl, this.hasTill2));
     }
     return this.#spawn(name, args);
   }

@@ -12,7 +12,7 @@ test("follow has no gap or repeat, find agrees with a scan, and the replicas are
   await rooms.progress();
   await rooms.compactLogs();
   const members = async () =>
-    (await cluster.control.shards()).flatMap((shard) => shard.members.map(({ hostId }) => hostId));
+    (await cluster.control.shards()).flatMap((shard) => shard.replicas.map(({ hostId }) => hostId));
   const victim = cluster.host((await members())[0] ?? "") ?? assert.fail();
   await victim.process.kill();
   await rooms.progress();

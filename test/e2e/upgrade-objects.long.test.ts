@@ -4,15 +4,16 @@
  * shards. The feature level must wait for the last process, which here is a host.
  */
 import assert from "node:assert/strict";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
 import * as objectsOfToday from "../../nodehost/objects.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
-import { BANK, type Bank, everyValue, FUNDS } from "../compat/bank-app.js";
-import { MixedDeployment, type Name } from "../compat/deployment.js";
+import { BANK, type Bank, defineTill2, everyValue, FUNDS } from "../compat/bank-app.js";
+import { HOSTS, MixedDeployment, type Name } from "../compat/deployment.js";
 import { oldBuild } from "../compat/old-build.js";
 import { readRecording, releases } from "../compat/pack.js";
+import { all } from "../kit/data-model.js";
 import { limitOf, MAIN } from "./kit.js";
 
 /** Pause between two payments of a payer, because starting processes needs the processors. */
@@ -77,6 +78,30 @@ async function shareValues(clients: readonly objectsOfToday.ObjectClient[], key:
   }
 }
 
+/** The tills gain a collection and an index in a rolling restart, and then move to disk through a backup. */
+async function gainData(t: TestContext, deployment: MixedDeployment, limit: Limit): Promise<void> {
+  const Till = defineTill2(objectsOfToday);
+  const open = async (keyspace: string) => {
+    const client = await objectsOfToday.connect(deployment.hostAddresses, { ...PATIENT, keyspace });
+    t.after(() => client.close());
+    return client;
+  };
+  const main = await open("main");
+  deployment.hasTill2 = true;
+  for (const name of HOSTS) await deployment.replace(name, MAIN);
+  await limit.until("the index is filled", () => all(main.find(Till, "total")));
+  await main.object<typeof Till>("till", "north").credit(1_000_000);
+  const hits = await all(main.find(Till, "total", { reverse: true, query: "takings" }));
+  assert.deepEqual([hits.length, hits[0]?.key], [TILLS.length, "north"]);
+  assert.ok(hits.every(({ value, answer }) => value === answer.total));
+  await deployment.run(MAIN, "backup create --download saved");
+  await deployment.run(MAIN, "restore --from saved --keyspace main --as large --storage disk");
+  const large = await open("large");
+  assert.deepEqual(await all(large.export()), await all(main.export()));
+  assert.deepEqual(await all(large.find(Till, "total", { reverse: true, query: "takings" })), hits);
+  assert.deepEqual((await large.follow(Till, "north", "receipts").next()).value, { key: 1, value: 1_000_000 });
+}
+
 for (const release of releases().filter((one) => readRecording(one).objects !== undefined)) {
   test(`objects of ${release} are upgraded one process at a time, and back, while clients pay`, async (t) => {
     const limit = limitOf(t);
@@ -130,6 +155,7 @@ for (const release of releases().filter((one) => readRecording(one).objects !== 
       [old.main, MAIN].map((program) => deployment.run(program, "object export main")),
     );
     assert.equal(ofRelease, ofToday);
+    await gainData(t, deployment, limit);
     t.diagnostic(`${payers.reduce((all, payer) => all + payer.payments, 0)} payments`);
   });
 }
