@@ -1,5 +1,5 @@
 /** One shard's part of `find` and `follow`: pages of an index, and of the appended rows of a collection. */
-import { detailOf, isOpError, OpError } from "../../shared/errors.js";
+import { detailOf, errorText, isOpError, OpError } from "../../shared/errors.js";
 import { countOf } from "../../shared/objects/collection.js";
 import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
 import { type FindRequest, type FoundPage, type FoundPlace, PAGE_HITS } from "../../shared/objects/find.js";
@@ -17,7 +17,12 @@ const PAGE_ROWS = 1_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
 function fieldsOf(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): Plain {
-  const value = decodeValue(args);
+  let value: unknown;
+  try {
+    value = decodeValue(args);
+  } catch (error) {
+    throw invalid(`the request of find or follow cannot be read: ${errorText(error)}`);
+  }
   const fields = isPlain(value) ? value : {};
   const given = [...texts, ...optionalTexts.filter((name) => fields[name] !== undefined)];
   const wrong = given.find((name) => typeof fields[name] !== "string");

@@ -7,6 +7,8 @@ export const Room = defineObject("room", {
   indexes: { said: (state) => (state.said % 5 === 0 ? undefined : state.said) },
   commands: {
     say({ state, collections }, n: number, text: string) {
+      // A writer repeats a call whose outcome is unknown.
+      if (n <= state.said) return n;
       state.said += 1;
       return collections.lines.append({ n, text });
     },

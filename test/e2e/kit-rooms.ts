@@ -11,8 +11,9 @@ import { tempDir } from "../kit/temp.js";
 import { eventually } from "../kit/wait.js";
 import { Room } from "./kit-rooms-app.js";
 
-/** Almost the longest time for which a call is repeated, so that no outcome is unknown. */
 export const PATIENT = { timeoutMs: 280_000 };
+/** A call that two killed hosts had is sent to no third one, and fails after this time. */
+const CALL_MS = 10_000;
 const KEYS = ["a", "b", "c", "d", "e", "f"];
 const SHARDS = 3;
 /** Pause between two calls of a writer, because starting processes needs the processors. */
@@ -25,9 +26,11 @@ export class Rooms {
   readonly #said = new Map(KEYS.map((key) => [key, 0]));
   readonly #seen = new Map(KEYS.map((key) => [key, 0]));
   #client: ObjectClient | undefined;
+  #impatient: ObjectClient | undefined;
   #writers: Promise<unknown> = Promise.resolve();
   #failed: Promise<unknown> = Promise.resolve();
   #isStopped = false;
+  #isClosed = false;
 
   private constructor(cluster: DemoCluster) {
     this.cluster = cluster;
@@ -68,14 +71,14 @@ export class Rooms {
     ];
     await eventually("the keyspace is accepted", () => cluster.run(create));
     await this.healthy();
-    const client = await connect(
-      cluster.hosts.map(({ apiAddress }) => apiAddress),
-      PATIENT,
-    );
+    const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
+    const client = await connect(addresses, PATIENT);
     this.#client = client;
+    const impatient = await eventually("a second client", () => connect(addresses, { timeoutMs: CALL_MS }));
+    this.#impatient = impatient;
     const probe = client.object<typeof Room>("room", "");
-    await eventually("the hosts know the level", () => probe.say(0, ""));
-    this.#writers = Promise.all(KEYS.map((key) => this.#write(client, key)));
+    await eventually("the hosts know the level", () => probe.say(1, ""));
+    this.#writers = Promise.all(KEYS.map((key) => this.#write(impatient, key)));
     this.#failed = Promise.all([this.#writers, ...KEYS.map((key) => this.#follow(client, key))]);
     this.#failed.catch(() => {}); // `progress` rejects with it
   }
@@ -90,6 +93,15 @@ export class Rooms {
     await this.#until("more rows", () =>
       KEYS.every((key) => (this.#seen.get(key) ?? 0) >= (before.get(key) ?? 0) + rows),
     );
+  }
+
+  /** The number of replicas on each live host. */
+  replicas(): Promise<number[]> {
+    const countOf = async ({ apiAddress }: { readonly apiAddress: string }): Promise<number> => {
+      const host = new HostClient(apiAddress);
+      return (await host.info().finally(() => host.close())).clusterInfo.length;
+    };
+    return Promise.all(this.cluster.liveHosts.map(countOf));
   }
 
   /** Afterwards a new member needs the whole state. */
@@ -109,7 +121,8 @@ export class Rooms {
     await this.#writers;
     await this.#until("all rows", () => KEYS.every((key) => this.#seen.get(key) === this.#said.get(key)));
     const client = this.#client ?? assert.fail();
-    const scanned = (await all(client.export())).flatMap(({ key, state }) => {
+    const records = await all(client.export());
+    const scanned = records.flatMap(({ key, state }) => {
       const value = state === undefined ? undefined : Room.indexes?.said(state as { said: number });
       return value === undefined ? [] : { key, value };
     });
@@ -117,7 +130,7 @@ export class Rooms {
     assert.deepEqual(await all(client.find(Room, "said")), scanned);
     for (const key of KEYS) {
       const said = this.#said.get(key);
-      const { state, collections } = { ...(await all(client.export())).findLast((record) => record.key === key) };
+      const { state, collections } = { ...records.findLast((record) => record.key === key) };
       assert.deepEqual([state, collections?.["lines"]?.last], [{ said }, said]);
     }
     await this.healthy();
@@ -126,8 +139,10 @@ export class Rooms {
   }
 
   async close(): Promise<void> {
+    this.#isClosed = true;
     this.#isStopped = true;
     this.#client?.close();
+    this.#impatient?.close();
     await this.cluster.stop();
   }
 
@@ -136,8 +151,10 @@ export class Rooms {
   }
 
   async #write(client: ObjectClient, key: string): Promise<void> {
+    const room = client.object<typeof Room>("room", key);
     for (let n = 1; !this.#isStopped; n++) {
-      assert.equal(await client.object<typeof Room>("room", key).say(n, "x".repeat(this.chars)), n);
+      const say = () => (this.#isClosed ? n : room.say(n, "x".repeat(this.chars)));
+      assert.equal(await eventually(`line ${n} of ${key}`, say, PATIENT.timeoutMs), n);
       this.#said.set(key, n);
       await pause(THINK_MS);
     }

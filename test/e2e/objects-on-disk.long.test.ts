@@ -11,12 +11,11 @@ test("follow has no gap or repeat, find agrees with a scan, and the replicas are
   await rooms.start();
   await rooms.progress();
   await rooms.compactLogs();
-  const members = async () =>
-    (await cluster.control.shards()).flatMap((shard) => shard.replicas.map(({ hostId }) => hostId));
-  const victim = cluster.host((await members())[0] ?? "") ?? assert.fail();
+  const held = await rooms.replicas();
+  const victim = cluster.liveHosts[held.findIndex((count) => count > 0)] ?? assert.fail();
   await victim.process.kill();
   await rooms.progress();
-  const isReplaced = async () => (await members()).every((hostId) => cluster.host(hostId) !== victim);
+  const isReplaced = async () => (await rooms.replicas()).reduce((sum, count) => sum + count) === 9;
   await eventually("the host is replaced", isReplaced, PATIENT.timeoutMs);
   await rooms.healthy();
   const hosts = cluster.liveHosts;

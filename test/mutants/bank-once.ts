@@ -212,10 +212,26 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-revision-counts-anew",
     file: "nodehost/objects/machine.ts",
-    find: "state, revision: this.#index, version,",
-    replace: "state, revision: (before?.revision ?? 0) + 1, version,",
+    find: "revision: this.#index,",
+    replace: "revision: (before?.revision ?? 0) + 1,",
     invariant: "an outcome for a removed object fits the one that was made in its place",
     tests: ["nodehost/objects/machine.test.ts"],
+  },
+  {
+    id: "object-fill-overwrites-newer-value",
+    file: "nodehost/objects/shard-data.ts",
+    find: "if (stored?.revision !== object.revision) continue;",
+    replace: "if (stored === undefined) continue;",
+    invariant: "an index keeps the value that the fill read before a command changed the object",
+    tests: ["nodehost/objects/indexes.test.ts"],
+  },
+  {
+    id: "object-change-during-write-lost",
+    file: "nodehost/objects/table/disk-sheet.ts",
+    find: "if (slot.value !== value) {",
+    replace: "if (slot.value !== value && value === undefined) {",
+    invariant: "a value that changes while its table is written counts as durable, and is lost with the cache",
+    tests: ["nodehost/objects/table/sheet.test.ts"],
   },
   {
     id: "object-late-call-runs",
