@@ -41,6 +41,8 @@ function printObject(output: Output, object: ObjectInspection, named: (hostId: s
     line("state", valueToJson(object.state));
     line("version", `${object.version}, last changed at log index ${object.revision}`);
     line("size", `${object.sizeBytes} bytes`);
+    for (const [name, { size }] of Object.entries(object.collections ?? {})) line("rows", `${name}: ${size}`);
+    for (const [name, value] of Object.entries(object.indexes ?? {})) line("index", `${name}: ${valueToJson(value)}`);
   } else line("state", "none: the object does not exist until a command changes it");
   const isStopped = failing.some((task) => task.kind === "alarm" && task.isStopped === true);
   line("alarm", wakeAt === undefined ? (isStopped ? "stopped" : "none") : timeText(wakeAt));

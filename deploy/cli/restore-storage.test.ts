@@ -43,6 +43,7 @@ test("a keyspace with rows and indexes moves to disk and back through backups, a
   assert.deepEqual(await contentOf(big), content);
   assert.match(await b.ok("keyspace", "list"), /big +rooms:disk/);
   assert.match(await b.ok("object", "status", "big"), /collections have 6005 rows\nindexes of room \(said\): ready/);
+  assert.match(await b.ok("object", "get", "big", "room", "b"), /rows +lines: 4\nindex +said: 5\n/);
 
   await big.object<typeof Room>("room", "b").say(2);
   const changed = await contentOf(big);

@@ -8,7 +8,13 @@ import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
 import { isOpError, OpError } from "../../errors.js";
-import { checkKey, isObjectDefinition, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../objects/define.js";
+import {
+  checkKey,
+  isObjectDefinition,
+  type ObjectDefinition,
+  type ObjectHandle,
+  type ObjectWatch,
+} from "../../objects/define.js";
 import { type FindOptions, findIn, type Hit, type IndexName } from "../../objects/find.js";
 import {
   type CollectionName,
