@@ -34,6 +34,7 @@ const ACCEPTED: Readonly<Record<string, string>> = {
   [LOCAL_HELLO]: "one more property, which may be left out",
   "HostClient.read(options): ClientCallOptions & { readonly stale?: boolean | undefined; } is removed":
     "one more property, which may be left out",
+  "ObjectRecord.state may be absent": "only in a record with the rows of a collection, which no release could have",
   "MasterLink.nats may be absent": OWN_LINK,
   "MasterLink.nats: may also be undefined": OWN_LINK,
   [`Transport.${SNAPSHOT_NEEDS}`]: ANY_PEER_READS,
@@ -43,6 +44,10 @@ const ACCEPTED: Readonly<Record<string, string>> = {
 
 /** These functions take any host with the few methods that they call, so every NodeHost still fits. */
 const ASKS_FOR_LESS = /^(objectCalls|serveObjects)\(host\)\.\S+ is removed$/;
+
+/** A definition has two more type parameters, with defaults, and two more parts that may be left out. */
+const MORE_PARTS =
+  /^(CallArguments|defineObject\(definition\)|isObjectDefinition): is .*(Collections|unknown, unknown>)/;
 
 function recorded(release: string): Surface {
   return JSON.parse(readFileSync(join(FOLDER, release, "surface.json"), "utf8"));
@@ -55,7 +60,9 @@ test("everything that a released version offered still exists", async () => {
   assert.ok(RELEASES.length > 0);
   for (const release of RELEASES) {
     const differences = compareSurfaces(recorded(release), now);
-    const breaks = differences.filter((line) => !Object.hasOwn(ACCEPTED, line) && !ASKS_FOR_LESS.test(line));
+    const breaks = differences.filter(
+      (line) => !Object.hasOwn(ACCEPTED, line) && !ASKS_FOR_LESS.test(line) && !MORE_PARTS.test(line),
+    );
     assert.deepEqual(breaks, [], `since ${release}`);
   }
 });
