@@ -160,7 +160,7 @@ export class ShardData {
       heads = [...heads.filter((head) => head !== old), this.#changed(old, change, revision)];
     }
     const entries = this.#index(after, before?.extra?.entries ?? [], data?.indexed?.values ?? []);
-    this.#objects.set(type, key, { ...after, extra: extraOf(heads, entries) });
+    this.#objects.set(type, key, withExtra(after, extraOf(heads, entries)));
   }
 
   remove(stored: Stored | undefined): void {
@@ -183,7 +183,7 @@ export class ShardData {
       if (object.error !== "" && error === "") error = `${JSON.stringify(object.key)}: ${object.error}`;
       const { collections = [], entries: old = [] } = stored.extra ?? {};
       const extra = extraOf(collections, this.#index(stored, old, object.values));
-      if (extra !== stored.extra) this.#objects.set(type, object.key, { ...stored, extra, hash: undefined });
+      if (extra !== stored.extra) this.#objects.set(type, object.key, withExtra(stored, extra));
     }
     this.#setIndexes(type, { ...state, next: next || undefined, filled: state.filled + objects.length, failed, error });
   }
@@ -311,6 +311,11 @@ export function replaces({ version, names }: Declaration, old: Declaration | und
 
 function indexPrefix(id: number, position: number): string {
   return encodeNumber(id) + String.fromCharCode(position & 0x7f);
+}
+
+/** No spread, which would give each copy a hidden class of its own in Node 20. */
+function withExtra({ type, key, state, revision, version, size }: Stored, extra: Extra | undefined): Stored {
+  return { type, key, state, revision, version, size, extra, hash: undefined };
 }
 
 function extraOf(collections: readonly CollectionHead[], entries: readonly string[]): Extra | undefined {

@@ -46,7 +46,7 @@ const collectGarbage: () => void = runInNewContext("gc");
 const median = (values: readonly number[]): number => values.toSorted((a, b) => a - b)[values.length >> 1] ?? 0;
 const note = (drumline: OpenDeployment, key: string | number) => drumline.object<typeof Note>("note", `${key}`);
 const start = (data: string, storage: ObjectStorage) =>
-  open({ objects: [Note, Order], data, storage, ports: 0, timeoutMs: 120_000 });
+  open({ objects: [Note, Order], data, storage, timeoutMs: 120_000 });
 
 /** Resolves to the time of each call. */
 async function load(call: (n: number) => Promise<unknown>, clients = CLIENTS, forMs = ROUND_MS): Promise<number[]> {
