@@ -81,7 +81,7 @@ async function* snapshotOf(machine: ShardMachine, failsAfter = Number.POSITIVE_I
   if (chunks.length > failsAfter) throw new Error("the source broke off");
 }
 
-test("after each restart or crash, the log brings a machine on disk to the state that one in memory has", async (t) => {
+test("after each restart, clean or not, a machine on disk has the state that one in memory has", async (t) => {
   const log = await logOf(t, 200);
   const memory = new ObjectMachine(1, new Map(), { giveWay });
   let directory = await tempDir();
@@ -90,7 +90,7 @@ test("after each restart or crash, the log brings a machine on disk to the state
     assert.deepEqual(await disk.update([entry]), memory.update([entry]));
     if (at % 23 === 5) await disk.sync();
     if (at % 70 === 69) {
-      // The files as a crash leaves them, without the entries since the sync.
+      // The files of a table that was not closed, which the next start checks.
       const crashed = await tempDir();
       await disk.sync();
       cpSync(directory, crashed, { recursive: true });

@@ -28,6 +28,12 @@ export const Account = defineObject("account", {
   },
   queries: { balance: ({ state }) => state.balance },
 });`,
+  "room.ts": `import { collection, defineObject } from "drumline/objects";
+export const Room = defineObject("room", {
+  initial: () => ({}),
+  collections: { messages: collection<{ text: string }>({ follow: true }) },
+  commands: {},
+});`,
   "your-app.ts": `import type { App } from "drumline";
 export declare const app: App;`,
   "your-machine.ts": `import type { StateMachine } from "drumline";
