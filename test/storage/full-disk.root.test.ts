@@ -10,7 +10,7 @@ import { type App, NodeHost, noOpSession } from "../../nodehost/index.js";
 import { isOpError } from "../../shared/errors.js";
 import { Hosts, kvPut, SHARD } from "../kit/hosts.js";
 import { type DiskKind, noSmallDisk, SmallDisk } from "../kit/small-disk.js";
-import { eventually } from "../kit/wait.js";
+import { eventually, insist } from "../kit/wait.js";
 
 const OPTIONS = { skip: noSmallDisk, timeout: 120_000 };
 const VALUE = "x".repeat(5_000);
@@ -52,7 +52,8 @@ for (const kind of ["ext4", "tmpfs"] as const) {
         disk.free();
         await eventually("writes go on", async () => (await put(host, "b")) === undefined);
         assert.equal(await hosts.get(0, "b"), VALUE);
-        await host.syncRequestSnapshot(SHARD);
+        // The snapshot that was due while the disk was full may still be being saved.
+        await insist(() => host.syncRequestSnapshot(SHARD));
         disk.fill();
         await hosts.close();
         const other = NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: join(disk.path, "new") });
