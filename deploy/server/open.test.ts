@@ -106,6 +106,18 @@ test("a directory is opened once at a time, also after it has moved, and a resta
   assert.ok(!lines.includes("shard.quorumLost"), lines.join());
 });
 
+test("the storage of the first start stays, and another one is warned about", async (t) => {
+  const data = join(await tempDir(), "data");
+  const first = await opened(t, data, { storage: "disk" });
+  await first.object(Counter, "a").add(1);
+  await first.close();
+  const lines: string[] = [];
+  const second = await opened(t, data, { storage: "memory", logger: recording(lines) });
+  assert.equal(await second.object(Counter, "a").add(1), 2);
+  assert.equal((await adminOf(t, masterSocketOf(data)).waitForKeyspace("main")).app, "main:disk");
+  assert.match(lines.join("\n"), /^storage is memory, but keyspace main keeps the storage disk/m);
+});
+
 test("a path that cannot hold a socket works, and its temporary directory is removed", async (t) => {
   const data = join(await tempDir(), `a,b ${"x".repeat(120)}`);
   renameSync(await copyOfUsed(), data);
