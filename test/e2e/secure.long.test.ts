@@ -23,21 +23,22 @@ interface Shards {
 
 const NATS_LOGIN = { natsUser: "drumline", natsPassword: "0123456789abcdef" };
 
-/**
- * Runs the shell block of the guide, which creates host1, nats, shop (an application) and ann (an administrator), and
- * adds eve, who may only read.
- */
+/** Runs the shell blocks of the guide, and adds the machine host1 and the callers eve and shop. All is on loopback. */
 function makeCertificates(dir: string): void {
   const guide = readFileSync(join(ROOT, "docs/guide/security.md"), "utf8");
-  const [, script] = /```sh\n([\s\S]*?)```/.exec(guide) ?? [];
-  assert.ok(script !== undefined, "the guide has one block of shell");
-  const reader = "sh $certificates client eve read\n";
-  const commands = (script + reader).replace("node_modules/drumline", ROOT);
-  execFileSync("sh", ["-e", "-c", commands], { cwd: dir, stdio: ["ignore", "ignore", "pipe"] });
+  const [machines, nats] = Array.from(guide.matchAll(/```sh\n([\s\S]*?)```/g), ([, block]) => block);
+  assert.ok(machines !== undefined && nats !== undefined, "the guide has two blocks of shell");
+  const more = "npx drumline certificates certs host1=127.0.0.1 --client eve=read --client shop=data\n";
+  const commands = `${machines}${more}cd certs\n${nats}`
+    .replaceAll("npx drumline", '"$NODE" "$PACKAGE/deploy/drumline.cjs"')
+    .replace("../node_modules/drumline", '"$PACKAGE"')
+    .replace("nats.example", "127.0.0.1");
+  const env = { ...process.env, NODE: process.execPath, PACKAGE: ROOT };
+  execFileSync("sh", ["-e", "-c", commands], { cwd: dir, env, stdio: ["ignore", "ignore", "pipe"] });
 }
 
 function tlsLines(name: string): string {
-  return `tlsCa: ${name}/ca.crt\ntlsCert: ${name}/tls.crt\ntlsKey: ${name}/tls.key\n`;
+  return `tlsCa: certs/${name}/ca.crt\ntlsCert: certs/${name}/tls.crt\ntlsKey: certs/${name}/tls.key\n`;
 }
 
 test("everything encrypted, callers identified: a killed host is replaced", {
@@ -46,7 +47,8 @@ test("everything encrypted, callers identified: a killed host is replaced", {
   const limit = limitOf(t);
   const dir = await tempDir();
   makeCertificates(dir);
-  const tls = ["--tls", "--tlscert", join(dir, "nats/tls.crt"), "--tlskey", join(dir, "nats/tls.key")];
+  const ofNats = join(dir, "certs/nats");
+  const tls = ["--tls", "--tlscert", join(ofNats, "tls.crt"), "--tlskey", join(ofNats, "tls.key")];
   const server = await startNatsServer([...tls, "--user", NATS_LOGIN.natsUser, "--pass", NATS_LOGIN.natsPassword]);
   t.after(() => server.stop());
   const terminals = new Terminals(dir);
@@ -60,7 +62,7 @@ test("everything encrypted, callers identified: a killed host is replaced", {
   const login = Object.entries(NATS_LOGIN).map(([name, value]) => `${name}: "${value}"\n`);
   appendFileSync(
     join(dir, "drumline.yaml"),
-    `${tlsLines("host1")}natsCa: host1/nats-ca.crt\ncontrolSignatures: require\n${login.join("")}`,
+    `${tlsLines("host1")}natsCa: certs/nats-ca.crt\ncontrolSignatures: require\n${login.join("")}`,
   );
   const as = async (who: string, words: string): Promise<string> => {
     const { code, stdout, stderr } = await terminals.run(`${words} --config ${who}.yaml`);
