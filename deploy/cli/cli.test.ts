@@ -252,7 +252,10 @@ describe("drumline: a NodeHost process", () => {
     const without = await start(t, dir, [...args, "./index.mjs"]);
     const answer = await fetch(`http://${without.ready["httpAddress"]}/readyz`);
     assert.equal(answer.status, 503);
-    assert.match(await answer.text(), /^shard 7 replica 1 cannot start: .*runs bank, this host has .*index\n$/);
+    assert.match(
+      await answer.text(),
+      /^shard 7 replica 1 cannot start: .*runs bank, this host has .*index, index:disk\n$/,
+    );
     without.child.kill("SIGTERM");
     await without.exited;
     const { ready } = await start(t, dir, [...args, "./named.mjs"]);
