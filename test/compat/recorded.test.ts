@@ -92,11 +92,14 @@ async function checkHost(host: NodeHost, recorded: RecordedHost, recording: Reco
 function lasting({ hosts, shards, operations, events }: RecordedAnswers): RecordedAnswers {
   const pick = (row: Readonly<Record<string, unknown>>, names: readonly string[]) =>
     Object.fromEntries(names.map((name) => [name, row[name]]));
-  const ofHost = ["hostId", "region", "labels", "apps", "dataSetId", "members", "wanted", "acknowledged"];
+  const ofHost = ["hostId", "region", "labels", "dataSetId", "members", "wanted", "acknowledged"];
+  // A host of the present build offers each app of objects on disk, too, as soon as it reports.
+  const appsOf = ({ apps }: Readonly<Record<string, unknown>>) =>
+    Array.isArray(apps) ? apps.filter((app) => app !== `${BANK}:disk`) : apps;
   const ofShard = ["shardId", "name", "app", "voters", "nonVotings", "witnesses", "placement"];
   const ofMembers = ["configChangeIndex", "lineage", "revision"];
   return {
-    hosts: hosts.map((row) => pick(row, ofHost)),
+    hosts: hosts.map((row) => ({ ...pick(row, ofHost), apps: appsOf(row) })),
     shards: shards.map((row) => {
       const replicas = Array.isArray(row["replicas"]) ? row["replicas"] : [];
       const places = replicas.map((replica) => pick(replica, ["replicaId", "hostId", "role"]));
