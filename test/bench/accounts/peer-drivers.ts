@@ -5,6 +5,8 @@ import { ACCOUNTS, type Driver, sumOver } from "./plan.js";
 
 const HOST = "127.0.0.1";
 const POSTGRES_CONNECTIONS = 32;
+/** Limit of a put after a failure. etcd itself would wait 7 s for one that it has forwarded to a dead leader. */
+const ETCD_FAILOVER_MS = 500;
 
 async function valkey([port = 0]: readonly number[]): Promise<Driver> {
   const { Redis } = await import("ioredis");
@@ -44,18 +46,24 @@ async function postgres([port = 0]: readonly number[]): Promise<Driver> {
 async function etcd(ports: readonly number[]): Promise<Driver> {
   const { Etcd3 } = await import("etcd3");
   const clients = ports.map((port) => new Etcd3({ hosts: `${HOST}:${port}` }));
+  let hasFailed = false;
   const call = async <T>(ask: (client: Etcd3) => Promise<T>): Promise<T> => {
     const [client = assert.fail()] = clients;
     try {
       return await ask(client);
     } catch (error) {
+      hasFailed = true;
       if (clients[0] === client) clients.push(...clients.splice(0, 1));
       throw error;
     }
   };
   const read = async (account: number): Promise<number> =>
     Number((await call((client) => client.get(`a${account}`).exec())).kvs[0]?.version ?? 0);
-  const write = (account: number): Promise<unknown> => call((client) => client.put(`a${account}`).value("1").exec());
+  const write = (account: number): Promise<unknown> =>
+    call((client) => {
+      const put = client.put(`a${account}`).value("1");
+      return (hasFailed ? put.options({ deadline: Date.now() + ETCD_FAILOVER_MS }) : put).exec();
+    });
   return { prepare: (operation) => (operation === "read" ? read : write), sum: () => sumOver(read) };
 }
 
