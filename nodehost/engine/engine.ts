@@ -14,7 +14,6 @@ import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
 import { ClientDelay } from "./common/client-delay.js";
-import { CommitNotices } from "./common/commit-notices.js";
 import { LeaderlessShards } from "./common/leaderless.js";
 import { type DirectoryRefusal, refusedFault } from "./common/peer-memory.js";
 import type { BrokenReplica, EngineOptions, EngineStats, ReplicaPorts, StoppedShard } from "./common/ports.js";
@@ -61,7 +60,6 @@ export class Engine {
   /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
   readonly restarts = new Map<ShardId, Restart>();
   readonly #wal: WalQueue;
-  readonly #notices: CommitNotices;
   readonly #ports: TurnPorts;
   readonly #pressure: LogPressure;
   readonly #fullDisk: FullDisk;
@@ -90,7 +88,6 @@ export class Engine {
     this.logQueries = new LogQueries(logDb);
     const appended = (): void => this.#turns.appended();
     this.#wal = new WalQueue(logDb, (error) => this.fatal(error), appended);
-    this.#notices = new CommitNotices(transport, env.timers);
     const stall = new StallWatch(rttMs, env.now());
     const ready = (replica: Replica): void => this.#turns.add(replica);
     this.hosts = new HostWatch(transport);
@@ -129,8 +126,7 @@ export class Engine {
       lostMs: () => stall.lostMs,
       wait: (forMs) => this.pause(forMs),
       ready,
-      send: (target, message) => this.#notices.send(target, message),
-      sendLater: (target, notice) => this.#notices.hold(target, notice),
+      send: (target, message) => transport.send(target, message),
       membersChanged: (replica, added) => this.#peers.membersChanged(replica, added),
       snapshotJob: (job, cost) => this.#saves.run(job, cost),
     };
@@ -449,7 +445,6 @@ export class Engine {
     this.#closed = true;
     this.#ticker?.cancel();
     this.#turns.stop();
-    this.#notices.sendAll();
     for (const replica of this.#replicas.values()) replica.stop(error);
     for (const request of [...this.#watched]) request.fail("terminated", error);
   }

@@ -42,8 +42,6 @@ export interface ReplicaParts {
 /** The parts of the engine that run replicas. */
 export interface TurnPorts extends ReplicaPorts {
   readonly beats: BeatPort;
-  /** Like `send`, for a message that may wait for the next one to its host; see commit-notices.ts. */
-  sendLater(target: Target, notice: Message): void;
   /** Adds the replica to the next turn. */
   ready(replica: Replica): void;
   /**
@@ -106,7 +104,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.rsm = parts.rsm;
     this.#ports = ports;
     this.#applyLoop = new ApplyLoop(parts.rsm, this, ports);
-    this.#routes = new Routes(ports);
+    this.#routes = new Routes(ports.send);
     const nextSequence = ports.sequences.first(this);
     this.#counts = nextSequence === NO_REQUESTS.nextSequence ? NO_REQUESTS : { ...NO_REQUESTS, nextSequence };
     this.#reportedApplied = parts.rsm.applied;
@@ -306,7 +304,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** Sends the messages that need not wait for the rest of the output. */
   sendReady(): void {
-    this.#routes.send(this.raft, this.raft.takeMessages());
+    this.#routes.send(this.raft.membership, this.raft.takeMessages());
   }
 
   /**
@@ -432,7 +430,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       this.#restorer ??= new Restorer(this.rsm, this);
       this.#restorer.begin(out.restore);
     }
-    this.#routes.send(this.raft, out.messages);
+    this.#routes.send(this.raft.membership, out.messages);
     if (out.committed.length > 0 && this.working) {
       this.#requests?.committed(out.committed);
       this.rsm.enqueue(out.committed);
@@ -499,14 +497,14 @@ const ROUTES_MAX = 64;
 
 /** Finds the host for each message of a replica. */
 class Routes {
-  readonly #ports: Pick<TurnPorts, "send" | "sendLater">;
+  readonly #send: ReplicaPorts["send"];
   /**
    * Hosts of replicas that are not in the membership (yet): those from which their messages came. Created on demand.
    */
   #strangers: Map<ReplicaId, Target> | undefined;
 
-  constructor(ports: Pick<TurnPorts, "send" | "sendLater">) {
-    this.#ports = ports;
+  constructor(send: ReplicaPorts["send"]) {
+    this.#send = send;
   }
 
   /** Remembers the host of a sender that the membership does not place, so that replies can reach it. */
@@ -516,15 +514,12 @@ class Routes {
     if (this.#strangers.has(peer) || this.#strangers.size < ROUTES_MAX) this.#strangers.set(peer, hostId);
   }
 
-  send(raft: RaftCore, messages: readonly Message[]): void {
-    const { membership } = raft;
+  send(membership: Membership, messages: readonly Message[]): void {
     for (const message of messages) {
       // A joining replica replays memberships from before a recovery, which may have moved the leader.
       const moved = message.lineage > membership.lineage ? this.#strangers?.get(message.to) : undefined;
       const target = moved ?? targetOf(membership, message.to) ?? this.#strangers?.get(message.to);
-      if (target === undefined) continue;
-      if (raft.maySendLater(message)) this.#ports.sendLater(target, message);
-      else this.#ports.send(target, message);
+      if (target !== undefined) this.#send(target, message);
     }
   }
 }

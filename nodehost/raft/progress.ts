@@ -78,8 +78,6 @@ export class Progress {
   /** Time of the last Replicate or heartbeat to this peer. */
   saidMs: TimeMs = Number.NEGATIVE_INFINITY;
   entriesSentMs: TimeMs = Number.NEGATIVE_INFINITY;
-  /** Time at which the peer last forwarded a proposal or a read. */
-  forwardedMs: TimeMs = Number.NEGATIVE_INFINITY;
   /** Time the peer last took to acknowledge the newest entries; at most a quarter of an election timeout. */
   answerMs: TimeMs = 0;
   /** A non-voting member has acknowledged a snapshot that its state machine has not restored yet. */

@@ -71,7 +71,6 @@ function appendOrRefuse(s: RaftState, body: BlockBody): RefusalReason | undefine
 
 export function handlePropose(s: RaftState, m: ProposeMessage): void {
   if (!isNew(s, s.forwardedSeen, m)) return;
-  s.noteForwarded(m.from);
   const refusal = appendOrRefuse(s, m.body);
   if (refusal !== undefined) refuse(s, m, refusal);
 }

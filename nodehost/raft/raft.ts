@@ -19,7 +19,7 @@ import { beginPromotion, promotionStatus } from "./promotion.js";
 import { propose } from "./proposals.js";
 import { heardAtRest, leaderGone, quiesce, wake, wakeForRequest } from "./quiesce.js";
 import { localRead } from "./readindex.js";
-import { maySendLater, mayWait, releaseEntries } from "./replication.js";
+import { mayWait, releaseEntries } from "./replication.js";
 import { armElection, canCampaign } from "./roles.js";
 import { canPack, pack, type RaftRow, statusOfRow, unpack } from "./row.js";
 import { snapshotCreated, snapshotSent } from "./snapshots.js";
@@ -114,10 +114,6 @@ export class Raft implements RaftCore {
 
   mayWait(message: Message): boolean {
     return mayWait(this.#s, message);
-  }
-
-  maySendLater(message: Message): boolean {
-    return maySendLater(this.#s, message);
   }
 
   receive(message: Message, nowMs: TimeMs): void {

@@ -40,7 +40,6 @@ export function localRead(s: RaftState, key: RequestKey): void {
 }
 
 export function handleReadIndex(s: RaftState, m: ReadIndexMessage): void {
-  s.noteForwarded(m.from);
   addRequest(s, { from: m.from, key: m.key });
 }
 

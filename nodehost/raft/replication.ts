@@ -263,17 +263,6 @@ export function mayWait(s: RaftState, m: Message): boolean {
   return peer?.state === "replicate" && peer.next > s.log.last;
 }
 
-/**
- * True for a Replicate that only tells a commit index, unless somebody waits for it: a client of a peer that forwards
- * proposals or reads, or a membership change.
- */
-export function maySendLater(s: RaftState, m: Message): boolean {
-  if (m.type !== MessageType.Replicate || m.blocks.length > 0 || s.role !== "leader") return false;
-  if (s.log.pendingConfigs.length > 0 || s.transfer !== undefined) return false;
-  const peer = s.peers.get(m.to);
-  return peer?.state === "replicate" && peer.forwardedMs <= s.nowMs - s.config.electionTimeoutMs;
-}
-
 export function handleReplicateResp(s: RaftState, m: ReplicateRespMessage): void {
   const peer = s.peers.get(m.from);
   if (peer === undefined) return;

@@ -260,12 +260,6 @@ export class RaftState {
     return defined(this.peers.get(id), "a leader knows the progress of every member");
   }
 
-  /** A client of this member waits for the commit index. */
-  noteForwarded(id: ReplicaId): void {
-    const peer = this.peers.get(id);
-    if (peer !== undefined) peer.forwardedMs = this.nowMs;
-  }
-
   /** Term at `index` ≤ last, from memory or disk; undefined if compacted. */
   termAt(index: Index): Term | undefined {
     assert(index <= this.log.last, "the disk may still hold what was removed from the log");

@@ -382,8 +382,6 @@ export interface RaftCore {
   tick(nowMs: TimeMs): void;
   /** True if receiving `message` would cause nothing now, so that it can wait for the next input. */
   mayWait(message: Message): boolean;
-  /** True if this message of the last output only tells a commit index for which nobody waits. */
-  maySendLater(message: Message): boolean;
   /** Handles a message from a peer that the decoder has accepted. Never throws, whatever the message contains. */
   receive(message: Message, nowMs: TimeMs): void;
   /**
