@@ -1,5 +1,4 @@
 /** Calls the other systems through their usual Node clients. Each answer waits for a flushed majority of three. */
-import assert from "node:assert/strict";
 import type { Etcd3 } from "etcd3";
 import { ACCOUNTS, type Driver, sumOver } from "./plan.js";
 
@@ -45,15 +44,19 @@ async function postgres([port = 0]: readonly number[]): Promise<Driver> {
  */
 async function etcd(ports: readonly number[]): Promise<Driver> {
   const { Etcd3 } = await import("etcd3");
-  const clients = ports.map((port) => new Etcd3({ hosts: `${HOST}:${port}` }));
-  let hasFailed = false;
+  let failures = 0;
+  const open = (): Etcd3 => new Etcd3({ hosts: `${HOST}:${ports[failures % ports.length]}` });
+  let current = open();
   const call = async <T>(ask: (client: Etcd3) => Promise<T>): Promise<T> => {
-    const [client = assert.fail()] = clients;
+    const client = current;
     try {
       return await ask(client);
     } catch (error) {
-      hasFailed = true;
-      if (clients[0] === client) clients.push(...clients.splice(0, 1));
+      // A client that has failed three times refuses all calls for five seconds, so a new one takes over.
+      if (client === current) {
+        failures += 1;
+        current = open();
+      }
       throw error;
     }
   };
@@ -62,7 +65,7 @@ async function etcd(ports: readonly number[]): Promise<Driver> {
   const write = (account: number): Promise<unknown> =>
     call((client) => {
       const put = client.put(`a${account}`).value("1");
-      return (hasFailed ? put.options({ deadline: Date.now() + ETCD_FAILOVER_MS }) : put).exec();
+      return (failures > 0 ? put.options({ deadline: Date.now() + ETCD_FAILOVER_MS }) : put).exec();
     });
   return { prepare: (operation) => (operation === "read" ? read : write), sum: () => sumOver(read) };
 }
