@@ -64,7 +64,7 @@ async function follow({ output }: Call, first: Following, signal: AbortSignal | 
     for (const failure of fresh) {
       output.line(output.json ? valueToJson(failure) : `${failureLines(failure, first.named).join("\n")}\n`);
     }
-    // What a silent shard or host had is kept, or it would be printed again when that answers.
+    // Remember the failures of a silent shard or host, so that they are not printed again when it answers.
     seen = new Set([...(unanswered.length > 0 ? [...seen].slice(-SEEN_MAX) : []), ...all.map(idOf)]);
     for (const reason of unanswered)
       if (!silent.includes(sourceOf(reason))) output.note(escaped(`no answer from ${reason}`));

@@ -39,7 +39,7 @@ export interface ProcessHttp {
   readonly registry: Registry;
   /** Further reasons why the process is not ready; empty = none. */
   readonly notReady?: () => string;
-  /** What the start waits for; empty = nothing special. */
+  /** The reason why the process is still starting; empty if there is no particular one. */
   readonly whyStarting?: () => string;
   readonly onScrape: () => unknown;
   readonly pages?: Pages;

@@ -58,7 +58,7 @@ export async function untilHostKnown({ master, host, signal }: Starting): Promis
   });
 }
 
-/** What is fixed at the first start. */
+/** The options of the keyspace that are fixed at the first start. */
 interface MainShape {
   readonly shards: number | undefined;
   readonly storage?: ObjectStorage | undefined;

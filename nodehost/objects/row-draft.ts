@@ -2,11 +2,12 @@
  * The rows of one object as its commands see them: the stored ones, under the changes of the commands that share an
  * outcome. The changes of the last command are tentative until `commit`.
  */
+
+import { firstOf, merged, SortedKeys } from "../../shared/codec/sorted-keys.js";
 import { type KeyRange, lastAfter } from "../../shared/objects/order.js";
 import type { CollectionChange } from "./data-changes.js";
 import type { ShardData } from "./shard-data.js";
 import { collectionOf, type Stored } from "./stored.js";
-import { firstOf, merged, SortedKeys } from "./table/sorted-keys.js";
 
 /** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
 const ROW_BYTES = 8;

@@ -18,7 +18,6 @@ import { absentMachines, askFacts, type Progress, progressOf, progressText } fro
 const ROUND_MS = 500;
 const AUDIT = { reason: "growth to several machines" };
 
-/** What growth works with. */
 export interface GrowthOptions {
   readonly data: string;
   readonly admin: MasterClient;

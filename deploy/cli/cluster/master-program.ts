@@ -23,7 +23,7 @@ import { isVacant } from "./vacant.js";
 
 const ASK_AGAIN_MS = 500;
 
-/** What the parent sends. */
+/** The message with which `serve` starts this process. */
 export interface MasterInput {
   readonly json: boolean;
   /** The directory of `serve`. That of the master is `values.data`. */

@@ -16,7 +16,7 @@ type Shard = Pick<ManagedShard, "shardId" | "state" | "reason" | "voters"> & {
   readonly replicas: readonly Pick<ManagedShard["replicas"][number], "hostId" | "role" | "running">[];
 };
 
-/** What the leading master knows. */
+/** The state of the deployment, as the leading master reports it. */
 export interface Facts {
   readonly masters: readonly Pick<DetailedStatus["masters"][number], "raftAddress" | "role" | "reachable">[];
   readonly hosts: readonly Host[];

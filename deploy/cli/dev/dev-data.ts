@@ -16,7 +16,7 @@ import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
 import { pause } from "../demo/demo-wait.js";
 
 const DEV_FILE = "dev.json";
-/** What a directory may have although it is new, also after a first start that was interrupted. */
+/** A directory with only these names counts as new. An interrupted first start leaves some of them. */
 const HARMLESS = /^(\.|LOCK$|lost\+found$|dev\.json\.)/;
 /** Time for the processes of a killed `dev` to notice that and end. */
 const ORPHANS_MS = 60_000;

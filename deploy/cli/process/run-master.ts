@@ -85,7 +85,6 @@ async function untilNeeded(
   }
 }
 
-/** What `openMaster` needs. */
 export interface MasterContext {
   readonly output: Output;
   readonly values: MasterConfig;

@@ -29,7 +29,7 @@ const ERRORS_MAX = 10;
 /** Node has it from 22.15 on. */
 type RegisterHooks = (hooks: { readonly load: ReturnType<typeof loadHookOf> }) => { deregister(): void };
 
-/** What a module of Node has, and the files in a bundle lack. */
+/** Code that gives the files of a bundle the variables of Node's modules, such as `require`. */
 function preludeOf(entry: string): string {
   return `import * as __drumlineModule from "node:module";
 const require = __drumlineModule.createRequire(${JSON.stringify(entry)});
@@ -137,7 +137,7 @@ async function locate(builder: PluginBuild, args: OnResolveArgs): Promise<OnReso
   if (path === "" || external) return undefined;
   if (isTypeScript(path)) return { path };
   if (!isLoadedByNode(path, name, importer)) {
-    // What the compiler has left beside a source may be out of date.
+    // A compiled file beside its source may be out of date.
     const source = path.replace(/js$/, "ts");
     return { path: isTypeScript(importer) && existsSync(source) ? source : path };
   }

@@ -1,4 +1,4 @@
-/** What `drumline serve` is asked to run, on one machine or on several. */
+/** The module and settings of `drumline serve`, on one machine or on several. */
 
 import type { LoadedConfig } from "../../../shared/config/index.js";
 import type { ObjectStorage } from "../../../shared/types/storage.js";

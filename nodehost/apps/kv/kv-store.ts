@@ -7,7 +7,7 @@
  * Keys and values are strings with one byte per character, which need several times less memory than small byte arrays.
  */
 import { assert } from "../../../shared/assert.js";
-import { KeyOrder } from "./key-order.js";
+import { SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import { feedPair, type PairHash, StateHash, startPair } from "./kv-hash.js";
 
 export interface KvPair {
@@ -20,7 +20,7 @@ export interface KvPair {
 
 export class KvStore {
   readonly #pairs = new Map<string, KvPair>();
-  readonly #order = new KeyOrder();
+  readonly #order = new SortedKeys();
   readonly #hash = new StateHash();
   #views = 0;
   #view: KvView | undefined;
@@ -42,7 +42,7 @@ export class KvStore {
   }
 
   keysFrom(first: string): Iterable<string> {
-    return this.#order.from(first);
+    return this.#order.within({ from: first });
   }
 
   set(key: string, value: string, bytes: Uint8Array): void {

@@ -5,11 +5,12 @@
  * Invariant: a changed slot stays in memory until a transaction with its present value is durable. So it does not
  * matter whether a read of LMDB sees a transaction that is under way.
  */
+
+import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import type { Entry, Sheet, SheetView, ValueKind } from "./port.js";
 import { nameOf, partsOf, type Records } from "./records.js";
 import type { CachedSlot, SlotCache } from "./slot-cache.js";
-import { firstOf, merged, SortedKeys } from "./sorted-keys.js";
 
 /** Memory of a slot besides its key and value, and that of a decoded value for each of its encoded bytes. */
 const SLOT_BYTES = 400;

@@ -1,7 +1,8 @@
 /** A sheet in memory. Reading a key or replacing its value costs a Map's lookup; only new keys touch the order. */
+
+import { firstOf, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import type { Sheet, SheetView, ValueKind } from "./port.js";
-import { firstOf, SortedKeys } from "./sorted-keys.js";
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SLICE_BYTES = 256 * 1024;

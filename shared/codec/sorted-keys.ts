@@ -1,5 +1,11 @@
 /** A sorted set of strings, in chunks, so that a change moves only the keys of one chunk. No chunk is empty. */
-import type { KeyRange } from "../../../shared/objects/order.js";
+
+/** The keys from `from` up to, but without, `to`. */
+export interface KeyRange {
+  readonly from?: string | undefined;
+  readonly to?: string | undefined;
+  readonly reverse?: boolean | undefined;
+}
 
 const CHUNK_KEYS_MAX = 512;
 
