@@ -4,8 +4,9 @@
  * process ends. A production deployment has three masters and NATS.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
+import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
-import { createServer } from "node:net";
+import { type AddressInfo, createServer, type Server } from "node:net";
 import { tmpdir } from "node:os";
 import * as path from "node:path";
 import { createInterface } from "node:readline";
@@ -95,19 +96,36 @@ export async function openDeployment(appModule: string): Promise<Deployment> {
   }
 }
 
-/** Runs `use` with a deployment that has a keyspace for the objects of this module in examples/. */
+/**
+ * Runs `use` with a deployment that has a keyspace for the objects of a module in examples/, such as "lock" or
+ * "shop/objects". The app has the name of the folder, if there is one.
+ */
 export async function withObjects(
-  app: string,
+  module: string,
   use: (drumline: ObjectClient, deployment: Deployment) => Promise<void>,
 ): Promise<void> {
-  const deployment = await openDeployment(fileURLToPath(new URL(`./${app}.js`, import.meta.url)));
+  const deployment = await openDeployment(fileURLToPath(new URL(`./${module}.js`, import.meta.url)));
   try {
-    await deployment.run("keyspace", "create", "main", "--app", app, "--shards", "4");
+    await deployment.run("keyspace", "create", "main", "--app", module.split("/")[0] ?? "", "--shards", "4");
     const drumline = await connect(deployment.addresses, { timeoutMs: 60_000 });
     await use(drumline, deployment).finally(() => drumline.close());
   } finally {
     await deployment.close();
   }
+}
+
+/** Listens on a free port of this machine, and resolves to the URL. The server does not keep the process alive. */
+export async function listen(server: Server): Promise<string> {
+  server.on("connection", (socket) => socket.unref());
+  await once(server.listen(0, "127.0.0.1").unref(), "listening");
+  return `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
+}
+
+/** With the argument `stay`, an example keeps serving its page until Ctrl-C. */
+export async function stay(url: string): Promise<void> {
+  if (!process.argv.includes("stay")) return;
+  console.log(`Open ${url} in a browser. Ctrl-C ends the example.`);
+  await once(process, "SIGINT");
 }
 
 /** Waits for the line that a process prints when it is ready. */

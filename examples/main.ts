@@ -14,11 +14,15 @@ const EXAMPLES = [
   "rate-limiter",
   "job-queue",
 ];
+/** Applications, which have a folder of their own. */
+const APPLICATIONS: string[] = [];
 
 const name = process.argv[2] ?? "";
 if (EXAMPLES.includes(name)) {
   await import(`./${name}.js`);
+} else if (APPLICATIONS.includes(name)) {
+  await import(`./${name}/main.js`);
 } else {
-  process.stderr.write(`no example "${name}", expected: npm run example ${EXAMPLES.join("|")}\n`);
+  process.stderr.write(`no example "${name}", expected: npm run example ${[...APPLICATIONS, ...EXAMPLES].join("|")}\n`);
   process.exitCode = 2;
 }

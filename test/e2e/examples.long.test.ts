@@ -71,12 +71,14 @@ for (const [name, shows] of Object.entries(SHOWS)) {
 test("every file of examples/ that runs is in the list of examples and in its README", () => {
   const folder = join(cwd, "examples");
   const readme = readFileSync(join(folder, "README.md"), "utf8");
-  const files = readdirSync(folder).filter((file) => file.endsWith(".ts"));
+  const files = readdirSync(folder, { recursive: true, encoding: "utf8" }).filter((file) => file.endsWith(".ts"));
   const runnable = files.filter((file) =>
     /^\S.*await open(Cluster|Deployment)\(|^await withObjects\(/m.test(readFileSync(join(folder, file), "utf8")),
   );
-  assert.deepEqual(runnable.map((file) => file.slice(0, -".ts".length)).sort(), Object.keys(SHOWS).sort());
-  for (const file of files) assert.ok(readme.includes(`\`${file}\``), `${file} is not in examples/README.md`);
+  assert.deepEqual(runnable.map((file) => file.replace(/(\/main)?\.ts$/, "")).sort(), Object.keys(SHOWS).sort());
+  for (const name of files.map((file) => file.replace(/\/.*/, "/"))) {
+    assert.ok(readme.includes(`\`${name}\``), `${name} is not in examples/README.md`);
+  }
 });
 
 test("the store of on-disk-kv passes the conformance kit", async () => {
