@@ -7,11 +7,13 @@ import type { Metadata } from "@grpc/grpc-js";
 import { CALLER_KEY, demandRole } from "../../shared/access/index.js";
 import { OpError } from "../../shared/errors.js";
 import {
+  ASK_CALLER,
   HOLDS_OBJECTS,
   type ObjectCallOptions,
   type ObjectCalls,
   type ObjectWatchOptions,
 } from "../../shared/objects/port.js";
+import { encodeValue } from "../../shared/objects/value.js";
 import type { CallBytes } from "../../shared/wire/call-memory.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
@@ -74,6 +76,10 @@ export class ObjectService {
           alias: callId.alias ?? "",
         }
       : undefined;
+    if (!type && name === ASK_CALLER) {
+      const value = encodeValue(this.#callerOf(metadata, undefined), name);
+      return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
+    }
     // These two operations pass `authorize`.
     const isAuthorized = name === "find" || name === "follow";
     if (!type && !isAuthorized) demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);

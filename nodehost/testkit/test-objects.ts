@@ -5,9 +5,12 @@
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
+import { namesOf } from "../../shared/client/objects/idempotency-key.js";
+import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
 import { exportShard, type ImportTarget, importRecords } from "../../shared/client/objects/transfer.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../shared/objects/define.js";
 import { type FindOptions, findIn, type Hit, type IndexName } from "../../shared/objects/find.js";
 import {
@@ -25,6 +28,7 @@ import {
   type Operations,
   operationCall,
 } from "../../shared/objects/operations.js";
+import type { CallId } from "../../shared/objects/port.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { LEVEL_3, levelEntry } from "../objects/entry.js";
@@ -94,26 +98,39 @@ export class TestObjects {
 
   /**
    * Returns the handle of one object, whose calls are made as `caller`. Exceptions of commands reject with their text.
+   * In place of the name it takes the options of a client, with `caller` among them. No call runs into `timeoutMs`.
    */
   object<Definition extends ObjectDefinition>(
     definition: Definition,
     key: string,
-    caller?: string,
+    options?: string | (ObjectOptions & { readonly caller?: string | undefined }),
   ): ObjectHandle<Definition> {
+    const { caller, ...others } = typeof options === "object" && options !== null ? options : { caller: options };
+    const { idempotencyKey, signal } = checkObjectOptions(others);
     return handleOf(definition.name, key, {
       call: async (call) => {
         await this.#started;
+        if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
         this.#resume();
-        this.#number += 1;
-        const id = { client: "test", number: this.#number, latestMs: this.#nowMs + LATEST_MS, confirmed: 0 };
+        const id = this.#idOf({ ...call, caller }, idempotencyKey);
         try {
           return await this.#replica.call({ ...call, shardId: SHARD, id, caller }, {});
         } finally {
           await this.#settled();
         }
       },
-      watch: (_, query, signal) => this.#replica.watch(query, { signal, callerOf: () => caller }),
+      watch: (_, query, left) =>
+        this.#replica.watch(query, { signal: signal ? AbortSignal.any([signal, left]) : left, callerOf: () => caller }),
     });
+  }
+
+  #idOf(call: Parameters<typeof namesOf>[0], idempotencyKey: string | undefined): CallId {
+    if (idempotencyKey !== undefined) {
+      const latestMs = this.#nowMs + LIMITS.objectCallLatestMs;
+      return { ...namesOf(call, [idempotencyKey]), number: 1, latestMs, confirmed: 0 };
+    }
+    this.#number += 1;
+    return { client: "test", number: this.#number, latestMs: this.#nowMs + LATEST_MS, confirmed: 0 };
   }
 
   /** Keys of all existing objects of a type, sorted. */

@@ -102,6 +102,9 @@ export interface ObjectCalls {
   watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
 }
 
+/** Name of a call without a type, which a host answers with the name of the caller. */
+export const ASK_CALLER = "caller";
+
 /** Begins the detail of the error for a command or query that only some hosts have. */
 export const DEPLOYING = "a rolling deployment is in progress";
 /** Ends the detail of the error for a name that the host has also looked for on other hosts. */

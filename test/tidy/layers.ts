@@ -68,7 +68,11 @@ export const LAYERS: readonly Layer[] = [
   { folder: "shared/instances/", may: [...PURE, ...PORTS], packages: NODE },
   { folder: "shared/config/", may: [...PURE, ...PORTS], packages: [...NODE, "zod", "yaml"] },
   { folder: "shared/objects/", may: PURE, packages: ["node:util"] },
-  { folder: "shared/client/", may: ["shared/"], packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks"] },
+  {
+    folder: "shared/client/",
+    may: ["shared/"],
+    packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto"],
+  },
   { folder: "nodehost/", may: ["shared/", "nodehost/"], packages: [] },
   { folder: "nodehost/instances/", may: [...API, "nodehost/host/"], packages: [] },
   { folder: "nodehost/raft/", may: PURE, packages: [] },

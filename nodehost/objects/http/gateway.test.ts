@@ -9,6 +9,7 @@ import { json } from "node:stream/consumers";
 import { type TestContext, test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { HostClient, MasterClient } from "../../../shared/client/index.js";
+import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
 import { encodeWatchQuery } from "../../../shared/objects/watch-codec.js";
 import { TestCa } from "../../../test/kit/certificates.js";
 import { Deployment } from "../../../test/kit/deployment.js";
@@ -23,7 +24,6 @@ import {
   Refusal,
   serveObjects,
 } from "../../objects.js";
-import { namesOf } from "./idempotency-key.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
 const WATCH = { headers: { accept: "text/event-stream" } };

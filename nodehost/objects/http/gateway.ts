@@ -9,6 +9,7 @@ import { createServer, type IncomingMessage, type Server, type ServerResponse } 
 import { type Admission, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
 import { CallIds, type SendCommand } from "../../../shared/client/objects/call-ids.js";
 import type { DataRoute } from "../../../shared/client/objects/data-calls.js";
+import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -24,7 +25,6 @@ import type { ObjectHost } from "../object-host.js";
 import { findJson, followEvents, type ServerEvent } from "./data-requests.js";
 import { sendAnswer, sendFailure, sendHeaders, sendKeepalive } from "./event-stream.js";
 import { type Failure, failureOf, HttpError } from "./failure.js";
-import { namesOf } from "./idempotency-key.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, readCall, targetOf } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";

@@ -7,7 +7,7 @@ import { OptionCheck } from "../../access/option-check.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
-import { isOpError, OpError } from "../../errors.js";
+import { detailOf, isOpError, OpError } from "../../errors.js";
 import {
   checkKey,
   isObjectDefinition,
@@ -34,14 +34,17 @@ import type {
   TaskSelection,
 } from "../../objects/operations.js";
 import { type ObjectRecord, type ObjectShardStatus, type Operations, operationCall } from "../../objects/operations.js";
-import type { ObjectAnswer } from "../../objects/port.js";
-import { decodeValue } from "../../objects/value.js";
+import type { CallId, ObjectAnswer } from "../../objects/port.js";
+import { ASK_CALLER } from "../../objects/port.js";
+import { decodeValue, encodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
 import { CallIds } from "./call-ids.js";
 import { type DataRoute, finders, follower } from "./data-calls.js";
+import { namesOf } from "./idempotency-key.js";
 import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
+import { checkObjectOptions, type ObjectOptions } from "./object-options.js";
 import { SlotMap } from "./slot-map.js";
 import {
   exportShard,
@@ -80,7 +83,7 @@ export async function connect(hosts: string | readonly string[], options: Connec
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
   const registry = await ShardRegistry.open(addresses, new Access({ tls, token }), { timeoutMs });
-  const client = new ObjectClient(registry, new SlotMap(registry, keyspace), timeoutMs);
+  const client = new ObjectClient(registry, new SlotMap(registry, keyspace), timeoutMs, tls !== undefined);
   try {
     await client.ready();
     return client;
@@ -94,6 +97,25 @@ function nameOf(type: string | ObjectDefinition): string {
   return isObjectDefinition(type) ? type.name : type;
 }
 
+/** Resolves to the name that the hosts find in the certificate or token. It is part of the id of a keyed command. */
+async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCallOptions): Promise<string | undefined> {
+  try {
+    const { value } = await shards.callObject(
+      { shardId, type: "", key: "", name: ASK_CALLER, args: encodeValue([], "") },
+      limit,
+    );
+    return decodeValue(value) as string | undefined;
+  } catch (error) {
+    if (!isOpError(error)) throw error;
+    // Hosts of version 0.2 take it for an operation that they do not know, or that needs role admin.
+    if (error.code === "DL_ERR_INVALID_ARGUMENT" || error.message.includes(`${ASK_CALLER} of objects needs role`)) {
+      throw new OpError("DL_ERR_VERSION", "with certificates, idempotencyKey needs hosts of version 0.3 or later");
+    }
+    // The command itself was not sent.
+    throw new OpError(error.code, detailOf(error) || undefined, { outcome: "rejected" });
+  }
+}
+
 /** A connection to the objects of one keyspace. Made by `connect`. */
 export class ObjectClient {
   readonly #registry: ShardRegistry;
@@ -103,10 +125,13 @@ export class ObjectClient {
   readonly #ids: CallIds;
   readonly #transport: HandleTransport = { call: this.#call.bind(this), watch: this.#watch.bind(this) };
   readonly #check = new OptionCheck("ObjectClient");
+  /** The name by which the hosts know this client. Without certificates it has none; otherwise a host must tell it. */
+  #identity: { readonly caller: string | undefined } | undefined;
   #isClosed = false;
 
   /** @internal */
-  constructor(registry: ShardRegistry, slots: SlotMap, timeoutMs: number) {
+  constructor(registry: ShardRegistry, slots: SlotMap, timeoutMs: number, isNamed = false) {
+    this.#identity = isNamed ? undefined : { caller: undefined };
     this.#registry = registry;
     this.#slots = slots;
     this.#shards = new ShardClient(registry);
@@ -128,8 +153,19 @@ export class ObjectClient {
    * A method rejects with the `Refusal` that the object threw, or with an OpError. Each command is applied once,
    * although it may be sent to several hosts. Only after outcome `unknown` may it have been applied or not.
    */
-  object<Definition extends ObjectDefinition>(type: string | Definition, key: string): ObjectHandle<Definition> {
-    return handleOf(nameOf(type), key, this.#transport);
+  object<Definition extends ObjectDefinition>(
+    type: string | Definition,
+    key: string,
+    options?: ObjectOptions,
+  ): ObjectHandle<Definition> {
+    // `keys.map(drumline.object.bind(drumline, Type))` passes an index here.
+    if (options === undefined || typeof options === "number") return handleOf(nameOf(type), key, this.#transport);
+    const checked = checkObjectOptions(options);
+    const { signal, timeoutMs } = checked;
+    return handleOf(nameOf(type), key, {
+      call: (message) => this.#callWith(message, checked),
+      watch: (of, query, left) => this.#watch(of, query, signal ? AbortSignal.any([signal, left]) : left, timeoutMs),
+    });
   }
 
   /**
@@ -369,9 +405,26 @@ export class ObjectClient {
     );
   }
 
-  async *#watch(key: string, query: Uint8Array, signal: AbortSignal): AsyncGenerator<WatchedValue<unknown>> {
+  async #callWith(message: Message, options: ObjectOptions): Promise<ObjectAnswer> {
+    const { idempotencyKey, signal, timeoutMs = this.#timeoutMs } = options;
+    const { type, key, name, args } = message;
+    const shardId = await this.#shardOf(key);
+    const send = (id: CallId, leftMs: number): Promise<ObjectAnswer> =>
+      this.#shards.callObject({ shardId, type, key, name, args, id }, { timeoutMs: leftMs, ...(signal && { signal }) });
+    if (idempotencyKey === undefined) return await this.#ids.send(shardId, timeoutMs, send);
+    this.#identity ??= { caller: await askCaller(this.#shards, shardId, { timeoutMs, ...(signal && { signal }) }) };
+    const { client, alias } = namesOf({ ...message, ...this.#identity }, [idempotencyKey]);
+    return await this.#ids.sendNamed(shardId, client, timeoutMs, (id, leftMs) => send({ ...id, alias }, leftMs));
+  }
+
+  async *#watch(
+    key: string,
+    query: Uint8Array,
+    signal: AbortSignal,
+    timeoutMs = this.#timeoutMs,
+  ): AsyncGenerator<WatchedValue<unknown>> {
     try {
-      yield* this.#shards.watch(await this.#shardOf(key), query, { timeoutMs: this.#timeoutMs, signal });
+      yield* this.#shards.watch(await this.#shardOf(key), query, { timeoutMs, signal });
     } catch (error) {
       if (!this.#isClosed) throw error;
     }

@@ -5,8 +5,8 @@
  * of a key, bare and in quotes, keep their own names, and each call also looks for an answer under the other one.
  */
 import { createHash } from "node:crypto";
-import { invalid } from "../../../shared/objects/define.js";
-import type { ObjectCall } from "../../../shared/objects/port.js";
+import { invalid } from "../../objects/define.js";
+import type { ObjectCall } from "../../objects/port.js";
 
 /** A string of RFC 8941, in which a backslash escapes a quote or a backslash. */
 const QUOTED = /^"((?:[^"\\]|\\["\\])*)"$/;
