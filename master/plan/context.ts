@@ -182,6 +182,11 @@ export class PlanContext {
     return uptimeMs > 0 && uptimeMs < this.view.config.coldMs;
   }
 
+  /** True while the host refuses writes. Its replicas do not take over a leadership then. */
+  isFull(hostId: HostId): boolean {
+    return this.view.image.report(hostId)?.load.diskFull === true;
+  }
+
   /** Reason why an operator holds the shard; empty = it is not held. */
   holdOf(shard: ShardRecord): string {
     return shard.holdUntilMs > this.view.wallClockMs ? `held by an operator: ${shard.holdReason}` : "";

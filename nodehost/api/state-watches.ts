@@ -6,7 +6,8 @@
  * - A reader never goes back in time. The first value is a linearizable read, and the others come from the same start
  *   of the same replica, whose state only moves forward.
  * - A reader does not mistake stale state for current: a replica that has not heard from a leader for an election
- *   timeout ends its watches.
+ *   timeout ends its watches. So does one that hears its leader and cannot follow it. Heartbeats do not tell how far a
+ *   replica is behind, so a replica whose state stands still in an active shard is checked with a linearizable read.
  * - A watch keeps no large answer. So the answers do not pass through a generator, which keeps its variables while it
  *   waits.
  */
@@ -23,8 +24,13 @@ import type { Replica } from "../engine/index.js";
 import type { CallOptions } from "./call-options.js";
 import { type Calls, completed } from "./calls.js";
 
-/** Interval at which replicas with watches are checked for contact with their leader. */
+/** Interval at which replicas with watches are checked for contact with their leader, and for progress. */
 const LOOK_MS = 100;
+/**
+ * Time limit of the read that checks a replica, in election timeouts. It is long, because a healthy replica also applies
+ * nothing while its machine is saved. A full disk fails the read at once.
+ */
+const CHECK_TIMEOUTS = 10;
 /**
  * Pause after a query, in milliseconds per open watch. All watches of a host together make at most 10,000 queries per
  * second, however many commands are applied.
@@ -103,6 +109,10 @@ interface Watched {
   readonly readers: Set<Reader>;
   /** Time of the last known contact with a leader. */
   contactMs: TimeMs;
+  /** Applied index at the last look, and the time since which nothing shows that the replica follows its shard. */
+  applied: Index;
+  stillMs: TimeMs;
+  isChecking: boolean;
 }
 
 export class StateWatches {
@@ -192,14 +202,16 @@ export class StateWatches {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `this host has ${this.#count} watches, which is the limit`);
     }
     this.#count += 1;
-    this.#timer ??= this.#env.timers.every(LOOK_MS, () => this.#endSilent());
+    this.#timer ??= this.#env.timers.every(LOOK_MS, () => this.#look());
     const known = this.#watched.get(replica);
     if (known !== undefined) {
       known.readers.add(reader);
       return;
     }
     const readers = new Set([reader]);
-    this.#watched.set(replica, { readers, contactMs: this.#env.now() });
+    const nowMs = this.#env.now();
+    const { applied } = replica.rsm;
+    this.#watched.set(replica, { readers, contactMs: nowMs, applied, stillMs: nowMs, isChecking: false });
     replica.onStateChange = () => {
       for (const other of readers) other.onStateChange();
     };
@@ -217,18 +229,51 @@ export class StateWatches {
     this.#timer = undefined;
   }
 
-  /** Ends the watches on replicas that have not heard a leader for an election timeout. */
-  #endSilent(): void {
+  #look(): void {
     const nowMs = this.#env.now();
     for (const [replica, watched] of this.#watched) {
       watched.contactMs = Math.max(watched.contactMs, replica.leaderContactMs(nowMs));
       const silentMs = nowMs - watched.contactMs;
-      if (silentMs <= replica.electionTimeoutMs) continue;
-      const { shardId, replicaId } = replica;
-      const what = `shard ${shardId} replica ${replicaId} has not heard from a leader for ${Math.round(silentMs)} ms`;
-      for (const reader of watched.readers) reader.stop(new OpError("DL_ERR_SHARD_NOT_READY", what));
+      if (silentMs > replica.electionTimeoutMs) {
+        endAll(watched, notReady(replica, `has not heard from a leader for ${Math.round(silentMs)} ms`));
+      }
+      const { raft, rsm } = replica;
+      if (rsm.applied !== watched.applied || (raft.quiesced && rsm.applied >= raft.commit)) watched.stillMs = nowMs;
+      watched.applied = rsm.applied;
+      if (!watched.isChecking && nowMs - watched.stillMs > checkAfterMs(replica)) void this.#check(replica, watched);
     }
   }
+
+  /** Ends the watches if the replica cannot answer a linearizable read, and applies nothing meanwhile. */
+  async #check(replica: Replica, watched: Watched): Promise<void> {
+    const { applied } = replica.rsm;
+    const timeoutMs = CHECK_TIMEOUTS * replica.electionTimeoutMs;
+    watched.isChecking = true;
+    const { code, error } = await this.#calls.only(replica).read(replica.shardId, { timeoutMs }).completed;
+    watched.isChecking = false;
+    watched.stillMs = this.#env.now();
+    if (replica.rsm.applied !== applied) return;
+    if (error?.code === "DL_ERR_DISK_FULL") endAll(watched, error);
+    else if (code === "timeout") endAll(watched, notReady(replica, `has not followed its shard for ${timeoutMs} ms`));
+  }
+}
+
+/**
+ * How long the state of a replica may stand still before it is checked. A check keeps the shard awake, so the checks of
+ * all members together leave a gap in which it can quiesce. The readers of a shard's only copy have nowhere else to go.
+ */
+function checkAfterMs({ raft, config, electionTimeoutMs }: Replica): number {
+  const copies = raft.membership.voters.size + raft.membership.nonVotings.size;
+  if (copies < 2) return Number.POSITIVE_INFINITY;
+  return electionTimeoutMs * (1 + (config.quiesce ? (copies * config.quiesceTicks) / config.electionTicks : 0));
+}
+
+function endAll({ readers }: Watched, error: OpError): void {
+  for (const reader of readers) reader.stop(error);
+}
+
+function notReady({ shardId, replicaId }: Replica, what: string): OpError {
+  return new OpError("DL_ERR_SHARD_NOT_READY", `shard ${shardId} replica ${replicaId} ${what}`);
 }
 
 /** Different from every answer of a state machine. */

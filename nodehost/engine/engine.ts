@@ -22,6 +22,7 @@ import { latencyMeters } from "./common/request-latency.js";
 import { Sequences } from "./common/request-sequences.js";
 import { WalQueue } from "./common/wal-queue.js";
 import { FullDisk } from "./disk/full-disk.js";
+import { Handovers } from "./disk/hand-over.js";
 import { Drain } from "./drain.js";
 import type { HostProbe } from "./identity/host-probes.js";
 import { JobQueue } from "./job-queue.js";
@@ -112,6 +113,7 @@ export class Engine {
       incarnation,
       rttMs,
       beats: this.#turns.beats,
+      handovers: new Handovers(env.logger, env.now),
       hosts: this.hosts,
       leaderless: this.#leaderless,
       sendRate: new RateLimit(env, snapshotRates.sendBytesPerSecond, clients),
@@ -458,6 +460,7 @@ export class Engine {
     this.#wal.retry();
     this.#fullDisk.check();
     this.#pressure.check();
+    this.#ports.handovers.check();
     this.#saves.check();
     this.#peers.tick(nowMs);
     this.#leaderless.tick(nowMs, this.#replicas.values(), this.hosts.resting === this.#replicas.size);

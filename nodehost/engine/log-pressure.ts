@@ -4,7 +4,7 @@
  * above their fair share accept no proposals.
  */
 import type { Logger } from "../../shared/env/env.js";
-import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { errorText, isDiskFull, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { WireMessage } from "../../shared/raft/message.js";
 import type { ShardId, TimeMs } from "../../shared/types/ids.js";
@@ -25,6 +25,7 @@ const NEEDED_PART = 1 / 2;
 /** The last snapshot that a replica took to free space has failed. */
 interface Failure {
   readonly error: string;
+  readonly isFull: boolean;
   readonly delayMs: number;
   readonly retryAtMs: TimeMs;
 }
@@ -146,7 +147,8 @@ export class LogPressure {
         (error: unknown) => {
           // A temporary error (busy, or nothing applied yet): the next check tries again.
           const isPassing = isOpError(error) && (error.retryable || error.code === "DL_ERR_NO_SNAPSHOT");
-          if (!isPassing || error.code === "DL_ERR_DISK_FULL") this.#failed(replica, errorText(error));
+          if (!isPassing || error.code === "DL_ERR_DISK_FULL")
+            this.#failed(replica, { error: errorText(error), isFull: isDiskFull(error) });
         },
       )
       .finally(() => {
@@ -155,13 +157,14 @@ export class LogPressure {
       });
   }
 
-  #failed(replica: Replica, error: string | undefined): void {
+  #failed(replica: Replica, cause: Pick<Failure, "error" | "isFull"> | undefined): void {
     const before = this.#failures.get(replica);
-    if (error === undefined || !replica.working) {
+    const error = cause?.error;
+    if (cause === undefined || !replica.working) {
       this.#failures.delete(replica);
     } else {
       const delayMs = before === undefined ? RETRY_MS : Math.min(RETRY_MS_MAX, before.delayMs * 2);
-      this.#failures.set(replica, { error, delayMs, retryAtMs: this.#ports.now() + delayMs });
+      this.#failures.set(replica, { ...cause, delayMs, retryAtMs: this.#ports.now() + delayMs });
       const { shardId, replicaId } = replica;
       this.#ports.logger.warn({ shardId, replicaId, error }, "making room in the log failed");
     }
@@ -180,7 +183,7 @@ export class LogPressure {
   #blame(replica: Replica): void {
     const { shardId, snapshotter } = replica;
     const isHeavy = this.#heavy.has(replica);
-    const error = this.#failures.get(replica)?.error;
+    const { error, isFull = false } = this.#failures.get(replica) ?? {};
     if (!isHeavy && error === undefined) {
       snapshotter.burden = undefined;
       return;
@@ -190,6 +193,6 @@ export class LogPressure {
     const refusal = isHeavy
       ? new OpError("DL_ERR_SYSTEM_BUSY", `shard ${shardId} fills the log of this host; ${cause}`)
       : undefined;
-    snapshotter.burden = { why: `${effect}; ${cause}`, refusal };
+    snapshotter.burden = { why: `${effect}; ${cause}`, refusal, lacksRoom: isHeavy && isFull };
   }
 }

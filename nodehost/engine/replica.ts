@@ -8,7 +8,7 @@ import type { TimerHandle } from "../../shared/env/env.js";
 import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { EntrySession, EntryType } from "../../shared/raft/block.js";
-import type { Message, SnapshotMeta } from "../../shared/raft/message.js";
+import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, type Role, roleOf, targetOf } from "../../shared/types/membership.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
@@ -20,6 +20,7 @@ import { type Timed, UNARMED } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
 import { refusedFault } from "./common/peer-memory.js";
 import type { ReplicaPorts } from "./common/ports.js";
+import type { Handovers } from "./disk/hand-over.js";
 import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
 import { Watched, type WatchedReplica } from "./quiesce/host-table.js";
 import type { LeaderRequests } from "./requests/leader-requests.js";
@@ -42,6 +43,7 @@ export interface ReplicaParts {
 /** The parts of the engine that run replicas. */
 export interface TurnPorts extends ReplicaPorts {
   readonly beats: BeatPort;
+  readonly handovers: Handovers;
   /** Adds the replica to the next turn. */
   ready(replica: Replica): void;
   /**
@@ -172,6 +174,16 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     return this.config.electionTicks * this.#ports.rttMs;
   }
 
+  /** True while this replica refuses proposals because a disk is full. It should not lead then. */
+  get lacksRoom(): boolean {
+    return this.#ports.wal.refusesWrites || this.#stateLacksRoom || this.snapshotter.burden?.lacksRoom === true;
+  }
+
+  /** True while the state machine cannot follow the log, because it or the snapshot that it needs has no room. */
+  get #stateLacksRoom(): boolean {
+    return this.rsm.lacksRoom || this.snapshotter.refusedIndex > this.raft.commit;
+  }
+
   /** True if the replica takes part in the Raft protocol. It still does so for a while after its removal. */
   get #talking(): boolean {
     return this.serving || this.#removalGrace?.lingering === true;
@@ -210,6 +222,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   deliver(message: Message, fromHost: string, nowMs: TimeMs): void {
     const inbox = this.#inbox;
     if (!this.#talking || (inbox !== undefined && inbox.length >= LIMITS.inboxMessagesMax)) return;
+    if (message.type === MessageType.TimeoutNow && this.lacksRoom) return;
     this.#routes.learn(this.raft.membership, message, fromHost);
     if (inbox !== undefined) inbox.push(message);
     else if (this.#ports.beats.take(this, message, nowMs)) return;
@@ -228,8 +241,14 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   ): OpError | undefined {
     if (!this.serving) return this.whyNotWorking();
     const tracker = this.#tracker;
-    const refusal = witnessRefusal(this.config, type) ?? tracker.refusal(commands);
-    if (refusal !== undefined) return refusal;
+    const refusal =
+      witnessRefusal(this.config, type) ??
+      tracker.refusal(commands) ??
+      (this.#stateLacksRoom ? this.#noRoomError() : undefined);
+    if (refusal !== undefined) {
+      if (this.lacksRoom) this.#ports.handovers.begin(this);
+      return refusal;
+    }
     tracker.queue.add({ request, type, firstSequence: tracker.proposals.add(request), commands, session });
     this.ready();
     return undefined;
@@ -242,6 +261,21 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#asked = true;
     this.ready();
     return undefined;
+  }
+
+  /**
+   * Fails the reads that wait for entries which a full disk keeps from this replica, so that their callers go to another
+   * one at once. Reads of what it has go on.
+   */
+  #refuseStuckReads(): void {
+    const isStuck = this.#stateLacksRoom;
+    if (!isStuck && this.#ports.wal.takesEntries && this.snapshotter.burden?.lacksRoom !== true) return;
+    const reachable = isStuck ? this.rsm.applied : this.raft.status().durable;
+    if (this.#tracker.reads.refuseAbove(reachable, () => this.#noRoomError())) this.#ports.handovers.begin(this);
+  }
+
+  #noRoomError(): OpError {
+    return new OpError("DL_ERR_DISK_FULL", `${this.#name} cannot follow its shard`);
   }
 
   /** Adds a request that only a leader can serve. The caller must watch its deadline. */
@@ -276,6 +310,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   tick(nowMs: TimeMs): void {
     this.#requests?.proposals.expire(nowMs);
     if (this.#requests?.reads.expire(nowMs) === true) this.#asked = true;
+    if (this.openReads > 0) this.#refuseStuckReads();
     const isDue = this.#talking && this.raft.deadlineMs <= nowMs;
     if (this.#asked || (isDue && this.#inbox !== undefined)) this.ready();
     else if (isDue) this.#ports.beats.tick(this, nowMs);
@@ -435,7 +470,10 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
       this.#requests?.committed(out.committed);
       this.rsm.enqueue(out.committed);
     }
-    if (out.readStates.length > 0) this.#requests?.confirm(out.readStates, this.rsm.applied);
+    if (out.readStates.length > 0) {
+      this.#requests?.confirm(out.readStates, this.rsm.applied);
+      if (this.openReads > 0) this.#refuseStuckReads();
+    }
     for (const dropped of out.dropped) this.#tracker.drop(dropped);
     // The tracker also logs the promotions that nobody requested.
     if (out.transfer !== undefined || out.promotions.length > 0) this.#tracker.leading.ended(out);
@@ -451,6 +489,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   #persist(update: RaftUpdate): void {
     const { hardState, blocks, snapshot } = update;
     const parts = { shardId: this.shardId, replicaId: this.replicaId, hardState, blocks };
+    // Proposals that followers forward are not refused, and would fill the memory of a leader that cannot store them.
+    if (this.raft.role === "leader" && this.lacksRoom) this.#ports.handovers.begin(this);
     if (snapshot !== undefined) this.snapshotter.installing(snapshot.meta);
     this.#ports.wal.add(snapshot === undefined ? parts : { ...parts, snapshot }, () => {
       if (!this.#talking) return;

@@ -3,7 +3,7 @@
  * to install it. Invariant: if the sending leader is deposed in the meantime, its next chunk is refused and the partial
  * file is removed (P67).
  */
-import { OpError } from "../../shared/errors.js";
+import { isDiskFull, OpError } from "../../shared/errors.js";
 import { isWitnessSnapshot, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
 import type { ReplicaId } from "../../shared/types/ids.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
@@ -38,9 +38,15 @@ export async function takeSnapshot(
   if (snapshot.index <= replica.raft.commit) return;
   const watched = watch(rate.paced(chunks), () => refuseOld(replica, header));
   const goOnAt = chunks.goOnAt === undefined ? undefined : (at: number): void => chunks.goOnAt?.(at);
-  const stored = replica.config.isWitness
-    ? await takeNothing(to, snapshot, watched)
-    : await ports.snapshots.receive({ replicaId: to, onDisk: replica.rsm.onDisk }, snapshot, watched, goOnAt);
+  let stored: SnapshotMeta;
+  try {
+    stored = replica.config.isWitness
+      ? await takeNothing(to, snapshot, watched)
+      : await ports.snapshots.receive({ replicaId: to, onDisk: replica.rsm.onDisk }, snapshot, watched, goOnAt);
+  } catch (error) {
+    if (isDiskFull(error)) replica.snapshotter.refusedIndex = snapshot.index;
+    throw error;
+  }
   refuseOld(replica, header);
   ports.events({ type: "snapshotReceived", shardId, replicaId: to, index: stored.index });
   const type = MessageType.InstallSnapshot;

@@ -38,6 +38,8 @@ export class Applier {
   /** Progress of an on-disk machine; undefined for other kinds. */
   readonly disk: DiskProgress | undefined;
   readonly checks = new StateChecks();
+  /** An update found the disk full. The replica must be started again. */
+  lacksRoom = false;
   readonly #options: RsmOptions;
   readonly #queue: ApplyQueue;
   #applied: Index = 0;
@@ -223,6 +225,7 @@ export class Applier {
       async (error: unknown) => {
         const isFull = this.disk !== undefined && (await saysNoRoom(error));
         this.#updating = undefined;
+        this.lacksRoom = isFull;
         if (isFull) this.#options.noRoom?.();
         const lost = isFull ? new MachineLost() : error;
         if (lost instanceof EntryFailure) throw this.fail(lost.index, failureText(lost.reason));

@@ -51,6 +51,8 @@ export class Rsm implements ReplicaStateMachine {
   #saving: Job | undefined;
   #streaming: Job | undefined;
   #restoring = false;
+  /** The restore in progress has found the disk full. */
+  #restoreLacksRoom = false;
   /** Index of the newest snapshot saved or restored. */
   #snapshotIndex: Index = 0;
   #closing: Promise<void> | undefined;
@@ -90,6 +92,10 @@ export class Rsm implements ReplicaStateMachine {
 
   get backlog(): number {
     return this.#applier.backlog;
+  }
+
+  get lacksRoom(): boolean {
+    return this.#restoreLacksRoom || this.#applier.lacksRoom;
   }
 
   async start(found: FoundState, signal: AbortSignal): Promise<void> {
@@ -185,6 +191,7 @@ export class Rsm implements ReplicaStateMachine {
         await this.#recover(meta, job.signal, how);
       } finally {
         this.#restoring = false;
+        this.#restoreLacksRoom = false;
         release();
       }
     });
@@ -372,6 +379,7 @@ export class Rsm implements ReplicaStateMachine {
           const failure = this.#applier.fail(meta.index, `snapshot cannot be restored: ${errorText(error)}`);
           throw isOpError(error) ? error : failure;
         }
+        this.#restoreLacksRoom = true;
         await wait(DISK_FULL_RETRY_MS);
       }
     }

@@ -128,6 +128,8 @@ export interface ReplicaStateMachine {
   readonly membership: Membership;
   /** Number of entries that are enqueued but not applied. */
   readonly backlog: number;
+  /** True while nothing is applied because the machine found its disk full, in an update or in a restore. */
+  readonly lacksRoom: boolean;
   /** Totals since the replica was started: size of the enqueued entries, and queries. */
   readonly enqueuedBytes: number;
   readonly queries: number;

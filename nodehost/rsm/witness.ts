@@ -59,6 +59,10 @@ export class WitnessRsm implements ReplicaStateMachine {
     return this.#membership;
   }
 
+  get lacksRoom(): boolean {
+    return false;
+  }
+
   get backlog(): number {
     return this.#queue.last - this.#applied;
   }

@@ -58,7 +58,7 @@ export function* balance(ctx: PlanContext, busy: boolean): Generator<void, Balan
   yield* improve(ctx, recent, actions);
   yield* makeRoom({ ctx, hosts, recent, actions });
   yield* even({ ctx, hosts, recent, actions });
-  const quick = hosts.map((h) => h.hostId).filter((hostId) => !ctx.slow.hosts.has(hostId));
+  const quick = hosts.map((h) => h.hostId).filter((hostId) => !ctx.slow.hosts.has(hostId) && !ctx.isFull(hostId));
   if (quick.length < 2) return { actions, notDone: [] };
   const { actions: transfers, stuck } = yield* balanceLeaders(ctx, quick);
   if (stuck !== undefined && actions.length === 0) actions.push(...makeWay({ ctx, hosts, recent, actions }, stuck));

@@ -73,7 +73,7 @@ function successor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) =
   let best: MemberFacts | undefined;
   let bestLeaders = 0;
   for (const m of facts.voters) {
-    if (!m.live || !fits(m.hostId) || ctx.whySheds(m.hostId) !== undefined) continue;
+    if (!m.live || !fits(m.hostId) || ctx.whySheds(m.hostId) !== undefined || ctx.isFull(m.hostId)) continue;
     const state = ctx.host(m.hostId)?.state;
     if (state !== "Up" && state !== "Restarted") continue;
     if (ctx.remembers(choiceKey(facts, m))) return m;

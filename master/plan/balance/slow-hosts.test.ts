@@ -103,3 +103,18 @@ test("hosts without measurements are not considered faster", () => {
   assert.ok(left.length > 0);
   assert.ok(left.every((t) => t.to === "h2"));
 });
+
+test("a host that refuses writes gets no leaders until it has room again", () => {
+  const world = paced(3, 4, 3);
+  const host = world.host(1);
+  host.disk = { ...host.disk, diskFull: true };
+  // The host hands its leaderships over by itself.
+  for (const shard of world.shards.values()) {
+    const { voters } = shard.membership;
+    if (voters.get(shard.leader) === "h1") shard.leader = [...voters.keys()].find((id) => id !== shard.leader) ?? 0;
+  }
+  world.run(LONG_MS);
+  assert.equal(led(world).get("h1"), 0);
+  host.disk = { ...host.disk, diskFull: false };
+  assert.ok(world.runUntil(() => (led(world).get("h1") ?? 0) >= 6, LONG_MS));
+});

@@ -54,6 +54,7 @@ export function whyNotLead(ctx: PlanContext, { shard, voters }: LedShard, target
   if (shedding !== undefined) return `the host is ${shedding}`;
   const state = ctx.host(hostId)?.state ?? "Unknown";
   if (state !== "Up" && state !== "Restarted") return `the host is ${state.toLowerCase()}`;
+  if (ctx.isFull(hostId)) return "the disk of the host is full";
   const slow = ctx.slow.hosts.get(hostId);
   if (slow !== undefined) return `the host is slow (${slow})`;
   const rule = ctx.rules(shard.spec).leader;

@@ -264,6 +264,15 @@ export class PendingReads {
     this.#waiting = later;
   }
 
+  /** Fails the reads whose read index is above `reachable`. Returns true if there were any. */
+  refuseAbove(reachable: Index, error: () => OpError): boolean {
+    const refused = this.#waiting.filter(({ index }) => index > reachable);
+    if (refused.length === 0) return false;
+    this.#waiting = this.#waiting.filter(({ index }) => index <= reachable);
+    for (const batch of refused) this.#failEach(batch.requests, "rejected", error());
+    return true;
+  }
+
   /**
    * Times out reads, and queues batches without a response again, under a new key. Returns true if any read is queued.
    */

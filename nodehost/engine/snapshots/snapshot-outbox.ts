@@ -18,6 +18,8 @@ import type { ReplicaPorts } from "../common/ports.js";
 import { CopyMeter } from "./copy-meter.js";
 
 const PIN_ELECTION_TIMEOUTS = 20;
+/** Longest pause after a receiver had no room, in election timeouts. It also delays the receiver's recovery. */
+const NO_ROOM_TIMEOUTS_MAX = 8;
 
 /** The part of a replica that its snapshots need. */
 export interface SnapshotOwner extends ReplicaKey {
@@ -39,6 +41,12 @@ interface Sending {
   /** 0 if unknown. */
   totalBytes: number;
   readonly meter: CopyMeter;
+}
+
+/** The receiver had no room for the last snapshots. */
+interface Backoff {
+  readonly timeouts: number;
+  readonly untilMs: TimeMs;
 }
 
 interface Transfer {
@@ -72,6 +80,7 @@ export class SnapshotOutbox {
   /** Transfers in progress. */
   readonly #sending = new Map<ReplicaId, Sending>();
   readonly #pins = new Map<ReplicaId, Pin>();
+  readonly #backoffs = new Map<ReplicaId, Backoff>();
 
   constructor(replica: SnapshotOwner, ports: ReplicaPorts, hooks: OutboxHooks) {
     this.#replica = replica;
@@ -81,27 +90,30 @@ export class SnapshotOutbox {
   }
 
   /**
-   * Sends a snapshot, `newest` or a newer one, unless the receiver is already getting one. Reports to the core how the
-   * stream ended.
+   * Sends a snapshot, `newest` or a newer one, unless the receiver is already getting one or lately had no room for
+   * one. Reports to the core how the stream ended.
    */
   send(request: SnapshotRequest, newest: SnapshotMeta | undefined): void {
     const { to } = request;
     if (this.#sending.has(to)) return;
-    if (newest === undefined) {
+    const backoff = this.#backoffs.get(to);
+    if (newest === undefined || (backoff !== undefined && this.#ports.env.now() < backoff.untilMs)) {
       this.#replica.raft.snapshotSent(to, 0, false);
       return;
     }
+    this.#backoffs.delete(to);
     const sending: Sending = { totalBytes: 0, meter: new CopyMeter(this.#ports.env.now) };
     this.#sending.set(to, sending);
     const pin: Pin = { index: newest.index, untilMs: Number.POSITIVE_INFINITY };
     this.#pins.set(to, pin);
     this.#stream(request, newest, { pin, sending }).then(
       () => {
-        pin.untilMs = this.#ports.env.now() + this.#pinMs;
+        pin.untilMs = this.#ports.env.now() + PIN_ELECTION_TIMEOUTS * this.#electionTimeoutMs;
         this.#ended(to, pin.index, true);
       },
       (error: unknown) => {
         this.#pins.delete(to);
+        if (isOpError(error) && error.code === "DL_ERR_DISK_FULL") this.#backOff(to, backoff);
         this.#failed(to, pin.index, error);
         if (isOpError(error) && error.code === "DL_ERR_LOGDB_CORRUPT") this.#damaged(newest, errorText(error));
       },
@@ -123,8 +135,13 @@ export class SnapshotOutbox {
     return bound;
   }
 
-  get #pinMs(): number {
-    return PIN_ELECTION_TIMEOUTS * this.#replica.config.electionTicks * this.#ports.rttMs;
+  get #electionTimeoutMs(): number {
+    return this.#replica.config.electionTicks * this.#ports.rttMs;
+  }
+
+  #backOff(to: ReplicaId, last: Backoff | undefined): void {
+    const timeouts = Math.min(2 * (last?.timeouts ?? 1), NO_ROOM_TIMEOUTS_MAX);
+    this.#backoffs.set(to, { timeouts, untilMs: this.#ports.env.now() + timeouts * this.#electionTimeoutMs });
   }
 
   /** Progress of the transfer to this member; undefined if there is none. */

@@ -29,6 +29,8 @@ export interface LogBurden {
   readonly why: string;
   /** The error for proposals; undefined if they are accepted. */
   readonly refusal: OpError | undefined;
+  /** Proposals are refused, and the snapshots fail because their disk is full. */
+  readonly lacksRoom: boolean;
 }
 
 export class Snapshotter {
@@ -44,6 +46,8 @@ export class Snapshotter {
   #nextAt: Index;
   /** Set by LogPressure while this replica prevents the host's log from shrinking. */
   burden: LogBurden | undefined;
+  /** Index of the last snapshot of a leader for which the disk had no room. */
+  refusedIndex: Index = 0;
   /** Set while an on-disk state machine has unsynced updates. */
   #syncTimer: TimerHandle | undefined;
 

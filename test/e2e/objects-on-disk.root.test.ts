@@ -1,9 +1,4 @@
-/**
- * Collections and indexes on disk, on real processes, while the disk of one host is full. Needs root.
- *
- * Known fault: in some runs a writer or follower makes no progress while the disk is full. This test belongs to the kind
- * `root`, and so to CI, once that is mended.
- */
+/** Collections and indexes on disk, on real processes, while the disk of one host is full. Needs root. */
 import { join } from "node:path";
 import { test } from "node:test";
 import { noSmallDisk, SmallDisk } from "../kit/small-disk.js";
