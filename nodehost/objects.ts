@@ -24,6 +24,7 @@ export {
   type QueryContext,
   Refusal,
 } from "../shared/objects/define.js";
+export type { Asked, EffectContext, EffectError, Reply } from "../shared/objects/definition.js";
 export type { FindOptions, Hit } from "../shared/objects/find.js";
 export type { FollowOptions } from "../shared/objects/follow.js";
 export { valueFromJson, valueToJson } from "../shared/objects/json.js";

@@ -125,6 +125,21 @@ export const LIMITS = {
   objectIndexesMax: 16,
   /** Memory for the decoded objects and rows of all shards on disk that run one app on one host. */
   objectCacheBytes: 64 * 1024 * 1024,
+  /** Effects in the definition of one type. */
+  objectEffectNamesMax: 64,
+  /** Default and highest `timeoutMs` of an effect. */
+  objectEffectMs: 300_000,
+  objectEffectMsMax: 86_400_000,
+  /** Size of the result of an effect. */
+  objectResultBytesMax: 1024 * 1024,
+  /** Size of the unfinished effects of one object, and of a shard. Above the latter, the largest users are refused. */
+  objectEffectsBytesMax: 64 * 1024 * 1024,
+  shardEffectsBytesMax: 128 * 1024 * 1024,
+  /** Default number of effects that run at once on a host, and of those with the same type and name. */
+  objectRunningEffects: 1024,
+  objectRunningEffectsEach: 256,
+  /** Time for which a host that stops lets its running effects finish. */
+  objectEffectsFinishMs: 10_000,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */

@@ -6,45 +6,27 @@
 import { errorText, OpError } from "../errors.js";
 import { isError } from "../kinds.js";
 import { LIMITS } from "../limits.js";
-import type { CollectionDefinition, CollectionsOf, ReadonlyCollectionsOf } from "./collection.js";
-import type { IndexValue } from "./order.js";
-import { type ArgumentSchema, type ArgumentsOf, isArgumentSchema, type WithOptional } from "./schemas.js";
+import { optionsOf } from "./collection.js";
+import type {
+  CollectionDefinitions,
+  CommandContext,
+  Hooks,
+  IndexFunctions,
+  Methods,
+  ObjectDefinition,
+  ObjectHandle,
+  ObjectWatch,
+  QueryContext,
+  Schemas,
+} from "./definition.js";
+import { shown } from "./order.js";
+import type { InferredFrom, OwnParts } from "./own-types.js";
+import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
 import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
 
-/** First argument of a query, which cannot change the state. */
-export interface QueryContext<State, Collections = unknown> {
-  /** A proxy of the object's state. A command changes it in place, and the changes count when the command returns. */
-  readonly state: State;
-  /** The collections of the object, by the names in its definition. */
-  readonly collections: ReadonlyCollectionsOf<Collections>;
-  readonly key: string;
-  /** Time of the host in milliseconds since 1970. It never goes back, on whatever host the next command runs. */
-  readonly now: number;
-  /** Name of the authenticated caller, if there is one. Alarms and messages have none. */
-  readonly caller: string | undefined;
-}
+export type { CommandContext, ObjectDefinition, ObjectHandle, ObjectWatch, QueryContext };
 
-/** First argument of a command. Its functions take effect together with the changes of the state, or not at all. */
-export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
-  readonly collections: CollectionsOf<Collections>;
-  /** Deletes the object, its rows and its alarm. The next command finds the initial state. Later changes throw. */
-  remove(): void;
-  /** Sets the object's one alarm, in milliseconds since 1970. `undefined` clears it. */
-  wakeAt(timeMs: number | undefined): void;
-  /** Runs a command of an object of the same keyspace later, exactly once. Nobody gets its answer. */
-  send<Target extends ObjectDefinition, Name extends keyof Target["commands"] & string>(
-    target: Target,
-    key: string,
-    command: Name,
-    ...args: CallArguments<Target, Name, Target["commands"][Name]>
-  ): void;
-}
-
-/** `never` accepts parameters of any type. */
-type Method<Context> = (context: Context, ...args: never[]) => unknown;
-type Methods<Context> = Readonly<Record<string, Method<Context>>>;
-
-/** Commands and queries run synchronously, so a method that returns a promise does not compile. */
+/** Queries run synchronously, so one that returns a promise does not compile. */
 type Synchronous<M> = {
   readonly [K in keyof M]: M[K] extends (...args: never[]) => never
     ? M[K]
@@ -53,9 +35,6 @@ type Synchronous<M> = {
       : M[K];
 };
 
-type Schemas = Readonly<Record<string, readonly ArgumentSchema[]>>;
-type CollectionDefinitions = Readonly<Record<string, CollectionDefinition>>;
-type IndexFunctions<State> = Readonly<Record<string, (state: State) => IndexValue | undefined>>;
 type None = Readonly<Record<never, never>>;
 
 /** Gives the parameters of methods the types of their schemas. */
@@ -63,76 +42,10 @@ type Checked<Context, Args> = {
   readonly [K in keyof Args]?: (context: Context, ...args: ArgumentsOf<Args[K], "output">) => unknown;
 };
 
-/** The parts of a definition besides its methods. */
-interface Hooks<State, Collections = unknown> {
-  /** Returns the state of an object that does not exist yet. */
-  readonly initial: () => State;
-  /** Runs like a command when the time of `wakeAt` has come. */
-  alarm?(context: CommandContext<State, NoInfer<Collections>>): void;
-  /** Version of the state's form, from 1. Raise it when older code could not work with the new form. Default 1. */
-  readonly version?: number;
-  /** Returns the state of this version for one that the older version `from` wrote. */
-  migrate?(state: never, from: number): NoInfer<State>;
-  /**
-   * Returns true if the caller may call this command or query, or follow the collection of this name. `keys` and `find`
-   * ask with key "" and name "keys".
-   */
-  authorize?(caller: string | undefined, key: string, name: string): boolean;
-}
-
-/** The type of an object: its name, its first state, and its methods. Made by `defineObject`. */
-export interface ObjectDefinition<
-  State extends object = object,
-  Commands = Methods<never>,
-  Queries = Methods<never>,
-  Args = unknown,
-  Collections = unknown,
-  Indexes = unknown,
-> extends Hooks<State, Collections> {
-  readonly name: string;
-  readonly version: number;
-  readonly commands: Commands;
-  readonly queries: Queries;
-  readonly args: Args & Schemas;
-  readonly collections?: Collections & CollectionDefinitions;
-  readonly indexes?: Indexes & IndexFunctions<never>;
-}
-
-type CallArguments<Definition, Name, M> =
-  Definition extends ObjectDefinition<object, unknown, unknown, infer Args>
-    ? Name extends keyof Args
-      ? WithOptional<ArgumentsOf<Args[Name], "input">>
-      : M extends (context: never, ...args: infer Declared) => unknown
-        ? Declared
-        : never
-    : never;
-
-type AnswerOf<M> = M extends (...args: never) => infer Answer ? Answer : never;
-
-type Remote<Definition, M> = {
-  readonly [K in keyof M]: (...args: CallArguments<Definition, K, M[K]>) => Promise<AnswerOf<M[K]>>;
-};
-
-/** The answers to a watched query, for `for await`. */
-export interface ObjectWatch<Answer> extends AsyncIterableIterator<Answer> {
-  /** Ends the watch, also while a loop waits for its next answer. */
-  return(): Promise<IteratorResult<Answer>>;
-}
-
-/** One object as its callers see it: every command and query is an asynchronous method. */
-export type ObjectHandle<Definition extends ObjectDefinition> = Remote<Definition, Definition["commands"]> &
-  Remote<Definition, Definition["queries"]> & {
-    /** Yields the present answer to a query, then the newest one after each change. It never goes back in time. */
-    watch<Name extends keyof Definition["queries"] & string>(
-      query: Name,
-      ...args: CallArguments<Definition, Name, Definition["queries"][Name]>
-    ): ObjectWatch<AnswerOf<Definition["queries"][Name]>>;
-  };
-
 /** Names with a meaning in JavaScript or for callers: an object with `then` would be taken for a promise. */
 const RESERVED: readonly string[] = ["", "then", "watch", "toJSON", "constructor", "prototype", "__proto__"];
 const NAME = /^[A-Za-z][\w.-]{0,63}$/;
-/** Names of collections and indexes. */
+/** Names of collections, indexes and effects. */
 const PART_NAME = /^\P{C}{1,64}$/u;
 const KEY_CHARS_MAX = 1024;
 const HOOKS = ["alarm", "migrate", "authorize"] as const;
@@ -143,6 +56,8 @@ const PARTS: readonly string[] = [
   "queries",
   "collections",
   "indexes",
+  "effects",
+  "internal",
   "version",
   ...HOOKS,
 ];
@@ -153,28 +68,65 @@ const PARTS: readonly string[] = [
  */
 export function defineObject<
   State extends object,
-  Commands extends Methods<CommandContext<State, Collections>>,
+  Commands extends object,
   Queries extends Methods<QueryContext<State, Collections>> = None,
   const Args extends Schemas = None,
   Collections extends CollectionDefinitions = None,
   Indexes extends IndexFunctions<State> = None,
+  Effects = unknown,
+  const Internal extends string = never,
+  // The rest serves the checks of own-types.ts.
+  CommandName extends PropertyKey = never,
+  EffectName extends PropertyKey = never,
+  Own = unknown,
+  ForDone = unknown,
+  Parts extends PropertyKey = never,
 >(
   name: string,
-  definition: Hooks<State, Collections> & {
+  definition: Omit<Hooks<State, Collections>, "alarm"> & {
     /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
     readonly args?: Args;
     /** Ordered maps of any size that belong to each object: `{ messages: collection<Message>() }`. */
     readonly collections?: Collections;
     /** For `find`: functions from the state to a value, or to `undefined`. After a change, raise `version`. */
     readonly indexes?: Indexes & NoInfer<IndexFunctions<State>>;
-    readonly commands: Commands & Synchronous<Commands> & NoInfer<Checked<CommandContext<State, Collections>, Args>>;
     // TypeScript 5.5 needs `Methods` here to know the type of the context.
     readonly queries?: Queries &
       Methods<QueryContext<State, NoInfer<Collections>>> &
       Synchronous<Queries> &
       NoInfer<Checked<QueryContext<State, Collections>, Args>>;
+    /** Commands that only messages, replies, timers and effects may run. */
+    readonly internal?: readonly (Internal & NoInfer<CommandName>)[];
+  } & InferredFrom<
+      Parts,
+      Own & { readonly commands: Commands; readonly effects?: Effects } & { readonly effects?: ForDone } & {
+        readonly [Name in Parts]?: unknown;
+      }
+    > &
+    OwnParts<
+      NoInfer<State>,
+      NoInfer<Collections>,
+      NoInfer<Args>,
+      NoInfer<Commands>,
+      CommandName,
+      EffectName,
+      Own,
+      ForDone
+    >,
+): ObjectDefinition<
+  State,
+  {
+    [Name in keyof Commands]: Commands[Name] extends (context: never, ...args: infer Given) => infer Answer
+      ? (context: CommandContext<State, Collections>, ...args: Given) => Answer
+      : never;
   },
-): ObjectDefinition<State, Commands, Queries, Args, Collections, Indexes> {
+  Queries,
+  Args,
+  Collections,
+  Indexes,
+  { readonly [Name in keyof Effects]: { readonly run: Effects[Name]["run" & keyof Effects[Name]] } },
+  Internal
+> {
   const { initial, commands, queries = {}, args = {}, version = 1 } = definition;
   if (typeof name !== "string" || !NAME.test(name)) {
     throw invalid(`the name of an object is ${JSON.stringify(name)}, expected up to 64 letters, digits, "_", "-", "."`);
@@ -185,10 +137,11 @@ export function defineObject<
   checkMethods(name, "queries", queries);
   const twice = Object.keys(queries).find((method) => Object.hasOwn(commands, method));
   if (twice !== undefined) throw invalid(`${name}: ${twice} is both a command and a query`);
-  checkHooks(name, definition);
+  checkHooks(name, definition as Hooks<object>);
   checkSchemas(name, args, { ...commands, ...queries });
   checkData(name, definition, { ...commands, ...queries });
-  return Object.freeze({ ...definition, name, version, queries: queries as Queries, args: args as Args });
+  checkWork(name, definition, commands);
+  return Object.freeze({ ...definition, name, version, queries: queries as Queries, args: args as Args }) as never;
 }
 
 function checkHooks(name: string, definition: Hooks<object>): void {
@@ -213,6 +166,33 @@ function checkData(name: string, parts: { collections?: unknown; indexes?: unkno
       throw invalid(`${name}: ${what} is both a collection to follow and a command or query, choose another name`);
     }
   }
+}
+
+function checkWork(name: string, parts: { effects?: unknown; internal?: unknown }, commands: object): void {
+  for (const [effect, value] of namedParts(parts.effects, `${name}: effects`, LIMITS.objectEffectNamesMax)) {
+    checkEffect(`${name}: effects.${effect}`, value);
+  }
+  const { internal = [] } = parts;
+  if (!Array.isArray(internal)) throw invalid(`${name}: internal is no list with names of commands`);
+  for (const command of internal) {
+    if (typeof command === "string" && Object.hasOwn(commands, command)) continue;
+    throw invalid(
+      `${name}: internal has ${JSON.stringify(command)}, expected one of ${Object.keys(commands).join(", ")}`,
+    );
+  }
+}
+
+function checkEffect(what: string, effect: unknown): void {
+  const parts = optionsOf(effect, what, ["run", "done", "failed", "timeoutMs", "attempts"]);
+  if (typeof parts["run"] !== "function") throw invalid(`${what}.run is no function`);
+  const highest = { timeoutMs: LIMITS.objectEffectMsMax, attempts: Number.MAX_SAFE_INTEGER };
+  for (const [name, max] of Object.entries(highest)) {
+    const { [name]: value = 1 } = parts;
+    if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= max) continue;
+    const expected = `a whole number from 1${name === "attempts" ? "" : ` to ${max}`}`;
+    throw invalid(`${what}.${name} is ${shown(value)}, expected ${expected}`);
+  }
+  for (const hook of ["done", "failed"]) if (parts[hook] !== undefined) checkFunction(`${what}.${hook}`, parts[hook]);
 }
 
 function namedParts(parts: unknown, what: string, max: number): [string, unknown][] {
@@ -272,7 +252,7 @@ function checkMethods(name: string, kind: "commands" | "queries", methods: unkno
 function checkFunction(what: string, run: unknown): void {
   if (typeof run !== "function") throw invalid(`${what} is no function`);
   if (run.constructor.name === "AsyncFunction") {
-    throw invalid(`${what} is async; commands and queries run at once: do the work before, and call with its result`);
+    throw invalid(`${what} is async; commands and queries run at once: do the work in an effect, or before the call`);
   }
 }
 

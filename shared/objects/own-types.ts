@@ -1,0 +1,155 @@
+/**
+ * The types with which a definition checks references to its own commands and effects, without any annotation.
+ *
+ * TypeScript settles a type parameter of `defineObject` as soon as the type of a function's parameter mentions it. The
+ * context of the first command would so settle the commands and effects before they are inferred. But the constraint of
+ * a type parameter is only looked at when it is needed. So each command here is a generic function, whose `start`,
+ * `schedule` and `ask` are type parameters. They are needed when the body is checked, after the inference.
+ *
+ * A `return` expression is checked during the inference. If it calls one of the three, `Own` becomes `unknown`, and only
+ * names are checked. Likewise `ForDone`, if a `done` destructures or returns its result, which then needs an annotation.
+ * This is why `defineObject` infers the same parts several times: the types that callers see never suffer.
+ */
+import type {
+  AnswerOf,
+  Asked,
+  CallArguments,
+  CommandContext,
+  EffectContext,
+  EffectError,
+  EffectOptions,
+  ObjectDefinition,
+  Reply,
+} from "./definition.js";
+import type { ArgumentsOf, WithOptional } from "./schemas.js";
+
+/**
+ * Lets TypeScript infer from `Sites` without taking them as the context of the functions there, which TypeScript 5.5
+ * could not combine with `OwnParts`. `Parts` stays `never` only if the caller gives type arguments.
+ */
+export type InferredFrom<Parts extends PropertyKey, Sites> = [Parts] extends [never] ? Sites : unknown;
+
+/** Commands run synchronously, so one that returns a promise does not compile. */
+type Answering<M> = M extends (...args: never[]) => never
+  ? unknown
+  : M extends (...args: never[]) => PromiseLike<unknown>
+    ? never
+    : unknown;
+
+type At<Parts, Name> = Name extends keyof Parts ? Parts[Name] : unknown;
+type Declared<M> = M extends (context: never, ...args: infer Args) => unknown ? Args : unknown[];
+type RunOf<Effects, Name> = At<At<Effects, Name>, "run">;
+type Given<Run> = Run extends (context: never, ...args: infer Args) => unknown ? Args : never[];
+type ResultOf<Run> = Run extends (...args: never) => infer Result ? Awaited<Result> : never;
+
+type Start<Names, Effects> = <Name extends Names>(effect: Name, ...args: Declared<RunOf<Effects, Name>>) => void;
+
+type Schedule<Names, Commands, Args> = <Name extends Names>(
+  name: string,
+  timeMs: number,
+  command: Name,
+  ...args: Name extends keyof Args ? WithOptional<ArgumentsOf<Args[Name], "input">> : Declared<At<Commands, Name>>
+) => void;
+
+/** The names of the commands that can take this reply. */
+type Replying<Names, Commands, Value, Args extends readonly unknown[]> = Names extends unknown
+  ? unknown extends At<Commands, Names>
+    ? Names
+    : At<Commands, Names> extends (context: never, reply: Reply<Value>, asked: Asked<Args>) => unknown
+      ? Names
+      : never
+  : never;
+
+// biome-ignore lint/complexity/useMaxParams: the arguments of `send`, and one before them
+type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof Target["commands"] & string>(
+  reply: NoInfer<
+    Replying<Names, Commands, AnswerOf<Target["commands"][Name]>, CallArguments<Target, Name, Target["commands"][Name]>>
+  >,
+  target: Target,
+  key: string,
+  command: Name,
+  ...args: CallArguments<Target, Name, Target["commands"][Name]>
+) => void;
+
+/** `Known` has all that is settled before the first command, at once: settling a part later would settle `Own` too. */
+type OwnContext<Known extends unknown[], S, T, A> = Omit<
+  CommandContext<Known[0], Known[1]>,
+  "start" | "schedule" | "ask"
+> & {
+  /** Begins one of the definition's `effects` once this command is committed. */
+  readonly start: S;
+  /** Runs a command of this object at a time in milliseconds since 1970, once. Replaces the timer of this name. */
+  readonly schedule: T;
+  /** Like `send`, and the answer comes back once, to this object's command `reply(context, answer, { key, args })`. */
+  readonly ask: A;
+};
+
+interface WithId {
+  /** The id of the effect, as `run` had it. */
+  readonly id: string;
+}
+
+/** The functions of a definition that get the context of a command. */
+export interface OwnParts<
+  State,
+  Collections,
+  Args,
+  Commands,
+  CommandName extends PropertyKey,
+  EffectName extends PropertyKey,
+  Own,
+  ForDone,
+> {
+  readonly commands: {
+    readonly [Name in CommandName]: <
+      S extends Start<EffectName, At<Own, "effects">>,
+      T extends Schedule<CommandName, At<Own, "commands">, Args>,
+      A extends Ask<CommandName, At<Own, "commands">>,
+    >(
+      context: OwnContext<[State, Collections, Args], S, T, A>,
+      ...args: Name extends keyof Args ? ArgumentsOf<Args[Name], "output"> : never[]
+    ) => Answering<At<Commands, Name>>;
+  };
+  /** Runs like a command when the time of `wakeAt` has come. */
+  alarm?<
+    S extends Start<EffectName, At<Own, "effects">>,
+    T extends Schedule<CommandName, At<Own, "commands">, Args>,
+    A extends Ask<CommandName, At<Own, "commands">>,
+  >(context: OwnContext<[State, Collections, Args], S, T, A>): void;
+  /** Asynchronous work outside the object, such as a payment, by the names that `start` takes. */
+  readonly effects?: {
+    readonly [Name in EffectName]: EffectOptions & {
+      /** Does the work, at least once. A `Refusal` fails the effect at once; other errors are retried. */
+      readonly run: (context: EffectContext, ...args: never[]) => unknown;
+      /** Runs like a command, once, with the result of `run` and the arguments of `start`. */
+      done?<
+        S extends Start<EffectName, At<Own, "effects">>,
+        T extends Schedule<CommandName, At<Own, "commands">, Args>,
+        A extends Ask<CommandName, At<Own, "commands">>,
+        Result extends ResultOf<RunOf<ForDone, Name>>,
+        A1 extends Given<RunOf<ForDone, Name>>[0],
+        A2 extends Given<RunOf<ForDone, Name>>[1],
+        A3 extends Given<RunOf<ForDone, Name>>[2],
+        A4 extends Given<RunOf<ForDone, Name>>[3],
+      >(
+        context: OwnContext<[State, Collections, Args], S, T, A> & WithId,
+        result: Result,
+        ...args: [A1, A2, A3, A4, ...never[]]
+      ): unknown;
+      /** Runs instead of `done` if the effect was refused or given up. */
+      failed?<
+        S extends Start<EffectName, At<Own, "effects">>,
+        T extends Schedule<CommandName, At<Own, "commands">, Args>,
+        A extends Ask<CommandName, At<Own, "commands">>,
+        A1 extends Given<RunOf<ForDone, Name>>[0],
+        A2 extends Given<RunOf<ForDone, Name>>[1],
+        A3 extends Given<RunOf<ForDone, Name>>[2],
+        A4 extends Given<RunOf<ForDone, Name>>[3],
+      >(
+        context: OwnContext<[State, Collections, Args], S, T, A> & WithId,
+        error: EffectError,
+        ...args: [A1, A2, A3, A4, ...never[]]
+      ): unknown;
+    };
+  };
+}
