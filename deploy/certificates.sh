@@ -3,7 +3,7 @@
 #
 #   certificates.sh host NAME [NAME|ADDRESS…]   for masters and hosts that are reached under these names
 #   certificates.sh nats NAME [NAME|ADDRESS…]   for NATS servers
-#   certificates.sh client NAME [ROLE]          for an application (role data) or a person: read, operate, admin
+#   certificates.sh client NAME [ROLE]          for an application (role data or web) or a person: read, operate, admin
 #
 # The directory NAME then holds all files for that machine or person. The same command renews them. NATS servers have a
 # CA of their own, because a certificate for both ends of a connection that ca.key has signed may do everything.
@@ -41,7 +41,7 @@ case $kind in
   client)
     purposes=clientAuth names=
     case $#:${2:-data} in
-      [12]:read | [12]:data | [12]:operate | [12]:admin) subject="/OU=drumline-${2:-data}/CN=$name" ;;
+      [12]:read | [12]:data | [12]:operate | [12]:admin | [12]:web) subject="/OU=drumline-${2:-data}/CN=$name" ;;
       *) usage ;;
     esac
     ;;

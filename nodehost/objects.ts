@@ -4,7 +4,11 @@
  */
 
 export { type ConnectOptions, connect, type ObjectClient } from "../shared/client/objects/index.js";
+export type { ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
+export type { Attachment, WebServer } from "../shared/client/pages/attach.js";
+export type { PageStats } from "../shared/client/pages/monitor.js";
+export type { AttachOptions, Login, PageLimits } from "../shared/client/pages/options.js";
 export {
   type Collection,
   type CollectionDefinition,

@@ -126,6 +126,7 @@ export const ERROR_CODES = {
     "the object does not allow this caller",
     "use a certificate or a token whose name the object's authorize accepts",
   ),
+  DL_ERR_NOT_LOGGED_IN: rejected("the web server does not know the user of this page", "log in, then connect again"),
   DL_ERR_CALL_EXPIRED: rejected(
     "the call arrived after its latest time",
     "call again; read first if an earlier attempt of this call ended unknown",

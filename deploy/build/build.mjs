@@ -1,5 +1,5 @@
 /**
- * Builds the files that are not committed: proto/gen (by pbjs and pbts, from proto/*.proto) and dist (by tsc, from
+ * Builds the files that are not committed: proto/gen (by pbjs and pbts, from proto/*.proto) and dist (by tsc and esbuild, from
  * *.ts). A step is skipped if a hash of its inputs equals the stamp of its last success, so a second run costs only a
  * directory scan. Progress goes to stderr, because stdout belongs to the program that runs afterwards.
  *
@@ -7,7 +7,7 @@
  *   node deploy/build/build.mjs --gen    only proto/gen
  *   node deploy/build/build.mjs --force  both steps, even if up to date
  *
- * Uses node:* only.
+ * Loads only node:* at its start, because the packages may not be installed yet.
  */
 import { spawn } from "node:child_process";
 import { createHash } from "node:crypto";
@@ -117,7 +117,15 @@ async function buildDist(force) {
   rmSync(DIST_STAMP, { force: true });
   removeOrphans(new Set(sources));
   await run("typescript-native/bin/tsc", ["-p", "."]);
+  await bundleBrowserClient();
   writeFileSync(DIST_STAMP, stamp);
+}
+
+/** Writes `drumline/browser` as the one file that `attach` serves. It fails if the client imports a module of Node. */
+export async function bundleBrowserClient() {
+  const esbuild = await import("esbuild");
+  const files = { entryPoints: ["shared/browser/index.ts"], outfile: "dist/browser.min.mjs", absWorkingDir: root };
+  await esbuild.build({ ...files, bundle: true, minify: true, format: "esm", target: "es2022", logLevel: "error" });
 }
 
 /** Removes the output of deleted sources, which must not be run or packed. */

@@ -17,6 +17,7 @@ import ts from "typescript";
 const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
 const ENTRIES = [
   ["drumline", "nodehost/index.d.ts"],
+  ["drumline/browser", "shared/browser/index.d.ts"],
   ["drumline/client", "shared/client/index.d.ts"],
   ["drumline/kv", "nodehost/kv.d.ts"],
   ["drumline/objects", "nodehost/objects.d.ts"],

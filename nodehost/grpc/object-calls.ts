@@ -1,19 +1,23 @@
 /**
  * Passes calls of replicated objects from gRPC to the host's objects. Takes decoded requests, returns replies.
  *
- * Invariant: a caller with role data reaches objects only through `authorize`, under its own name.
+ * Invariant: a caller with role data reaches objects only through `authorize`, under its own name. One with role web
+ * may name another caller, and still reaches objects only through `authorize`.
  */
 import type { Metadata } from "@grpc/grpc-js";
 import { CALLER_KEY, demandRole } from "../../shared/access/index.js";
 import { OpError } from "../../shared/errors.js";
 import {
   ASK_CALLER,
+  FOR_PAGE,
   HOLDS_OBJECTS,
+  type ObjectCall,
   type ObjectCallOptions,
   type ObjectCalls,
   type ObjectWatchOptions,
 } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
+import { decodeWatchQuery, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { CallBytes } from "../../shared/wire/call-memory.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
@@ -97,7 +101,10 @@ export class ObjectService {
       caller,
       needsSchema,
     };
-    const { value, refusal, index } = await this.#objects().call(call, optionsOf(request, limit));
+    const admitted = call.type.startsWith(FOR_PAGE)
+      ? ofPage({ ...call, caller: request.caller ?? "" }, metadata)
+      : call;
+    const { value, refusal, index } = await this.#objects().call(admitted, optionsOf(request, limit));
     const leader = registry.leaderOf(shardId);
     return {
       value,
@@ -123,6 +130,13 @@ export class ObjectService {
     if (metadata.get(FORWARDED).length > 0) {
       throw new OpError("DL_ERR_SHARD_NOT_READY", `objects are watched on a host with a replica of shard ${shardId}`);
     }
+    const named = decodeWatchQuery(query);
+    if (named.type.startsWith(FOR_PAGE)) {
+      return this.#objects().watch(shardId, encodeWatchQuery(ofPage(named, metadata)), {
+        ...options,
+        needsAuthorize: true,
+      });
+    }
     return this.#objects().watch(shardId, query, { ...options, callerOf: (named) => this.#callerOf(metadata, named) });
   }
 
@@ -138,6 +152,17 @@ export class ObjectService {
     if (objects === undefined) throw new OpError("DL_ERR_SHARD_NOT_READY", "this host serves no objects yet");
     return objects;
   }
+}
+
+/** Returns the call that a web server makes for a page. Throws unless the server may name callers. */
+function ofPage<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
+  demandRole(metadata, "web", "a call in the name of a user");
+  const type = call.type.slice(FOR_PAGE.length);
+  // All other operations on a shard bypass `authorize`.
+  if (!call.caller || (type === "" && call.name !== "follow")) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", "a call for a page needs a caller, and an object or a collection");
+  }
+  return { ...call, type, needsSchema: true, needsAuthorize: true };
 }
 
 export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {

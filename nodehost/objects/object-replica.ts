@@ -45,6 +45,12 @@ const NO_ARGUMENTS = encodeValue([], "arguments");
 
 type Call = Omit<ObjectCall, "shardId">;
 
+/** The web server has checked its own copy of the definition, which may be newer than this host's. */
+function demandAuthorize({ name, authorize }: ObjectDefinition): void {
+  if (authorize === undefined)
+    throw invalid(`${name} is not open to pages: its definition on the hosts has no authorize`);
+}
+
 export class ObjectReplica {
   readonly shardId: ShardId;
   readonly #replica: ReplicaPort;
@@ -140,8 +146,11 @@ export class ObjectReplica {
   }
 
   /** The query runs again only when its own object has changed. */
-  watch(query: Uint8Array, { callerOf, ...options }: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>> {
-    const named = decodeWatchQuery(query);
+  watch(
+    query: Uint8Array,
+    { callerOf, needsAuthorize, ...options }: ObjectWatchOptions,
+  ): AsyncIterable<WatchedValue<unknown>> {
+    const named = { ...decodeWatchQuery(query), needsAuthorize };
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
     if (call.type === "" && call.name === "follow") {
       const followed = this.#admitReader(call);
@@ -220,9 +229,10 @@ export class ObjectReplica {
   }
 
   /** Returns the collection that a caller may follow. */
-  #admitReader({ args, caller }: Call): Followed & { readonly after: number } {
+  #admitReader({ args, caller, needsAuthorize }: Call): Followed & { readonly after: number } {
     const followed = followedOf(args);
     const definition = this.#definition(followed.type);
+    if (needsAuthorize === true) demandAuthorize(definition);
     checkFollowed(definition, followed.collection);
     this.#application.authorize(definition, caller, followed.key, followed.collection);
     return followed;
@@ -262,6 +272,7 @@ export class ObjectReplica {
       const what = `${args.length} bytes of arguments of ${method.what}, at most ${LIMITS.objectArgumentBytesMax}`;
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
     }
+    if (call.needsAuthorize === true) demandAuthorize(definition);
     this.#authorize(call, method);
     if (needsSchema !== true || method.schemas !== undefined) return method;
     if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return method;

@@ -21,7 +21,7 @@ export function checkNotTooFar({ latestMs }: CallId, now: number): void {
 }
 
 /** The time at which the shard refused the call with this id. Undefined for all other errors. */
-export function timeOfRefusal(error: unknown, { latestMs }: CallId): number | undefined {
+export function timeOfRefusal(error: unknown, { latestMs }: Pick<CallId, "latestMs">): number | undefined {
   if (!isOpError(error)) return undefined;
   const { code, message } = error;
   const late = code === "DL_ERR_CALL_EXPIRED" ? /: (\d+) ms late$/.exec(message) : null;

@@ -78,6 +78,11 @@ export interface FollowHooks {
   readonly hasEnded?: () => boolean;
 }
 
+/** The query whose answers are the `Tail` of a collection. */
+export function tailQueryOf(followed: Followed): Message {
+  return { type: "", key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
+}
+
 /** `position` is kept up to date. */
 export function followIn(
   transport: FollowTransport,
@@ -86,7 +91,7 @@ export function followIn(
   { onTail, hasEnded }: FollowHooks = {},
 ): ObjectWatch<Row<unknown, number>> {
   checkKey(followed.key);
-  const query = { type: "", key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
+  const query = tailQueryOf(followed);
   return stoppable(async function* (signal) {
     try {
       for await (const { value, index } of transport.watch(query, signal)) {
@@ -106,7 +111,7 @@ export function followIn(
 }
 
 /** Throws unless the collection is still the one in which the reader has its position. */
-function adopt(tail: Tail, position: Position, { type, key, collection }: Followed): Tail {
+export function adopt(tail: Tail, position: Position, { type, key, collection }: Followed): Tail {
   const what = `${type} ${JSON.stringify(key)}`;
   if (position.born !== 0) {
     if (!tail.exists || tail.born === position.born) return tail;

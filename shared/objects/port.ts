@@ -50,6 +50,8 @@ export interface ObjectCall {
   readonly caller?: string | undefined;
   /** Refuses commands, and queries with arguments, that have no schemas. */
   readonly needsSchema?: boolean | undefined;
+  /** Refuses types without `authorize`. */
+  readonly needsAuthorize?: boolean | undefined;
 }
 
 /** The answer to a call. Everything it depends on is committed. */
@@ -81,6 +83,8 @@ export const HOLDS_OBJECTS = Symbol.for("drumline.holdsObjects");
 export interface ObjectWatchOptions extends ObjectCallOptions {
   /** Index of the last answer that the reader has seen. */
   readonly after?: Index;
+  /** Refuses types without `authorize`. */
+  readonly needsAuthorize?: boolean;
   /** Returns the caller, given the one that the query names. Default: the one that it names. */
   readonly callerOf?: (named: string | undefined) => string | undefined;
 }
@@ -102,6 +106,11 @@ export interface ObjectCalls {
   watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
 }
 
+/**
+ * Stands before the type of a call or watch that a web server makes for a page. The sender needs role web, and names the
+ * caller. No type has this character, so hosts of version 0.2 refuse the call.
+ */
+export const FOR_PAGE = "@";
 /** Name of a call without a type, which a host answers with the name of the caller. */
 export const ASK_CALLER = "caller";
 

@@ -5,11 +5,11 @@
  */
 import type { PeerCertificate } from "node:tls";
 
-/** Roles of callers. Each role includes the ones before it. */
-export const ROLES = ["read", "data", "operate", "admin"] as const;
+/** Roles of callers. Each of the first four includes the ones before it. */
+export const ROLES = ["read", "data", "operate", "admin", "web"] as const;
 /**
  * read: see the state of the system, but no data of shards. data: read and write shards. operate: make changes that can
- * be undone. admin: everything.
+ * be undone. admin: everything. web: like data, and call objects in the name of any user.
  */
 export type Role = (typeof ROLES)[number];
 
@@ -24,7 +24,7 @@ export interface Caller {
 /** Object identifiers of serverAuth and clientAuth. */
 export const HOST_PURPOSES = ["1.3.6.1.5.5.7.3.1", "1.3.6.1.5.5.7.3.2"] as const;
 
-/** Prefix of organizational units that name a role: drumline-read, drumline-data, drumline-operate, drumline-admin. */
+/** Prefix of organizational units that name a role, as in drumline-read. */
 const UNIT_PREFIX = "drumline-";
 
 /** Role of client certificates that name none. */
@@ -36,7 +36,8 @@ export function isRole(text: string): text is Role {
 
 /** True if `role` includes `needed`. */
 export function covers(role: Role, needed: Role): boolean {
-  return ROLES.indexOf(role) >= ROLES.indexOf(needed);
+  if (needed === "web") return role === "web" || role === "admin";
+  return ROLES.indexOf(role === "web" ? "data" : role) >= ROLES.indexOf(needed);
 }
 
 type Shown = Pick<PeerCertificate, "subject" | "ext_key_usage">;

@@ -67,6 +67,7 @@ test("the code of the guides compiles", () => {
       typeRoots: [join(ROOT, "node_modules/@types")],
       paths: {
         drumline: [entryPoint("index")],
+        "drumline/browser": [entryPoint("../shared/browser/index")],
         "drumline/client": [entryPoint("../shared/client/index")],
         "drumline/kv": [entryPoint("kv")],
         "drumline/objects": [entryPoint("objects")],

@@ -73,6 +73,17 @@ export const LAYERS: readonly Layer[] = [
     may: ["shared/"],
     packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto"],
   },
+  { folder: "shared/client/pages/", may: ["shared/"], packages: [...NODE, "ws"] },
+  {
+    // Runs in browsers. Of the files of objects only refusal.ts is loaded; the others give types.
+    folder: "shared/browser/",
+    may: [
+      "shared/errors.ts",
+      "shared/kinds.ts",
+      ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
+    ],
+    packages: [],
+  },
   { folder: "nodehost/", may: ["shared/", "nodehost/"], packages: [] },
   { folder: "nodehost/instances/", may: [...API, "nodehost/host/"], packages: [] },
   { folder: "nodehost/raft/", may: PURE, packages: [] },
@@ -179,6 +190,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
+  ws: /^shared\/client\/pages\/(gate|page)\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
   "prom-client": /^(shared\/env\/prom-metrics|deploy\/(cli|server)\/.+)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,

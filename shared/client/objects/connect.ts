@@ -40,11 +40,14 @@ import { decodeValue, encodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
+import { type Attachment, attach, type WebServer } from "../pages/attach.js";
+import type { AttachOptions } from "../pages/options.js";
 import { CallIds } from "./call-ids.js";
 import { type DataRoute, finders, follower } from "./data-calls.js";
 import { namesOf } from "./idempotency-key.js";
 import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
 import { checkObjectOptions, type ObjectOptions } from "./object-options.js";
+import { routeAs } from "./page-route.js";
 import { SlotMap } from "./slot-map.js";
 import {
   exportShard,
@@ -127,6 +130,7 @@ export class ObjectClient {
   readonly #check = new OptionCheck("ObjectClient");
   /** The name by which the hosts know this client. Without certificates it has none; otherwise a host must tell it. */
   #identity: { readonly caller: string | undefined } | undefined;
+  readonly #attachments = new Set<Attachment>();
   #isClosed = false;
 
   /** @internal */
@@ -236,6 +240,20 @@ export class ObjectClient {
     const transport = follower(this.#route, (of) => this.#shardOf(of));
     const rows = followIn(transport, followed, positionOf(options), { hasEnded: () => this.#isClosed });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
+  }
+
+  /**
+   * Lets pages call, watch and follow objects through the application's own web server, with `drumline/browser`. Each
+   * call is made in the name that `authenticate` returns, for which this client needs role web. Throws
+   * DL_ERR_INVALID_ARGUMENT.
+   */
+  attach(server: WebServer, options: AttachOptions): Attachment {
+    if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+    const links = { shards: this.#shards, timeoutMs: this.#timeoutMs, shardOf: (key: string) => this.#shardOf(key) };
+    const route = { time: () => this.#registry.time(), as: (caller: string) => routeAs(caller, links) };
+    const attachment = attach(server, options, route, () => this.#attachments.delete(attachment));
+    this.#attachments.add(attachment);
+    return attachment;
   }
 
   /** Resolves to the objects, alarms, messages and versions of each shard. Needs role operate. */
@@ -372,9 +390,10 @@ export class ObjectClient {
     return counts;
   }
 
-  /** Closes all connections. Open calls end with outcome `unknown`, and the loops of watches end. */
+  /** Closes all connections, also those of pages. Open calls end with outcome `unknown`, and the loops of watches end. */
   close(): void {
     this.#isClosed = true;
+    for (const attachment of this.#attachments) void attachment.close();
     this.#slots.close();
     this.#shards.close();
     this.#registry.close();

@@ -1,0 +1,191 @@
+/**
+ * `import { connect } from "drumline/browser"`: calls, watches and follows objects from a page, through the `attach` of
+ * the application's web server. Nothing that this file imports may need Node, not even for its types.
+ */
+import { OpError } from "../errors.js";
+import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../objects/definition.js";
+import type { CollectionName, FollowedRow, FollowOptions } from "../objects/follow.js";
+import { Calls } from "./calls.js";
+import { type Browser, type ConnectionState, Link, type SocketClass } from "./link.js";
+import { type Invocation, TIMEOUT_MAX_MS, type Welcome } from "./protocol.js";
+import { returnedBy } from "./replies.js";
+import { Subscriptions } from "./subscriptions.js";
+import { encode } from "./values.js";
+
+export { isOpError, OpError } from "../errors.js";
+export type { ObjectHandle, ObjectWatch } from "../objects/definition.js";
+export { isRefusal, Refusal } from "../objects/refusal.js";
+export type { ConnectionState, Socket, SocketClass } from "./link.js";
+
+/** Options of `connect` in a page. */
+export interface BrowserOptions {
+  /** Time limit of each call in milliseconds, with the wait for a connection. Default 30,000, at most 240,000. */
+  readonly timeoutMs?: number | undefined;
+  /** Called with the first state, and after each change. `reason` says why a connection has ended. */
+  readonly onState?: ((state: ConnectionState, reason: string) => void) | undefined;
+  /** Replaces the browser's class, for example by that of the package `ws` in a test. */
+  readonly WebSocket?: SocketClass | undefined;
+}
+
+/** Options for all calls of one handle in a page. */
+export interface BrowserObjectOptions {
+  /** Ends the calls and watches. A command that was already sent rejects with outcome `unknown`. */
+  readonly signal?: AbortSignal | undefined;
+  /** Replaces the time limit of `connect`. */
+  readonly timeoutMs?: number | undefined;
+}
+
+const TIMEOUT_MS = 30_000;
+/** JavaScript asks every object for these, for example `then` when an async function returns it. */
+const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
+
+/**
+ * Connects to the `path` of `attach`, and returns at once; calls wait for the connection. `url` may be relative to the
+ * page. A function is asked before each attempt, so its URL can carry a fresh token. Throws DL_ERR_INVALID_ARGUMENT.
+ */
+export function connect(url: string | URL | (() => string | URL), options: BrowserOptions = {}): BrowserClient {
+  return new BrowserClient(typeof url === "function" ? url : () => url, options);
+}
+
+/** The connection of a page. It connects again by itself until it is closed or refused. Made by `connect`. */
+export class BrowserClient {
+  readonly #link: Link;
+  readonly #calls: Calls;
+  readonly #subscriptions: Subscriptions;
+  readonly #timeoutMs: number;
+  #caller: string | undefined;
+  #lastId = 0;
+
+  /** @internal */
+  constructor(url: () => string | URL, options: BrowserOptions) {
+    checkOptions(options, ["timeoutMs", "onState", "WebSocket"]);
+    const { timeoutMs = TIMEOUT_MS, onState, WebSocket = (globalThis as Browser).WebSocket } = options;
+    if (WebSocket === undefined) throw invalid("this runtime has no WebSocket: give one as the option WebSocket");
+    // The application's function runs later and by itself, so that its exception cannot break the client.
+    const tell = (state: ConnectionState, reason: string): void => queueMicrotask(() => onState?.(state, reason));
+    this.#timeoutMs = timeoutMs;
+    this.#link = new Link({
+      WebSocket,
+      url: () => socketUrlOf(url()),
+      next: () => this.#subscriptions.next() ?? this.#calls.next(),
+      onWelcome: (welcome) => this.#onWelcome(welcome),
+      onReply: (reply) => {
+        if (reply.kind === "rows" || !this.#calls.onReply(reply)) this.#subscriptions.onReply(reply);
+      },
+      onState: (state, reason) => {
+        this.#failIfEnded();
+        tell(state, reason);
+      },
+    });
+    this.#calls = new Calls(this.#link);
+    this.#subscriptions = new Subscriptions(this.#link, () => ++this.#lastId);
+    tell("connecting", "");
+  }
+
+  /** The present state of the connection. */
+  get state(): ConnectionState {
+    return this.#link.state;
+  }
+
+  /** The name that `authenticate` returned for the last connection. Undefined before the first one. */
+  get caller(): string | undefined {
+    return this.#caller;
+  }
+
+  /**
+   * Returns one object, whose commands and queries are asynchronous methods: `object<typeof Room>("room", "lobby")`.
+   * The calls of one page to one object run in their order, and each command once. A method rejects with the `Refusal`
+   * that the object threw, or with an OpError.
+   */
+  object<Definition extends ObjectDefinition>(
+    type: string | Definition,
+    key: string,
+    options: BrowserObjectOptions = {},
+  ): ObjectHandle<Definition> {
+    checkOptions(options, ["signal", "timeoutMs"]);
+    const { signal, timeoutMs = this.#timeoutMs } = options;
+    const target = targetOf(type, key);
+    const invocationOf = (name: string, args: unknown[]): Invocation => {
+      return { ...target, name, args: encode(args, `the arguments of ${target.type}.${name}`) };
+    };
+    const watch = (query: unknown, ...args: unknown[]): ObjectWatch<unknown> =>
+      this.#subscriptions.open({ kind: "watch", ...invocationOf(String(query), args) }, signal);
+    return new Proxy(Object.freeze({}), {
+      get: (_, name) => {
+        if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
+        if (name === "watch") return watch;
+        return async (...args: unknown[]) => {
+          const answer = this.#calls.call(++this.#lastId, invocationOf(name, args), timeoutMs, signal);
+          this.#failIfEnded();
+          return returnedBy(await answer);
+        };
+      },
+    }) as ObjectHandle<Definition>;
+  }
+
+  /**
+   * Yields the appended rows of a collection in order, first those that it has and then each new one, without a gap or
+   * a repeat. Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and made again.
+   */
+  follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
+    type: Definition | string,
+    key: string,
+    collection: Name,
+    options: FollowOptions = {},
+  ): ObjectWatch<FollowedRow<Definition, Name>> {
+    checkOptions(options, ["after"]);
+    const { after = 0 } = options;
+    if (!Number.isSafeInteger(after) || after < 0) throw invalid(`after is ${after}, expected a whole number from 0`);
+    const wanted = { kind: "follow", ...targetOf(type, key), name: String(collection), born: 0, after } as const;
+    return this.#subscriptions.open(wanted, undefined) as ObjectWatch<FollowedRow<Definition, Name>>;
+  }
+
+  /** Ends the connection. Calls that were sent reject with outcome `unknown`, and the loops of watches end. */
+  close(): void {
+    this.#link.end("closed");
+  }
+
+  #onWelcome({ caller }: Welcome): void {
+    // Under another name the hosts would not recognize a repeat, and the call would be another user's.
+    if (caller !== (this.#caller ?? caller)) this.#calls.failAll("DL_ERR_NOT_LOGGED_IN", "another user has logged in");
+    this.#caller = caller;
+    this.#calls.repeatAll();
+    this.#subscriptions.repeatAll();
+  }
+
+  #failIfEnded(): void {
+    if (this.state === "closed") {
+      this.#calls.failAll("DL_ERR_CLOSED", "the page has closed its connection");
+      this.#subscriptions.endAll("left");
+    } else if (this.state === "refused") {
+      this.#calls.failAll("DL_ERR_NOT_LOGGED_IN");
+      this.#subscriptions.endAll(new OpError("DL_ERR_NOT_LOGGED_IN"));
+    }
+  }
+}
+
+function socketUrlOf(url: string | URL): string {
+  try {
+    return new URL(url, (globalThis as Browser).location?.href).href.replace(/^http/, "ws").replace(/#.*/, "");
+  } catch {
+    throw invalid(`the URL is "${url}", expected the path of attach, and outside a page a whole URL`);
+  }
+}
+
+function targetOf(type: string | ObjectDefinition, key: string): { readonly type: string; readonly key: string } {
+  const name = typeof type === "string" ? type : type?.name;
+  if (typeof name === "string" && typeof key === "string") return { type: name, key };
+  throw invalid(`type and key are ${name} and ${key}, expected two texts`);
+}
+
+function checkOptions(options: object, names: readonly string[]): void {
+  const other = Object.keys(options).find((name) => !names.includes(name));
+  if (other !== undefined) throw invalid(`"${other}" is no option, expected ${names.join(", ")}`);
+  const { timeoutMs = 1 } = options as BrowserOptions;
+  if (typeof timeoutMs === "number" && timeoutMs >= 1 && timeoutMs <= TIMEOUT_MAX_MS) return;
+  throw invalid(`timeoutMs is ${timeoutMs}, expected 1 to ${TIMEOUT_MAX_MS}`);
+}
+
+function invalid(what: string): OpError {
+  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

@@ -1,0 +1,203 @@
+/**
+ * The bytes of values, for pages. shared/objects/value.ts describes the format; it needs `Buffer`, and is several times
+ * as large. values.test.ts compares the two. The reader trusts its input, which comes from the page's own server.
+ */
+import { OpError } from "../errors.js";
+import { isBytes } from "../kinds.js";
+
+const [UNDEFINED, NULL, FALSE, TRUE, NUMBER, INTEGER, NEGATIVE_INTEGER, TEXT, TEXT_16] = [0, 1, 2, 3, 4, 5, 6, 7, 8];
+const [BYTES, BIGINT, NEGATIVE_BIGINT, ARRAY, OBJECT, MAP, SET, DICTIONARY, HOLE] = [9, 10, 11, 12, 13, 14, 15, 16, 17];
+const DEPTH_MAX = 100;
+/** Far above every limit of a message. It ends the encoding of parts that repeat each other. */
+const BYTES_MAX = 64 * 1024 * 1024;
+const HALF_SURROGATE = /\p{Surrogate}/u;
+const ALLOWED =
+  "allowed are plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map and Set; " +
+  "a time is a number";
+const encoder = new TextEncoder();
+const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
+
+/** `what` names the value in the message of an error. Throws DL_ERR_INVALID_ARGUMENT. */
+export function encode(value: unknown, what = "a message"): Uint8Array {
+  const writer = new Writer(what);
+  writer.value(value);
+  return writer.bytes.subarray(0, writer.length);
+}
+
+export function decode(bytes: Uint8Array): unknown {
+  return new Reader(bytes).value();
+}
+
+class Writer {
+  bytes = new Uint8Array(256);
+  length = 0;
+  readonly #what: string;
+  readonly #path: unknown[] = [];
+
+  constructor(what: string) {
+    this.#what = what;
+  }
+
+  value(value: unknown): void {
+    if (value === undefined || value === null) this.#put([value === null ? NULL : UNDEFINED]);
+    else if (typeof value === "boolean") this.#put([value ? TRUE : FALSE]);
+    else if (typeof value === "number") this.#number(value);
+    else if (typeof value === "string") this.#string(value);
+    else if (typeof value === "bigint") {
+      this.#put([value < 0n ? NEGATIVE_BIGINT : BIGINT]).#blob(
+        encoder.encode((value < 0n ? -value : value).toString(16)),
+      );
+    } else if (isBytes(value)) this.#put([BYTES]).#blob(value);
+    else if (typeof value === "object") this.#container(value);
+    else this.#refuse(`is a ${typeof value}; ${ALLOWED}`);
+  }
+
+  #number(value: number): void {
+    if (!Number.isFinite(value)) this.#refuse(`is ${value}; ${ALLOWED}`);
+    if (Number.isSafeInteger(value) && !Object.is(value, -0)) {
+      this.#put([value < 0 ? NEGATIVE_INTEGER : INTEGER]).#varint(Math.abs(value));
+      return;
+    }
+    const bytes = new Uint8Array(8);
+    new DataView(bytes.buffer).setFloat64(0, value, true);
+    this.#put([NUMBER]).#put(bytes);
+  }
+
+  #string(value: string): void {
+    if (!HALF_SURROGATE.test(value)) {
+      this.#put([TEXT]).#blob(encoder.encode(value));
+      return;
+    }
+    this.#put([TEXT_16]).#varint(2 * value.length);
+    for (let i = 0; i < value.length; i++) this.#put([value.charCodeAt(i) & 0xff, value.charCodeAt(i) >> 8]);
+  }
+
+  /** It does not ask `instanceof`, because the value may come from another frame. */
+  #container(value: object): void {
+    if (this.#path.length === DEPTH_MAX) this.#refuse(`is nested deeper than ${DEPTH_MAX} levels, or contains itself`);
+    const kind = Object.prototype.toString.call(value);
+    const prototype = Object.getPrototypeOf(value);
+    if (Array.isArray(value) || kind === "[object Set]") {
+      const items = Array.isArray(value) ? value : [...(value as Set<unknown>)];
+      this.#put([items === value ? ARRAY : SET]).#varint(items.length);
+      for (const [index, item] of items.entries()) this.#part(index, item);
+    } else if (kind === "[object Map]") {
+      const map = value as Map<unknown, unknown>;
+      this.#put([MAP]).#varint(map.size);
+      for (const [key, item] of map) this.#part(key, key).#part(key, item);
+    } else if (prototype === null || (Object.getPrototypeOf(prototype) === null && value.constructor !== undefined)) {
+      const entries = Object.entries(value);
+      this.#put([OBJECT]).#varint(entries.length);
+      for (const [key, item] of entries) {
+        if (key === "__proto__" || HALF_SURROGATE.test(key)) this.#refuse(`has the name ${JSON.stringify(key)}`);
+        this.#blob(encoder.encode(key)).#part(key, item);
+      }
+    } else this.#refuse(`is a ${value.constructor?.name ?? "special object"}; ${ALLOWED}`);
+  }
+
+  #part(key: unknown, value: unknown): this {
+    this.#path.push(key);
+    this.value(value);
+    this.#path.pop();
+    return this;
+  }
+
+  #varint(value: number): this {
+    let rest = value;
+    for (; rest > 0x7f; rest = Math.floor(rest / 0x80)) this.#put([(rest % 0x80) | 0x80]);
+    return this.#put([rest]);
+  }
+
+  #blob(bytes: Uint8Array): this {
+    return this.#varint(bytes.length).#put(bytes);
+  }
+
+  #put(bytes: ArrayLike<number>): this {
+    const end = this.length + bytes.length;
+    if (end > BYTES_MAX) this.#refuse(`makes it larger than ${BYTES_MAX} bytes`);
+    if (end > this.bytes.length) {
+      const larger = new Uint8Array(2 * end);
+      larger.set(this.bytes);
+      this.bytes = larger;
+    }
+    this.bytes.set(bytes, this.length);
+    this.length = end;
+    return this;
+  }
+
+  #refuse(reason: string): never {
+    const steps = this.#path.slice(0, 10).map((key) => `[${typeof key === "object" ? "an object" : String(key)}]`);
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${this.#what}${steps.join("")} ${reason}`);
+  }
+}
+
+class Reader {
+  readonly #bytes: Uint8Array;
+  #at = 0;
+
+  constructor(bytes: Uint8Array) {
+    this.#bytes = bytes;
+  }
+
+  value(): unknown {
+    const [tag] = this.#take(1);
+    if (tag === UNDEFINED) return undefined;
+    if (tag === NULL) return null;
+    if (tag === FALSE || tag === TRUE) return tag === TRUE;
+    if (tag === NUMBER) return new DataView(new Uint8Array(this.#take(8)).buffer).getFloat64(0, true);
+    if (tag === INTEGER) return this.#varint();
+    if (tag === NEGATIVE_INTEGER) return -this.#varint();
+    if (tag === TEXT) return this.#text();
+    if (tag === TEXT_16) return this.#text16();
+    if (tag === BYTES) return new Uint8Array(this.#take(this.#varint()));
+    if (tag === BIGINT) return BigInt(`0x${this.#text()}`);
+    if (tag === NEGATIVE_BIGINT) return -BigInt(`0x${this.#text()}`);
+    if (tag === ARRAY) return this.#array();
+    if (tag === SET) return new Set(this.#array());
+    if (tag === MAP) return new Map(this.#pairs(() => this.value()));
+    if (tag !== OBJECT && tag !== DICTIONARY) throw new OpError("DL_ERR_MALFORMED", `tag ${tag} of a value is unknown`);
+    const record = Object.fromEntries(this.#pairs(() => this.#text()));
+    return tag === OBJECT ? record : Object.setPrototypeOf(record, null);
+  }
+
+  #array(): unknown[] {
+    const list = new Array<unknown>(this.#varint());
+    for (let index = 0; index < list.length; index++) {
+      if (this.#bytes[this.#at] === HOLE) this.#at += 1;
+      else list[index] = this.value();
+    }
+    return list;
+  }
+
+  #pairs<Key>(readKey: () => Key): [Key, unknown][] {
+    return Array.from({ length: this.#varint() }, () => [readKey(), this.value()]);
+  }
+
+  #text(): string {
+    return decoder.decode(this.#take(this.#varint()));
+  }
+
+  /** A TextDecoder would replace the half of a surrogate pair. */
+  #text16(): string {
+    let text = "";
+    for (let left = this.#varint(); left > 0; left -= 2) {
+      const [low = 0, high = 0] = this.#take(2);
+      text += String.fromCharCode(low | (high << 8));
+    }
+    return text;
+  }
+
+  #varint(): number {
+    for (let value = 0, scale = 1; ; scale *= 0x80) {
+      const [byte = 0] = this.#take(1);
+      value += (byte & 0x7f) * scale;
+      if (byte < 0x80) return value;
+    }
+  }
+
+  #take(count: number): Uint8Array {
+    this.#at += count;
+    if (this.#at > this.#bytes.length) throw new OpError("DL_ERR_MALFORMED", "a value ends too early");
+    return this.#bytes.subarray(this.#at - count, this.#at);
+  }
+}
