@@ -23,7 +23,7 @@ test("every operation runs and is counted, also through a kill, and a missing pe
   });
   assert.ok(notes.includes("skipped etcd: etcd is not on the PATH"), notes.join("\n"));
   for (const { id } of rows) {
-    const [round] = results.rows.get(id)?.get("Drumline") ?? [];
+    const [round] = results.get(id)?.get("Drumline") ?? [];
     assert.ok(round !== undefined && round.calls >= 4 && round.p50Ms > 0, id);
     if (process.platform === "linux") assert.ok(round.serverMiB > 0 && round.clientUs > 0, id);
   }

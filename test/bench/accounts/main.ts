@@ -39,8 +39,8 @@ const flags = read<Flags>(
     .option("--systems <names>", "only these, or none", list, NAMES)
     .option("--against <dir...>", "also these built checkouts")
     .option("--repeat <n>", "rounds of each row", positive, 3)
-    .option("--seconds <n>", "length of a round", positive, 2)
-    .option("--warmup <seconds>", "writes of each system before the first row", positive, 12)
+    .option("--seconds <n>", "length of a round", positive, 4)
+    .option("--warmup <seconds>", "load before each round that does not count", positive, 8)
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
   mistake,
 );
@@ -57,6 +57,7 @@ const results = await runAccounts({
   note: (text) => process.stderr.write(`bench: ${text}\n`),
 });
 console.log(`commit ${commit()}, ${JSON.stringify(machine())}`);
-console.log(`medians of ${flags.repeat} rounds of ${flags.seconds} s; µs, writes and sleeps are for one call`);
+console.log(`medians of ${flags.repeat} rounds of ${flags.seconds} s, each after ${flags.warmup} s of warm-up`);
+console.log("µs, writes and sleeps are for one call; cold is the first second of the warm-up");
 console.log(table(results));
 console.log("the sums were right after every row");

@@ -1,5 +1,5 @@
 /** The rows of the benchmark, and their table. */
-import type { Results, Round, Row } from "./run.js";
+import type { Results, Row, WarmRound } from "./run.js";
 
 export const ROWS: readonly Row[] = [
   ...[256, 64, 1].map((callers): Row => ({ id: `writes-${callers}`, operation: "write", callers })),
@@ -8,7 +8,7 @@ export const ROWS: readonly Row[] = [
   { id: "kill", operation: "write", callers: 64, kills: true },
 ];
 
-const COLUMNS: readonly (readonly [string, keyof Round])[] = [
+const COLUMNS: readonly (readonly [string, keyof WarmRound])[] = [
   ["calls/s", "perSecond"],
   ["p50 ms", "p50Ms"],
   ["p99 ms", "p99Ms"],
@@ -19,15 +19,14 @@ const COLUMNS: readonly (readonly [string, keyof Round])[] = [
   ["sleeps", "sleeps"],
   ["server MiB", "serverMiB"],
   ["client MiB", "clientMiB"],
+  ["calls/s when cold", "coldPerSecond"],
 ];
-/** A system has warmed up when a second has this share of the rate of its best second. */
-const WARM_SHARE = 0.8;
 
 const shown = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
-const sorted = (rounds: readonly Round[], key: keyof Round): number[] =>
+const sorted = (rounds: readonly WarmRound[], key: keyof WarmRound): number[] =>
   rounds.map((round) => round[key]).sort((a, b) => a - b);
 
-export function table({ rows, warmups }: Results): string {
+export function table(rows: Results): string {
   const lines = [["row", "system", ...COLUMNS.map(([title]) => title), "failed", "calls/s, range"]];
   for (const [id, systems] of rows) {
     for (const [name, rounds] of systems) {
@@ -40,10 +39,6 @@ export function table({ rows, warmups }: Results): string {
     }
   }
   const width = (column: number): number => Math.max(...lines.map((line) => line[column]?.length ?? 0));
-  const aligned = lines.map((line) => line.map((cell, i) => cell[i < 2 ? "padEnd" : "padStart"](width(i))).join("  "));
-  const warm = [...warmups].map(([name, rates]) => {
-    const seconds = rates.findIndex((rate) => rate >= WARM_SHARE * Math.max(...rates));
-    return `${name} after ${seconds} s`;
-  });
-  return [...aligned, "", `${100 * WARM_SHARE} % of the best second of the warm-up: ${warm.join(", ")}`].join("\n");
+  const align = (cell: string, column: number): string => cell[column < 2 ? "padEnd" : "padStart"](width(column));
+  return lines.map((line) => line.map(align).join("  ")).join("\n");
 }

@@ -1,4 +1,9 @@
-/** Starts all systems, and lets them take turns in each row. The others are idle meanwhile. */
+/**
+ * Starts all systems, and lets them take turns in each row. The others are idle meanwhile.
+ *
+ * Every round has its own warm-up. V8 shrinks the heap of a process that has been idle for some seconds, and drops
+ * compiled code with it. Without the warm-up, a round would measure how long its system has waited for its turn.
+ */
 import { type ChildProcess, fork } from "node:child_process";
 import { once } from "node:events";
 import { mkdtemp, rm } from "node:fs/promises";
@@ -21,7 +26,7 @@ export interface RunOptions {
   readonly rows: readonly Row[];
   readonly rounds: number;
   readonly roundMs: number;
-  /** Writes of 256 callers before the first row. Each row also begins with a round that does not count. */
+  /** Load before each round that does not count. A system's first round gets twice as much. */
   readonly warmupMs: number;
   readonly under: string;
   readonly note: (text: string) => void;
@@ -38,21 +43,23 @@ export interface Round extends Load {
   readonly clientMiB: number;
 }
 
-export interface Results {
-  /** The rounds by row and system. */
-  readonly rows: Map<string, Map<string, Round[]>>;
-  /** Calls a second in each second of the warm-up, by system. */
-  readonly warmups: Map<string, number[]>;
+/** A round after its warm-up. */
+export interface WarmRound extends Round {
+  /** Calls a second at the beginning of the warm-up, when the system had been idle. */
+  readonly coldPerSecond: number;
 }
 
-const WARMUP_STEP_MS = 1_000;
-const WARMUP_ROW: Row = { id: "warm-up", operation: "write", callers: 256 };
+/** The rounds by row and system. */
+export type Results = Map<string, Map<string, WarmRound[]>>;
+
+const COLD_MS = 1_000;
 
 class Running {
   readonly name: string;
   readonly servers: Servers;
   readonly #client: ChildProcess;
   readonly #ended: Promise<never>;
+  #isNew = true;
 
   constructor(name: string, servers: Servers, defer: Defer) {
     this.name = servers.version === undefined ? name : `${name} ${servers.version}`;
@@ -63,7 +70,16 @@ class Running {
     defer(() => this.#client.kill() && ended);
   }
 
-  async round({ operation, callers, kills }: Row, forMs: number): Promise<Round> {
+  async warmRound(row: Row, { warmupMs, roundMs }: RunOptions): Promise<WarmRound> {
+    const calm = { ...row, kills: false };
+    const coldMs = Math.min(COLD_MS, warmupMs);
+    const cold = await this.#round(calm, coldMs);
+    await this.#round(calm, (this.#isNew ? 2 : 1) * warmupMs - coldMs);
+    this.#isNew = false;
+    return { ...(await this.#round(row, roundMs)), coldPerSecond: cold.perSecond };
+  }
+
+  async #round({ operation, callers, kills }: Row, forMs: number): Promise<Round> {
     const { pids, killLeader } = this.servers;
     const own = [this.#client.pid ?? 0];
     const [servers, client] = [usageOf(pids), usageOf(own)];
@@ -109,37 +125,23 @@ export async function runAccounts(options: RunOptions): Promise<Results> {
       if (typeof servers === "string") options.note(`skipped ${name}: ${servers}`);
       else running.push(new Running(name, servers, defer));
     }
-    const results: Results = { rows: new Map(), warmups: new Map() };
-    for (const system of running) results.warmups.set(system.name, await warmUp(system, options.warmupMs));
-    for (const row of options.rows) results.rows.set(row.id, await runRow(row, running, options));
+    const results: Results = new Map();
+    for (const row of options.rows) results.set(row.id, await runRow(row, running, options));
     return results;
   } finally {
     for (const step of undo) await step();
   }
 }
 
-async function warmUp(system: Running, forMs: number): Promise<number[]> {
-  const rates: number[] = [];
-  for (let leftMs = forMs; leftMs > 0; leftMs -= WARMUP_STEP_MS) {
-    rates.push((await system.round(WARMUP_ROW, Math.min(leftMs, WARMUP_STEP_MS))).perSecond);
-  }
-  return rates;
-}
-
-async function runRow(row: Row, all: readonly Running[], options: RunOptions): Promise<Map<string, Round[]>> {
-  const { rounds, roundMs, note } = options;
-  note(row.id);
-  const rows = new Map<Running, Round[]>();
+async function runRow(row: Row, all: readonly Running[], options: RunOptions): Promise<Map<string, WarmRound[]>> {
+  options.note(row.id);
+  const rows = new Map<Running, WarmRound[]>();
   for (const system of all) {
     const takesPart = row.kills !== true || system.servers.killLeader !== undefined;
     if (takesPart && (await system.servers.offer(row.operation))) rows.set(system, []);
   }
-  if (row.kills === true) for (const [system, done] of rows) done.push(await system.round(row, 3 * roundMs));
-  else {
-    for (const system of rows.keys()) await system.round(row, roundMs);
-    for (let round = 0; round < rounds; round++) {
-      for (const [system, done] of rows) done.push(await system.round(row, roundMs));
-    }
+  for (let left = row.kills === true ? 1 : options.rounds; left > 0; left--) {
+    for (const [system, done] of rows) done.push(await system.warmRound(row, options));
   }
   for (const system of rows.keys()) await system.check();
   return new Map([...rows].map(([{ name }, done]) => [name, done]));
