@@ -30,6 +30,10 @@ export interface OpenSettings {
   readonly objectsOrigins?: readonly string[] | undefined;
   /** The dashboard, which has no login, shows the keys of the busiest objects. Needs `ports`. Default false. */
   readonly objectsShowKeys?: boolean | undefined;
+  /** Number of effects that run at once. Default 1,024. */
+  readonly objectsEffects?: number | undefined;
+  /** Number of effects with the same type and name that run at once. One object gets an eighth. Default 256. */
+  readonly objectsEffectsEach?: number | undefined;
   /** Turns mutual TLS on: the directory of `drumline certificates`, or its part for `host`. Needs `ports`. */
   readonly tlsDir?: string | undefined;
   /** File of tokens for callers without a certificate. Needs TLS. */
@@ -76,6 +80,8 @@ export interface OpenDeploymentOptions extends OpenSettings {
 const SETTINGS: Names<OpenSettings> = {
   ...{ ports: true, host: true, listenHost: true, objectsPort: true, objectsHosts: true, objectsOrigins: true },
   objectsShowKeys: true,
+  objectsEffects: true,
+  objectsEffectsEach: true,
   ...{
     tlsDir: true,
     tokenFile: true,

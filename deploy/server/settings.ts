@@ -26,6 +26,8 @@ export const SINGLE_KEYS = [
     "objectsHosts",
     "objectsOrigins",
     "objectsShowKeys",
+    "objectsEffects",
+    "objectsEffectsEach",
   ] as const),
   ...(["downAfter", "rttMs", "electionTicks", "heartbeatTicks", "snapshotEntries", "compactionOverhead"] as const),
   ...(["labels", "region", "sessionTimeout", "backupDir", "backupSchedule", "backupKeep", "scrubSchedule"] as const),

@@ -275,7 +275,12 @@ async function openHost(context: Context, leading: Promise<unknown>): Promise<No
   });
   started.host = host;
   cleanup.add("host", () => host.close());
-  objectCalls(host, { ...options.calls, showKeys: options.settings.objectsShowKeys === true });
+  objectCalls(host, {
+    ...options.calls,
+    showKeys: settings.objectsShowKeys === true,
+    effectsMax: settings.objectsEffects,
+    effectsEachMax: settings.objectsEffectsEach,
+  });
   return host;
 }
 

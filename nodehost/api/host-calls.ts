@@ -79,6 +79,8 @@ export interface AttachedObjects extends ObjectCalls {
   /** For the host's next report to the masters. */
   reports?(): readonly KeyspaceReport[];
   metrics?(): readonly MetricFamily[];
+  /** Begins no more effects, and resolves when those that run have ended. Undefined if none runs. */
+  finishEffects?(timeoutMs: number): Promise<void> | undefined;
 }
 
 /** Everything that a NodeHost can do between `open` and `close`. */

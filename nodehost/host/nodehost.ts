@@ -88,13 +88,15 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   /**
    * Stops all replicas and releases all resources. Idempotent. Open requests settle as `terminated`. If a disk or a
    * state machine does not return within `timeoutMs` (default 60,000), rejects with DL_ERR_TIMEOUT; the directory then
-   * stays locked until the process ends.
+   * stays locked until the process ends. Running effects of objects first get some time to finish.
    */
   close(options?: Pick<CallOptions, "timeoutMs">): Promise<void> {
     this.#closing ??= this.#close(timeoutOf(options, CLOSE_PATIENCE_MS));
     return this.#closing;
   }
   async #close(patienceMs: number): Promise<void> {
+    const effects = this.objects?.finishEffects?.(patienceMs);
+    if (effects !== undefined) await effects;
     this.parts.events.publish({ type: "hostShuttingDown" });
     try {
       await this.#services?.close();

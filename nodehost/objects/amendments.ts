@@ -6,7 +6,8 @@
 import type { AmendedPage, Amendment } from "../../shared/objects/operations.js";
 import { amendEntry } from "./entry.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
-import { ALARM, type Task } from "./tasks.js";
+import { effectOf, isOfEffect, TaskKind } from "./task-detail.js";
+import { isMessage, type Task } from "./tasks.js";
 
 const PAGE_TASKS = 10_000;
 const PAGE_OBJECTS = 1_000;
@@ -38,8 +39,15 @@ export async function amend(replica: ReplicaPort, order: Amendment, timeoutMs?: 
   return { tasks: tasks.length, objects: keys.length, next: isLast ? undefined : next };
 }
 
+/** The name of an effect selects its `run`, `done` and `failed`. */
+export function hasName(task: Task, name: string | undefined): boolean {
+  return name === undefined || name === (task.name || "alarm") || (isOfEffect(task) && name === effectOf(task));
+}
+
 function isSelected(task: Task, { action, type, key, name }: Amendment): boolean {
-  const isNamed = (name ?? (task.name || "alarm")) === (task.name || "alarm");
-  if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !isNamed) return false;
-  return task.failures > 0 || action === "remove" || (action === "dropAll" && task.name !== ALARM);
+  if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !hasName(task, name)) return false;
+  // An effect that runs again already would be aborted.
+  if (action === "retry" && task.detail?.runner) return false;
+  const waits = isMessage(task) || task.detail?.kind === TaskKind.Effect;
+  return task.failures > 0 || action === "remove" || (action === "dropAll" && waits);
 }

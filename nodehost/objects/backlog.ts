@@ -9,13 +9,13 @@
 import { LIMITS } from "../../shared/limits.js";
 import type { Message } from "../../shared/objects/message.js";
 import type { Closure } from "../../shared/objects/operations.js";
-import { ALARM, bytesOf, objectOf, type Task } from "./tasks.js";
+import { bytesOf, isMessage, objectOf, type Task } from "./tasks.js";
 
 /**
  * Kinds of senders, in the order in which they are stopped. A parked message may always send to a closed object, or two
- * objects that failed and send to each other would never drain.
+ * objects that failed and send to each other would never drain. So may a reply, whose asker has waited for it.
  */
-export const Sender = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3 } as const;
+export const Sender = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
 /** Single objects are closed if they are among the largest and have at least this much. */
 const CLOSED_OBJECTS_MAX = 16;
@@ -24,8 +24,8 @@ const OBJECT_BYTES = 1024 * 1024;
 const TYPE_BYTES = LIMITS.objectParkedBytesMax / 4;
 
 export function senderOf(task: Task, sentBytes: number): number {
-  if (task.name !== ALARM && task.failures > 0) return Sender.ParkedTask;
-  return task.name === ALARM || sentBytes > bytesOf(task) ? Sender.GrowingTask : Sender.Task;
+  if (isMessage(task) && task.failures > 0) return Sender.ParkedTask;
+  return !isMessage(task) || sentBytes > bytesOf(task) ? Sender.GrowingTask : Sender.Task;
 }
 
 /** Closes the objects and types that have most of these messages. */
@@ -49,7 +49,11 @@ export function closuresOf(messages: Iterable<Message>, stops: number): Closure[
 }
 
 /** Says why the target takes no message of this sender; undefined if it does. */
-export function refusalOf(closed: readonly Closure[], { type, key }: Message, sender: number): string | undefined {
+export function refusalOf(
+  closed: readonly Closure[],
+  { type, key }: Pick<Message, "type" | "key">,
+  sender: number,
+): string | undefined {
   const found = closed.find((one) => one.type === type && (one.key ?? key) === key && sender <= one.stops);
   if (found === undefined) return undefined;
   const target = found.key === undefined ? `objects of type ${type}` : `${type} ${JSON.stringify(key)}`;
@@ -108,5 +112,5 @@ export class WaitList {
 }
 
 function waitingBytes(task: Task): number {
-  return task.name === ALARM || task.failures > 0 ? 0 : bytesOf(task);
+  return !isMessage(task) || task.failures > 0 ? 0 : bytesOf(task);
 }

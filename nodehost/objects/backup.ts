@@ -7,7 +7,7 @@ import { decodeValue, EXACT, encodeWith, ValueReader, ValueWriter } from "../../
 import { pulled } from "../../shared/pulled.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { Answers } from "./answers.js";
-import { readSent } from "./outbox.js";
+import { readSentFrame } from "./outbox.js";
 import { PAUSE_ROW } from "./pause.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "./snapshot.js";
 import { bytesOfRow, readObject } from "./stored.js";
@@ -91,7 +91,7 @@ export interface StoredWork {
 /** Throws MalformedError. */
 export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
   const types = new Set<string>();
-  const tasks = new Tasks(() => {});
+  const tasks = new Tasks();
   const collections = new Map<string, Pick<ObjectRecord, "type" | "key" | "collection">>();
   let sent = 0;
   await readParts(payload, {
@@ -104,13 +104,13 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
     },
     task: (r) => tasks.restore(r),
     sent: (r) => {
-      readSent(r);
+      readSentFrame(r);
       sent += 1;
     },
   });
   const alarms = [...tasks.all.values()].filter((task) => tasks.alarmOf(task.type, task.key) === task);
   const times = new Map(alarms.map((task) => [objectOf(task), task.dueMs]));
-  return { types, messages: tasks.all.size - tasks.alarms + sent, alarms: times, collections };
+  return { types, messages: tasks.messages + sent, alarms: times, collections };
 }
 
 /** The rows of a collection that are read and not yet exported. */
@@ -185,8 +185,8 @@ function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unkn
     object: (r) => readObject(r, String),
     row: readRow,
     client: (r, version) => new Answers().restore(r, version),
-    task: (r) => new Tasks(() => {}).restore(r),
-    sent: readSent,
+    task: (r) => new Tasks().restore(r),
+    sent: readSentFrame,
     ...parts,
   });
 }

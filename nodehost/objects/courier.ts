@@ -7,7 +7,6 @@
  */
 import { errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { Message } from "../../shared/objects/message.js";
 import type { Receipt } from "../../shared/objects/operations.js";
 import { type Closure, type Delay, operationCall } from "../../shared/objects/operations.js";
 import { decodeValue } from "../../shared/objects/value.js";
@@ -19,6 +18,7 @@ import type { SentMessage } from "./outbox.js";
 import { isPaused, PAUSE_POLL_MS } from "./pause.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
 import type { RunnerRole } from "./runner-role.js";
+import type { Letter } from "./task-detail.js";
 import { bytesOf } from "./tasks.js";
 import { WorkerLoop } from "./worker-loop.js";
 
@@ -28,6 +28,8 @@ const BATCH_BYTES = 256 * 1024;
 const PROBE_MS = 500;
 /** Tasks may fill a link further than callers, so that they drain while callers are refused. */
 const TASK_FACTOR = 1.5;
+/** Replies have room that asks cannot take, so two shards that ask each other go on answering. */
+const REPLY_FACTOR = 2;
 /** When the whole outbox has the budget of this many links, each link gets only `SMALL_BYTES`. */
 const FULL_LINKS_MAX = 4;
 const SMALL_BYTES = 1024 * 1024;
@@ -75,9 +77,17 @@ export class Courier {
   }
 
   /** Says why there is no room for this message of a kind of `Sender`; undefined if there is. */
-  refusalOf(message: Message, sender: number): string | undefined {
+  refusalOf(message: Letter, sender: number): string | undefined {
     const { machine, peers, shardId } = this.#replica;
-    const budget = LIMITS.objectMessagesBytesMax * (sender === Sender.Caller ? 1 : TASK_FACTOR);
+    const factor = sender === Sender.Caller ? 1 : sender === Sender.Reply ? REPLY_FACTOR : TASK_FACTOR;
+    const budget = LIMITS.objectMessagesBytesMax * factor;
+    const asker = message.detail?.asker;
+    // Nothing holds replies back, so an object that does not get through them must not ask for more. A task is not
+    // stopped by messages that wait, because they may wait for this task.
+    const closed =
+      asker && this.#inbox.closed().filter(({ stops }) => sender === Sender.Caller || stops === Sender.Task);
+    const own = closed && refusalOf(closed, asker, sender);
+    if (own !== undefined) return own;
     const target = peers.shardOf(shardId, message.key);
     if (target === undefined || this.#unrouted === undefined) {
       return machine.outbox.bytes > budget ? "too many messages of this shard wait for delivery" : undefined;

@@ -1,6 +1,6 @@
 /**
- * Stops alarms and messages that end their host. A task is in the log, unlike a call, so it would end one host after
- * the other for ever. A restarted host reports the task of its note (task-note.ts) in the shard's log, which spares the
+ * Stops tasks that end their host. A task is in the log, unlike a call, so it would end one host after the
+ * other for ever. A restarted host reports the task of its note (task-note.ts) in the shard's log, which spares the
  * other hosts. A task that did not return is stopped at once. After any other end it is only a suspect, because the
  * process may have been killed from outside, and it keeps its place in the order. The report of a second process stops
  * it.
@@ -11,7 +11,7 @@ import { crc32 } from "node:zlib";
 import { hex32 } from "../../shared/codec/mix.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { amendEntry, LEVEL_3, suspectEntry } from "./entry.js";
-import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
+import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import type { Note, TaskNote } from "./task-note.js";
 import { isStopped, methodOf, NEVER_MS, type Task } from "./tasks.js";
 import { WorkerLoop } from "./worker-loop.js";
@@ -46,8 +46,13 @@ export class Crashes {
     return this.#unreported !== undefined && this.#replica.machine.level >= LEVEL_3;
   }
 
+  /** The task with the time at which this host runs it. */
+  scheduled(task: Task): Task {
+    return this.#isCorrected(task) ? { ...task, dueMs: shardTime(this.#replica) } : task;
+  }
+
   /** True if the task was stopped with other code than this host has. */
-  isCorrected(task: Task): boolean {
+  #isCorrected(task: Task): boolean {
     return isStopped(task) && !task.error.endsWith(markOf(this.#codeOf(task.type)));
   }
 
@@ -58,7 +63,7 @@ export class Crashes {
     if (note?.taskId === task.id && note.hasHung && note.code === this.#codeOf(task.type)) return verdictOf(task, note);
     const { stopped } = this.#replica.machine.tasks;
     if (stopped.size === 0) return undefined;
-    const alike = [...stopped].filter((other) => methodOf(other) === methodOf(task) && !this.isCorrected(other));
+    const alike = [...stopped].filter((other) => methodOf(other) === methodOf(task) && !this.#isCorrected(other));
     const ofObject = alike.filter(({ key }) => key === task.key).length;
     if (ofObject < STOPPED_OF_OBJECT && alike.length < STOPPED_OF_METHOD) return undefined;
     return `not run, because ${alike.length} other runs of ${methodOf(task)} have ended hosts: correct or drop them`;
@@ -106,8 +111,9 @@ export class Crashes {
 }
 
 function checksumOf(definition: ObjectDefinition | undefined): number {
-  const { version, initial, migrate, alarm, commands = {} } = definition ?? {};
-  return crc32([version, initial, migrate, alarm, ...Object.values(commands)].join("\n"));
+  const { version, initial, migrate, alarm, commands = {}, effects = {} } = definition ?? {};
+  const ofEffects = Object.values(effects).flatMap(({ run, done, failed }) => [run, done, failed]);
+  return crc32([version, initial, migrate, alarm, ...Object.values(commands), ...ofEffects].join("\n"));
 }
 
 function markOf(code: number): string {

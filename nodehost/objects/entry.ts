@@ -17,6 +17,10 @@
  *   fill       (11) indexes of a type, and their values for a page of objects: data-changes.ts, as are the next two
  *   stage      (12) rows that an import sends ahead of their object
  *   sweep      (13) removes rows that nothing leads to
+ *   work       (14) outcomes with data, each also with its timers and effects, and with letters for messages: outcome.ts
+ *   letters    (15) as messages, each a varint number and a letter (task-detail.ts)
+ *   fire       (16) makes tasks of timers that are due: work-changes.ts, as is the next one
+ *   effects    (17) attempts of effects that a replica claims, or that have ended
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
@@ -25,6 +29,7 @@ import { type ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { FEATURES } from "../../shared/types/features.js";
 import { type Hold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
+import { readLetter, writeLetter } from "./task-detail.js";
 import type { TaskResult } from "./tasks.js";
 
 const VERSION = 1;
@@ -44,6 +49,10 @@ export const EntryKind = {
   Fill: 11,
   Stage: 12,
   Sweep: 13,
+  WorkOutcomes: 14,
+  Letters: 15,
+  Fire: 16,
+  Effects: 17,
 } as const;
 
 /** The feature level of a shard without an entry that raises it, and the highest one that this version knows. */
@@ -65,9 +74,18 @@ export function readKind(r: ValueReader): number {
 }
 
 export function messagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
-  const w = beginEntry(EntryKind.Messages).varint(fromShardId).varint(messages.length);
-  for (const message of messages) writeSent(w, message);
+  const isPlain = messages.every(({ detail }) => detail === undefined);
+  const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Letters);
+  w.varint(fromShardId).varint(messages.length);
+  for (const message of messages) {
+    if (isPlain) writeSent(w, message);
+    else writeLetter(w.varint(message.number), message);
+  }
   return w.finish();
+}
+
+export function readSentLetter(r: ValueReader): SentMessage {
+  return { number: r.varint(), ...readLetter(r) };
 }
 
 export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {

@@ -11,23 +11,23 @@ import { type ErrorCode, isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkNotTooFar } from "../../shared/objects/deadline.js";
 import { invalid } from "../../shared/objects/define.js";
-import type { Message } from "../../shared/objects/message.js";
 import { OUTCOMES_MAX } from "../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { RequestResult } from "../engine/index.js";
 import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "./answers.js";
-import { type Obstacle, Sender, senderOf } from "./backlog.js";
-import type { Courier } from "./courier.js";
-import type { Crashes } from "./crashes.js";
+import { type Obstacle, Sender } from "./backlog.js";
 import { LEVEL_3 } from "./entry.js";
+import type { Method } from "./method.js";
 import { ObjectRun } from "./object-run.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "./outcome.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
-import { type Application, failure, type Method, tooNew, tooOld } from "./run.js";
+import { type Application, tooNew, tooOld } from "./run.js";
 import type { RunMeter } from "./run-meter.js";
 import type { RunnerRole } from "./runner-role.js";
-import { ALARM, methodOf, type Task } from "./tasks.js";
+import type { Letter } from "./task-detail.js";
+import { hasFailed, runTask, type TaskParts } from "./task-run.js";
+import type { Task } from "./tasks.js";
 
 /** Time for commands between two turns of the event loop. */
 const TURN_MS = 5;
@@ -54,11 +54,8 @@ interface Command {
   readonly arrivedMs: number;
 }
 
-export interface ExecutorParts {
+export interface ExecutorParts extends TaskParts {
   readonly role: RunnerRole;
-  readonly application: Application;
-  readonly courier: Pick<Courier, "refusalOf">;
-  readonly crashes: Pick<Crashes, "refusalOf" | "begin">;
   readonly meter: Pick<RunMeter, "count">;
 }
 
@@ -98,7 +95,7 @@ export class Executor {
   readonly #role: RunnerRole;
   readonly #application: Application;
   readonly #courier: ExecutorParts["courier"];
-  readonly #crashes: ExecutorParts["crashes"];
+  readonly #parts: ExecutorParts;
   readonly #meter: ExecutorParts["meter"];
   /** Tasks of the present slice that found no room for their messages, or come after such a task. */
   #obstacles = new Map<Task, Obstacle>();
@@ -111,12 +108,13 @@ export class Executor {
   #openCount = 0;
   #sweeping = false;
 
-  constructor(replica: ReplicaPort, { role, application, courier, crashes, meter }: ExecutorParts) {
+  constructor(replica: ReplicaPort, parts: ExecutorParts) {
+    const { role, application, courier, meter } = parts;
     this.#replica = replica;
     this.#role = role;
     this.#application = application;
     this.#courier = courier;
-    this.#crashes = crashes;
+    this.#parts = parts;
     this.#meter = meter;
   }
 
@@ -297,8 +295,8 @@ export class Executor {
     }
   }
 
-  #isGone({ id, name }: Task, run: ObjectRun): boolean {
-    return !run.machine.tasks.all.has(id) || (name === ALARM && run.replacesAlarm);
+  #isGone(task: Task, run: ObjectRun): boolean {
+    return !run.machine.tasks.all.has(task.id) || run.cancels(task);
   }
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
@@ -318,30 +316,13 @@ export class Executor {
     return answer;
   }
 
-  readonly #refusalOfSend = (message: Message): string | undefined => this.#courier.refusalOf(message, Sender.Caller);
+  readonly #refusalOfSend = (message: Letter): string | undefined => this.#courier.refusalOf(message, Sender.Caller);
 
   /** Undefined if the task must wait for room. */
   #runTask(task: Task, run: ObjectRun): Answer | undefined {
-    const answer = this.#answerOfTask(task, run);
-    if (answer === undefined) return undefined;
-    const keepsDetails = hasFailed(answer) && run.machine.level >= LEVEL_3;
-    run.addTask(task, answer, keepsDetails ? this.#application.failures.textOfTask(answer, run.now) : answer.code);
-    return answer;
-  }
-
-  #answerOfTask(task: Task, run: ObjectRun): Answer | undefined {
-    const definition = run.machine.definitions.get(task.type);
-    const method = definition && this.#application.methods(definition).get(task.name);
-    if (method === undefined) return failure(`the module has no ${methodOf(task)}`);
-    const refusal =
-      this.#crashes.refusalOf(task) ?? tooNew(run.stored, method.definition) ?? tooOld(run.machine, method.definition);
-    if (refusal !== undefined) return failure(refusal);
-    this.#crashes.begin(task);
-    const ran = this.#application.run(method, task, run);
-    const sender = senderOf(task, ran.sentBytes);
-    const blocked = ran.sent?.find((message) => this.#courier.refusalOf(message, sender) !== undefined);
-    if (blocked === undefined) return run.keep(ran);
-    this.#obstacles.set(task, () => this.#courier.refusalOf(blocked, sender));
+    const ended = runTask(task, run, this.#parts);
+    if (typeof ended !== "function") return ended;
+    this.#obstacles.set(task, ended);
     return undefined;
   }
 
@@ -443,10 +424,6 @@ export class Executor {
       if (this.#openCount > 0) this.#sweepLater();
     });
   }
-}
-
-function hasFailed({ kind }: Answer): boolean {
-  return kind !== AnswerKind.Returned && kind !== AnswerKind.Refused;
 }
 
 /** A second attempt of a call waits until the first one is applied, and gets its answer. */

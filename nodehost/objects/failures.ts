@@ -83,3 +83,12 @@ function listOf(json: string): readonly unknown[] {
 export function cut(text: string, charsMax: number): string {
   return (text.length <= charsMax ? text : `${text.slice(0, charsMax - 1)}…`).toWellFormed();
 }
+
+/** `String` throws for some values that an application may throw, such as objects without a prototype. */
+export function textOf(thrown: unknown): string {
+  try {
+    return String(thrown);
+  } catch {
+    return "a value without a text";
+  }
+}

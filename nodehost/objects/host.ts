@@ -24,6 +24,7 @@ import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/t
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
+import { EffectScopes } from "./effect-scope.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./keyspace-meter.js";
 import { ObjectMachine, ShardMachine } from "./machine.js";
@@ -58,6 +59,12 @@ export interface ObjectCallsOptions {
   readonly commandLimitMs?: number;
   /** Reports the keys of the busiest objects to the masters, whose dashboard shows them without a login. Default false. */
   readonly showKeys?: boolean;
+  /** Number of effects that run at once on this host. Others wait. Default 1,024. */
+  readonly effectsMax?: number | undefined;
+  /** Number of those with the same type and name. One object gets an eighth of it. Default 256. */
+  readonly effectsEachMax?: number | undefined;
+  /** Time in milliseconds for which `close` of the host lets running effects finish. Default 10,000. */
+  readonly effectsFinishMs?: number | undefined;
   /** Routes the messages of `send`. Default: by the keyspaces of the masters; without masters, within each shard. */
   readonly peers?: ObjectPeers;
 }
@@ -113,6 +120,12 @@ function openNote(dataDir: string, { random }: Env): TaskNote {
   return new TaskNote(join(dataDir, "running-task"), random.int(2 ** 32));
 }
 
+function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachMax"): number | undefined {
+  const bound = options[name];
+  if (bound === undefined || (Number.isSafeInteger(bound) && bound >= 1)) return bound;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${String(bound)}, expected a whole number from 1`);
+}
+
 class HostObjects implements ObjectCalls {
   readonly #host: ObjectHost;
   readonly #env: Env;
@@ -123,11 +136,14 @@ class HostObjects implements ObjectCalls {
   readonly #replicas = new Map<unknown, ObjectReplica>();
   readonly #meter: KeyspaceMeter;
   readonly #rollout: Rollout;
+  readonly #finishMs: number;
   #isClosed = false;
 
   constructor(host: ObjectHost, options: ObjectCallsOptions) {
     const defaultMs = inspectorUrl() === undefined ? LIMITS.objectCommandMs : 0;
     const { showErrors = false, commandLimitMs = defaultMs } = options;
+    const bounds = { max: boundOf(options, "effectsMax"), eachMax: boundOf(options, "effectsEachMax") };
+    this.#finishMs = countOf(options.effectsFinishMs ?? LIMITS.objectEffectsFinishMs, "effectsFinishMs", 2 ** 31 - 1);
     const showsKeys = options.showKeys === true;
     const { dataDir } = host.options;
     this.#env = envOf(host);
@@ -141,6 +157,7 @@ class HostObjects implements ObjectCalls {
       watchdog,
       hostId: host.hostId,
       countsKeys: showsKeys,
+      effects: { ...bounds, scopes: new EffectScopes(this.#env, watchdog) },
     });
     this.#meter = new KeyspaceMeter({
       now: () => this.#env.now(),
@@ -195,6 +212,10 @@ class HostObjects implements ObjectCalls {
       if (!(error instanceof UnknownMethod) || this.#host.registry === undefined) throw error;
       return { [Symbol.asyncIterator]: () => ({ next: () => this.#refuse(shardId, error) }) };
     }
+  }
+
+  finishEffects(timeoutMs: number): Promise<void> | undefined {
+    return this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
   }
 
   reports(): readonly KeyspaceReport[] {

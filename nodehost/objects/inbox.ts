@@ -9,8 +9,8 @@ import { closuresOf, Sender, type WaitList } from "./backlog.js";
 import { EntryKind, holdEntry, LEVEL_3, readKind } from "./entry.js";
 import { activeHold, HoldState } from "./holds.js";
 import { HELD } from "./machine.js";
-import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
-import { ALARM } from "./tasks.js";
+import { commit, demandLevel, type ReplicaPort, shardTime } from "./replica-port.js";
+import { isMessage } from "./tasks.js";
 
 /** Finding the closed objects reads all tasks, so the result is used for this long. */
 const CLOSURES_MS = 500;
@@ -33,7 +33,9 @@ export class Inbox {
     const { machine } = this.#replica;
     const r = new ValueReader(entry);
     const kind = readKind(r);
-    if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind) throw invalid("the delivery holds no messages");
+    // The sender's shard may have raised its level before this one.
+    if (kind === EntryKind.Letters) await demandLevel(this.#replica);
+    else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind) throw invalid("the delivery holds no messages");
     const from = r.varint();
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
@@ -50,9 +52,7 @@ export class Inbox {
       return [];
     }
     if (env.now() < this.#closedUntilMs) return this.#closed;
-    const parked = isParkedFull
-      ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && t.name !== ALARM)
-      : [];
+    const parked = isParkedFull ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessage(t)) : [];
     const waiting = waitingBytes > LIMITS.objectMessagesBytesMax ? [...this.#waiting.objects] : [];
     // Tasks that multiply, such as a message that sends itself twice, are stopped only after the callers.
     const stops = waitingBytes > LIMITS.objectParkedBytesMax ? Sender.GrowingTask : Sender.Caller;

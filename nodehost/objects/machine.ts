@@ -1,6 +1,6 @@
 /**
- * The state machine of an object shard: its objects with their rows (shard-data.ts), the answers of recent calls, alarms
- * and messages. It applies entries (entry.ts) and never runs code of the application.
+ * The state machine of an object shard: its objects with their rows (shard-data.ts), the answers of recent calls, and its
+ * open work (work.ts). It applies entries (entry.ts) and never runs code of the application.
  *
  * Invariants: an outcome changes something only if its object still has the revision on which the commands ran, none
  * of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last change,
@@ -21,9 +21,18 @@ import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSou
 import { Answers } from "./answers.js";
 import { readFill, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
-import { EntryKind, FIRST_LEVEL, LEVEL_3, readKind, readLevel, readVersions, type Versions } from "./entry.js";
+import {
+  EntryKind,
+  FIRST_LEVEL,
+  LEVEL_3,
+  readKind,
+  readLevel,
+  readSentLetter,
+  readVersions,
+  type Versions,
+} from "./entry.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
-import { Outbox, readSent, type SentMessage, writeSent } from "./outbox.js";
+import { Outbox, readSent, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EffectKind, EntryReader } from "./outcome.js";
 import { memoryTable, ShardData, type Table } from "./shard-data.js";
 import {
@@ -38,7 +47,9 @@ import {
   writeSnapshot,
 } from "./snapshot.js";
 import { readObject, type Stored } from "./stored.js";
-import { readTaskResult, type Task, Tasks, writeTask } from "./tasks.js";
+import { readTaskResult, type TaskListener, Tasks, writeTask } from "./tasks.js";
+import { amendWork, applyEffectNews, changeWork, fire, needsLife, receive, send, type WorkParts } from "./work.js";
+import { readEffectNews } from "./work-changes.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
@@ -47,8 +58,8 @@ export const HELD: Result = { value: 1 };
 const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 
 /** Observes the local state machine. Its methods run while an entry is applied, so they must only record work. */
-export interface MachineListener {
-  onTask(task: Task): void;
+export interface MachineListener extends TaskListener {
+  onTimer(dueMs: number): void;
   onSent(message: SentMessage): void;
   /** Called when `announced`, `written` or `level` has changed. */
   onVersions(): void;
@@ -60,6 +71,13 @@ export interface MachineListener {
   onDamaged(): void;
   onClosed(): void;
 }
+
+const OUTCOME_KINDS: readonly number[] = [
+  EntryKind.Outcomes,
+  EntryKind.BoundOutcomes,
+  EntryKind.DataOutcomes,
+  EntryKind.WorkOutcomes,
+];
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SLICE_BYTES = 256 * 1024;
@@ -111,7 +129,7 @@ export abstract class ShardMachine {
     return this.#answers;
   }
 
-  get tasks(): Readonly<Omit<Tasks, "add" | "remove" | "restore" | "setAlarm" | "suspect">> {
+  get tasks(): Readonly<Omit<Tasks, "add" | "renew" | "replace" | "remove" | "restore" | "setAlarm" | "suspect">> {
     return this.#tasks;
   }
 
@@ -158,17 +176,18 @@ export abstract class ShardMachine {
       const r = new ValueReader(cmd);
       const kind = readKind(r);
       if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
-      if (kind === EntryKind.Outcomes || kind === EntryKind.BoundOutcomes || kind === EntryKind.DataOutcomes) {
-        return this.#applyOutcomes(new EntryReader(r, index, kind));
-      }
+      if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind));
       if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
+      if (kind === EntryKind.Letters) return this.#receive(r.varint(), r.items(readSentLetter));
       if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
       else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
       else if (kind === EntryKind.Level) this.#raise(readLevel(r));
       else if (kind === EntryKind.Hold) this.#holds = withHold(this.#holds, readHold(r));
       else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
       else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
-      else if (kind === EntryKind.Amend) this.#amend(r);
+      else if (kind === EntryKind.Amend) amendWork(this.#work(), r.items(readTaskResult), r.items(readNamed));
+      else if (kind === EntryKind.Fire) fire(this.#work(), r.varint());
+      else if (kind === EntryKind.Effects) applyEffectNews(this.#work(), readEffectNews(r));
       else if (kind === EntryKind.Fill) this.#data.fill(readFill(r));
       else if (kind === EntryKind.Stage) this.#data.stage(readStage(r));
       else if (kind === EntryKind.Sweep) this.#data.sweep(readTexts(r));
@@ -191,26 +210,18 @@ export abstract class ShardMachine {
 
   #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
     if (activeHold(this.#holds) !== undefined) return HELD;
+    const work = this.#work();
     for (const message of messages) {
       if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
       this.#received.set(fromShardId, message.number);
-      this.#tasks.add(message, this.#answers.timeMs);
+      receive(work, message);
     }
     return ALL_APPLIED;
   }
 
-  #amend(r: ValueReader): void {
-    const tasks = r.items(readTaskResult);
-    const removed = r.items(() => ({ type: r.text(), key: r.text() }));
-    for (const { id, retryMs, error } of tasks) {
-      const task = this.#tasks.remove(id);
-      if (task === undefined || retryMs === 0) continue;
-      this.#tasks.add(task, retryMs, task.failures + (error === "" ? 0 : 1), error || task.error);
-    }
-    for (const object of removed) {
-      this.#data.remove(this.find(object.type, object.key));
-      this.#tasks.setAlarm(object.type, object.key, null);
-    }
+  #work(): WorkParts {
+    const { timeMs } = this.#answers;
+    return { data: this.#data, tasks: this.#tasks, outbox: this.#outbox, timeMs, listener: this.listener };
   }
 
   #rewind(fromShardId: number, last: number, lower: number): void {
@@ -236,7 +247,7 @@ export abstract class ShardMachine {
 
   /** Returns false, and changes nothing, if the outcome does not fit. */
   readonly #perform: ApplyOutcome = (outcome, reader, end) => {
-    const { type, key, revision, calls, tasks, sent, alarmMs } = outcome;
+    const { type, key, revision, calls, tasks, sent, alarmMs, work } = outcome;
     const before = this.find(type, key);
     if ((before?.revision ?? 0) !== revision) return false;
     for (const call of calls) {
@@ -247,8 +258,9 @@ export abstract class ShardMachine {
     for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;
     if (outcome.effect !== EffectKind.None) {
       if (!this.#data.fits(type, outcome.version, outcome.data)) return false;
+      const lives = work !== undefined && needsLife(work, sent);
       if (outcome.effect === EffectKind.Removed) this.#data.remove(before);
-      else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data);
+      else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data, lives);
     }
     for (const call of calls) this.#answers.store(call, outcome);
     for (const { id, retryMs, error } of tasks) {
@@ -256,10 +268,8 @@ export abstract class ShardMachine {
       if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
     }
     if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs);
-    for (const message of sent) {
-      const numbered = this.#outbox.add(message, this.#answers.timeMs);
-      this.listener?.onSent(numbered);
-    }
+    if (work !== undefined && work.length > 0) changeWork(this.#work(), outcome, work);
+    for (const message of sent) send(this.#work(), message);
     return true;
   };
 
@@ -297,6 +307,9 @@ export abstract class ShardMachine {
     return new ShardData(table, {
       onDeclared: (type, version) => this.#noteWritten(type, version),
       onChore: () => this.listener?.onChore(),
+      onEnded: (life) => {
+        for (const { id } of this.#tasks.ownedBy(life)) this.#tasks.remove(id);
+      },
     });
   }
 
@@ -356,7 +369,7 @@ export abstract class ShardMachine {
       },
       client: (r, version) => this.#answers.restore(r, version),
       task: (r) => this.#tasks.restore(r),
-      sent: (r) => this.#outbox.put(readSent(r)),
+      sent: (r) => this.#outbox.put(readSentFrame(r)),
     });
     this.#restore(head, table);
   }
@@ -385,7 +398,10 @@ export abstract class ShardMachine {
   }
 
   #newTasks(): Tasks {
-    return new Tasks((task) => this.listener?.onTask(task));
+    return new Tasks({
+      onTask: (task) => this.listener?.onTask(task),
+      onEffectGone: (task) => this.listener?.onEffectGone(task),
+    });
   }
 
   close(): void {
@@ -429,6 +445,10 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
     this.clear();
     await this.recoverInto(this.data.table, source, signal);
   }
+}
+
+function readNamed(r: ValueReader): Pick<Stored, "type" | "key"> {
+  return { type: r.text(), key: r.text() };
 }
 
 function readState(effect: number, before: Stored | undefined, reader: ValueReader, end: number): Tree {

@@ -24,22 +24,26 @@ import { Chores } from "./chores.js";
 import { Courier } from "./courier.js";
 import { Crashes } from "./crashes.js";
 import { checkFollowed, findRequestOf, followedOf, followedPage, foundPage, tailOf } from "./data-reads.js";
+import { EffectRunner } from "./effect-runner.js";
 import { Executor } from "./executor.js";
 import { Inbox } from "./inbox.js";
+import { INSIDE, InsideCalls, insideCallOf } from "./inside-calls.js";
 import type { ShardMachine } from "./machine.js";
+import { type Method, publicNames } from "./method.js";
 import { AnswerKind, encodeEntry, resultOf } from "./outcome.js";
 import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import { type MethodNames, UnknownMethod } from "./rollout.js";
 import { RowDraft } from "./row-draft.js";
-import { type Application, AuthorizeFailure, type Method, stateOf, tooNew } from "./run.js";
+import { type Application, AuthorizeFailure, stateOf, tooNew } from "./run.js";
 import { RunMeter, type TakenRuns } from "./run-meter.js";
 import { RunnerRole } from "./runner-role.js";
 import { Scheduler } from "./scheduler.js";
 import { ShardClock } from "./shard-clock.js";
 import { type ShardFigures, ShardGauge } from "./shard-figures.js";
 import { type Operated, runOperation } from "./shard-operations.js";
+import { TaskKind } from "./task-detail.js";
 import type { TaskNote } from "./task-note.js";
-import { ALARM } from "./tasks.js";
+import { isMessage } from "./tasks.js";
 
 const NO_ARGUMENTS = encodeValue([], "arguments");
 
@@ -62,6 +66,7 @@ export class ObjectReplica {
   readonly #courier: Courier;
   readonly #crashes: Crashes;
   readonly #chores: Chores;
+  readonly #effects: EffectRunner;
   readonly #waiting = new WaitList();
   readonly #operated: Operated;
   readonly #meter: RunMeter;
@@ -77,12 +82,16 @@ export class ObjectReplica {
       this.#courier.loop.wake();
       this.#clock.loop.wake();
       this.#chores.loop.wake();
+      this.#effects.loop.wake();
     });
     const role = this.#role;
     this.#clock = new ShardClock(replica, role);
     const running = { ...replica, time: () => this.#clock.now() };
     const inbox = new Inbox(replica, this.#waiting);
-    const crashes = new Crashes(replica, note, () => this.#scheduler.loop.wake());
+    const crashes = new Crashes(replica, note, () => {
+      this.#scheduler.loop.wake();
+      this.#effects.loop.wake();
+    });
     this.#crashes = crashes;
     this.#courier = new Courier(replica, role, inbox);
     this.#executor = new Executor(running, { role, application, courier: this.#courier, crashes, meter: this.#meter });
@@ -93,9 +102,13 @@ export class ObjectReplica {
       waiting: this.#waiting,
     });
     this.#chores = new Chores(replica, role, application);
+    const inside = new InsideCalls(running, (call, options) => this.call(call, options));
+    this.#effects = new EffectRunner(running, { role, application, crashes, inside, meter: this.#meter });
     this.#operated = { replica, inbox, application, delays: () => this.#delays() };
     replica.machine.listener = {
-      onTask: (task) => this.#scheduler.onTask(task),
+      onTask: (task) => (task.detail?.kind === TaskKind.Effect ? this.#effects : this.#scheduler).onTask(task),
+      onEffectGone: (task) => this.#effects.onGone(task),
+      onTimer: (dueMs) => this.#scheduler.onTimer(dueMs),
       onSent: (message) => this.#courier.onSent(message),
       // An entry makes the machine fail, so that an idle shard is repaired, too.
       onDamaged: () => replica.env.timers.soon(() => void commit(replica, encodeEntry(0, [])).catch(() => {})),
@@ -104,6 +117,7 @@ export class ObjectReplica {
       onRestored: () => {
         this.#scheduler.reset();
         this.#courier.reset();
+        this.#effects.reset();
         this.review();
       },
       onClosed: () => {
@@ -123,9 +137,14 @@ export class ObjectReplica {
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
     if (call.type === "") {
       if (call.name === "find") return this.#find(call, options);
+      if (call.name === INSIDE) return this.#callObject(insideCallOf(call), options, true);
       return call.name === "follow" ? this.#follow(call, options) : runOperation(this.#operated, call, options);
     }
-    const method = this.#admit(call);
+    return this.#callObject(call, options, false);
+  }
+
+  #callObject(call: ObjectCall, options: CallOptions, isInside: boolean): Promise<ObjectAnswer> {
+    const method = this.#admit(call, isInside);
     // A read that waits for the disk on this thread would stall all shards of the host.
     const cold = this.#replica.machine.data.table.objects.prefetch(call.type, call.key);
     return cold === undefined ? this.#run(call, method, options) : cold.then(() => this.#run(call, method, options));
@@ -188,7 +207,7 @@ export class ObjectReplica {
 
   methodNames(): MethodNames {
     const all = [...this.#replica.machine.definitions.values()];
-    return new Map(all.map(({ name, commands, queries }) => [name, new Set(Object.keys({ ...commands, ...queries }))]));
+    return new Map(all.map((definition) => [definition.name, new Set(publicNames(definition))]));
   }
 
   /** Stops all background work, and ends open calls with this code. */
@@ -200,6 +219,7 @@ export class ObjectReplica {
     this.#scheduler.loop.stop();
     this.#courier.loop.stop();
     this.#courier.reset();
+    this.#effects.close();
     this.#executor.close(code);
   }
 
@@ -242,7 +262,7 @@ export class ObjectReplica {
     yield* this.#courier.delays();
     for (const { tasks, obstacle } of this.#waiting.objects) {
       const what = `for ${tasks[0]?.type} ${JSON.stringify(tasks[0]?.key)}`;
-      const messages = tasks.filter(({ name }) => name !== ALARM).length;
+      const messages = tasks.filter(isMessage).length;
       yield { what, messages, reason: `it cannot send: ${obstacle() ?? "there was no room"}` };
     }
   }
@@ -258,22 +278,28 @@ export class ObjectReplica {
     );
   }
 
-  /** Returns the method of a call that may run. */
-  #admit(call: Call): Method {
+  /** Returns the method of a call that may run. A call from inside is an effect's, and needs no permission. */
+  #admit(call: Call, isInside = false): Method {
     const { type, key, name, args, needsSchema } = call;
     checkKey(key);
     const definition = this.#definition(type, name);
-    const method = this.#application.methods(definition).get(name);
+    const method = this.#application.methods(definition).named.get(name);
     if (method === undefined || method.kind === "alarm") {
-      const names = Object.keys({ ...definition.commands, ...definition.queries }).join(", ");
+      const names = publicNames(definition).join(", ");
       throw new UnknownMethod(`"${type}" has no command or query "${name}", expected one of ${names}`, type, name);
+    }
+    if (method.isInternal && !isInside) {
+      throw new OpError(
+        "DL_ERR_NOT_AUTHORIZED",
+        `${method.what} is internal: only messages, timers and effects run it`,
+      );
     }
     if (args.length > LIMITS.objectArgumentBytesMax) {
       const what = `${args.length} bytes of arguments of ${method.what}, at most ${LIMITS.objectArgumentBytesMax}`;
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
     }
     if (call.needsAuthorize === true) demandAuthorize(definition);
-    this.#authorize(call, method);
+    if (!isInside) this.#authorize(call, method);
     if (needsSchema !== true || method.schemas !== undefined) return method;
     if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return method;
     throw invalid(`${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`);

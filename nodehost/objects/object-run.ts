@@ -1,22 +1,23 @@
 /** Collects consecutive commands of one object into one outcome. Each runs on the state that the one before it left. */
 import { LIMITS } from "../../shared/limits.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
-import type { Message } from "../../shared/objects/message.js";
 import { EXACT, encodeWith, type Tree } from "../../shared/objects/value.js";
 import { outcomeTooLarge } from "./collections.js";
 import type { DataChanges, Indexed } from "./data-changes.js";
 import { applyChanges } from "./draft.js";
+import { TASK_FACTOR } from "./effect-budget.js";
 import type { ShardMachine } from "./machine.js";
+import type { Ran, Subject } from "./method.js";
 import { type Answer, AnswerKind, type CallResult, EffectKind, type Outcome } from "./outcome.js";
 import { RowDraft } from "./row-draft.js";
-import { failure, type Ran, type Subject, stateOf, writesState } from "./run.js";
+import { failure, stateOf, writesState } from "./run.js";
 import type { Stored } from "./stored.js";
-import type { Task, TaskResult } from "./tasks.js";
+import { type Letter, TaskKind } from "./task-detail.js";
+import { ALARM, effectNameOf, retryAt, type Task, type TaskResult } from "./tasks.js";
+import type { WorkChange } from "./work-changes.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
 const CALL_BYTES = 100;
-/** Pause before a task that failed runs again. It doubles with each failure. */
-const RETRY_MS = 1_000;
 const RETRY_MAX_MS = 3_600_000;
 
 export class ObjectRun implements Subject {
@@ -27,7 +28,9 @@ export class ObjectRun implements Subject {
   readonly #key: string;
   readonly #calls: CallResult[] = [];
   readonly #tasks: TaskResult[] = [];
-  readonly #sent: Message[] = [];
+  #sent: Letter[] = [];
+  #work: WorkChange[] | undefined;
+  #startedBytes = 0;
   readonly #changes: Uint8Array[] = [];
   #effect: number = EffectKind.None;
   #alarmMs: number | null | undefined;
@@ -58,9 +61,21 @@ export class ObjectRun implements Subject {
     return this.#bytes + (this.#effect === EffectKind.Whole ? this.#size : 0);
   }
 
-  /** True if a command has set or cleared the alarm, so that the stored one must not run. */
-  get replacesAlarm(): boolean {
-    return this.#alarmMs !== undefined;
+  /** True if an earlier command of this outcome has made the task stale: replaced it, or removed its object. */
+  cancels({ name, detail }: Task): boolean {
+    if (detail === undefined) return name === ALARM && this.#alarmMs !== undefined;
+    if (detail.kind === TaskKind.Ask) return false;
+    if (this.#wasRemoved) return true;
+    const isTimer = detail.kind === TaskKind.Timer || detail.kind === TaskKind.Expiry;
+    return (
+      isTimer && this.#work?.some(({ kind, label }) => kind !== TaskKind.Effect && label === detail.label) === true
+    );
+  }
+
+  refusalOfStart(effect: Letter, bytes: number, isTask: boolean): string | undefined {
+    const life = this.#wasRemoved ? 0 : (this.stored?.extra?.life ?? 0);
+    const { effectBudget } = this.machine.tasks;
+    return effectBudget.refusalOf(life, effectNameOf(effect), this.#startedBytes + bytes, isTask ? TASK_FACTOR : 1);
   }
 
   state(definition: ObjectDefinition): Tree {
@@ -81,19 +96,26 @@ export class ObjectRun implements Subject {
 
   /** Takes the effects of a run and returns its answer, which is a failure if the state or outcome would be too big. */
   keep(ran: Ran): Answer {
-    const { answer, removed, alarmMs, sent, sentBytes } = ran;
+    const { answer, removed, alarmMs, sent, sentBytes, work } = ran;
     if (removed) {
       this.#effect = EffectKind.Removed;
       this.#hasState = false;
       this.#alarmMs = null;
       this.#wasRemoved = true;
       this.#rows = undefined;
+      this.#work = undefined;
+      // An expiry runs no code of any version, and must fit whichever has made the indexes.
+      this.#version ||= this.machine.data.indexes.get(this.#type)?.version ?? 0;
     } else {
       const refusal = writesState(ran) ? this.#change(ran) : undefined;
       if (refusal !== undefined) return refusal;
       if (alarmMs !== undefined) this.#alarmMs = alarmMs;
+      if (work !== undefined) this.#work = this.#work?.concat(work) ?? work;
+      this.#startedBytes += ran.startedBytes;
     }
     if (sent !== undefined) this.#sent.push(...sent);
+    // The object may be made again in this outcome, and must not get the replies of the removed one.
+    if (removed) this.#sent = this.#sent.map((one) => (one.detail?.asker ? { ...one, detail: undefined } : one));
     this.#bytes += sentBytes;
     return answer;
   }
@@ -107,7 +129,7 @@ export class ObjectRun implements Subject {
   /** A task is done if it returned or refused. Otherwise it keeps `error`. */
   addTask({ id, failures }: Task, { kind }: Answer, error: string): void {
     const isDone = kind === AnswerKind.Returned || kind === AnswerKind.Refused;
-    const retryMs = this.now + Math.min(RETRY_MS * 2 ** failures, RETRY_MAX_MS);
+    const retryMs = retryAt(this.now, failures, RETRY_MAX_MS);
     this.#tasks.push(isDone ? { id, retryMs: 0, error: "" } : { id, retryMs, error });
     this.#bytes += CALL_BYTES + error.length;
   }
@@ -125,6 +147,7 @@ export class ObjectRun implements Subject {
       sent: this.#sent,
       alarmMs: this.#alarmMs,
       data: effect === EffectKind.None || effect === EffectKind.Removed ? undefined : this.#data(),
+      work: this.#work,
       effect,
       size: whole?.length ?? this.#size,
       bytes: effect === EffectKind.Changed ? this.#changes : whole === undefined ? [] : [whole],

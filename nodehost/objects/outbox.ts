@@ -5,11 +5,12 @@
  * Invariant: numbers rise. A receiving shard keeps only the last number of each sending shard, and ignores lower ones.
  */
 
-import { type Message, readMessage, writeMessage } from "../../shared/objects/message.js";
+import { readMessage, writeMessage } from "../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../shared/objects/value.js";
+import { type Letter, readDetail, writeDetail } from "./task-detail.js";
 import { bytesOf } from "./tasks.js";
 
-export interface SentMessage extends Message {
+export interface SentMessage extends Letter {
   readonly number: number;
 }
 
@@ -30,9 +31,9 @@ export class Outbox {
     return this.#bytes;
   }
 
-  add({ type, key, name, args }: Message, timeMs: number): SentMessage {
+  add({ type, key, name, args, detail }: Letter, timeMs: number): SentMessage {
     this.lastNumber = Math.max(this.lastNumber + 1, Math.min(timeMs * NUMBERS_PER_MS, 2 ** 52));
-    const sent = { number: this.lastNumber, type, key, name, args };
+    const sent = { number: this.lastNumber, type, key, name, args, detail };
     this.put(sent);
     return sent;
   }
@@ -55,10 +56,17 @@ export function sentAtMs({ number }: SentMessage): number {
   return number / NUMBERS_PER_MS;
 }
 
+/** As a frame of a snapshot. A message without a detail has the same form in an entry of messages. */
 export function writeSent(w: ValueWriter, message: SentMessage): ValueWriter {
-  return writeMessage(w.varint(message.number), message);
+  return writeDetail(writeMessage(w.varint(message.number), message), message.detail);
 }
 
 export function readSent(r: ValueReader): SentMessage {
   return { number: r.varint(), ...readMessage(r) };
+}
+
+/** Reads a frame of a snapshot. */
+export function readSentFrame(r: ValueReader): SentMessage {
+  const { number, type, key, name, args } = readSent(r);
+  return { number, type, key, name, args, detail: r.isAtEnd ? undefined : readDetail(r) };
 }

@@ -4,7 +4,8 @@
  *   outcomes varint time, varint count, each an outcome
  *   outcome  text type, text key, varint revision, varint version; varint count, calls; varint count, tasks; varint
  *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); in an
- *            entry of data outcomes, data (data-changes.ts); effect
+ *            entry of data outcomes, data (data-changes.ts); in one of work outcomes, data and work
+ *            (work-changes.ts), and its sent messages are letters (task-detail.ts); effect
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
  *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
@@ -13,12 +14,14 @@
  *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
  */
 import { OpError } from "../../shared/errors.js";
-import { type Message, readMessage, writeMessage } from "../../shared/objects/message.js";
+import { readMessage, writeMessage } from "../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../shared/objects/port.js";
 import type { ValueReader } from "../../shared/objects/value.js";
 import { type DataChanges, readData, writeData } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
+import { type Letter, readLetter, writeLetter } from "./task-detail.js";
 import { readTaskResult, type TaskResult } from "./tasks.js";
+import { readWorkChange, type WorkChange, writeWork } from "./work-changes.js";
 
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
 export const EffectKind = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
@@ -50,11 +53,13 @@ export interface Outcome {
   readonly version: number;
   readonly calls: readonly CallResult[];
   readonly tasks: readonly TaskResult[];
-  readonly sent: readonly Message[];
+  readonly sent: readonly Letter[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
   /** From feature level 3 on, and only together with an effect. */
   readonly data?: DataChanges | undefined;
+  /** Its timers and effects. From feature level 3 on. */
+  readonly work?: readonly WorkChange[] | undefined;
   readonly effect: number;
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
@@ -74,11 +79,14 @@ export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
 
 export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
   const isBound = outcomes.some(({ calls }) => calls[0]?.binding !== undefined);
-  const hasData = outcomes.some(({ data }) => data !== undefined);
-  const w = beginEntry(hasData ? EntryKind.DataOutcomes : isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes);
+  const hasWork = outcomes.some(({ work, sent }) => work !== undefined || sent.some(({ detail }) => detail));
+  const hasData = hasWork || outcomes.some(({ data }) => data !== undefined);
+  const plainKind = isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes;
+  const w = beginEntry(hasWork ? EntryKind.WorkOutcomes : hasData ? EntryKind.DataOutcomes : plainKind);
   w.varint(timeMs).varint(outcomes.length);
   let last: CallResult | undefined;
-  for (const { type, key, revision, version, calls, tasks, sent, alarmMs, data, effect, size, bytes } of outcomes) {
+  for (const outcome of outcomes) {
+    const { type, key, revision, version, calls, tasks, sent, alarmMs, data, work, effect, size, bytes } = outcome;
     w.text(type).text(key).varint(revision).varint(version).varint(calls.length);
     for (const call of calls) {
       const { id, answer, binding } = call;
@@ -95,9 +103,10 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
     w.varint(tasks.length);
     for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
     w.varint(sent.length);
-    for (const message of sent) writeMessage(w, message);
+    for (const message of sent) (hasWork ? writeLetter : writeMessage)(w, message);
     w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
     if (hasData) writeData(w, data);
+    if (hasWork) writeWork(w, work);
     w.u8(effect).varint(size).blobs(bytes);
   }
   return w.finish();
@@ -108,6 +117,7 @@ export class EntryReader {
   readonly #reader: ValueReader;
   readonly #index: number;
   readonly #hasData: boolean;
+  readonly #hasWork: boolean;
   #client = "";
   #caller: string | undefined;
   #isKeyed = false;
@@ -117,7 +127,8 @@ export class EntryReader {
   constructor(r: ValueReader, index: number, kind: number) {
     this.#reader = r;
     this.#caller = kind === EntryKind.Outcomes ? undefined : "";
-    this.#hasData = kind === EntryKind.DataOutcomes;
+    this.#hasWork = kind === EntryKind.WorkOutcomes;
+    this.#hasData = this.#hasWork || kind === EntryKind.DataOutcomes;
     this.#index = index;
     this.timeMs = r.varint();
     this.count = r.varint();
@@ -131,14 +142,16 @@ export class EntryReader {
     const version = r.varint();
     const calls = r.items(this.#call);
     const tasks = r.items(readTaskResult);
-    const sent = r.items(readMessage);
+    const sent = r.items(this.#hasWork ? readLetter : readMessage);
     const alarm = r.varint();
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
     const data = this.#hasData ? readData(r) : undefined;
+    const work = this.#hasWork ? r.items(readWorkChange) : undefined;
     const effect = r.u8();
     const size = r.varint();
     const end = r.varint() + r.offset;
-    const applied = apply({ type, key, revision, version, calls, tasks, sent, alarmMs, data, effect, size }, r, end);
+    const outcome = { type, key, revision, version, calls, tasks, sent, alarmMs, data, work, effect, size };
+    const applied = apply(outcome, r, end);
     r.seek(end);
     return applied;
   }

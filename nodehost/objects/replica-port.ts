@@ -8,6 +8,7 @@ import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { RequestResult } from "../engine/index.js";
 import type { Result } from "../rsm/state-machine.js";
+import { LEVEL_3, levelEntry } from "./entry.js";
 import type { ShardMachine } from "./machine.js";
 
 /** Time limit of the requests that a replica makes by itself, and repeats. */
@@ -69,4 +70,14 @@ export async function commit(
   const result = appliedOf(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
   if (result instanceof OpError) throw result;
   return result;
+}
+
+/** Raises the shard to feature level 3, or throws DL_ERR_VERSION. */
+export async function demandLevel(replica: ReplicaPort, { timeoutMs }: CallOptions = {}): Promise<void> {
+  if (replica.machine.level >= LEVEL_3) return;
+  if (replica.level() < LEVEL_3) {
+    const what = `shard ${replica.shardId} is below feature level ${LEVEL_3}: all hosts and masters need version 0.3`;
+    throw new OpError("DL_ERR_VERSION", what);
+  }
+  await commit(replica, levelEntry(LEVEL_3), timeoutMs);
 }

@@ -8,31 +8,31 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import { isError } from "../../shared/kinds.js";
 import { LIMITS } from "../../shared/limits.js";
-import {
-  checkKey,
-  invalid,
-  isObjectDefinition,
-  isRefusal,
-  type ObjectDefinition,
-  storedForm,
-  TIME_MAX_MS,
-} from "../../shared/objects/define.js";
-import type { Message } from "../../shared/objects/message.js";
+import { isRefusal, type ObjectDefinition, storedForm } from "../../shared/objects/define.js";
 import { encodeIndexValue } from "../../shared/objects/order.js";
-import { type ArgumentSchema, checkArguments, isPromised, WrongArguments } from "../../shared/objects/schemas.js";
-import { copyValue, decodeValue, isExactAt, type Tree, ValueWriter } from "../../shared/objects/value.js";
+import { isPromised, WrongArguments } from "../../shared/objects/schemas.js";
+import { copyValue, isExactAt, type Tree, ValueWriter } from "../../shared/objects/value.js";
 import { placeOf } from "../../shared/objects/value-kinds.js";
 import { collectionsOf } from "./collections.js";
+import { commandContext, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, within } from "./context.js";
 import type { Declaration, Indexed } from "./data-changes.js";
 import { applyChanges, Draft } from "./draft.js";
 import { Mistake } from "./draft-part.js";
+import { EffectHost, type EffectHostOptions } from "./effect-host.js";
 import { LEVEL_3 } from "./entry.js";
-import { cut, Failures } from "./failures.js";
+import { cut, Failures, textOf } from "./failures.js";
 import type { ShardMachine } from "./machine.js";
+import {
+  argumentsOf,
+  type Invocation,
+  type Method,
+  type Methods,
+  methodsOf,
+  type Ran,
+  type Subject,
+} from "./method.js";
 import { type Answer, AnswerKind } from "./outcome.js";
-import type { RowDraft } from "./row-draft.js";
 import type { Stored } from "./stored.js";
-import { ALARM, bytesOf } from "./tasks.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -40,53 +40,9 @@ const NO_COLLECTIONS = Object.freeze({});
 /** Length of the text of a failure. */
 const ERROR_CHARS_MAX = 1000;
 const STACK_CHARS_MAX = 2000;
-/** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
-const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
+const ATTEMPT_URL = new URL("./effect-attempt.js", import.meta.url).href;
 /** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */
 const QUERIES_PER_CHECK = 100;
-
-export interface Method {
-  readonly definition: ObjectDefinition;
-  readonly type: string;
-  readonly name: string;
-  /** Type and name, for messages. */
-  readonly what: string;
-  readonly run: (...args: never[]) => unknown;
-  readonly kind: "command" | "query" | "alarm";
-  readonly schemas: readonly ArgumentSchema[] | undefined;
-}
-
-export interface Invocation {
-  readonly key: string;
-  readonly args: Uint8Array;
-  readonly caller?: string | undefined;
-}
-
-/** The object on which a method runs, and its shard. */
-export interface Subject {
-  readonly machine: Pick<ShardMachine, "definitions" | "level">;
-  readonly now: number;
-  /** May throw, because `initial` and `migrate` are the application's. */
-  state(definition: ObjectDefinition): Tree;
-  /** Its rows, without tentative changes. */
-  rows(): RowDraft;
-}
-
-/** The answer of one run, and its effects. */
-export interface Ran {
-  answer: Answer;
-  /** Undefined if nothing changed. */
-  changes: Uint8Array | undefined;
-  /** Size of the tentative changes in the subject's rows; 0 if none count. */
-  rowBytes: number;
-  /** The values of the next state, if it is written and its type has indexes. */
-  indexed: Indexed | undefined;
-  removed: boolean;
-  /** `null` clears the alarm, `undefined` leaves it. */
-  alarmMs: number | null | undefined;
-  sent: Message[] | undefined;
-  sentBytes: number;
-}
 
 export interface ApplicationOptions {
   /** Tells callers the text of the application's exceptions. For development. Default false. */
@@ -96,6 +52,7 @@ export interface ApplicationOptions {
   readonly hostId?: string;
   /** Replicas count the runs of single objects. Default false. */
   readonly countsKeys?: boolean;
+  readonly effects?: EffectHostOptions;
 }
 
 /** `authorize` has thrown. The answer is a private field, so that nothing passes its details on to the caller. */
@@ -112,27 +69,29 @@ export class AuthorizeFailure extends OpError {
   }
 }
 
-const NO_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
+/** The answer of a task that has nothing to do. */
+export const NO_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
 
 export class Application {
   readonly failures: Failures;
   readonly countsKeys: boolean;
+  readonly effects: EffectHost;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
   readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
   /** Runs of each query; -1 once it was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
-  readonly #methods = new Map<ObjectDefinition, ReadonlyMap<string, Method>>();
+  readonly #methods = new Map<ObjectDefinition, Methods>();
 
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
     this.failures = new Failures(options.hostId ?? "");
+    this.effects = new EffectHost(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
   }
 
-  /** The methods of a type by name, with its alarm under `ALARM`. */
-  methods(definition: ObjectDefinition): ReadonlyMap<string, Method> {
+  methods(definition: ObjectDefinition): Methods {
     let methods = this.#methods.get(definition);
     if (methods === undefined) {
       methods = methodsOf(definition);
@@ -149,7 +108,7 @@ export class Application {
     try {
       if (atOnce(definition.authorize(caller, key, name), what) === true) return;
     } catch (error) {
-      if (!isRefusal(error)) throw new AuthorizeFailure(this.#failed(error, what, key));
+      if (!isRefusal(error)) throw new AuthorizeFailure(this.failed(error, what, key));
     } finally {
       this.#options.watchdog?.end();
     }
@@ -159,18 +118,30 @@ export class Application {
 
   /** `refusalOfSend` says why there is no room for a message. */
   run(method: Method, invocation: Invocation, subject: Subject, refusalOfSend?: Running["refusalOfSend"]): Ran {
-    const { key, args, caller } = invocation;
+    const { key, caller } = invocation;
     const { what, kind } = method;
     const ran = answered(NO_ANSWER);
     let running: Running | undefined;
     const inherited = inheritedKeys();
     this.#options.watchdog?.begin(what, "dueMs" in invocation);
     try {
-      const given = argumentsOf(args, method);
+      const given = argumentsOf(invocation, method);
       const state = subject.state(method.definition);
       const draft = new Draft(state, kind !== "query");
       const rows = method.definition.collections === undefined ? undefined : subject.rows();
-      running = { method, subject, draft, rows, ran, refusalOfSend, atRemoval: undefined, hasEnded: false };
+      const { random } = this.#env;
+      running = {
+        method,
+        invocation,
+        subject,
+        draft,
+        rows,
+        ran,
+        random,
+        refusalOfSend,
+        atRemoval: undefined,
+        hasEnded: false,
+      };
       const seen = { state: draft.state, collections: collectionsIn(running), key, now: subject.now, caller };
       const context = kind === "query" ? seen : commandContext(seen, running);
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
@@ -195,7 +166,7 @@ export class Application {
       running?.draft.close();
       if (running !== undefined) running.hasEnded = true;
       restorePrototype(inherited);
-      return answered(this.#failed(error, what, key));
+      return answered(this.failed(error, what, key));
     } finally {
       this.#options.watchdog?.end();
     }
@@ -208,7 +179,7 @@ export class Application {
     try {
       return indexedOf(definition, state());
     } catch (error) {
-      return this.#failed(error, what, key).code || what;
+      return this.failed(error, what, key).code || what;
     } finally {
       this.#options.watchdog?.end();
     }
@@ -225,13 +196,14 @@ export class Application {
     this.#env.logger.warn({ method: method.what }, message);
   }
 
-  #failed(error: unknown, what: string, key: string): Answer {
+  /** The answer for something that the application has thrown. An exception is logged. */
+  failed(error: unknown, what: string, key: string): Answer {
     if (isRefusal(error)) {
       try {
         const value = encoded(error.data, `the data of refusal ${error.code}`, this.#writer);
         return { kind: AnswerKind.Refused, code: error.code, value };
       } catch (cause) {
-        return this.#failed(cause, what, key);
+        return this.failed(cause, what, key);
       }
     }
     if (error instanceof WrongArguments) {
@@ -260,7 +232,8 @@ export function failure(text: string, kind: number = AnswerKind.Failed): Answer 
   return { kind, code: text.slice(0, ERROR_CHARS_MAX).toWellFormed(), value: NOTHING };
 }
 
-function answered(answer: Answer): Ran {
+/** A run without any change. */
+export function answered(answer: Answer): Ran {
   return {
     answer,
     changes: undefined,
@@ -270,12 +243,15 @@ function answered(answer: Answer): Ran {
     alarmMs: undefined,
     sent: undefined,
     sentBytes: 0,
+    work: undefined,
+    startedBytes: 0,
+    isAwaited: false,
   };
 }
 
-/** An object with an alarm or with rows exists, even if it has its initial state. */
-export function writesState({ removed, changes, rowBytes, alarmMs }: Ran): boolean {
-  return !removed && (changes !== undefined || rowBytes > 0 || typeof alarmMs === "number");
+/** An object with an alarm, rows or other open work exists, even if it has its initial state. */
+export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: Ran): boolean {
+  return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");
 }
 
 export function declarationOf({ version, indexes = {} }: ObjectDefinition): Declaration {
@@ -307,89 +283,6 @@ function collectionsIn(running: Running): object {
   return collectionsOf(method.definition, { rows, draft, check });
 }
 
-function methodsOf(definition: ObjectDefinition): ReadonlyMap<string, Method> {
-  const { commands, queries, alarm, args } = definition;
-  const methods = new Map<string, Method>();
-  const add = (kind: Method["kind"], name: string, run: Method["run"]): void => {
-    const schemas = Object.hasOwn(args, name) ? args[name] : undefined;
-    methods.set(name, {
-      definition,
-      type: definition.name,
-      name,
-      what: `${definition.name}.${name || kind}`,
-      run,
-      kind,
-      schemas,
-    });
-  };
-  for (const [name, run] of Object.entries(commands)) add("command", name, run);
-  for (const [name, run] of Object.entries(queries)) add("query", name, run);
-  if (alarm !== undefined) add("alarm", ALARM, alarm);
-  return methods;
-}
-
-interface Running {
-  readonly method: Method;
-  readonly subject: Subject;
-  readonly draft: Draft;
-  /** Undefined if the type has no collections. */
-  readonly rows: RowDraft | undefined;
-  readonly ran: Ran;
-  readonly refusalOfSend: ((message: Message) => string | undefined) | undefined;
-  /** The changes that the command had made when it called `remove`. */
-  atRemoval: Uint8Array | undefined;
-  hasEnded: boolean;
-}
-
-function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
-  return draft.changes(writer, `after ${method.what}, state`, isExactAt(subject.machine.level));
-}
-
-/** `state` is what the context holds at the end. Throws if the command has done something that would be lost. */
-function finalChanges(state: unknown, running: Running, writer: ValueWriter): Uint8Array | undefined {
-  const { method, draft, ran, atRemoval } = running;
-  if (state !== draft.state) {
-    throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
-  }
-  const changes = changesOf(running, writer);
-  // The proxies refuse changes after `remove`, but Maps, Sets, bytes and new objects have none.
-  if (!ran.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
-  throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
-}
-
-function commandContext(seen: Record<string, unknown>, running: Running): { state: unknown } {
-  const { state, collections, key, now, caller } = seen;
-  const { method, subject, draft, ran } = running;
-  const remove = (): void => {
-    draft.checkOpen();
-    if (!ran.removed) running.atRemoval = changesOf(running, new ValueWriter(WRITTEN_BYTES_MAX));
-    ran.removed = true;
-    draft.remove();
-  };
-  const wakeAt = (timeMs: unknown): void => {
-    draft.checkOpen();
-    ran.alarmMs = alarmOf(timeMs, method.definition);
-    if (ran.removed && ran.alarmMs !== null) {
-      throw new Mistake(`${method.what} calls wakeAt after remove(), but a removed object has no alarm`);
-    }
-  };
-  const send = (...given: unknown[]): void => {
-    draft.checkOpen();
-    const message = messageOf(given, subject.machine);
-    const refusal = running.refusalOfSend?.(message);
-    if (refusal !== undefined) throw new Mistake(`send: ${refusal}; see drumline object status`);
-    const bytes = ran.sentBytes + bytesOf(message);
-    if (bytes > LIMITS.objectSentBytesMax) {
-      throw new Mistake(`${method.what} sends more than ${LIMITS.objectSentBytesMax} bytes: send the rest later`);
-    }
-    ran.sentBytes = bytes;
-    ran.sent ??= [];
-    ran.sent.push(message);
-  };
-  const context = { state, collections, key, now, caller, remove, wakeAt, send };
-  return context;
-}
-
 /** The enumerable keys of `Object.prototype`. Usually there are none. */
 function inheritedKeys(): readonly string[] {
   const keys: string[] = [];
@@ -411,61 +304,9 @@ function restorePrototype(before: readonly string[]): string | undefined {
   return added;
 }
 
-/** Checks the time of an alarm. Throws DL_ERR_INVALID_ARGUMENT. */
-export function alarmOf(timeMs: unknown, { name, alarm }: ObjectDefinition): number | null {
-  if (timeMs === undefined) return null;
-  if (alarm === undefined) throw invalid(`wakeAt needs a function alarm in the definition of ${name}`);
-  if (typeof timeMs === "number" && timeMs <= TIME_MAX_MS) return Math.max(0, Math.ceil(timeMs));
-  throw invalid(`the time of wakeAt is ${textOf(timeMs)}, expected a number of milliseconds since 1970, or undefined`);
-}
-
-/** Checks all that can be known here, because nobody gets the answer of a message. */
-function messageOf([target, key, name, ...args]: readonly unknown[], machine: Subject["machine"]): Message {
-  if (!isObjectDefinition(target)) throw new Mistake("the first argument of send is no definition of an object");
-  const type = target.name;
-  if (!machine.definitions.has(type)) throw new Mistake(`send: the app has no object "${type}": export its definition`);
-  checkKey(key);
-  if (typeof name !== "string" || !Object.hasOwn(target.commands, name)) {
-    const names = Object.keys(target.commands).join(", ");
-    throw new Mistake(`send: "${type}" has no command "${textOf(name)}", expected one of ${names}`);
-  }
-  const schemas = Object.hasOwn(target.args, name) ? target.args[name] : undefined;
-  if (schemas !== undefined) checkArguments(args, schemas, `send to ${type}.${name}`);
-  return {
-    type,
-    key,
-    name,
-    args: encoded(args, `the arguments of ${type}.${name}`, new ValueWriter(WRITTEN_BYTES_MAX)),
-  };
-}
-
-function argumentsOf(bytes: Uint8Array, { what, kind, schemas }: Method): readonly unknown[] {
-  const args = kind === "alarm" ? [] : decodeValue(bytes);
-  if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} are no array`);
-  return schemas === undefined ? args : checkArguments(args, schemas, what);
-}
-
 function atOnce(value: unknown, what: string): unknown {
   if (!isPromised(value)) return value;
   throw new Mistake(`${what} returned a promise, but commands and queries run at once`);
-}
-
-function encoded(value: unknown, what: string, writer: ValueWriter): Uint8Array {
-  return within(LIMITS.objectCallBytesMax, writer.begin(what).value(value));
-}
-
-function within(bytesMax: number, writer: ValueWriter): Uint8Array {
-  if (writer.length <= bytesMax) return writer.take();
-  throw new Mistake(`${writer.what} has ${writer.length} bytes, at most ${bytesMax}`);
-}
-
-/** `String` throws for some values that an application may throw, such as objects without a prototype. */
-function textOf(thrown: unknown): string {
-  try {
-    return String(thrown);
-  } catch {
-    return "a value without a text";
-  }
 }
 
 function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
@@ -473,7 +314,10 @@ function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
   try {
     const frames = (isError(thrown) ? String(thrown.stack) : "").match(/(?<=^ +)at .*/gm) ?? [];
     // The frames from here on are those of the host.
-    const own = frames.findIndex((frame) => frame.includes(import.meta.url) && frame.startsWith("at Application."));
+    const own = frames.findIndex(
+      (frame) =>
+        (frame.includes(import.meta.url) && frame.startsWith("at Application.")) || frame.includes(ATTEMPT_URL),
+    );
     return { text, stack: cut(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX) };
   } catch {
     return { text, stack: "" };

@@ -1,14 +1,17 @@
 /**
- * Hands due alarms and messages to the executor, on the replica that runs commands. One slice is applied before the
- * next begins, so messages keep their order and callers get their turn.
+ * Hands due alarms, messages, timers and results of effects to the executor, on the replica that runs commands. One
+ * slice is applied before the next begins, so messages keep their order and callers get their turn.
  */
 import type { WaitList } from "./backlog.js";
 import type { Crashes } from "./crashes.js";
 import type { Executor } from "./executor.js";
 import { isPaused, PAUSE_POLL_MS } from "./pause.js";
-import { type ReplicaPort, shardTime } from "./replica-port.js";
+import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
 import type { RunnerRole } from "./runner-role.js";
+import { TaskKind } from "./task-detail.js";
+import { TaskHeap } from "./task-heap.js";
 import type { Task } from "./tasks.js";
+import { fireEntry } from "./work-changes.js";
 import { WorkerLoop } from "./worker-loop.js";
 
 const SLICE_TASKS = 512;
@@ -36,6 +39,8 @@ export class Scheduler {
   readonly loop: WorkerLoop;
   /** Only the runner has one. It may hold tasks that are gone. */
   #heap: TaskHeap | undefined;
+  /** No timer in the table is due before this time. */
+  #timerMs = 0;
   #pausedUntilMs = 0;
   #nextPollMs = 0;
   /** Id of the newest suspect, and the number of tasks that still run one by one because of it. */
@@ -50,12 +55,20 @@ export class Scheduler {
 
   /** Time of the task that runs next. Undefined if there is none, or if another replica runs the tasks. */
   get nextDueMs(): number | undefined {
-    return this.#heap?.first?.dueMs;
+    if (this.#heap === undefined) return undefined;
+    const dueMs = Math.min(this.#heap.first?.dueMs ?? Number.POSITIVE_INFINITY, this.#timerMs);
+    return Number.isFinite(dueMs) ? dueMs : undefined;
+  }
+
+  onTimer(dueMs: number): void {
+    if (dueMs >= this.#timerMs) return;
+    this.#timerMs = dueMs;
+    if (this.#heap !== undefined) this.loop.wake();
   }
 
   onTask(task: Task): void {
     if (this.#heap === undefined) return;
-    this.#heap.push(this.#scheduled(task));
+    this.#heap.push(this.#parts.crashes.scheduled(task));
     if (this.#heap.first?.id === task.id) this.loop.wake();
   }
 
@@ -63,10 +76,6 @@ export class Scheduler {
   reset(): void {
     this.#heap = undefined;
     this.#parts.waiting.clear();
-  }
-
-  #scheduled(task: Task): Task {
-    return this.#parts.crashes.isCorrected(task) ? { ...task, dueMs: shardTime(this.#replica) } : task;
   }
 
   async #step(): Promise<number | undefined> {
@@ -84,12 +93,19 @@ export class Scheduler {
       for (const task of waiting.takeReady(machine.tasks.all)) heap.push(task);
       this.#nextPollMs = env.now() + ROOM_POLL_MS;
     }
-    const due = this.#takeDue(heap, now);
+    // Timers become tasks only when it is their turn, so those that are due together never fill the memory.
+    if (this.#timerMs <= now && this.#timerMs < (heap.first?.dueMs ?? Number.POSITIVE_INFINITY)) {
+      if (machine.data.timers.firstDueMs <= now) await commit(this.#replica, fireEntry(now));
+      this.#timerMs = machine.data.timers.firstDueMs;
+      return 0;
+    }
+    const due = this.#takeDue(heap, Math.min(now, this.#timerMs));
     if (due.length > 0) {
       await this.#run(due, heap);
       return 0;
     }
-    const sleepMs = heap.first && Math.min(heap.first.dueMs - now, SLEEP_MAX_MS);
+    const { nextDueMs } = this;
+    const sleepMs = nextDueMs === undefined ? undefined : Math.max(0, Math.min(nextDueMs - now, SLEEP_MAX_MS));
     return waiting.isEmpty ? sleepMs : Math.min(sleepMs ?? ROOM_POLL_MS, ROOM_POLL_MS);
   }
 
@@ -98,7 +114,9 @@ export class Scheduler {
     if (this.#heap !== undefined && this.#heap.size <= 2 * all.size + SLICE_TASKS) return this.#heap;
     const takesOver = this.#heap === undefined;
     this.reset();
-    const heap = new TaskHeap(Array.from(all.values(), (task) => this.#scheduled(task)));
+    const own = [...all.values()].filter(({ detail }) => detail?.kind !== TaskKind.Effect);
+    const heap = new TaskHeap(own.map((task) => this.#parts.crashes.scheduled(task)));
+    this.#timerMs = this.#replica.machine.data.timers.firstDueMs;
     if (takesOver && (heap.first?.dueMs ?? now) < now - OVERDUE_MS) this.#pause();
     this.#heap = heap;
     return heap;
@@ -147,52 +165,4 @@ export class Scheduler {
       crashes.end();
     }
   }
-}
-
-/** A binary heap by time, then id. */
-class TaskHeap {
-  readonly #tasks: Task[] = [];
-
-  constructor(tasks: Iterable<Task>) {
-    for (const task of tasks) this.push(task);
-  }
-
-  get size(): number {
-    return this.#tasks.length;
-  }
-
-  get first(): Task | undefined {
-    return this.#tasks[0];
-  }
-
-  push(task: Task): void {
-    const tasks = this.#tasks;
-    let at = tasks.length;
-    while (at > 0) {
-      const parent = tasks[(at - 1) >> 1] ?? task;
-      if (!isBefore(task, parent)) break;
-      tasks[at] = parent;
-      at = (at - 1) >> 1;
-    }
-    tasks[at] = task;
-  }
-
-  pop(): void {
-    const tasks = this.#tasks;
-    const last = tasks.pop();
-    if (last === undefined || tasks.length === 0) return;
-    let at = 0;
-    for (;;) {
-      const [left = last, right = last] = [tasks[2 * at + 1], tasks[2 * at + 2]];
-      const child = isBefore(right, left) ? right : left;
-      if (!isBefore(child, last)) break;
-      tasks[at] = child;
-      at = 2 * at + (child === left ? 1 : 2);
-    }
-    tasks[at] = last;
-  }
-}
-
-function isBefore(a: Task, b: Task): boolean {
-  return a.dueMs === b.dueMs ? a.id < b.id : a.dueMs < b.dueMs;
 }

@@ -8,6 +8,7 @@
  *   indexes  type → IndexState
  *   staged   id → Staged: rows that an import has sent ahead of their object
  *   garbage  number → the space in which the keys with this number wait to be removed
+ *   timers, due: timer-rows.ts
  *   counters "ids" → the last number given out
  *
  * Invariants: a number is never used again, so rows that wait to be removed are invisible. While a type has indexes,
@@ -28,6 +29,7 @@ import type { CollectionChange, DataChanges, Declaration, Fill, RowChange, Stage
 import { bytesOfRow, type CollectionHead, type Extra, latin1Of, objectKind, ROW_KIND, type Stored } from "./stored.js";
 import { MemorySheet } from "./table/memory-sheet.js";
 import type { Sheet } from "./table/port.js";
+import { TIMERS, TimerRows } from "./timer-rows.js";
 
 /** These numbers decide what an entry does, so they must not change. */
 const SWEPT_ROWS = 2048;
@@ -68,10 +70,13 @@ export interface DataListener {
   onDeclared(type: string, version: number): void;
   /** There are indexes to fill, or rows to remove now or later. */
   onChore(): void;
+  /** The object with this life was removed or replaced. */
+  onEnded(life: number): void;
 }
 
 export class ShardData {
   readonly table: Table;
+  readonly timers: TimerRows;
   readonly #objects: Sheet<Stored>;
   readonly #rows: Sheet<string>;
   readonly #listener: DataListener;
@@ -82,6 +87,7 @@ export class ShardData {
     this.table = table;
     this.#objects = table.objects;
     this.#rows = table.rows;
+    this.timers = new TimerRows(table.rows);
     this.#listener = listener;
     for (const type of this.#rows.keys("indexes", {}, Number.POSITIVE_INFINITY)) {
       const state = this.#read<IndexState>("indexes", type);
@@ -143,30 +149,35 @@ export class ShardData {
   }
 
   /** Stores the next revision of an object, and applies the changes of its rows. `after` has no `extra` yet. */
-  put(before: Stored | undefined, after: Stored, data: DataChanges | undefined): void {
+  put(before: Stored | undefined, after: Stored, data: DataChanges | undefined, needsLife = false): void {
     const { type, key, version, revision } = after;
-    if (data === undefined && before?.extra === undefined && !this.#indexes.has(type)) {
+    if (data === undefined && before?.extra === undefined && !needsLife && !this.#indexes.has(type)) {
       this.#objects.set(type, key, after);
       return;
     }
     this.#declare(type, data?.indexed ?? { version, names: [] });
     let heads = before?.extra?.collections ?? [];
+    let life = before?.extra?.life ?? 0;
     if (data?.isReset === true) {
       for (const head of heads) this.#discard(head);
+      this.#end(life);
       heads = [];
+      life = 0;
     }
+    if (needsLife && life === 0) life = this.#newId();
     for (const change of data?.collections ?? []) {
       const old = heads.find(({ name }) => name === change.name);
       heads = [...heads.filter((head) => head !== old), this.#changed(old, change, revision)];
     }
     const entries = this.#index(after, before?.extra?.entries ?? [], data?.indexed?.values ?? []);
-    this.#objects.set(type, key, withExtra(after, extraOf(heads, entries)));
+    this.#objects.set(type, key, withExtra(after, extraOf(heads, entries, life)));
   }
 
   remove(stored: Stored | undefined): void {
     if (stored === undefined) return;
     for (const head of stored.extra?.collections ?? []) this.#discard(head);
     this.#index(stored, stored.extra?.entries ?? [], []);
+    this.#end(stored.extra?.life ?? 0);
     this.#objects.delete(stored.type, stored.key);
   }
 
@@ -181,8 +192,8 @@ export class ShardData {
       if (stored?.revision !== object.revision) continue;
       if (object.error !== "") failed += 1;
       if (object.error !== "" && error === "") error = `${JSON.stringify(object.key)}: ${object.error}`;
-      const { collections = [], entries: old = [] } = stored.extra ?? {};
-      const extra = extraOf(collections, this.#index(stored, old, object.values));
+      const { collections = [], entries: old = [], life = 0 } = stored.extra ?? {};
+      const extra = extraOf(collections, this.#index(stored, old, object.values), life);
       if (extra !== stored.extra) this.#objects.set(type, object.key, withExtra(stored, extra));
     }
     this.#setIndexes(type, { ...state, next: next || undefined, filled: state.filled + objects.length, failed, error });
@@ -240,7 +251,14 @@ export class ShardData {
     else this.#addGarbage("rows", id);
   }
 
-  #addGarbage(space: "rows" | "entries", id: number): void {
+  #end(life: number): void {
+    if (life === 0) return;
+    const isLarge = this.#removeRows(TIMERS, encodeNumber(life), ROWS_REMOVED_AT_ONCE) === ROWS_REMOVED_AT_ONCE;
+    if (isLarge) this.#addGarbage(TIMERS, life);
+    this.#listener.onEnded(life);
+  }
+
+  #addGarbage(space: "rows" | "entries" | typeof TIMERS, id: number): void {
     this.#rows.set("garbage", encodeNumber(id), space);
     this.#listener.onChore();
   }
@@ -248,7 +266,10 @@ export class ShardData {
   /** Returns the number of removed rows. */
   #removeRows(space: string, prefix: string, limit: number): number {
     const keys = this.#rows.keys(space, startingWith(prefix), limit);
-    for (const key of keys) this.#rows.delete(space, key);
+    for (const key of keys) {
+      if (space === TIMERS) this.timers.deleteRow(key);
+      else this.#rows.delete(space, key);
+    }
     return keys.length;
   }
 
@@ -318,6 +339,6 @@ function withExtra({ type, key, state, revision, version, size }: Stored, extra:
   return { type, key, state, revision, version, size, extra, hash: undefined };
 }
 
-function extraOf(collections: readonly CollectionHead[], entries: readonly string[]): Extra | undefined {
-  return collections.length + entries.length === 0 ? undefined : { collections, entries };
+function extraOf(collections: readonly CollectionHead[], entries: readonly string[], life: number): Extra | undefined {
+  return collections.length + entries.length + life === 0 ? undefined : { collections, entries, life };
 }

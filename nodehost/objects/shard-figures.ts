@@ -67,7 +67,7 @@ export class ShardGauge {
       unfilled,
       leftOut,
       alarms: tasks.alarms,
-      messages: tasks.all.size - tasks.alarms + outbox.all.size,
+      messages: tasks.messages + outbox.all.size,
       // Nothing runs in a paused copy, so what had failed before its backup is no reason for an alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: name || "alarm", count: all.size, stopped };

@@ -33,8 +33,9 @@ import {
 import type { CallOptions } from "../api/call-options.js";
 import { amend } from "./amendments.js";
 import { bindingOf, checkId, storedResult } from "./answers.js";
+import { alarmOf } from "./context.js";
 import { type DataChanges, sweepEntry } from "./data-changes.js";
-import { holdEntry, LEVEL_3, levelEntry } from "./entry.js";
+import { holdEntry, LEVEL_3 } from "./entry.js";
 import { readTaskError } from "./failures.js";
 import { HoldState } from "./holds.js";
 import type { Inbox } from "./inbox.js";
@@ -42,9 +43,9 @@ import { failingPage, inspect } from "./inspection.js";
 import type { ShardMachine } from "./machine.js";
 import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
 import { isPaused, resumeEntry } from "./pause.js";
-import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
+import { commit, demandLevel, type ReplicaPort, shardTime } from "./replica-port.js";
 import { exportedCollections, exportedRows, importedCollections, stageRows } from "./row-transfer.js";
-import { type Application, alarmOf, stateOf, tooOld } from "./run.js";
+import { type Application, stateOf, tooOld } from "./run.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "./shard-clock.js";
 import type { Stored } from "./stored.js";
 import { isStopped, objectOf, type Task } from "./tasks.js";
@@ -116,15 +117,6 @@ function keysOf(machine: ShardMachine, type: string, after: string | undefined, 
   const exact = after === undefined && machine.find(type, prefix) !== undefined ? [prefix] : [];
   const longer = machine.keys(type, after ?? prefix, LIMITS.objectListMax - exact.length);
   return [...exact, ...longer.filter((key) => key.startsWith(prefix))];
-}
-
-async function demandLevel(replica: ReplicaPort, { timeoutMs }: CallOptions): Promise<void> {
-  if (replica.machine.level >= LEVEL_3) return;
-  if (replica.level() < LEVEL_3) {
-    const what = `shard ${replica.shardId} is below feature level ${LEVEL_3}: all hosts and masters need version 0.3`;
-    throw new OpError("DL_ERR_VERSION", what);
-  }
-  await commit(replica, levelEntry(LEVEL_3), timeoutMs);
 }
 
 function amendmentOf(fields: Plain): Amendment {
@@ -206,6 +198,7 @@ function dataStatusOf({ data }: ShardMachine): Pick<ObjectShardStatus, "rows" | 
 
 export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): ObjectShardStatus {
   const { tasks, outbox, announced, written } = machine;
+  const timers = machine.data.timers.count + tasks.timers;
   const failing = [
     ...tasks.stopped,
     ...[...tasks.all.values()].filter((task) => task.failures > 0 && !isStopped(task)),
@@ -215,7 +208,9 @@ export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "ma
     objects: Object.fromEntries(machine.counts()),
     ...dataStatusOf(machine),
     alarms: tasks.alarms,
-    messages: tasks.all.size - tasks.alarms + outbox.all.size,
+    messages: tasks.messages + outbox.all.size,
+    ...(timers > 0 && { timers }),
+    ...(tasks.effects > 0 && { effects: tasks.effects }),
     ...(isPaused(machine) && { isPaused: true }),
     written: Object.fromEntries(written),
     versions: Object.fromEntries([...announced].map(([id, { versions }]) => [id, Object.fromEntries(versions)])),

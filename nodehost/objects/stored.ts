@@ -2,8 +2,8 @@
  * One object in the table and in a snapshot.
  *
  *   object  text type, text key, body
- *   body    varint revision, varint version, varint size, state; if it has collections or is in an index: varint count,
- *           each a text name and varints id, born, size and last; varint count, each the text of an index entry
+ *   body    varint revision, varint version, varint size, state; if it has an extra: varint count, each a text name
+ *           and varints id, born, size and last; varint count, each the text of an index entry; varint life, if any
  */
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../shared/codec/mix.js";
@@ -20,7 +20,7 @@ export interface Stored {
   readonly version: number;
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
-  /** Undefined if it has neither collections nor index entries, as always below feature level 3. */
+  /** Undefined if it has no collections, index entries or life, as always below feature level 3. */
   readonly extra: Extra | undefined;
   hash: number | undefined;
 }
@@ -30,6 +30,11 @@ export interface Extra {
   readonly collections: readonly CollectionHead[];
   /** The keys of its index entries, without the object's key at their end. */
   readonly entries: readonly string[];
+  /**
+   * The number under which its timers, effects and replies are kept; 0 until it needs one. An object that is removed
+   * and made again gets another number, so nothing reaches it that was meant for the earlier one.
+   */
+  readonly life: number;
 }
 
 export interface CollectionHead {
@@ -61,7 +66,7 @@ function writeBody(w: ValueWriter, { revision, version, size, state, extra }: St
   }
   w.varint(extra.entries.length);
   for (const entry of extra.entries) w.text(entry);
-  return w;
+  return extra.life === 0 ? w : w.varint(extra.life);
 }
 
 /** The object must be the rest of the input. `shared` returns one copy of a type's name for all its objects. */
@@ -72,8 +77,12 @@ export function readObject(r: ValueReader, shared: (type: string) => string): St
 function readBody(r: ValueReader, type: string, key: string): Stored {
   const [revision, version, size] = [r.varint(), r.varint(), r.varint()];
   const state = readTree(r);
-  const extra = r.isAtEnd ? undefined : { collections: r.items(readHead), entries: r.items(() => r.text()) };
+  const extra = r.isAtEnd ? undefined : readExtra(r);
   return { type, key, state, revision, version, size, extra, hash: undefined };
+}
+
+function readExtra(r: ValueReader): Extra {
+  return { collections: r.items(readHead), entries: r.items(() => r.text()), life: r.isAtEnd ? 0 : r.varint() };
 }
 
 function readHead(r: ValueReader): CollectionHead {

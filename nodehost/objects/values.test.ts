@@ -144,7 +144,7 @@ test("a query that changes a Map is answered, and logged once", (t) => {
   const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
   const subject = new ObjectRun(machine, { type: "t", key: "k" }, 0);
   const answers = ["read", "take", "take", "read"].map((name) => {
-    const method = application.methods(T).get(name) ?? assert.fail();
+    const method = application.methods(T).named.get(name) ?? assert.fail();
     return decodeValue(application.run(method, { key: "k", args: encodeValue([], "") }, subject).answer.value);
   });
   assert.deepEqual(answers, [1, true, true, 1]);

@@ -2,11 +2,10 @@
 import { writeSync } from "node:fs";
 import { Session } from "node:inspector";
 import { workerData } from "node:worker_threads";
+import { BLAME_EFFECT } from "./effect-scope.js";
 import { NoteState } from "./task-note.js";
-import { FIELDS, Shared, type WatchdogData } from "./watchdog.js";
+import { FIELDS, LOOKS, Shared, type WatchdogData } from "./watchdog.js";
 
-/** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
-const LOOKS = 10;
 const STDERR = 2;
 /** The code with which a shell reports SIGKILL. */
 const KILLED = 137;
@@ -15,7 +14,11 @@ function watch({ memory, limitMs, fd }: WatchdogData): void {
   const fields = new Int32Array(memory, 0, FIELDS);
   let seen = 0;
   let runs = 0;
+  let beats = 0;
   while (Atomics.wait(fields, Shared.Closed, 0, limitMs / LOOKS) === "timed-out") {
+    const before = beats;
+    beats = Atomics.load(fields, Shared.Beats);
+    if (beats !== 0 && beats === before && Atomics.load(fields, Shared.IsTask) === 0) evaluate(BLAME_EFFECT);
     const at = Atomics.load(fields, Shared.Running);
     const now = Atomics.load(fields, Shared.Runs);
     seen = at !== 0 && now === runs ? seen + 1 : 0;
@@ -36,10 +39,16 @@ function watch({ memory, limitMs, fd }: WatchdogData): void {
 
 function endProcess(): void {
   process.kill(process.pid, "SIGKILL");
-  // The first process of a container cannot kill itself. The inspector interrupts the main thread and opens no port.
+  // The first process of a container cannot kill itself.
+  evaluate(`process.reallyExit(${KILLED})`);
+}
+
+/** The inspector interrupts the main thread, and opens no port. */
+function evaluate(expression: string): void {
   const session = new Session();
   session.connectToMainThread();
-  session.post("Runtime.evaluate", { expression: `process.reallyExit(${KILLED})` });
+  session.post("Runtime.evaluate", { expression });
+  session.disconnect();
 }
 
 watch(workerData);

@@ -3,12 +3,17 @@
  * it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to stderr and kills
  * the process, so that other hosts take over. A call is in no log, so it does not come back with a restart. Alarms
  * and messages do, so the thread also marks their note (task-note.ts).
+ *
+ * An effect may block after any of its `await`s, where nothing marks its beginning. So while effects run, the event loop
+ * gives signs of life. If they stop, the thread interrupts the process and lets effect-scope.ts name the effect.
  */
 import { Worker } from "node:worker_threads";
 
 /** Positions in the shared memory, as int32. The names follow: each a byte for its length, then UTF-8. */
-export const Shared = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, NamesAt: 16 } as const;
+export const Shared = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
 export const FIELDS = Shared.NamesAt / 4;
+/** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
+export const LOOKS = 10;
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 
@@ -56,6 +61,16 @@ export class Watchdog {
     this.#lastTask = 0;
     this.end();
   };
+
+  /** Interval at which `beat` must be called while effects run. */
+  get beatMs(): number {
+    return Math.ceil(this.#limitMs / LOOKS / 2);
+  }
+
+  /** The event loop turns. With `false`, no further beats are expected. */
+  beat(goesOn: boolean): void {
+    Atomics.store(this.#fields, Shared.Beats, goesOn ? ((this.#fields[Shared.Beats] ?? 0) % 2 ** 30) + 1 : 0);
+  }
 
   close(): void {
     Atomics.store(this.#fields, Shared.Closed, 1);

@@ -67,7 +67,7 @@ export class WorkCopy {
     for (const key of gone.keys()) this.#sheet.delete("clients", key);
   }
 
-  /** Both lists rise by number. An item never changes, and a new one has a higher number than all before it. */
+  /** Both lists rise by number. A changed item is another object, and a new one has a higher number than all before. */
   #updateList<Item>(
     space: string,
     [before, after]: readonly [readonly Item[], readonly Item[]],
@@ -76,8 +76,14 @@ export class WorkCopy {
   ): void {
     let kept = 0;
     for (const item of before) {
-      if (after[kept] === item) kept += 1;
-      else this.#sheet.delete(space, encodeNumber(numberOf(item)));
+      const now = after[kept];
+      if (now === item) kept += 1;
+      else if (now === undefined || numberOf(now) !== numberOf(item))
+        this.#sheet.delete(space, encodeNumber(numberOf(item)));
+      else {
+        this.#sheet.set(space, encodeNumber(numberOf(now)), this.#frame(write, now));
+        kept += 1;
+      }
     }
     for (const item of after.slice(kept))
       this.#sheet.set(space, encodeNumber(numberOf(item)), this.#frame(write, item));

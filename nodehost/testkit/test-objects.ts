@@ -11,7 +11,8 @@ import { exportShard, type ImportTarget, importRecords } from "../../shared/clie
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../shared/objects/define.js";
+import { invalid, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";
+import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
 import { type FindOptions, findIn, type Hit, type IndexName } from "../../shared/objects/find.js";
 import {
   type CollectionName,
@@ -31,6 +32,7 @@ import {
 import type { CallId } from "../../shared/objects/port.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
+import type { EffectHost } from "../objects/effect-host.js";
 import { LEVEL_3, levelEntry } from "../objects/entry.js";
 import { ObjectMachine } from "../objects/machine.js";
 import { ObjectReplica } from "../objects/object-replica.js";
@@ -44,10 +46,22 @@ const LATEST_MS = 60_000;
 const ENTRIES_MAX = 100_000;
 const NO_TIMER: TimerHandle = { cancel() {} };
 
-/** Replicated objects for unit tests. A call resolves when the messages that it caused have run, too. */
+/** A function with the arguments and the result of an effect's `run`. */
+type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: infer Args) => infer Result }
+  ? (context: EffectContext, ...args: Args) => Awaited<Result> | PromiseLike<Awaited<Result>>
+  : never;
+
+/**
+ * Replicated objects for unit tests. A call resolves when the messages that it caused have run, too, and the effects
+ * that wait for nothing, with their `done` or `failed`.
+ */
 export class TestObjects {
   readonly #machine: ObjectMachine;
   readonly #replica: ObjectReplica;
+  readonly #effects: EffectHost;
+  readonly #replaced = new Map<string, EffectDefinition["run"]>();
+  /** The timeouts of running effects. */
+  readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
   readonly #changes = new EventTarget();
   /** The replica has taken over. Before that it would take an alarm in the past for the cause of a crash, and pause. */
   readonly #started = nextTurn();
@@ -61,8 +75,15 @@ export class TestObjects {
   /** `nowMs` is the first time that commands see, in milliseconds since 1970. */
   constructor(definitions: readonly ObjectDefinition[], nowMs = Date.UTC(2030, 0, 1)) {
     const byName = new Map(definitions.map((definition) => [definition.name, definition]));
-    const random = { next: () => 0, int: () => 0, hex: (count: number) => "0".repeat(2 * count), uuid: () => "" };
-    const application = new Application({ random, logger: silentLogger }, { showErrors: true });
+    const random = {
+      next: () => 0,
+      int: () => 0,
+      hex: (count: number) => "0".repeat(2 * count),
+      uuid: () => crypto.randomUUID(),
+    };
+    const effects = { replaced: this.#replaced, timers: { after: this.#after } };
+    const application = new Application({ random, logger: silentLogger }, { showErrors: true, effects });
+    this.#effects = application.effects;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
     this.#machine.update([{ index: 1, cmd: levelEntry(LEVEL_3) }]);
@@ -74,27 +95,60 @@ export class TestObjects {
     return this.#nowMs;
   }
 
-  /** Alarms and messages whose command has thrown. They run again when time passes. */
+  /** Alarms, messages, timers and effects that have thrown. They run again when time passes. */
   get failing(): readonly FailingTask[] {
     return statusOf({ shardId: SHARD, machine: this.#machine }).failing;
   }
 
-  /** Lets time pass. Each alarm that becomes due runs at its own time. */
+  /** Lets time pass. Each alarm, timer, retry and timeout that becomes due runs at its own time. */
   async advance(ms: number): Promise<void> {
     const endMs = this.#nowMs + Math.ceil(ms);
     this.#resume();
     await this.#settled();
     do {
       let nextMs = endMs;
+      const timer = { dueMs: this.#machine.data.timers.firstDueMs };
       // A task that is still due waits for room, and must not stop the time.
-      for (const { dueMs } of this.#machine.tasks.all.values())
+      for (const { dueMs } of [...this.#machine.tasks.all.values(), ...this.#timeouts, timer])
         if (dueMs > this.#nowMs) nextMs = Math.min(nextMs, dueMs);
       this.#nowMs = Math.max(this.#nowMs, nextMs);
       this.#resume();
+      for (const timeout of this.#timeouts)
+        if (timeout.dueMs <= this.#nowMs && this.#timeouts.delete(timeout)) timeout.call();
       this.#replica.review();
       await this.#settled();
     } while (this.#nowMs < endMs);
   }
+
+  /** From now on `run` does the work of this effect, for example instead of a payment provider. */
+  replaceEffect<Definition extends ObjectDefinition, Name extends keyof NonNullable<Definition["effects"]> & string>(
+    definition: Definition,
+    name: Name,
+    run: RunOf<NonNullable<Definition["effects"]>[Name]>,
+  ): void {
+    const { effects = {} } = this.#machine.definitions.get(definition.name) ?? {};
+    if (!Object.hasOwn(effects, name)) throw invalid(`these TestObjects have no effect ${definition.name}.${name}`);
+    if (typeof run !== "function") throw invalid(`the replacement of ${definition.name}.${name} is no function`);
+    this.#replaced.set(`${definition.name} ${name}`, run as EffectDefinition["run"]);
+  }
+
+  /**
+   * Resolves when no effect runs, and their `done` or `failed` have run. For effects that wait for something real, such
+   * as a local server. The test's time stands still, so it neither times them out nor retries them.
+   */
+  async finishEffects(): Promise<void> {
+    await this.#settled();
+    for (let idle = this.#effects.idle(); idle !== undefined; idle = this.#effects.idle()) {
+      await idle;
+      await this.#settled();
+    }
+  }
+
+  readonly #after = (delayMs: number, call: () => void): TimerHandle => {
+    const timeout = { dueMs: this.#nowMs + delayMs, call };
+    this.#timeouts.add(timeout);
+    return { cancel: () => void this.#timeouts.delete(timeout) };
+  };
 
   /**
    * Returns the handle of one object, whose calls are made as `caller`. Exceptions of commands reject with their text.
@@ -204,7 +258,7 @@ export class TestObjects {
     const task = [...this.#machine.tasks.all.values()].find(({ dueMs }) => dueMs <= this.#nowMs);
     const next = task === undefined ? "" : `, next ${task.type}.${task.name || "alarm"} of ${JSON.stringify(task.key)}`;
     const what = `alarms or messages have run ${ENTRIES_MAX} times while the test's time stood still${next}`;
-    const remedy = "give wakeAt a time after the context's now, which is not Date.now()";
+    const remedy = "give wakeAt and schedule a time after the context's now, which is not Date.now()";
     throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: ${remedy}`, { outcome: "unknown" });
   }
 

@@ -153,6 +153,12 @@ const nodehost = {
   objectsShowKeys: truth
     .default(false)
     .describe("whether the dashboard, which has no login, shows the keys of this host's busiest objects"),
+  objectsEffects: integer(1, 1_000_000)
+    .default(1024)
+    .describe("number of effects of objects that run at once on the host"),
+  objectsEffectsEach: integer(1, 1_000_000)
+    .default(256)
+    .describe("number of effects with the same type and name that run at once; one object gets an eighth of it"),
   region: text("expected a name").optional().describe("region that the host reports"),
   snapshotBandwidth: bandwidth
     .prefault("50MB")

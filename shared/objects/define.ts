@@ -19,7 +19,7 @@ import type {
   Schemas,
 } from "./definition.js";
 import { shown } from "./order.js";
-import type { InferredFrom, OwnParts } from "./own-types.js";
+import type { InferredFrom, NotInferred, OwnParts } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
 import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
 
@@ -82,6 +82,7 @@ export function defineObject<
   Own = unknown,
   ForDone = unknown,
   Parts extends PropertyKey = never,
+  Flag extends number = 1,
 >(
   name: string,
   definition: Omit<Hooks<State, Collections>, "alarm"> & {
@@ -113,7 +114,8 @@ export function defineObject<
       EffectName,
       Own,
       ForDone
-    >,
+    > &
+    NotInferred<Flag>,
 ): ObjectDefinition<
   State,
   {
@@ -128,6 +130,10 @@ export function defineObject<
   { readonly [Name in keyof Effects]: { readonly run: Effects[Name]["run" & keyof Effects[Name]] } },
   Internal
 > {
+  return checked(name, definition as never) as never;
+}
+
+function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<object>): object {
   const { initial, commands, queries = {}, args = {}, version = 1 } = definition;
   if (typeof name !== "string" || !NAME.test(name)) {
     throw invalid(`the name of an object is ${JSON.stringify(name)}, expected up to 64 letters, digits, "_", "-", "."`);
@@ -138,11 +144,11 @@ export function defineObject<
   checkMethods(name, "queries", queries);
   const twice = Object.keys(queries).find((method) => Object.hasOwn(commands, method));
   if (twice !== undefined) throw invalid(`${name}: ${twice} is both a command and a query`);
-  checkHooks(name, definition as Hooks<object>);
+  checkHooks(name, definition);
   checkSchemas(name, args, { ...commands, ...queries });
   checkData(name, definition, { ...commands, ...queries });
   checkWork(name, definition, commands);
-  return Object.freeze({ ...definition, name, version, queries: queries as Queries, args: args as Args }) as never;
+  return Object.freeze({ ...definition, name, version, queries, args });
 }
 
 function checkHooks(name: string, definition: Hooks<object>): void {
@@ -241,7 +247,7 @@ function checkInitial(state: unknown, what: string): void {
   }
 }
 
-function checkMethods(name: string, kind: "commands" | "queries", methods: unknown): void {
+function checkMethods(name: string, kind: "commands" | "queries", methods: unknown): asserts methods is object {
   if (!isPlain(methods)) throw invalid(`${name}: ${kind} is no object with functions`);
   for (const [method, run] of Object.entries(methods)) {
     const what = `${name}.${method}`;

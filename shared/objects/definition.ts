@@ -31,7 +31,6 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
     ...args: CallArguments<Target, Name, Target["commands"][Name]>
   ): void;
   /** Like `send`, and the answer comes back once, to this object's command `reply(context, answer, { key, args })`. */
-  // biome-ignore lint/complexity/useMaxParams: the arguments of `send`, and one before them
   ask<Target extends ObjectDefinition, Name extends keyof Target["commands"] & string>(
     reply: string,
     target: Target,
@@ -154,12 +153,12 @@ export interface EffectContext {
   readonly attempt: number;
   /** Aborts at the timeout, when the object is removed, and when the host stops or another one takes over. */
   readonly signal: AbortSignal;
-  /** Returns the handle of an object of the same keyspace. Its calls fail once the attempt has ended. */
+  /** Returns the handle of an object of the same keyspace. Its calls skip `authorize`, and end with `signal`. */
   object<Definition extends ObjectDefinition>(type: Definition | string, key: string): InsideHandle<Definition>;
 }
 
 /** Effects are the application's own code, so they may call internal commands. */
-type InsideHandle<Definition extends ObjectDefinition> = HandleWith<Definition, Definition["commands"]>;
+type InsideHandle<Definition extends ObjectDefinition> = Omit<HandleWith<Definition, Definition["commands"]>, "watch">;
 
 /** Why an effect has failed: the second argument of `failed`. */
 export interface EffectError extends Error {

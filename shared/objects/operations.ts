@@ -113,6 +113,10 @@ export interface ObjectShardStatus {
   readonly alarms: number;
   /** Messages that wait to be delivered or to run. */
   readonly messages: number;
+  /** Timers and times of expiry. Absent if there are none. */
+  readonly timers?: number;
+  /** Effects that wait or run, or whose `done` or `failed` has not run. Absent if there are none. */
+  readonly effects?: number;
   /** Set in a copy from a backup, until `keyspace resume`: its alarms and messages do not run. */
   readonly isPaused?: true;
   /** The highest version that has written a state, by type. */

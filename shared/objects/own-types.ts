@@ -71,11 +71,31 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
   ...args: CallArguments<Target, Name, Target["commands"][Name]>
 ) => void;
 
+/**
+ * Fits a helper that takes a `CommandContext`, so that passing the context on needs none of the type parameters. Its own
+ * three functions accept no call.
+ */
+interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
+  start(effect: never): void;
+  schedule(name: never): void;
+  ask<Target extends ObjectDefinition, Name extends keyof Target["commands"] & string>(
+    reply: never,
+    target: Target,
+    key: string,
+    command: Name,
+    ...args: CallArguments<Target, Name, Target["commands"][Name]>
+  ): void;
+}
+
+/**
+ * Hides `OwnParts` when TypeScript infers from the functions that it has passed, which would need their type parameters
+ * in a circle. It then takes the constraint of `Flag`, which is `number`, and otherwise its default, which is 1.
+ */
+export type NotInferred<Flag extends number> = ({ readonly 1: unknown } & Readonly<Record<number, Hidden>>)[Flag];
+type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
+
 /** `Known` has all that is settled before the first command, at once: settling a part later would settle `Own` too. */
-type OwnContext<Known extends unknown[], S, T, A> = Omit<
-  CommandContext<Known[0], Known[1]>,
-  "start" | "schedule" | "ask"
-> & {
+type OwnContext<Known extends unknown[], S, T, A> = HelperContext<Known[0], Known[1]> & {
   /** Begins one of the definition's `effects` once this command is committed. */
   readonly start: S;
   /** Runs a command of this object at a time in milliseconds since 1970, once. Replaces the timer of this name. */

@@ -85,7 +85,13 @@ export async function openNodeHost({
   late.readiness = readiness;
   void readiness.whenReady.then(onCaughtUp);
   if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env));
-  objectCalls(host, { showErrors: process.env["NODE_ENV"] === "development", showKeys: values.objectsShowKeys });
+  objectCalls(host, {
+    showErrors: process.env["NODE_ENV"] === "development",
+    showKeys: values.objectsShowKeys,
+    effectsMax: values.objectsEffects,
+    effectsEachMax: values.objectsEffectsEach,
+    effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
+  });
   const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
   life.defer(() => closeHost(host, env, { rttMs: values.rttMs, timeoutMs }));
   refuseMasterData(host, values.data);

@@ -22,7 +22,10 @@ export async function runSingle(serving: Serving): Promise<never> {
     const apps = await loadApps(module === undefined ? values.apps : [...values.apps, asMain(module)]);
     const hasMain = apps.some(({ name }) => name === MAIN);
     for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
-    const calls = { showErrors: process.env["NODE_ENV"] === "development" };
+    const calls = {
+      showErrors: process.env["NODE_ENV"] === "development",
+      effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
+    };
     const { signal, fatal: onFatal } = life;
     const starting = startSingle({ settings: values, apps, shards, storage, calls, logger, signal, onFatal });
     // A signal may come while it starts.
