@@ -51,6 +51,8 @@ const STABLE_MS = 5_000;
 const WELCOME_MS = 15_000;
 /** Intervals of the heartbeat without any message after which the connection counts as lost. */
 const SILENT_BEATS = 2.5;
+/** If the two clocks of this machine move apart by more than this, it has slept. */
+const SLEPT_MS = 5_000;
 
 type Timer = ReturnType<typeof setTimeout>;
 
@@ -72,6 +74,7 @@ export class Link {
   #failures = 0;
   #openedMs = 0;
   #timeOffsetMs = 0;
+  #wallOffsetMs = 0;
 
   /** Throws if the URL is not valid. */
   constructor(user: LinkUser) {
@@ -80,13 +83,16 @@ export class Link {
     (globalThis as Browser).addEventListener?.("online", this.#retry);
   }
 
-  /** The time of the hosts. The clock of this machine may be wrong, and is never asked. */
+  /** The time of the hosts. It does not depend on the date of this machine, which may be wrong. */
   get timeMs(): number {
     return performance.now() + this.#timeOffsetMs;
   }
 
   /** Sends requests for as long as the rate allows. */
   flush(): void {
+    // After a sleep the connection is probably dead, and `timeMs` is behind: a call would be too late when it is repeated.
+    const hasSlept = Math.abs(Date.now() - performance.now() - this.#wallOffsetMs) > SLEPT_MS;
+    if (hasSlept && this.#allowance !== undefined) this.#onLost("the clock has jumped");
     while (this.#allowance !== undefined && this.#pacing === undefined) {
       const waitMs = this.#allowance.waitMs(performance.now());
       if (waitMs > 0) {
@@ -142,7 +148,10 @@ export class Link {
   }
 
   #onMessage(reply: Reply): void {
-    if (reply.kind === "welcome" || reply.kind === "beat") this.#timeOffsetMs = reply.timeMs - performance.now();
+    if (reply.kind === "welcome" || reply.kind === "beat") {
+      this.#timeOffsetMs = reply.timeMs - performance.now();
+      this.#wallOffsetMs = Date.now() - performance.now();
+    }
     if (reply.kind === "welcome") this.welcome = reply;
     this.#expectWithin(SILENT_BEATS * (this.welcome?.heartbeatMs ?? WELCOME_MS));
     if (reply.kind === "welcome") {

@@ -85,7 +85,10 @@ class Writer {
       const map = value as Map<unknown, unknown>;
       this.#put([MAP]).#varint(map.size);
       for (const [key, item] of map) this.#part(key, key).#part(key, item);
-    } else if (prototype === null || (Object.getPrototypeOf(prototype) === null && value.constructor !== undefined)) {
+    } else if (
+      prototype === null ||
+      (Object.getPrototypeOf(prototype) === null && prototype.constructor?.name === "Object")
+    ) {
       const entries = Object.entries(value);
       this.#put([OBJECT]).#varint(entries.length);
       for (const [key, item] of entries) {

@@ -6,6 +6,8 @@ import assert from "node:assert/strict";
 import { readdirSync, readFileSync, writeFileSync } from "node:fs";
 import * as path from "node:path";
 import { test } from "node:test";
+import { gzipSync } from "node:zlib";
+import { build } from "esbuild";
 import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
 import { tempDir } from "../kit/temp.js";
 import { ROOT, read } from "../tidy/scan.js";
@@ -14,6 +16,7 @@ import { blocksOf, linesOf, printedBy, Reader, untilPrinted } from "./reader.js"
 
 const ENTRIES = [
   ["drumline", "NodeHost"],
+  ["drumline/browser", "connect"],
   ["drumline/client", "ShardClient"],
   ["drumline/kv", "KvClient"],
   ["drumline/objects", "defineObject"],
@@ -90,6 +93,43 @@ test("the packed package is imported, required, compiled against, and its comman
     "tests are not published",
   );
   assert.match(readFileSync(path.join(target, "LICENSE"), "utf8"), /Apache License/);
+});
+
+/** A page that knows the type of an object. It has neither the types of Node nor its modules. */
+const PAGE = `
+import { connect, isRefusal } from "drumline/browser";
+import type { ObjectDefinition } from "./node_modules/drumline/dist/shared/objects/definition.js";
+type Room = ObjectDefinition<object, { say(context: never, text: string): number }, {}>;
+const room = connect(new URL("/objects", location.href), { WebSocket }).object<Room>("room", "lobby");
+export const key: Promise<number | boolean> = room.say("hello").catch(isRefusal);
+// @ts-expect-error: the argument is a text
+void room.say(1);
+`;
+
+test("a page compiles and is bundled without anything of Node, and the package has the client as one file", async () => {
+  const folder = await tempDir();
+  const target = await installPacked(tarball, folder);
+  writeFileSync(path.join(folder, "page.ts"), PAGE);
+  const compilerOptions = { module: "preserve", lib: ["es2022", "dom"], types: [], strict: true, noEmit: true };
+  writeFileSync(path.join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, files: ["page.ts"] }));
+  const compiled = await run(
+    process.execPath,
+    [path.join(ROOT, "node_modules/typescript-native/bin/tsc"), "--listFiles"],
+    folder,
+  );
+  assert.equal(compiled.code, 0, compiled.stdout);
+  assert.doesNotMatch(compiled.stdout, /@types\/node/);
+  const { outputFiles } = await build({
+    entryPoints: [path.join(folder, "page.ts")],
+    bundle: true,
+    minify: true,
+    write: false,
+  });
+  for (const script of [outputFiles[0]?.text ?? "", readFileSync(path.join(target, "dist/browser.min.mjs"), "utf8")]) {
+    assert.match(script, /drumline\.1/);
+    assert.doesNotMatch(script, /\bBuffer\b|\bprocess\.\w/);
+    assert.ok(gzipSync(script).length < 10_000, `${gzipSync(script).length} bytes`);
+  }
 });
 
 /** Secrets that following the steps in deploy/ may leave in a checkout. */

@@ -162,8 +162,10 @@ export class ObjectClient {
     key: string,
     options?: ObjectOptions,
   ): ObjectHandle<Definition> {
-    // `keys.map(drumline.object.bind(drumline, Type))` passes an index here.
-    if (options === undefined || typeof options === "number") return handleOf(nameOf(type), key, this.#transport);
+    if (typeof options !== "object" || options === null) {
+      if (options !== undefined) this.#check.ignores("the third argument of object, which is no object with options");
+      return handleOf(nameOf(type), key, this.#transport);
+    }
     const checked = checkObjectOptions(options);
     const { signal, timeoutMs } = checked;
     return handleOf(nameOf(type), key, {

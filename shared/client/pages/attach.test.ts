@@ -178,11 +178,11 @@ test("a call whose answer was lost counts once on another server, and its id is 
   assert.equal(await ann.call(1, "say", ["other"]), "DL_ERR_CALL_ID_REUSED");
 });
 
-test("a page whose clocks are wrong or jump calls once all the same", async (t) => {
+test("a call with a wrong time is corrected, and counts once", async (t) => {
   const { url, stats } = await serve(t);
   const room = pageOf(t, url, "ann").object<Room>("room", "clock");
   assert.equal(await room.add(), 1);
-  // The client asks only the monotonic clock, which stands still while a machine sleeps. It jumps during one call.
+  // The time of a shard can differ from the one that the server has told.
   for (const [i, jumpMs] of [-3_600_000, 3_600_000].entries()) {
     const mock = t.mock.getter(Link.prototype, "timeMs", () => Date.now() + jumpMs);
     assert.equal(await room.add(), i + 2);

@@ -7,6 +7,7 @@
 import type { CallRequest, Failure, FollowRequest, WatchRequest } from "../../browser/protocol.js";
 import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../../errors.js";
 import { timeOfRefusal } from "../../objects/deadline.js";
+import { isElsewhere } from "../retry.js";
 import type { Monitor } from "./monitor.js";
 import { PageError } from "./requests.js";
 
@@ -35,6 +36,6 @@ export function failureOf(
   if (!isTold && timeMs === undefined && !OF_PAGES.includes(code)) {
     monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });
   }
-  const isPassing = error.retryable && !(error instanceof PageError);
+  const isPassing = !isTold && (error.retryable || isElsewhere(error)) && code !== "DL_ERR_PERMISSION_DENIED";
   return { kind: "failure", id, code, detail: isTold ? detail : undefined, outcome, timeMs, isPassing };
 }

@@ -18,7 +18,7 @@ export interface PageLimits {
   readonly watches: number;
   /** Bytes that wait in this server's memory because the page does not read them. Default 8 MiB. */
   readonly unreadBytes: number;
-  /** Connections to this server under one name. Default 256. */
+  /** Connections to this server under one name. Default 100. */
   readonly connectionsPerCaller: number;
 }
 
@@ -64,7 +64,8 @@ const LIMITS: PageLimits = {
   openCalls: 64,
   watches: 64,
   unreadBytes: 8 * 1024 * 1024,
-  connectionsPerCaller: 256,
+  // Times `watches`, this stays below the watches that a host serves.
+  connectionsPerCaller: 100,
 };
 const NAMES = ["path", "types", "authenticate", "origins", "limits", "recheckMs", "heartbeatMs", "logger"];
 /** Timers and the package `ws` take 32 bits, and a page multiplies the interval of heartbeats. */
