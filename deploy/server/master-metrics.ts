@@ -23,7 +23,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   };
   set("leading", "1 if this master is the leader", Number(leading));
   set("term", "Raft term of shard 0", term);
-  set("feature_level", "Feature level in force in shard 0, as this master knows it", master.store.view().featureLevel);
+  set("feature_level", "Feature level in force in shard 0, as this master knows it", master.store.featureLevel);
   set("bus_connected", "1 if this master is connected to NATS", Number(master.options.bus.status().connected));
   set(
     "planning",

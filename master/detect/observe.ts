@@ -115,8 +115,8 @@ export class ObservationImage implements ObservationView {
   }
 
   #kept(row: ClusterInfo): ClusterInfo {
-    const shard = this.#known(row.shardId);
     const { membership } = row;
+    const shard = membership === undefined ? undefined : this.#known(row.shardId);
     if (shard?.confirmed === undefined || membership === undefined) return row;
     const { confirmed, spec } = shard;
     if (!isSameMembership(membership, confirmed)) return row;
@@ -128,6 +128,11 @@ export class ObservationImage implements ObservationView {
     const changed = this.#changed;
     this.#changed = new Set();
     return changed;
+  }
+
+  /** Numbers of hosts that have sent a full report, and of those of which only deltas have arrived. */
+  get counts(): { readonly reported: number; readonly strangers: number } {
+    return { reported: this.#hosts.size, strangers: this.#strangers.size };
   }
 
   get hasChanged(): boolean {
@@ -157,7 +162,7 @@ export class ObservationImage implements ObservationView {
       } else {
         byShard.set(replica.shardId, replica);
         sums.add(replica);
-        this.#note(before?.byShard.get(replica.shardId), replica);
+        if (before !== undefined) this.#note(before.byShard.get(replica.shardId), replica);
       }
       if (replica.replicaId > this.#highestReplicaId) this.#highestReplicaId = replica.replicaId;
     }
@@ -167,8 +172,17 @@ export class ObservationImage implements ObservationView {
     const { clusterInfo: _rows, logInfo: _log, logInfoIncluded: _included, ...own } = info;
     const image: HostImage = { info: own, byShard, doubles, sums, logSum, stored };
     this.#hosts.set(info.hostId, image);
-    this.#index(info.hostId, image, shardsOf(image));
-    if (before !== undefined) this.#index(info.hostId, image, shardsOf(before));
+    if (before === undefined) this.#indexFirst(info.hostId, image);
+    else for (const shardIds of [shardsOf(image), shardsOf(before)]) this.#index(info.hostId, image, shardIds);
+  }
+
+  /** Like `#index`, for the first report of a host: all its shards are new, and have changed. */
+  #indexFirst(hostId: HostId, image: HostImage): void {
+    for (const shardId of shardsOf(image)) {
+      if (countIn(image, shardId) > 1) this.#crowded.add(shardId);
+      this.#changed.add(shardId);
+      this.#shardHosts.set(shardId, withHost(this.#shardHosts.get(shardId) ?? NO_HOSTS, hostId));
+    }
   }
 
   /** True if a delta of this host can be applied, because there is a full report from the same start. */
@@ -247,7 +261,9 @@ export class ObservationImage implements ObservationView {
     if (!info.logInfoIncluded) {
       // A running replica has data, even if it is not in the last list.
       for (const replica of info.clusterInfo) stored.add(replica.shardId, replica.replicaId);
-    } else for (const shardId of stored.differing(before?.stored ?? NOTHING)) this.#changed.add(shardId);
+    } else if (before !== undefined) {
+      for (const shardId of stored.differing(before.stored ?? NOTHING)) this.#changed.add(shardId);
+    }
     return stored;
   }
 
@@ -260,7 +276,7 @@ export class ObservationImage implements ObservationView {
       const hosts = this.#shardHosts.get(shardId) ?? NO_HOSTS;
       if (held === hosts.includes(hostId)) continue;
       this.#changed.add(shardId);
-      const left = held ? [...hosts, hostId] : hosts.filter((h) => h !== hostId);
+      const left = held ? withHost(hosts, hostId) : hosts.filter((h) => h !== hostId);
       if (left.length === 0) this.#shardHosts.delete(shardId);
       else this.#shardHosts.set(shardId, left);
     }
@@ -343,6 +359,11 @@ export class ObservationImage implements ObservationView {
     }
     return best;
   }
+}
+
+/** A spread would reserve room for 16 more hosts in each list, and `concat` is slow. */
+function withHost(hosts: readonly HostId[], hostId: HostId): HostId[] {
+  return hosts.toSpliced(hosts.length, 0, hostId);
 }
 
 function compareClaims(a: ClusterInfo, b: ClusterInfo): number {

@@ -17,8 +17,10 @@ import {
   type Plan,
   type PlanConfig,
   type PlanMemory,
+  type PlannedAction,
   type PlannerAnswer,
   type PlanView,
+  planHosts,
   planSliced,
 } from "../plan/index.js";
 import type { BootstrapGuard } from "./bootstrap-guard.js";
@@ -27,6 +29,7 @@ import { EventLog } from "./event-log.js";
 import { LeaderEvents } from "./leader-events.js";
 import { LeaderOrders } from "./leader-orders.js";
 import { type Fence, LeadershipProof } from "./leadership-proof.js";
+import { ReportIntake } from "./report-intake.js";
 import type { Dispatcher } from "./request-dispatch.js";
 import type { Store } from "./store.js";
 
@@ -63,8 +66,7 @@ export type LoopStep = (typeof LOOP_STEPS)[number];
 const GATHER_MS = 20;
 /**
  * Minimum pause after a plan, as a multiple of the time it took. The pause is limited to `cycleMs`, or to the time of
- * the plan if that was longer. A new leader of very many shards checks all of them in each plan while it waits for
- * reports, and needs the pauses to read these reports.
+ * the plan if that was longer. A leader of very many shards needs the pauses to read reports.
  */
 const REST = 4;
 const COMMITS_AT_ONCE = 64;
@@ -86,6 +88,7 @@ export class LeaderLoop {
   readonly #leaderEvents = new LeaderEvents();
   readonly #log: EventLog;
   readonly #dirtyShards = new DirtyShards();
+  readonly #intake = new ReportIntake();
   readonly #leaderOrders: LeaderOrders;
   #planner: PlannerAnswer | undefined;
   #planMs = 0;
@@ -107,6 +110,11 @@ export class LeaderLoop {
   /** The latest plan of this leadership, used to explain what happens. */
   get lastPlan(): Plan | undefined {
     return this.#plan;
+  }
+
+  /** True while this leader reads the first reports of a large deployment, and plans no shard. */
+  get isReadingReports(): boolean {
+    return this.#intake.isOn;
   }
 
   start(): void {
@@ -144,6 +152,8 @@ export class LeaderLoop {
   }
 
   #restMs(): number {
+    // Each cycle publishes the new hosts to all hosts.
+    if (this.#intake.isOn) return this.#options.cycleMs;
     if (this.#goesOn) return GATHER_MS;
     const mostMs = Math.max(this.#options.cycleMs, this.#planMs);
     return Math.min(mostMs, Math.max(GATHER_MS, REST * this.#planMs));
@@ -194,6 +204,11 @@ export class LeaderLoop {
     if (view === undefined) return;
     this.#log.write(view.db, env.now());
     await this.#raiseFeatureLevel(view);
+    if (this.#intake.look(view, this.#options.image.counts, this.#plan !== undefined)) {
+      await this.#record(planHosts(view), []);
+      this.#options.onCycle();
+      return;
+    }
     const startMs = env.now();
     const gaps = detector.gapsUntil(startMs);
     const plan = await this.#makePlan(view);
@@ -208,7 +223,7 @@ export class LeaderLoop {
     dispatcher.set(plan.actions);
     onStep("dispatched");
     const news = [...this.#eventDetector.of(view, plan), ...this.#leaderEvents.of(view, plan)];
-    const recorded = await this.#record(plan, news);
+    const recorded = await this.#record(plan.actions, news);
     this.#again ||= recorded > 0;
     this.#goesOn = recorded > 0 && !wentOn && this.#planMs <= cycleMs;
     onStep("recorded");
@@ -252,6 +267,7 @@ export class LeaderLoop {
     this.#plan = undefined;
     this.#memory = new Map();
     this.#dirtyShards.clear();
+    this.#intake.clear();
     this.#leaderOrders.clear();
     this.#planner = undefined;
     this.#eventDetector.clear();
@@ -337,10 +353,10 @@ export class LeaderLoop {
    * Proposes the commands of the plan, and returns their number. A refusal means that the state has changed, which the
    * next cycle takes into account.
    */
-  async #record(plan: Plan, news: readonly Command[]): Promise<number> {
+  async #record(actions: readonly PlannedAction[], news: readonly Command[]): Promise<number> {
     const { store, env } = this.#options;
     const commands: Command[] = [...news];
-    for (const action of plan.actions) if (action.kind === "commit") commands.push(action.command);
+    for (const action of actions) if (action.kind === "commit") commands.push(action.command);
     for (let at = 0; at < commands.length; at += COMMITS_AT_ONCE) {
       const batch = commands.slice(at, at + COMMITS_AT_ONCE);
       const proposed = batch.map((command) => store.propose(command));

@@ -274,7 +274,9 @@ export class Master {
     this.loop.start();
     this.#faultTimer = this.options.env.timers.every(FAULT_INTERVAL_MS, () => this.#lookForFault());
     this.#registryTimer = this.options.env.timers.every(REGISTRY_INTERVAL_MS, () => {
-      if (this.loop.fence !== undefined) this.#publish(this.#registry.turn(this.#registrySource()));
+      if (this.loop.fence === undefined) return;
+      // The leaders of most shards are not known before the reports are read.
+      this.#publish(this.#registry.turn(this.#registrySource(), !this.loop.isReadingReports));
     });
   }
 

@@ -51,14 +51,16 @@ export class Registry {
   }
 
   /** The next part of the rotation. */
-  turn(source: RegistrySource): RegistryView {
+  turn(source: RegistrySource, withShards = true): RegistryView {
     const { db } = source;
     const all = [...db.hosts.values()];
     const from = this.#nextHost < all.length ? this.#nextHost : 0;
     this.#nextHost = from + HOSTS_PER_TURN;
+    const hosts = all.slice(from, this.#nextHost);
+    if (!withShards) return this.#tell({ revision: db.revision, shards: [], ...NO_RANGE }, hosts);
     const { nextShardId, ...part } = shardsAfter(source, this.#afterShardId, SHARDS_PER_TURN);
     this.#afterShardId = nextShardId;
-    return this.#tell({ revision: db.revision, ...part, nextShardId: 0 }, all.slice(from, this.#nextHost));
+    return this.#tell({ revision: db.revision, ...part, nextShardId: 0 }, hosts);
   }
 
   /** Includes all new shards, because the creation of a shard is an operation. */

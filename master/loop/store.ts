@@ -125,6 +125,11 @@ export class Store {
     return this.#db.shard(shardId);
   }
 
+  /** The feature level of `view()`, without the copies that a view causes. */
+  get featureLevel(): number {
+    return this.#db.featureLevel;
+  }
+
   leadership(): Leadership {
     // Called for every report, so it avoids `info()`.
     try {

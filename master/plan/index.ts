@@ -18,7 +18,7 @@ export { type OrderedLeader, orderLeader } from "./orders/leader-move.js";
 export { type MoveOrder, type OrderedMove, orderMove } from "./orders/replica-move.js";
 export { diskWarning } from "./placement/disk-load.js";
 export { hasPlanner, rulesProblem } from "./placement/placement-rules.js";
-export { plan, planSliced } from "./plan.js";
+export { plan, planHosts, planSliced } from "./plan.js";
 export { orderRestore, type RestoreOrder, SOURCE } from "./repair/restore.js";
 export { judge, type StateAnswer, type Verdict } from "./repair/state-verdict.js";
 export {

@@ -36,6 +36,11 @@ export function plan(view: PlanView, nowMs: number, seed: number): Plan {
   }
 }
 
+/** The part of a plan that records what hosts report about themselves. It looks at no shard. */
+export function planHosts(view: PlanView): PlannedAction[] {
+  return registrations(new PlanContext(view, view.detector.effectiveMs, 0)).filter(isWatching);
+}
+
 interface Wanting {
   readonly pass: ShardPass;
   readonly sinceMs: number;

@@ -16,7 +16,7 @@ import {
 } from "../../shared/bus/subjects.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import type { ClusterInfo, HostRequest, NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
+import type { HostRequest, NodeHostInfo, RegistryView, ReportReply } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import {
   decodeDiscoverReply,
@@ -32,7 +32,7 @@ import {
 import type { CallOptions } from "../api/call-options.js";
 import type { IMasterClient, MasterClientHost } from "../api/imaster-client.js";
 import { timeoutOf } from "../api/options.js";
-import { DeltaMaker } from "./report-delta.js";
+import { DeltaMaker, leftToLeader } from "./report-delta.js";
 
 const QUEUED_REQUESTS_MAX = 10_000;
 const DISCOVER_WAIT_MS = 1_000;
@@ -71,7 +71,7 @@ export class NatsMasterClient implements IMasterClient {
 
   constructor(options: NatsMasterClientOptions) {
     this.#options = options;
-    this.#deltas = new DeltaMaker(options.reportIntervalMs);
+    this.#deltas = new DeltaMaker(options.reportIntervalMs, leftToLeader);
     const { bus, env, deploymentId, host } = options;
     const onPush = (message: BusMessage): void => {
       this.#enqueue(decodeHostRequest(message.payload));
@@ -126,12 +126,11 @@ export class NatsMasterClient implements IMasterClient {
     const { bus, deploymentId, env, host } = this.#options;
     const askedMs = env.now();
     this.#sequence += 1;
-    const info = { ...made, clusterInfo: made.clusterInfo.map(leftToLeader), sequence: this.#sequence };
+    const info = { ...made, sequence: this.#sequence };
     const delta = all ? undefined : this.#deltas.next(info);
     let sent: Promise<Uint8Array>;
     if (delta === undefined) {
-      this.#deltas.whole(info);
-      sent = bus.request(reportSubject(deploymentId), encodeNodeHostInfo(info), { timeoutMs });
+      sent = bus.request(reportSubject(deploymentId), encodeNodeHostInfo(this.#deltas.whole(info)), { timeoutMs });
     } else sent = bus.request(deltaSubject(deploymentId), encodeHostDelta(delta), { timeoutMs });
     this.#failures += 1;
     const reply = decodeReportReply(await sent);
@@ -209,15 +208,6 @@ function guarded(env: Env, handle: (message: BusMessage) => void): (message: Bus
       env.logger.warn({ subject: message.subject, error: errorText(error) }, "message from the bus dropped");
     }
   };
-}
-
-/**
- * Omits the membership if the replica follows a leader, which reports it. It is the largest part of a report, and of
- * what the masters store.
- */
-function leftToLeader(row: ClusterInfo): ClusterInfo {
-  if (row.isLeader || row.leaderId === 0 || row.membership === undefined) return row;
-  return { ...row, membership: undefined, incomplete: true };
 }
 
 /**

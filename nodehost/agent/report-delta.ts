@@ -11,11 +11,29 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { isSameLoad, saysTheSame } from "../../shared/types/report-rows.js";
 import { bucketOf, logSumOf, REPORT_BUCKETS, ReportSums } from "../../shared/types/report-sums.js";
 
+/** The last row of a shard that was sent, before it was shortened. */
+interface Sent {
+  row: ClusterInfo;
+  /** Number of the last report that had a row of the shard. */
+  seenIn: number;
+}
+
+/**
+ * Omits the membership if the replica follows a leader, which reports it. It is the largest part of a report, and of
+ * what the masters store.
+ */
+export function leftToLeader(row: ClusterInfo): ClusterInfo {
+  if (row.isLeader || row.leaderId === 0 || row.membership === undefined) return row;
+  return { ...row, membership: undefined, incomplete: true };
+}
+
 export class DeltaMaker {
   /** A member that responded within one report interval counts as responding. */
   readonly #heardMs: number;
   /** Rows of the last report. Undefined if they cannot be sent as deltas. */
-  #rows: Map<ShardId, ClusterInfo> | undefined;
+  #rows: Map<ShardId, Sent> | undefined;
+  #reports = 0;
+  readonly #shorten: (row: ClusterInfo) => ClusterInfo;
   /** True after the first full report. */
   #begun = false;
   #sums = new ReportSums();
@@ -23,25 +41,24 @@ export class DeltaMaker {
   #turn = 0;
   readonly #asked = new Set<number>();
 
-  constructor(reportIntervalMs: number) {
+  /** `shorten` gives the form in which a row is sent. Most rows are not sent, so it is applied last. */
+  constructor(reportIntervalMs: number, shorten = (row: ClusterInfo): ClusterInfo => row) {
+    this.#shorten = shorten;
     this.#heardMs = reportIntervalMs;
   }
 
-  /** Must be called when `info` is sent as a full report. Later deltas are based on it. */
-  whole(info: NodeHostInfo): void {
+  /** Returns the full report to send. Later deltas are based on it. */
+  whole(info: NodeHostInfo): NodeHostInfo {
     this.#begun = true;
     this.#asked.clear();
     this.#sums = new ReportSums();
     this.#logSum = logSumOf(info.logInfo);
-    this.#rows = new Map();
-    for (const row of info.clusterInfo) {
-      if (this.#rows.has(row.shardId)) {
-        this.#rows = undefined;
-        return;
-      }
-      this.#rows.set(row.shardId, row);
-      this.#sums.add(row);
-    }
+    const rows = new Map<ShardId, Sent>();
+    for (const row of info.clusterInfo) rows.set(row.shardId, { row, seenIn: this.#reports });
+    this.#rows = rows.size === info.clusterInfo.length ? rows : undefined;
+    const clusterInfo = info.clusterInfo.map(this.#shorten);
+    for (const row of clusterInfo) this.#sums.add(row);
+    return { ...info, clusterInfo };
   }
 
   /** The next delta will contain all rows of these buckets. */
@@ -52,7 +69,7 @@ export class DeltaMaker {
   /**
    * Returns the difference between the last report and `info`. Before the first full report it only says that the host
    * is up; masters ask for the rest when they have capacity. Undefined if a full report is needed, because there are
-   * two replicas of one shard here (one of them is about to be removed).
+   * two replicas of one shard here (one of them is about to be removed). Then `whole` must be called next.
    */
   next(info: NodeHostInfo): HostDelta | undefined {
     const rows = this.#rows;
@@ -61,34 +78,41 @@ export class DeltaMaker {
       return { info: head, gone: [], buckets: [], sums: this.#sums.toArray(), logSum: 0 };
     }
     if (rows === undefined) return undefined;
-    const now = new Map(info.clusterInfo.map((row) => [row.shardId, row]));
-    if (now.size < info.clusterInfo.length) return undefined;
-    const gone: LogInfo[] = [];
-    for (const [shardId, was] of rows) {
-      if (now.get(shardId)?.replicaId === was.replicaId) continue;
-      gone.push({ shardId, replicaId: was.replicaId });
-      this.#forget(rows, was);
-    }
+    this.#reports += 1;
     this.#turn = (this.#turn + 1) % REPORT_BUCKETS;
     this.#asked.add(this.#turn);
+    const gone: LogInfo[] = [];
     const changed: ClusterInfo[] = [];
     for (const row of info.clusterInfo) {
-      const was = rows.get(row.shardId);
-      const isAsked = this.#asked.has(bucketOf(row.shardId));
-      if (was !== undefined && !isAsked && saysTheSame(was, row, this.#heardMs) && isSameLoad(was, row)) continue;
-      if (was !== undefined) this.#forget(rows, was);
-      rows.set(row.shardId, row);
-      this.#sums.add(row);
-      changed.push(row);
+      const sent = rows.get(row.shardId);
+      if (sent?.seenIn === this.#reports) return undefined;
+      if (sent === undefined) rows.set(row.shardId, { row, seenIn: this.#reports });
+      else {
+        const was = sent.row;
+        sent.seenIn = this.#reports;
+        const isAsked = this.#asked.has(bucketOf(row.shardId));
+        if (!isAsked && saysTheSame(was, row, this.#heardMs) && isSameLoad(was, row)) continue;
+        if (was.replicaId !== row.replicaId) gone.push({ shardId: was.shardId, replicaId: was.replicaId });
+        this.#sums.remove(this.#shorten(was));
+        sent.row = row;
+      }
+      const short = this.#shorten(row);
+      this.#sums.add(short);
+      changed.push(short);
     }
+    if (rows.size > info.clusterInfo.length) this.#forgetUnseen(rows, gone);
     const buckets = [...this.#asked];
     this.#asked.clear();
     return { info: this.#head(info, changed), gone, buckets, sums: this.#sums.toArray(), logSum: this.#logSum };
   }
 
-  #forget(rows: Map<ShardId, ClusterInfo>, row: ClusterInfo): void {
-    rows.delete(row.shardId);
-    this.#sums.remove(row);
+  #forgetUnseen(rows: Map<ShardId, Sent>, gone: LogInfo[]): void {
+    for (const [shardId, { row, seenIn }] of rows) {
+      if (seenIn === this.#reports) continue;
+      gone.push({ shardId, replicaId: row.replicaId });
+      rows.delete(shardId);
+      this.#sums.remove(this.#shorten(row));
+    }
   }
 
   /** Includes the list of stored replicas only if it has changed. */

@@ -52,8 +52,9 @@ function isSameEnd(was: ClusterInfo, row: ClusterInfo): boolean {
 
 function isSameProgress(was: ClusterInfo, row: ClusterInfo, heardMs: number): boolean {
   if (was.progress.length !== row.progress.length) return false;
-  for (const [i, member] of row.progress.entries()) {
-    const before = was.progress[i];
+  let i = 0;
+  for (const member of row.progress) {
+    const before = was.progress[i++];
     if (before?.replicaId !== member.replicaId) return false;
     if (!isSteady(row, member, heardMs) || !isSteady(was, before, heardMs)) return false;
   }

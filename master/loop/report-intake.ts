@@ -1,0 +1,49 @@
+/**
+ * Tells whether a new leader of a large deployment is still reading the first full reports of its hosts. It plans no
+ * shard then: each plan would examine all of them in vain, for seconds, and the reports would wait.
+ *
+ * Invariant: this holds only while reports keep arriving, so a host that never sends one delays planning by at most
+ * `suspectMs`.
+ */
+import type { PlanView } from "../plan/index.js";
+
+/** With at most this many shards a plan is cheap enough. */
+const FEW_SHARDS = 10_000;
+
+export interface ReportCounts {
+  /** Hosts that have sent a full report, and those that have sent only deltas. */
+  readonly reported: number;
+  readonly strangers: number;
+}
+
+export class ReportIntake {
+  #reported: number | undefined;
+  #grewMs = 0;
+  #wasReading = false;
+  #isOn = false;
+
+  /** The result of the last `look`. */
+  get isOn(): boolean {
+    return this.#isOn;
+  }
+
+  /** Must be called at the end of a leadership. */
+  clear(): void {
+    this.#reported = undefined;
+    this.#wasReading = false;
+    this.#isOn = false;
+  }
+
+  /** Called once in each cycle. `hasPlanned`: this leadership has made a plan. */
+  look({ db, detector, config }: PlanView, { reported, strangers }: ReportCounts, hasPlanned: boolean): boolean {
+    if (reported !== this.#reported) this.#grewMs = detector.effectiveMs;
+    this.#reported = reported;
+    const isNew = detector.connected && (!hasPlanned || detector.mode === "warming");
+    const arrives = strangers > 0 && detector.effectiveMs - this.#grewMs < config.timing.suspectMs;
+    const isReading = db.shards.size > FEW_SHARDS && isNew && arrives;
+    // One more cycle registers the last hosts. The shards of an unregistered host are expensive to examine.
+    this.#isOn = isReading || this.#wasReading;
+    this.#wasReading = isReading;
+    return this.#isOn;
+  }
+}
