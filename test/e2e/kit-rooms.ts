@@ -38,7 +38,8 @@ export class Rooms {
 
   /** Resolves when the master runs. The test starts the hosts. */
   static async open(t: TestContext): Promise<Rooms> {
-    const hostFlags = (): string[] => ["--app-module", fileURLToPath(new URL("kit-rooms-app.js", import.meta.url))];
+    const module = fileURLToPath(new URL("kit-rooms-app.js", import.meta.url));
+    const hostFlags = (): string[] => ["--app-module", module, "--objects-port", "0"];
     const opened: Rooms[] = [];
     // Hooks run in order, so the processes end before their directory is removed.
     t.after(() => opened[0]?.close());
@@ -58,21 +59,9 @@ export class Rooms {
   async start(): Promise<void> {
     const { cluster } = this;
     await eventually("level 3", async () => (await cluster.control.status()).featureLevel >= 3);
-    const create = [
-      "keyspace",
-      "create",
-      "main",
-      "--app",
-      "kit-rooms-app",
-      "--storage",
-      "disk",
-      "--shards",
-      `${SHARDS}`,
-    ];
-    await eventually("the keyspace is accepted", () => cluster.run(create));
-    await this.healthy();
+    await this.create("main", "disk", SHARDS);
     const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
-    const client = await connect(addresses, PATIENT);
+    const client = await connect(addresses, { ...PATIENT, keyspace: "main" });
     this.#client = client;
     const impatient = await eventually("a second client", () => connect(addresses, { timeoutMs: CALL_MS }));
     this.#impatient = impatient;
@@ -83,8 +72,18 @@ export class Rooms {
     this.#failed.catch(() => {}); // `progress` rejects with it
   }
 
-  healthy(): Promise<unknown> {
-    return eventually("all shards are healthy", () => this.cluster.control.waitForKeyspace("main"), PATIENT.timeoutMs);
+  async create(keyspace: string, storage: "disk" | "memory", shards: number): Promise<void> {
+    const flags = ["--app", "kit-rooms-app", "--storage", storage, "--shards", `${shards}`];
+    await eventually("the keyspace is accepted", () => this.cluster.run(["keyspace", "create", keyspace, ...flags]));
+    await this.healthy(keyspace);
+  }
+
+  healthy(keyspace = "main"): Promise<unknown> {
+    return eventually(
+      "all shards are healthy",
+      () => this.cluster.control.waitForKeyspace(keyspace),
+      PATIENT.timeoutMs,
+    );
   }
 
   /** Resolves when every follower has got this many more rows. */

@@ -1,7 +1,11 @@
-/** Collections and indexes on disk, on real processes: a host is replaced, and then all are killed at once. */
+/**
+ * Collections and indexes on disk, on real processes: a host is replaced, and then all are killed at once. The same
+ * deployment then shows their limits.
+ */
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../kit/wait.js";
+import { checkLimits } from "./kit-limits.js";
 import { PATIENT, Rooms } from "./kit-rooms.js";
 
 test("follow has no gap or repeat, find agrees with a scan, and the replicas are equal", async (t) => {
@@ -23,4 +27,15 @@ test("follow has no gap or repeat, find agrees with a scan, and the replicas are
   await Promise.all(hosts.map((host) => cluster.restartHost(host)));
   await rooms.progress();
   await rooms.check();
+  await t.test(
+    "limits are reached at their value and refused above it, over gRPC and HTTP, on both storages",
+    async () => {
+      await rooms.create("memory", "memory", 1);
+      for (const keyspace of ["main", "memory"]) await checkLimits(rooms, keyspace);
+      await rooms.healthy();
+      await rooms.healthy("memory");
+      const { equal, findings } = await cluster.control.scrub(PATIENT);
+      assert.deepEqual([equal, findings], [4, []]);
+    },
+  );
 });
