@@ -28,7 +28,12 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
     planned.step();
   }
   const { detector } = planned.view();
-  const state = { gaps: 0, slices: 0, stalls: false };
+  const state = { gaps: 0, slices: 0, stalls: false, isLarge: false, proposed: new Set<string>() };
+  const view = () => {
+    const db = planned.state.view();
+    if (!state.isLarge) return db;
+    return { ...db, shards: Object.create(db.shards, { size: { value: 300_000 } }) };
+  };
   const plans: { readonly beginMs: number; readonly endMs: number }[] = [];
   const soon = (call: () => void) => {
     state.slices += 1;
@@ -42,9 +47,12 @@ function rig(sliceMs: number, commands = false, logger = silentLogger) {
       leadership: () => ({ leading: true, leaderId: 1, term: 3 }),
       lineage: () => 0,
       catchUp: async () => {},
-      view: () => planned.state.view(),
+      view,
       commit: async () => 0,
-      propose: async () => ({ code: "ok", id: 0, detail: "" }),
+      propose: async ({ kind }) => {
+        state.proposed.add(kind);
+        return { code: "ok", id: 0, detail: "" };
+      },
     },
     detector: {
       onLeadership: () => {
@@ -127,5 +135,21 @@ test("a long plan is executed unless the process stalled meanwhile: its view may
   state.stalls = false;
   await world.run(40 * sliceMs);
   assert.ok(longPlans() > during);
+  await world.until(loop.stop());
+});
+
+test("a new leader of many shards only registers hosts while it waits for their reports", async () => {
+  const { world, planned, state, plans, loop } = rig(1, true);
+  const { image } = planned.master();
+  const [report = assert.fail()] = image.reports();
+  const late = { ...report, hostId: "late", clusterInfo: [], logInfo: [], logInfoIncluded: true };
+  image.onStranger(late);
+  state.isLarge = true;
+  await world.run(10 * CYCLE_MS);
+  assert.deepEqual([plans.length, loop.isReadingReports, [...state.proposed]], [0, true, ["registerHost"]]);
+  image.onReport(late);
+  state.isLarge = false;
+  await world.run(10 * CYCLE_MS);
+  assert.ok(plans.length > 0 && !loop.isReadingReports);
   await world.until(loop.stop());
 });
