@@ -12,10 +12,9 @@ const EXAMPLES = [
   "find-shards",
   "manage-shards",
   "rate-limiter",
-  "job-queue",
 ];
 /** Applications, which have a folder of their own. */
-const APPLICATIONS: string[] = [];
+const APPLICATIONS = ["shop", "agent"];
 
 const name = process.argv[2] ?? "";
 if (EXAMPLES.includes(name)) {

@@ -1,19 +1,18 @@
 /** A cron (schedule.ts) that skips and repeats no run when a host is killed. `npm run example replicated-cron` */
 import { withObjects } from "./deployment.js";
-import type { Queue, Schedule } from "./schedule.js";
+import { Schedule } from "./schedule.js";
 
 await withObjects("schedule", async (drumline, deployment) => {
-  await drumline.object<typeof Schedule>("schedule", "report").start("* * * * * *");
-  const queue = drumline.object<typeof Queue>("queue", "report");
+  await drumline.object(Schedule, "report").start("* * * * * *");
   const times: number[] = [];
-  for await (const offer of queue.watch("next")) {
-    const job = offer && (await queue.take(60_000));
-    if (job === undefined) continue;
-    console.log(`the report of ${job.text}`);
-    await queue.done(job.id);
-    times.push(Date.parse(job.text));
+  // Jobs run side by side, so a later one may end first.
+  const isComplete = (): boolean => times.every((time, i) => time - 1000 * i === times[0]);
+  for await (const { value } of drumline.follow(Schedule, "report", "runs")) {
+    console.log(value.report);
+    times.push(value.dueMs);
+    times.sort((a, b) => a - b);
     if (times.length === 2) deployment.kill(deployment.addresses[0] ?? "");
-    if (times.length === 5) break;
+    if ((times.length >= 5 && isComplete()) || times.length === 30) break;
   }
-  console.log(`each second had one run: ${times.every((time, i) => time - 1000 * i === times[0])}`);
+  console.log(`each second had one run: ${isComplete()}`);
 });

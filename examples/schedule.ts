@@ -1,15 +1,15 @@
 /**
- * A cron schedule in UTC, which adds a job to the queue of the same name whenever it is due. Runs that are missed while
- * the shard has no leader happen afterwards.
+ * A cron schedule in UTC, which starts its job as an effect whenever it is due. Runs that are missed while the shard has
+ * no leader happen afterwards.
  */
-import { defineObject, Refusal } from "drumline/objects";
+import { collection, defineObject, Refusal } from "drumline/objects";
 import cron from "node-cron";
-import { Queue } from "./queue.js";
 
-export { Queue };
+const RUNS_KEPT = 100;
 
 export const Schedule = defineObject("schedule", {
   initial: () => ({ expression: "", dueMs: 0 }),
+  collections: { runs: collection<{ dueMs: number; report: string }, number>({ follow: true }) },
   args: { start: [String], stop: [] },
   commands: {
     start({ state, now, wakeAt }, expression) {
@@ -20,10 +20,19 @@ export const Schedule = defineObject("schedule", {
     },
     stop: ({ remove }) => remove(),
   },
-  alarm({ state, key, send, wakeAt }) {
+  effects: {
+    job: {
+      // A real job would call another service here.
+      run: async ({ key }, dueMs: number) => `the ${key} of ${new Date(dueMs).toISOString()}`,
+      done({ collections: { runs } }, report, dueMs) {
+        runs.delete(runs.append({ dueMs, report }) - RUNS_KEPT);
+      },
+    },
+  },
+  alarm({ state, start, wakeAt }) {
     const due = new Date(state.dueMs);
     const task = cron.createTask(state.expression, () => {}, { timezone: "UTC" });
-    if (task.match(due)) send(Queue, key, "add", due.toISOString());
+    if (task.match(due)) start("job", state.dueMs);
     void task.destroy();
     state.dueMs = nextCandidate(state.expression, state.dueMs);
     wakeAt(state.dueMs);

@@ -27,12 +27,15 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
   "on-disk-kv": [/^500 puts; key 42 is value 442$/, /^after a restart host three reads value 442$/],
   "optimistic-locking": [/^counter is 60 at version 60/, /^\d+ changes were refused/],
   "lock-service": [/her page is printed$/, /^bob must wait: true$/, /bob's page is printed, her late page is refused$/],
-  "job-queue": [
-    /^easy, attempt 1: done$/,
-    /^flaky, attempt 2: done$/,
-    /^hopeless, attempt 3: failed$/,
-    /^set aside: hopeless$/,
+  shop: [
+    /^the page lists the open order: true$/,
+    /^lost-answer: paid, the provider keeps 500 cents$/,
+    /^no-money: cancelled \(declined\), the provider keeps 0 cents$/,
+    /^too-many: cancelled \(tea is sold out\), the provider keeps 0 cents$/,
+    /^changed-mind: cancelled \(by the customer\), the provider keeps 0 cents$/,
+    /^8 of 10 packets of tea are left$/,
   ],
+  agent: [/^user: What is a quorum\?$/, /^assistant: I am only a stand-in, and cannot answer "What is a quorum\?"$/],
   "replicated-cron": [/^each second had one run: true$/],
   "worker-threads": [
     /^78498 primes up to a million$/,
