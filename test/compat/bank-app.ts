@@ -112,16 +112,33 @@ export function defineTill2({ defineObject, collection }: Objects) {
   });
 }
 
+/** An object that uses everything which needs feature level 3. Releases without effects cannot load it. */
+export function defineClerk({ defineObject }: Objects) {
+  return defineObject("clerk", {
+    initial: () => ({ seen: [] as string[] }),
+    effects: { call: { run: async () => "effect", done: ({ state }, result: string) => void state.seen.push(result) } },
+    commands: {
+      start: ({ start }) => start("call"),
+      schedule: ({ schedule, now }) => schedule("soon", now, "note", "timer"),
+      expire: ({ expireAt, now }) => expireAt(now + 86_400_000),
+      note: ({ state }, text: string) => void state.seen.push(text),
+    },
+    queries: { seen: ({ state }) => state.seen },
+  });
+}
+
 export type Bank = ReturnType<typeof defineBank>;
 
 /** Writes the module for `--app-module`, with the `drumline/objects` at this URL. Returns its path. */
 export function writeBankModule(directory: string, objectsUrl: string, hasTill2 = false): string {
   const lines = [
     `import * as objects from ${JSON.stringify(objectsUrl)};`,
-    `import { defineBank, defineTill2 } from ${JSON.stringify(import.meta.url)};`,
+    `import { defineBank, defineClerk, defineTill2 } from ${JSON.stringify(import.meta.url)};`,
     "const bank = defineBank(objects);",
     "export const { Box, Wallet } = bank;",
     `export const Till = ${hasTill2 ? "defineTill2(objects)" : "bank.Till"};`,
+    // Collections came with the same release as effects.
+    'export const Clerk = "collection" in objects ? defineClerk(objects) : undefined;',
   ];
   const path = join(directory, `${BANK}.mjs`);
   mkdirSync(directory, { recursive: true });

@@ -4,7 +4,7 @@
  */
 
 import { execFile } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { readFileSync, statSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { promisify } from "node:util";
@@ -32,6 +32,15 @@ export function isHost(name: Name): boolean {
   return name.startsWith("h");
 }
 
+/** What hosts run. */
+export interface HostSetup {
+  /** Hosts offer bank-app.ts. */
+  readonly withBank?: boolean;
+  /** Paths of further modules, which a host reads at each start. */
+  readonly modules?: readonly string[];
+  readonly nodeFlags?: readonly string[];
+}
+
 export class MixedDeployment {
   readonly control: MasterClient;
   /** Hosts that start from now on have the next version of the till. */
@@ -41,7 +50,7 @@ export class MixedDeployment {
   readonly #limit: Limit;
   readonly #running = new Map<Name | "broker", DrumlineProcess>();
   #starts = 0;
-  #withBank = false;
+  #setup: HostSetup = {};
 
   private constructor(dir: string, ports: ReadonlyMap<Name, number>, limit: Limit) {
     this.#dir = dir;
@@ -54,13 +63,8 @@ export class MixedDeployment {
     );
   }
 
-  /** `program`: the `main` of the build with which all processes start. `withBank`: hosts offer bank-app.ts. */
-  static async start(
-    t: TestContext,
-    program: string,
-    limit: Limit,
-    { withBank = false } = {},
-  ): Promise<MixedDeployment> {
+  /** `program`: the `main` of the build with which all processes start. */
+  static async start(t: TestContext, program: string, limit: Limit, setup: HostSetup = {}): Promise<MixedDeployment> {
     const names = [...MASTERS, ...HOSTS];
     const bases = await freePortTriples(names.length);
     const ports = new Map(names.map((name, i) => [name, bases[i] ?? 0]));
@@ -69,7 +73,7 @@ export class MixedDeployment {
     t.after(() => started.deployment?.close());
     const deployment = new MixedDeployment(await tempDir(), ports, limit);
     started.deployment = deployment;
-    deployment.#withBank = withBank;
+    deployment.#setup = setup;
     const broker = deployment.#spawn("broker", [program, "broker", "--port", "0", "--json"]);
     const masters = MASTERS.map((name) => ports.get(name)).join(",");
     const { url } = await broker.ready();
@@ -129,6 +133,41 @@ export class MixedDeployment {
     await this.awaitHealthy();
   }
 
+  /** Kills the process, and starts this build on its directory. */
+  async crash(name: Name, program: string): Promise<void> {
+    await this.#running.get(name)?.kill();
+    await this.#startProcess(name, program).ready();
+  }
+
+  /** Like `replace` for a host, but does not wait until the masters trust a host again that has been down repeatedly. */
+  async restart(name: Name, program: string): Promise<void> {
+    const starts = await this.#startsOf(name);
+    await this.#stop(name);
+    await this.#startProcess(name, program).ready();
+    await this.#limit.until(`the masters hear ${name}`, async () => (await this.#startsOf(name)) > starts, POLL);
+    await this.awaitShards();
+  }
+
+  async awaitShards(): Promise<void> {
+    const isHealthy = async () => (await this.control.shards()).every(({ state }) => state === "healthy");
+    await this.#limit.until("all shards healthy", isHealthy, POLL);
+  }
+
+  /** The size of the largest log of a running process. */
+  get logBytes(): number {
+    return Math.max(...[...this.#running.values()].map(({ logPath }) => statSync(logPath).size));
+  }
+
+  async moveLeader(shardId: number, to: Name): Promise<void> {
+    const move = () => this.control.moveLeader(shardId, this.raftAddress(to)).then(() => true);
+    await this.#limit.until(`${to} leads shard ${shardId}`, move, POLL);
+  }
+
+  /** The processes that have ended by themselves. */
+  get ended(): string[] {
+    return [...this.#running].filter(([, process]) => !process.running).map(([name]) => name);
+  }
+
   /** Starts this build on the directory of the process; resolves when its log contains the text. */
   async awaitRefusal(name: Name, program: string, text: string): Promise<void> {
     await this.#stop(name);
@@ -172,11 +211,13 @@ export class MixedDeployment {
     const verb = isHost(name) ? "nodehost" : "master";
     const ports = String(this.#ports.get(name));
     const args = [program, verb, "--data", name, "--ports", ports, "--json"];
-    if (this.#withBank && isHost(name)) {
+    if (!isHost(name)) return this.#spawn(name, args);
+    const { withBank = false, modules = [], nodeFlags = [] } = this.#setup;
+    if (withBank) {
       const objectsUrl = exportUrl(join(program, "../../../.."), "drumline/objects");
       args.push("--app-module", writeBankModule(join(this.#dir, `${name}-app`), objectsUrl, this.hasTill2));
     }
-    return this.#spawn(name, args);
+    return this.#spawn(name, [...nodeFlags, ...args, ...modules.flatMap((path) => ["--app-module", path])]);
   }
 
   #spawn(name: Name | "broker", args: readonly string[]): DrumlineProcess {

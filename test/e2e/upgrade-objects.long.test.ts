@@ -9,7 +9,7 @@ import { setTimeout as pause } from "node:timers/promises";
 import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
 import * as objectsOfToday from "../../nodehost/objects.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
-import { BANK, type Bank, defineTill2, everyValue, FUNDS } from "../compat/bank-app.js";
+import { BANK, type Bank, defineClerk, defineTill2, everyValue, FUNDS } from "../compat/bank-app.js";
 import { HOSTS, MixedDeployment, type Name } from "../compat/deployment.js";
 import { oldBuild } from "../compat/old-build.js";
 import { readRecording, releases } from "../compat/pack.js";
@@ -78,6 +78,36 @@ async function shareValues(clients: readonly objectsOfToday.ObjectClient[], key:
   }
 }
 
+const Clerk = defineClerk(objectsOfToday);
+const CLERK_COMMANDS = ["start", "schedule", "expire"] as const;
+
+/** While h3 runs the release, a new host must not store what h3 would skip. */
+async function checkEffectsWait(t: TestContext, deployment: MixedDeployment, limit: Limit): Promise<void> {
+  const client = await objectsOfToday.connect(deployment.hostAddresses, { keyspace: "main" });
+  t.after(() => client.close());
+  const { shardId } = await client.inspect("clerk", "clerk");
+  for (const name of CLERK_COMMANDS) {
+    // The host of the release does not know the type, and the masters may give it the shard again.
+    const outcome = await limit.until("a new host answers", async () => {
+      await deployment.moveLeader(shardId, "h1");
+      const text = await client
+        .object(Clerk, "clerk")
+        [name]()
+        .then(() => "accepted", String);
+      return text === "accepted" || /feature level 3/.test(text) ? text : Promise.reject(new Error(text));
+    });
+    assert.notEqual(outcome, "accepted", name);
+  }
+}
+
+async function checkEffectsRun(client: objectsOfToday.ObjectClient, limit: Limit): Promise<void> {
+  const clerk = client.object(Clerk, "clerk");
+  // A shard takes up the level a moment after its hosts.
+  for (const name of CLERK_COMMANDS) await limit.until(`${name} is accepted`, () => clerk[name]().then(() => true));
+  await limit.until("the effect and the timer have run", async () => (await clerk.seen()).length >= 2);
+  assert.deepEqual((await clerk.seen()).sort(), ["effect", "timer"]);
+}
+
 /** The tills gain a collection and an index in a rolling restart, and then move to disk through a backup. */
 async function gainData(t: TestContext, deployment: MixedDeployment, limit: Limit): Promise<void> {
   const Till = defineTill2(objectsOfToday);
@@ -135,10 +165,12 @@ for (const release of releases().filter((one) => readRecording(one).objects !== 
       featureLevelNotes.map((note: string) => note.split(": ")[0]),
       [deployment.raftAddress("h3")],
     );
+    await checkEffectsWait(t, deployment, limit);
     await replace("h3", MAIN);
     await limit.until("the level rises", async () => (await json(old.main, "status")).featureLevel === FEATURE_LEVEL);
     await limit.until("the hosts have stored it", () => deployment.storedLevel("h1") === FEATURE_LEVEL);
     await shareValues(clients, "after");
+    await checkEffectsRun(clients[1] ?? assert.fail(), limit);
     await deployment.awaitRefusal("h1", old.main, "DL_ERR_VERSION");
     for (const payer of payers) await payer.awaitPayments(limit);
 
