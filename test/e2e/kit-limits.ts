@@ -1,132 +1,231 @@
-/** Checks that each limit of collections and indexes is reached at its value, and refused above it. */
+/** A deployment of real processes with the objects of kit-limits-app.ts, and every route by which a call reaches them. */
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
-import { connect, encodeValue, type ObjectClient } from "../../nodehost/objects.js";
-import { LIMITS } from "../../shared/limits.js";
-import { all } from "../kit/data-model.js";
-import { eventually } from "../kit/wait.js";
-import { PATIENT, type Rooms } from "./kit-rooms.js";
-import { Edge, sized } from "./kit-rooms-app.js";
+import { mkdirSync } from "node:fs";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { DemoCluster, type Member } from "../../deploy/cli/demo/demo-cluster.js";
+import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import {
+  connect,
+  encodeValue,
+  isRefusal,
+  type ObjectClient,
+  valueFromJson,
+  valueToJson,
+} from "../../nodehost/objects.js";
+import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
+import { slotOf } from "../../shared/codec/slots.js";
+import { isOpError } from "../../shared/errors.js";
+import { type ObjectShardStatus, operationCall } from "../../shared/objects/operations.js";
+import { decodeValue } from "../../shared/objects/value.js";
+import { eventually, HANG_MS } from "../kit/wait.js";
+import { MAIN, tempDir } from "./kit.js";
+import { make } from "./kit-limits-app.js";
 
-const ROW = LIMITS.objectRowBytesMax;
-const CHARS = LIMITS.objectOrderedCharsMax;
-/** Three bytes in UTF-8, so keys of it are longer than those of LMDB. */
-const WIDE = "語";
-/** The longest keys of objects. */
-const GRPC_KEY = "grpc".padEnd(1024, WIDE);
-const HTTP_KEY = "http".padEnd(1024, WIDE);
+const APP = "kit-limits-app";
+const HOSTS = 3;
+const PATIENT = { timeoutMs: HANG_MS };
+/** Each shard of `main` is on all hosts. Each shard of the others is on one host, so that it can be taken away. */
+const KEYSPACES = {
+  main: { shards: HOSTS, voters: 3 },
+  single: { shards: HOSTS, voters: 1 },
+  wide: { shards: 6 * HOSTS, voters: 1 },
+} as const;
+export type Keyspace = keyof typeof KEYSPACES;
+export const APP_MODULE = fileURLToPath(new URL(`./${APP}.js`, import.meta.url));
 
-/** One way to reach the objects of a keyspace. Errors have their code and message. */
-interface Way {
-  call(name: string, ...args: unknown[]): Promise<unknown>;
-  find(options: object): Promise<unknown>;
+/** What a caller gets, in the same form on all routes. */
+export interface Result {
+  readonly value?: unknown;
+  readonly refusal?: string;
+  readonly data?: unknown;
+  readonly error?: string;
+  readonly message?: string;
 }
 
-/** Checks a keyspace over gRPC and over HTTP. */
-export async function checkLimits(rooms: Rooms, keyspace: string): Promise<void> {
-  const { liveHosts } = rooms.cluster;
-  const addresses = liveHosts.map(({ apiAddress }) => apiAddress);
-  const client = await eventually("a client", () => connect(addresses, { ...PATIENT, keyspace }));
-  try {
-    const log = await readFile((liveHosts[0] ?? assert.fail()).process.logPath, "utf8");
-    const url = `http://${[...log.matchAll(/"objectsAddress":"(.+?)"/g)].at(-1)?.[1]}/${keyspace}/edge`;
-    for (const [key, way] of [
-      [GRPC_KEY, overGrpc(client, GRPC_KEY)],
-      [HTTP_KEY, overHttp(url, HTTP_KEY)],
-    ] as const) {
-      await eventually("the keyspace answers", () => way.call("tag", null).then(() => true));
-      await checkRows(way);
-      await checkAnswers(way, key);
-      await checkLists(way);
+export interface Route {
+  readonly name: string;
+  call(key: string, method: string, ...args: unknown[]): Promise<Result>;
+}
+
+/** A handle whose names and arguments the compiler does not check. */
+type Untyped = Record<string, (...args: unknown[]) => Promise<unknown> & AsyncIterable<unknown>>;
+
+export class LimitsDeployment {
+  readonly cluster: DemoCluster;
+  readonly directory: string;
+  readonly #ports: readonly number[];
+  readonly #clients = new Map<Keyspace, ObjectClient>();
+  #registry: ShardRegistry | undefined;
+  #shards: ShardClient | undefined;
+
+  private constructor(directory: string, ports: readonly number[]) {
+    const hostFlags = (host: number) => ["--app-module", APP_MODULE, "--objects-port", String(ports[host - 1])];
+    this.cluster = new DemoCluster({ directory, downAfterMs: HANG_MS, program: MAIN, hostFlags, fixedHostPorts: true });
+    this.directory = directory;
+    this.#ports = ports;
+  }
+
+  static async create(): Promise<LimitsDeployment> {
+    const directory = join(await tempDir(), "deployment");
+    mkdirSync(directory);
+    return new LimitsDeployment(directory, await freePortTriples(HOSTS));
+  }
+
+  async start(keyspaces: readonly Keyspace[] = ["main", "single"]): Promise<void> {
+    const { cluster } = this;
+    await cluster.startBroker();
+    await cluster.startMasters(1);
+    await cluster.startHosts(HOSTS);
+    const addresses = cluster.hosts.map(({ apiAddress }) => apiAddress);
+    const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
+    try {
+      await eventually("all hosts are known", async () => (await masters.hosts()).length === HOSTS, HANG_MS);
+      for (const keyspace of keyspaces) {
+        const wanted = { app: APP, ...KEYSPACES[keyspace], ...PATIENT };
+        await eventually("the keyspace is accepted", () => masters.createKeyspace(keyspace, wanted), HANG_MS);
+        await masters.waitForKeyspace(keyspace, PATIENT);
+        this.#clients.set(keyspace, await connect(addresses, { keyspace, ...PATIENT }));
+      }
+    } finally {
+      masters.close();
     }
-    for await (const { value } of client.follow(Edge, GRPC_KEY, "large")) {
-      assert.ok(value === sized(ROW), "follow delivers the largest row");
-      break;
+    this.#registry = await ShardRegistry.open(addresses, {}, PATIENT);
+  }
+
+  async stop(): Promise<void> {
+    for (const client of this.#clients.values()) client.close();
+    this.#shards?.close();
+    this.#registry?.close();
+    for (const { process } of this.cluster.hosts) process.signal("SIGCONT");
+    await this.cluster.stop();
+  }
+
+  client(keyspace: Keyspace = "main"): ObjectClient {
+    return this.#clients.get(keyspace) ?? assert.fail("not started");
+  }
+
+  /** The first host with the shard of this key. */
+  hostOf(keyspace: Keyspace, key: string): Member {
+    return this.cluster.host(this.#shardOf(keyspace, key).replicas[0]?.hostId ?? "") ?? assert.fail("no host");
+  }
+
+  shardIdOf(keyspace: Keyspace, key: string): number {
+    return this.#shardOf(keyspace, key).shardId;
+  }
+
+  /** The status of the one shard with this key, which also works while other hosts are away. */
+  async status(keyspace: Keyspace, key: string): Promise<ObjectShardStatus> {
+    const call = operationCall(this.shardIdOf(keyspace, key), "status", undefined);
+    this.#shards ??= new ShardClient(this.#registry ?? assert.fail("not started"));
+    return decodeValue((await this.#shards.callObject(call, PATIENT)).value) as ObjectShardStatus;
+  }
+
+  /** A key that begins with `prefix`, in another shard than `key`, and in `single` also on another host. */
+  keyAwayFrom(key: string, prefix: string): string {
+    for (let i = 0; i < 1_000; i++) {
+      const other = `${prefix} ${i}`;
+      if (this.hostOf("single", other) !== this.hostOf("single", key)) return other;
     }
-  } finally {
-    client.close();
+    return assert.fail("all shards are on one host");
+  }
+
+  node(keyspace: Keyspace = "main"): Route {
+    const call: Route["call"] = (key, method, ...args) =>
+      resultOf(async () => await this.#handle(keyspace, key)[method]?.(...args));
+    return { name: "Node", call };
+  }
+
+  /** The first answer of a watch. */
+  watch(): Route {
+    const first = async (key: string, args: unknown[]): Promise<unknown> => {
+      for await (const value of this.#handle("main", key)["watch"]?.(...args) ?? []) return value;
+      return assert.fail("the watch ended");
+    };
+    return { name: "a watch", call: (key, ...args) => resultOf(() => first(key, args)) };
+  }
+
+  /** A POST to one host. It passes the call on unless it leads the shard. */
+  http(host: Member, keyspace: Keyspace = "main", idempotencyKey?: string): Route {
+    const headers = {
+      "content-type": "application/json",
+      ...(idempotencyKey && { "idempotency-key": idempotencyKey }),
+    };
+    const call: Route["call"] = async (key, method, ...args) => {
+      const body = JSON.stringify(args);
+      return await resultOfHttp(await fetch(this.url(host, keyspace, key, method), { method: "POST", headers, body }));
+    };
+    return { name: `HTTP to ${host.name}`, call };
+  }
+
+  /** The first event of a watch over HTTP. */
+  events(host: Member): Route {
+    const call: Route["call"] = async (key, method, ...args) => {
+      const url = `${this.url(host, "main", key, method)}?args=${encodeURIComponent(valueToJson(args))}`;
+      const response = await fetch(url, { headers: { accept: "text/event-stream" } });
+      if (response.status !== 200) return await resultOfHttp(response);
+      let text = "";
+      for await (const chunk of response.body?.pipeThrough(new TextDecoderStream()) ?? []) {
+        text += chunk;
+        const [, json] = /^data: (.*)\n\n/m.exec(text) ?? [];
+        if (json !== undefined)
+          return text.includes("event: failure") ? JSON.parse(json) : { value: valueFromJson(json, "data") };
+      }
+      return assert.fail("the watch ended");
+    };
+    return { name: `events of ${host.name}`, call };
+  }
+
+  url(host: Member, keyspace: Keyspace, key: string, method: string): string {
+    const port = this.#ports[this.cluster.hosts.indexOf(host)];
+    return `http://127.0.0.1:${port}/${keyspace}/box/${encodeURIComponent(key)}/${method}`;
+  }
+
+  /** Runs `drumline object …`. */
+  async command(...words: string[]): Promise<string> {
+    const master = this.cluster.masters[0]?.apiAddress ?? "";
+    return await this.cluster.run(["object", ...words, "--master", master, "--timeout", "5m"]);
+  }
+
+  #handle(keyspace: Keyspace, key: string): Untyped {
+    return this.client(keyspace).object("box", key) as unknown as Untyped;
+  }
+
+  #shardOf(keyspace: Keyspace, key: string) {
+    const slot = slotOf(key);
+    const found = [...(this.#registry?.shards.values() ?? [])].find(
+      ({ slots }) => slots?.keyspace === keyspace && slots.firstSlot <= slot && slot <= slots.lastSlot,
+    );
+    return found ?? assert.fail(`no shard has ${key}`);
   }
 }
 
-/** `at(0)` is at the limit, and `at(1)` one above. */
-async function edgeOf(at: (above: number) => Promise<unknown>, refusal: RegExp): Promise<unknown> {
-  const answer = await at(0);
-  await assert.rejects(at(1), (error: { code: string; message: string; outcome: string }) => {
-    assert.match(`${error.code} ${error.message}`, refusal);
-    return error.outcome === "rejected";
-  });
-  return answer;
+/** The number of characters with which `wrap(text)` has exactly `bytes`. */
+export function charsFor(bytes: number, wrap: (text: unknown) => unknown): number {
+  const sizeOf = (chars: number): number => encodeValue(wrap(make({ chars })), "value").length;
+  const chars = 2 * bytes - 100 - sizeOf(bytes - 100);
+  assert.equal(sizeOf(chars), bytes);
+  return chars;
 }
 
-async function checkRows({ call }: Way): Promise<void> {
-  await edgeOf((above) => call("set", [WIDE.repeat(CHARS + above)], [10]), /COMMAND_FAILED.*string of 513 characters/);
-  await edgeOf((above) => call("set", ["a"], [ROW + above]), /COMMAND_FAILED.*has 1048577 bytes, at most 1048576/);
-  assert.ok((await call("get", "a")) === sized(ROW));
-  // The collection counts 96 bytes, each of these rows 10 besides its value, and the answer its own.
-  const last = LIMITS.objectOutcomeBytesMax - 2 * ROW - 96 - 3 * 10 - encodeValue(undefined, "answer").length;
-  const write = (above: number) =>
-    call("set", above === 0 ? ["b", "c", "d"] : ["x", "y", "z"], [ROW, ROW, last + above]);
-  await edgeOf(write, /COMMAND_FAILED.*writes more than 3145728 bytes/);
-  assert.deepEqual(await call("keys"), ["a", "b", "c", "d", WIDE.repeat(CHARS)], "what was refused is not stored");
-  const inList = encodeValue([""], "arguments").length - encodeValue("", "text").length;
-  const text = (above: number): string => sized(LIMITS.objectArgumentBytesMax - inList + above);
-  await edgeOf((above) => call("append", text(above)), /PAYLOAD_TOO_BIG.*1048577 bytes of arguments/);
+/** What a message counts besides its arguments. */
+export function overheadOf(key: string): number {
+  return 300 + 3 * key.length;
 }
 
-async function checkAnswers({ call, find }: Way, key: string): Promise<void> {
-  const bytesMax = LIMITS.objectQueryBytesMax;
-  const answer = await edgeOf((above) => call("text", bytesMax + above), /COMMAND_FAILED.*has 4194305 bytes/);
-  assert.ok(answer === sized(bytesMax));
-  await edgeOf((above) => call("tag", WIDE.repeat(CHARS + above)), /COMMAND_FAILED.*at most 512 characters/);
-  const items = (count: number) =>
-    Array.from({ length: count }, (_, i) => (i === 0 ? key.slice(0, CHARS - 15 * 33) : WIDE.repeat(33)));
-  await edgeOf(
-    (above) =>
-      call(
-        "tag",
-        items(16 + above).map((item, i) => (i < 16 ? item : 1)),
-      ),
-    /at most 16 items/,
-  );
-  const value = items(16);
-  assert.deepEqual(await find({ equals: value, limit: 1 }), [{ key, value }]);
-  const [hit] = (await find({ equals: value, limit: 1, query: "largest" })) as { answer: unknown }[];
-  assert.ok(hit?.answer === sized(bytesMax), "find delivers the largest answer");
+async function resultOf(call: () => Promise<unknown>): Promise<Result> {
+  try {
+    return { value: (await call()) ?? null };
+  } catch (error) {
+    if (isRefusal(error)) return { refusal: error.code, data: error.data };
+    if (!isOpError(error)) throw error;
+    assert.equal(error.outcome, "rejected", error.message);
+    return { error: error.code, message: error.message };
+  }
 }
 
-async function checkLists({ call }: Way): Promise<void> {
-  const rowsMax = LIMITS.objectListRowsMax;
-  await call("fill", "small", rowsMax + 1, 10);
-  const rows = await edgeOf((above) => call("count", "small", rowsMax + above), /COMMAND_FAILED.*from 0 to 10000/);
-  assert.equal(rows, rowsMax);
-  const count = LIMITS.objectListBytesMax / ROW;
-  for (let i = 0; i < count; i += 2) await call("fill", "large", 2, ROW);
-  await call("fill", "large", 1, 10);
-  assert.equal(await edgeOf((above) => call("count", "large", count + above), /reads more than 16777216 bytes/), count);
-}
-
-function overGrpc(client: ObjectClient, key: string): Way {
-  const handle: object = client.object(Edge, key);
-  return {
-    call: async (name, ...args) => await Reflect.get(handle, name)(...args),
-    find: async (options) => (await all(client.find(Edge, "tag", options))).map((hit) => ({ ...hit })),
-  };
-}
-
-function overHttp(url: string, key: string): Way {
-  const post = async (path: string, args: readonly unknown[]): Promise<unknown> => {
-    const headers = { "content-type": "application/json", "idempotency-key": crypto.randomUUID() };
-    // The gateway has a time limit of its own, which a busy machine may exceed.
-    const response = await eventually("the gateway answers", async () => {
-      const answer = await fetch(`${url}/${path}`, { method: "POST", headers, body: JSON.stringify(args) });
-      return [429, 503, 504].includes(answer.status) ? undefined : answer;
-    });
-    const body = JSON.parse((await response.text()) || "null");
-    if (response.ok) return body;
-    throw Object.assign(new Error(), body, { code: body.error });
-  };
-  return {
-    call: (name, ...args) => post(`${key}/${name}`, args),
-    find: (options) => post("indexes/tag/find", [options]),
-  };
+export async function resultOfHttp(response: Response): Promise<Result> {
+  const text = await response.text();
+  assert.notEqual(text, "", `status ${response.status} has no body`);
+  return response.status === 200 ? { value: JSON.parse(text) } : JSON.parse(text);
 }

@@ -1,4 +1,4 @@
-/** The objects of kit-rooms.ts and kit-limits.ts. */
+/** The objects of kit-rooms.ts and kit-rooms-limits.ts. */
 import { z } from "zod";
 import { collection, defineObject, encodeValue } from "../../nodehost/objects.js";
 import { LIMITS } from "../../shared/limits.js";

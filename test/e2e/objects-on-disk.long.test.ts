@@ -5,8 +5,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { eventually } from "../kit/wait.js";
-import { checkLimits } from "./kit-limits.js";
 import { PATIENT, Rooms } from "./kit-rooms.js";
+import { checkLimits } from "./kit-rooms-limits.js";
 
 test("follow has no gap or repeat, find agrees with a scan, and the replicas are equal", async (t) => {
   const rooms = await Rooms.open(t);
