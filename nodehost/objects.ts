@@ -43,6 +43,8 @@ export type {
   ObjectInspection,
   ObjectRecord,
   ObjectShardStatus,
+  ObjectTimer,
+  OpenEffect,
   TaskSelection,
 } from "../shared/objects/operations.js";
 export type { IndexValue, RowKey } from "../shared/objects/order.js";

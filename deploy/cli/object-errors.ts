@@ -37,7 +37,7 @@ export function showErrors(call: Call, { keyspace, type, key }: Named, flags: Er
     else {
       for (const failure of [...calls, ...failing]) output.line(`${failureLines(failure, named).join("\n")}\n`);
       const shown = failingCount > failing.length ? ` (${failing.length} shown: name a type and a key for others)` : "";
-      output.line(`failing alarms and messages: ${failingCount}${shown}; recent failed calls: ${calls.length}`);
+      output.line(`failing tasks: ${failingCount}${shown}; recent failed calls: ${calls.length}`);
       for (const reason of unanswered) output.note(escaped(`no answer from ${reason}`));
     }
     return unanswered.length === 0 ? EXIT.ok : EXIT.failed;
@@ -85,8 +85,8 @@ function sourceOf(reason: string): string {
 
 /** `retry` changes the time of the next run, which is no new failure. */
 function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
-  const { shardId, type, key, name, timeMs, hostId, failures, error, args } = failure;
-  return valueToJson([shardId, type, key, name, timeMs, hostId, failures, error, args]);
+  const { shardId, type, key, name, id, timeMs, hostId, failures, error, args } = failure;
+  return valueToJson([shardId, type, key, name, id, timeMs, hostId, failures, error, args]);
 }
 
 function mayHaveMissed({ failing, failingCount }: FailureReport, fresh: readonly ObjectFailure[]): boolean {
@@ -99,7 +99,12 @@ function mayHaveMissed({ failing, failingCount }: FailureReport, fresh: readonly
 /** A failure for people. Each line is escaped, because keys, arguments and exceptions are the text of users. */
 export function failureLines(failure: ObjectFailure, named: HostNames): string[] {
   const { kind, type, key, shardId, timeMs, hostId, caller, error, text, stack, failures, dueMs } = failure;
-  const where = [`shard ${shardId}`, hostId && `host ${named(hostId)}`, caller && `caller ${caller}`];
+  const where = [
+    failure.id && (kind === "timer" ? `timer ${JSON.stringify(failure.id)}` : `id ${failure.id}`),
+    `shard ${shardId}`,
+    hostId && `host ${named(hostId)}`,
+    caller && `caller ${caller}`,
+  ];
   const next = dueMs === undefined ? "stopped" : `next run ${timeText(dueMs)}`;
   const lines = [
     `${timeMs === undefined ? "" : `${timeText(timeMs)}  `}${kind}  ${type} ${JSON.stringify(key)}  ${callText(failure)}`,

@@ -46,7 +46,7 @@ export class ImportFile {
     for await (const { record, number } of readObjectLines(this.#file)) {
       this.#number = number;
       types.add(record.type);
-      const isObject = record.rows === undefined;
+      const isObject = record.state !== undefined;
       if (!this.#isChosen(record)) {
         if (isObject) this.leftOut += 1;
         continue;

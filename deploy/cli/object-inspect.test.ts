@@ -105,7 +105,7 @@ test("objects are called, shown and listed, and their errors are told", async (t
   await run("o-1", "tell", '["new", "by message"]');
   const errors = await eventually("the message has failed", async () => {
     const text = await told(showErrors(call, ALL, {}));
-    return text.endsWith("failing alarms and messages: 1; recent failed calls: 4") ? text : undefined;
+    return text.endsWith("failing tasks: 1; recent failed calls: 4") ? text : undefined;
   });
   const parts = [
     "RangeError: red \\u001b[31m\\nline\n    at fail (",

@@ -46,6 +46,17 @@ function printObject(output: Output, object: ObjectInspection, named: (hostId: s
   } else line("state", "none: the object does not exist until a command changes it");
   const isStopped = failing.some((task) => task.kind === "alarm" && task.isStopped === true);
   line("alarm", wakeAt === undefined ? (isStopped ? "stopped" : "none") : timeText(wakeAt));
+  if (object.expireAt !== undefined) line("expires", timeText(object.expireAt));
+  for (const { name, time, command, args } of object.timers ?? []) {
+    line("timer", `${JSON.stringify(name)} at ${timeText(time)}: ${callText({ name: command, args })}`);
+  }
+  if (object.hasMoreTimers === true) line("timer", "and more: object export has all");
+  const { effects = [], effectCount = 0 } = object;
+  if (effectCount > 0) line("effects", count(effectCount, effects.length));
+  for (const effect of effects) {
+    const attempts = effect.attempts === undefined ? "" : `, attempts: ${effect.attempts}`;
+    output.line(`  ${escaped(`${callText(effect)}  id ${effect.id}, ${effect.state}${attempts}`)}`);
+  }
   line("waiting", count(waitingCount, waiting.length));
   for (const message of waiting) output.line(`  ${escaped(callText(message))}`);
   line("failing", count(failingCount, failing.length));

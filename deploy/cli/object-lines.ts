@@ -71,22 +71,26 @@ function recordOf(line: string, place: string): ObjectRecord {
   }
   // Blanks keep the columns in messages right. Files that were joined have byte-order marks in the middle.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
-  const { type, key, state, version, wakeAt, collections, collection, rows, ...others } = Object(
+  const { type, key, state, version, wakeAt, expireAt, timers, collections, collection, rows, ...others } = Object(
     valueFromJson(json, place),
   );
-  if (type === undefined || key === undefined || (state === undefined && rows === undefined)) {
+  if (type === undefined || key === undefined || (state === undefined && rows === undefined && timers === undefined)) {
     throw invalid(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
   }
   const [other] = Object.keys(others);
   if (other !== undefined)
-    throw invalid(`${place}: ${other} is unknown, expected type, key, version, state, wakeAt, collections`);
+    throw invalid(
+      `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections`,
+    );
   for (const [name, value] of Object.entries({ type, key })) {
     if (typeof value !== "string") throw invalid(`${place}: ${name} is no string: put it in double quotes`);
   }
-  for (const [name, value] of Object.entries({ version, wakeAt })) {
+  for (const [name, value] of Object.entries({ version, wakeAt, expireAt })) {
     if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} is no whole number`);
   }
   const data = {
+    ...(expireAt !== undefined && { expireAt }),
+    ...(timers !== undefined && { timers }),
     ...(collections !== undefined && { collections }),
     ...((collection ?? rows) !== undefined && { collection, rows }),
   };

@@ -35,7 +35,7 @@ export async function listObjects(call: Call, keyspace: string, type: string, pr
 export async function retryTasks(call: Call, named: Named, { command, dryRun = false }: RepairFlags): Promise<void> {
   const tasks = await withType(call, named, (client) => client.retry(selectionOf(named, command), { dryRun }));
   if (call.output.json) call.output.object({ ...named, retried: tasks, dryRun });
-  else call.output.line(`${tasks} failing alarms and messages ${dryRun ? "would run" : "run"} again`);
+  else call.output.line(`${tasks} failing tasks ${dryRun ? "would run" : "run"} again`);
 }
 
 export async function dropTasks(call: Call, named: Named & { type: string }, flags: RepairFlags): Promise<number> {
@@ -43,7 +43,7 @@ export async function dropTasks(call: Call, named: Named & { type: string }, fla
   const selection = { ...selectionOf(named, flags.command), type: named.type };
   const tasks = await withType(call, named, (client) => client.drop(selection, options));
   if (call.output.json) call.output.object({ ...named, dropped: tasks, dryRun: options.dryRun });
-  else call.output.line(`${options.dryRun ? "would drop" : "dropped"} ${tasks} alarms and messages`);
+  else call.output.line(`${options.dryRun ? "would drop" : "dropped"} ${tasks} tasks`);
   return finish(call, flags);
 }
 
@@ -56,7 +56,7 @@ export async function removeObjects(call: Call, named: Named & { type: string },
   const target = key === undefined ? { type, all: true as const } : { type, key };
   const { objects, tasks } = await withType(call, named, (client) => client.remove(target, { dryRun }));
   if (call.output.json) call.output.object({ ...named, removed: objects, dropped: tasks, dryRun });
-  else call.output.line(`${dryRun ? "would remove" : "removed"} ${objects} objects, and ${tasks} alarms and messages`);
+  else call.output.line(`${dryRun ? "would remove" : "removed"} ${objects} objects, and ${tasks} tasks`);
   return finish(call, flags);
 }
 

@@ -33,7 +33,7 @@ export async function exportObjects(
   const write = async (records: AsyncIterable<ObjectRecord>): Promise<void> => {
     async function* lines(): AsyncGenerator<string> {
       for await (const record of records) {
-        if (record.rows === undefined) exported += 1;
+        if (record.state !== undefined) exported += 1;
         yield `${valueToJson(record)}\n`;
       }
     }
@@ -51,6 +51,10 @@ export async function exportObjects(
       const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
       if (messages > 0 && !force) {
         throw new OpError("DL_ERR_UNSAFE", `${messages} messages have not run yet, and the export would lack them`);
+      }
+      const effects = shards.reduce((sum, shard) => sum + (shard.effects ?? 0), 0);
+      if (effects > 0 && !force) {
+        throw new OpError("DL_ERR_UNSAFE", `${effects} effects have not finished, and the export would lack them`);
       }
       for (const note of orphanNotes(shards, type)) call.output.note(escaped(note));
       await write(client.export(type));

@@ -67,11 +67,14 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
   );
 }
 
-/** The rows of collections, and the indexes of each type over all shards. */
+/** The rows of collections, timers, effects, and the indexes of each type over all shards. */
 export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
   const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
   const rows = sum(shards.map((shard) => shard.rows ?? 0));
   const lines = rows > 0 ? [`collections have ${rows} rows`] : [];
+  const timers = sum(shards.map((shard) => shard.timers ?? 0));
+  const effects = sum(shards.map((shard) => shard.effects ?? 0));
+  if (timers + effects > 0) lines.push(`timers: ${timers}; unfinished effects: ${effects}`);
   for (const type of new Set(shards.flatMap(({ indexes = [] }) => indexes.map((index) => index.type)))) {
     const parts = shards.map(({ objects, indexes }) => {
       const index = indexes?.find((one) => one.type === type);

@@ -18,11 +18,13 @@ function addInspectVerbs(object: Command, run: Run): void {
   const load = (): Promise<typeof import("./object-inspect.js")> => import("./object-inspect.js");
   object
     .command("status <keyspace>")
-    .description("show each shard's objects, alarms, messages and versions, and what is failing")
+    .description("show each shard's objects, open work and versions, and what is failing")
     .action((name: string) => run(async (call) => (await import("./objects.js")).showObjects(call, name))());
   object
     .command("get <keyspace> <type> <key>")
-    .description("show the state, version, size and alarm of an object, and its waiting and failing messages")
+    .description(
+      "show the state, version, size, alarm, timers and effects of an object, and its waiting and failing messages",
+    )
     .action((keyspace: string, type: string, key: string) =>
       run(async (call) => (await load()).getObject(call, { keyspace, type, key }))(),
     );
@@ -41,8 +43,10 @@ function addInspectVerbs(object: Command, run: Run): void {
     );
   object
     .command("errors <keyspace> [type] [key]")
-    .description("show failing alarms and messages and the last failed calls, with their errors, arguments and hosts")
-    .option("--command <name>", 'only this command or query, or "alarm"')
+    .description(
+      "show failing alarms, messages, timers and effects, and the last failed calls, with their errors, arguments and hosts",
+    )
+    .option("--command <name>", 'only this command, query or effect, or "alarm"')
     .option("--follow", "go on, and print each new failure")
     .action((keyspace: string, type: string | undefined, key: string | undefined, flags: ErrorFlags) =>
       run(async (call) => (await import("./object-errors.js")).showErrors(call, { keyspace, type, key }, flags))(),
@@ -53,7 +57,7 @@ function addTransferVerbs(object: Command, run: Run): void {
   const loadTransfer = (): Promise<typeof import("./object-transfer.js")> => import("./object-transfer.js");
   object
     .command("export <keyspace> [file]")
-    .description("write all objects with their alarms as lines of JSON, to a new file or to stdout")
+    .description("write all objects with their alarms and timers as lines of JSON, to a new file or to stdout")
     .option("--type <name>", "only the objects of this type")
     .option("--from <backup>", "read them from this backup; a directory of this machine needs no deployment")
     .option("--force", "export even if messages between objects are pending; they are left out")
@@ -75,17 +79,17 @@ function addRepairVerbs(object: Command, run: Run): void {
   const load = (): Promise<typeof import("./object-repair.js")> => import("./object-repair.js");
   object
     .command("retry <keyspace> [type] [key]")
-    .description("retry failing alarms and messages now, including those stopped for crashing a host")
-    .option("--command <name>", 'only messages for this command, or "alarm"')
+    .description("retry failing alarms, messages, timers and effects now, including those stopped for crashing a host")
+    .option("--command <name>", 'only this command or effect, or "alarm"')
     .option("--dry-run", "only count them")
     .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RepairFlags) =>
       run(async (call) => (await load()).retryTasks(call, { keyspace, type, key }, flags))(),
     );
   object
     .command("drop <keyspace> <type> [key]")
-    .description("discard failing alarms and messages permanently")
-    .option("--command <name>", 'only messages for this command, or "alarm"')
-    .option("--waiting", "also discard messages that have arrived and not run yet")
+    .description("discard failing alarms, messages, timers and effects permanently")
+    .option("--command <name>", 'only this command or effect, or "alarm"')
+    .option("--waiting", "also discard messages that have arrived and not run yet, and effects that wait or run")
     .option("--dry-run", "only count them (the default without --yes)")
     .option("--yes", "confirm the change")
     .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
@@ -93,7 +97,9 @@ function addRepairVerbs(object: Command, run: Run): void {
     );
   object
     .command("remove <keyspace> <type> [key]")
-    .description("remove objects with their alarms and messages permanently, without running their code")
+    .description(
+      "remove objects with their alarms, messages, timers and effects permanently, without running their code",
+    )
     .option("--all", "all objects of the type, instead of one key")
     .option("--dry-run", "only count them (the default without --yes)")
     .option("--yes", "confirm the change")

@@ -98,7 +98,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "Alarms or messages of {{ $labels.type }}.{{ $labels.method }} keep failing in keyspace {{ $labels.keyspace }}"
+          summary: "Tasks of {{ $labels.type }}.{{ $labels.method }} keep failing in keyspace {{ $labels.keyspace }}"
           runbook: "RUNBOOK.md#objects-fail"
       - alert: DrumlineObjectsStopped
         expr: max by (keyspace, type, method) (max_over_time(drumline_object_stopped[1m])) > 0
@@ -120,7 +120,7 @@ groups:
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "Alarms or messages in keyspace {{ $labels.keyspace }} are overdue by {{ $value | humanizeDuration }}"
+          summary: "Tasks in keyspace {{ $labels.keyspace }} are overdue by {{ $value | humanizeDuration }}"
           runbook: "RUNBOOK.md#messages-wait"
       - alert: DrumlineObjectShardNearLimit
         expr: max by (keyspace, budget) (max_over_time(drumline_object_budget_ratio[1m])) >= 0.8

@@ -118,7 +118,7 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<strin
   const { failing, failingMethods, methods, slowest, fullest } = figures;
   if (failing > 0) {
     const stopped = sumOf(failingMethods, (row) => row.stopped);
-    const what = failing === 1 ? "1 alarm or message is failing" : `${failing} alarms or messages are failing`;
+    const what = failing === 1 ? "1 task is failing" : `${failing} tasks are failing`;
     yield `${what}: ${namesOf(failingMethods)}${stopped === 0 ? "" : `; ${stopped} stopped after ending hosts`}`;
   }
   const thrown = methods
@@ -128,7 +128,7 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<strin
   if (thrown.length > 0) yield `runs have failed in the last minute: ${namesOf(thrown)}`;
   if (slowest !== undefined && slowest.waitingMs >= NOTABLE_WAIT_MS) {
     const seconds = Math.round(slowest.waitingMs / 1_000);
-    yield `alarms or messages of shard ${slowest.waitingShardId} have been waiting for ${seconds} s`;
+    yield `tasks of shard ${slowest.waitingShardId} have been waiting for ${seconds} s`;
   }
   if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
     yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its room for ${budgetText(fullest)}`;

@@ -26,7 +26,9 @@ export async function amend(replica: ReplicaPort, order: Amendment, timeoutMs?: 
     keys = [key];
   if (!order.dryRun && tasks.length + keys.length > 0) {
     const retryMs = action === "retry" ? Math.max(1, shardTime(replica)) : 0;
-    const changed = tasks.map(({ id }) => ({ id, retryMs, error: "" }));
+    // Effects go with their object. Dropped before that, they would run its `failed`.
+    const dropped = action === "remove" ? tasks.filter((task) => !isOfEffect(task)) : tasks;
+    const changed = dropped.map(({ id }) => ({ id, retryMs, error: "" }));
     const removed = keys.map((one) => ({ type, key: one }));
     await commit(replica, amendEntry(changed, removed), timeoutMs);
   }

@@ -1,7 +1,9 @@
 /** Works on the snapshot of an object shard as a stream, without a host: makes that of a copy, and reads its objects. */
+
+import { timerFields } from "../../shared/client/objects/timer-transfer.js";
 import { MalformedError } from "../../shared/codec/bytes.js";
 import type { Row } from "../../shared/objects/collection.js";
-import { type ObjectRecord, PAGE } from "../../shared/objects/operations.js";
+import { type EncodedTimer, type ObjectRecord, PAGE, sizeOfTimer } from "../../shared/objects/operations.js";
 import { decodeRowKey, encodeNumber, NUMBER_CHARS } from "../../shared/objects/order.js";
 import { decodeValue, EXACT, encodeWith, ValueReader, ValueWriter } from "../../shared/objects/value.js";
 import { pulled } from "../../shared/pulled.js";
@@ -12,6 +14,8 @@ import { PAUSE_ROW } from "./pause.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "./snapshot.js";
 import { bytesOfRow, readObject } from "./stored.js";
 import { objectOf, Tasks } from "./tasks.js";
+import { readTimer, TIMERS, type Timer } from "./timer-rows.js";
+import { encodedTimer, timerOfTask } from "./timer-transfer.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
@@ -82,6 +86,11 @@ export interface StoredWork {
   readonly types: ReadonlySet<string>;
   /** Messages that wait to be delivered or to run. */
   readonly messages: number;
+  /** Effects that have not finished. */
+  readonly effects: number;
+  /** The timers that are due or have failed, and whether there are others. */
+  readonly dueTimers: readonly Timer[];
+  readonly hasTimers: boolean;
   /** Times of the alarms, by type and key. */
   readonly alarms: ReadonlyMap<string, number>;
   /** The collections that have rows, by the beginning of their rows' keys. */
@@ -94,6 +103,7 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
   const tasks = new Tasks();
   const collections = new Map<string, Pick<ObjectRecord, "type" | "key" | "collection">>();
   let sent = 0;
+  let hasTimers = false;
   await readParts(payload, {
     object: (r) => {
       const { type, key, extra } = readObject(r, String);
@@ -101,6 +111,9 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
       for (const { id, name, size } of extra?.collections ?? []) {
         if (size > 0) collections.set(encodeNumber(id), { type, key, collection: name });
       }
+    },
+    row: (r) => {
+      if (readRow(r).space === TIMERS) hasTimers = true;
     },
     task: (r) => tasks.restore(r),
     sent: (r) => {
@@ -110,7 +123,16 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
   });
   const alarms = [...tasks.all.values()].filter((task) => tasks.alarmOf(task.type, task.key) === task);
   const times = new Map(alarms.map((task) => [objectOf(task), task.dueMs]));
-  return { types, messages: tasks.messages + sent, alarms: times, collections };
+  const dueTimers = [...tasks.all.values()].flatMap((task) => timerOfTask(task) ?? []);
+  return {
+    types,
+    messages: tasks.messages + sent,
+    effects: tasks.effects,
+    dueTimers,
+    hasTimers,
+    alarms: times,
+    collections,
+  };
 }
 
 /** The rows of a collection that are read and not yet exported. */
@@ -127,6 +149,7 @@ export async function* readStoredObjects(
   payload: () => Chunks,
   work: StoredWork,
 ): AsyncIterable<readonly ObjectRecord[]> {
+  const timers = await readTimers(payload, work);
   const waiting = new Map<string, WaitingRows>();
   let waitingBytes = 0;
   const take = (prefix: string): Row[] => {
@@ -157,10 +180,54 @@ export async function* readStoredObjects(
       { last, rows: take(encodeNumber(id)) },
     ]);
     const collections = named.length > 0 && { collections: Object.fromEntries(named) };
-    batch.push({ type, key, version, state, ...(wakeAt !== undefined && { wakeAt }), ...collections });
+    const [first, ...others] = pagesOf(timers.get(extra?.life ?? 0) ?? []);
+    for (const page of others) batch.push({ type, key, ...timerFields(page) });
+    batch.push({
+      type,
+      key,
+      version,
+      state,
+      ...(wakeAt !== undefined && { wakeAt }),
+      ...timerFields(first),
+      ...collections,
+    });
   };
   if (work.collections.size > 0) yield* batchesOf(payload(), (batch) => ({ row: (r) => row(r, batch) }));
   yield* batchesOf(payload(), (batch) => ({ object: (r) => object(r, batch) }));
+}
+
+/** All timers, by the life of their object. */
+async function readTimers(
+  payload: () => Chunks,
+  { dueTimers, hasTimers }: StoredWork,
+): Promise<Map<number, EncodedTimer[]>> {
+  const timers = new Map<number, EncodedTimer[]>();
+  const add = (timer: Timer): void => {
+    const own = timers.get(timer.life) ?? [];
+    own.push(encodedTimer(timer));
+    timers.set(timer.life, own);
+  };
+  for (const timer of dueTimers) add(timer);
+  const row = (r: ValueReader): void => {
+    const { space, key, value } = readRow(r);
+    if (space === TIMERS) add(readTimer(key, value));
+  };
+  if (hasTimers) await readParts(payload(), { row });
+  return timers;
+}
+
+function* pagesOf(timers: EncodedTimer[]): Iterable<EncodedTimer[]> {
+  let page: EncodedTimer[] = [];
+  let bytes = 0;
+  for (const timer of timers.sort((a, b) => (a.name < b.name ? -1 : 1))) {
+    page.push(timer);
+    bytes += sizeOfTimer(timer);
+    if (bytes < PAGE.bytes) continue;
+    yield page;
+    page = [];
+    bytes = 0;
+  }
+  if (page.length > 0) yield page;
 }
 
 /** Yields what the parts have added to the batch, after each chunk. */

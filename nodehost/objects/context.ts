@@ -109,7 +109,8 @@ export function alarmOf(timeMs: unknown, { name, alarm }: ObjectDefinition): num
   return timeOf(timeMs, "wakeAt", ", or undefined");
 }
 
-function timeOf(timeMs: unknown, what: string, otherwise = ""): number {
+/** Checks a time, and rounds it up. Throws DL_ERR_INVALID_ARGUMENT. */
+export function timeOf(timeMs: unknown, what: string, otherwise = ""): number {
   if (typeof timeMs === "number" && timeMs <= TIME_MAX_MS) return Math.max(0, Math.ceil(timeMs));
   throw invalid(`the time of ${what} is ${textOf(timeMs)}, expected a number of milliseconds since 1970${otherwise}`);
 }
@@ -210,7 +211,8 @@ function checkAwaits({ method, subject, draft, ran }: Running, what: string): vo
   throw new Mistake(`${what} needs feature level ${LEVEL_3}: install version 0.3 on all hosts and masters`);
 }
 
-function timerName(name: unknown): string {
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function timerName(name: unknown): string {
   const charsMax = LIMITS.objectOrderedCharsMax;
   if (typeof name === "string" && name !== "" && name.length <= charsMax && name.isWellFormed()) return name;
   throw invalid(`the name of a timer is ${shown(name)}, expected a string of 1 to ${charsMax} characters`);

@@ -63,6 +63,10 @@ export class Attempt implements Scope {
     this.#parts.note(this.task);
   }
 
+  mayLog(nowMs: number): boolean {
+    return this.#parts.application.effects.takeLogLine(this.what, nowMs) !== undefined;
+  }
+
   begin(): void {
     const { timeoutMs = LIMITS.objectEffectMs } = this.effect;
     const { options } = this.#parts.application.effects;
@@ -168,7 +172,7 @@ export class Attempt implements Scope {
       if (isRefusal(error) && this.#foreign?.has(error.code) === true) {
         return failure(`${this.what} did not catch the refusal "${error.code}" of an object that it called`);
       }
-      return this.#parts.application.failed(error, this.what, this.key);
+      return this.#parts.application.failed(error, this.what, this.key, false);
     } catch {
       return failure(`${this.what} has thrown a value that cannot be read`);
     }

@@ -11,6 +11,9 @@ import type { WorkerLoop } from "./worker-loop.js";
 /** One object gets this part of the slots of an effect, so that its hanging effects leave room for other objects. */
 const OBJECT_SHARE = 1 / 8;
 
+/** Effects retry by themselves, so a provider that is down could fill the log. Each may write this many lines. */
+const LOGGED = { lines: 20, perMs: 10_000 };
+
 export interface EffectHostOptions {
   readonly max?: number | undefined;
   readonly eachMax?: number | undefined;
@@ -34,6 +37,8 @@ export class EffectHost {
   readonly #slots = new Map<string, number>();
   /** The shard that got a slot last is the last one here. */
   readonly #waiters = new Set<Waiter>();
+  /** The present period of each effect's log lines. */
+  readonly #logged = new Map<string, { endMs: number; lines: number; leftOut: number }>();
   #running = 0;
   /** Attempts that run, or whose end is not committed yet. */
   #open = 0;
@@ -76,6 +81,17 @@ export class EffectHost {
   setWaiting(waiter: Waiter, waits: boolean): void {
     if (waits) this.#waiters.add(waiter);
     else this.#waiters.delete(waiter);
+  }
+
+  /** Undefined if the effect must not log now. Otherwise the number of its lines that were left out before this one. */
+  takeLogLine(what: string, nowMs: number): number | undefined {
+    const period = this.#logged.get(what) ?? { endMs: 0, lines: 0, leftOut: 0 };
+    this.#logged.set(what, period);
+    if (nowMs >= period.endMs) Object.assign(period, { endMs: nowMs + LOGGED.perMs, lines: 0 });
+    period.lines += 1;
+    const { leftOut } = period;
+    period.leftOut = period.lines > LOGGED.lines ? leftOut + 1 : 0;
+    return period.lines > LOGGED.lines ? undefined : leftOut;
   }
 
   /** Resolves when no attempt is open. Undefined if none is. */

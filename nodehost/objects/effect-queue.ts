@@ -40,6 +40,16 @@ export class EffectQueue {
     return this.#later.first?.dueMs;
   }
 
+  /** About the time since which the effects that have waited longest for a turn are due. */
+  get oldestDueMs(): number {
+    let oldestMs = Number.POSITIVE_INFINITY;
+    for (const lines of this.#due.values()) {
+      const [line] = lines.values();
+      oldestMs = Math.min(oldestMs, (line?.next.at(-1) ?? line?.added[0])?.dueMs ?? oldestMs);
+    }
+    return oldestMs;
+  }
+
   add(task: Task): void {
     this.#later.push(task);
   }

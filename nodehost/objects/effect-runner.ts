@@ -76,6 +76,11 @@ export class EffectRunner {
     return this.#holding.size;
   }
 
+  /** Infinite unless effects wait for room here. */
+  get oldestDueMs(): number {
+    return this.#queue?.oldestDueMs ?? Number.POSITIVE_INFINITY;
+  }
+
   onTask(task: Task): void {
     const attempt = this.#attempts.get(task.id);
     if (attempt !== undefined) this.#check(attempt);
@@ -261,7 +266,7 @@ export class EffectRunner {
     const kind = answer.kind === AnswerKind.WrongArguments ? AnswerKind.Failed : answer.kind;
     this.#parts.meter.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
     if (verdict === undefined) this.#failed(task, number, answer);
-    else this.#conclude(task, number, verdict);
+    else this.#conclude(task, number, verdict, answer);
     this.#release(attempt);
   };
 
@@ -269,27 +274,31 @@ export class EffectRunner {
     const { attempts = Number.POSITIVE_INFINITY } = this.#effectOf(task) ?? {};
     if (attempt >= attempts) {
       const text = `attempt ${attempt} of ${attempts} has failed: ${answer.thrown?.text ?? answer.code}`;
-      this.#conclude(task, attempt, unknownOutcome("attempts", text));
+      this.#conclude(task, attempt, unknownOutcome("attempts", text), answer);
       return;
     }
     const now = shardTime(this.#replica);
     const error = this.#parts.application.failures.textOfTask(answer, now);
     this.#reports.push({ id: task.id, attempt, retry: { dueMs: retryAt(now, task.failures, RETRY_MAX_MS), error } });
-    this.#warn(task, answer.code, "an effect failed, and runs again later");
+    this.#warn(task, answer, "an effect failed, and runs again later");
   }
 
-  #conclude(task: Task, attempt: number, verdict: Verdict): void {
+  #conclude(task: Task, attempt: number, verdict: Verdict, answer: Answer): void {
     const hasReturned = verdict.kind === VerdictKind.Returned;
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
     this.#reports.push({ id: task.id, attempt, verdict: isWanted ? verdict : undefined });
     if (verdict.kind === VerdictKind.Unknown)
-      this.#warn(task, verdict.code, "an effect is given up, with an unknown outcome");
-    else if (!hasReturned && !isWanted)
-      this.#warn(task, verdict.code, "an effect was refused, and has no function failed");
+      this.#warn(task, answer, "an effect is given up, with an unknown outcome");
+    else if (!hasReturned && !isWanted) this.#warn(task, answer, "an effect was refused, and has no function failed");
   }
 
-  #warn({ type, key, name, detail }: Task, reason: string, message: string): void {
-    this.#replica.env.logger.warn({ type, key, effect: effectOf({ name }), id: detail?.label, reason }, message);
+  /** The exception is logged as a short text, because that of an HTTP client may hold whole requests and responses. */
+  #warn(task: Task, { code, thrown }: Answer, message: string): void {
+    const { env } = this.#replica;
+    const leftOut = this.#host.takeLogLine(methodOf(task), env.now());
+    if (leftOut === undefined) return;
+    const fields = { method: methodOf(task), key: task.key, id: task.detail?.label, reason: code, ...thrown };
+    env.logger.warn({ ...fields, ...(leftOut > 0 && { leftOut }) }, message);
   }
 
   #nextReports(): Report[] {

@@ -9,7 +9,8 @@
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
-import type { Watchdog } from "./watchdog.js";
+import { detailsOf } from "./failures.js";
+import { EFFECT_STORAGE, type Watchdog } from "./watchdog.js";
 
 /** One attempt of an effect. */
 export interface Scope {
@@ -18,6 +19,8 @@ export interface Scope {
   readonly key: string;
   /** Writes the note that names the effect, until the next turn of the event loop. */
   note(): void;
+  /** Says whether the effect may write a line to the log. */
+  mayLog(nowMs: number): boolean;
 }
 
 interface Store {
@@ -25,16 +28,11 @@ interface Store {
   readonly scopes: Pick<EffectScopes, "blame" | "onStray">;
 }
 
-const STORAGE = "drumline.effects";
-
-/** The code with which the watchdog's thread asks which effect blocks the process. */
-export const BLAME_EFFECT = `{ const store = process[Symbol.for("${STORAGE}")]?.getStore(); store?.scopes.blame(store.scope) }`;
-
 function storageOfProcess(): AsyncLocalStorage<Store | undefined> {
-  const known = Reflect.get(process, Symbol.for(STORAGE));
+  const known = Reflect.get(process, Symbol.for(EFFECT_STORAGE));
   if (known !== undefined) return known;
   const storage = new AsyncLocalStorage<Store | undefined>();
-  Object.defineProperty(process, Symbol.for(STORAGE), { value: storage });
+  Object.defineProperty(process, Symbol.for(EFFECT_STORAGE), { value: storage });
   const { emit } = process;
   process.emit = function (this: unknown, ...args: unknown[]): unknown {
     const [event, error] = args;
@@ -51,12 +49,12 @@ function storageOfProcess(): AsyncLocalStorage<Store | undefined> {
 
 /** The scopes of one host's effects. */
 export class EffectScopes {
-  readonly #env: Pick<Env, "logger" | "metrics" | "timers">;
+  readonly #env: Pick<Env, "logger" | "metrics" | "timers" | "now">;
   readonly #watchdog: Watchdog | undefined;
   #storage: AsyncLocalStorage<Store | undefined> | undefined;
   #beats: TimerHandle | undefined;
 
-  constructor(env: Pick<Env, "logger" | "metrics" | "timers">, watchdog: Watchdog | undefined) {
+  constructor(env: Pick<Env, "logger" | "metrics" | "timers" | "now">, watchdog: Watchdog | undefined) {
     this.#env = env;
     this.#watchdog = watchdog;
   }
@@ -98,10 +96,12 @@ export class EffectScopes {
     });
   }
 
-  onStray({ what, key }: Scope, error: unknown, origin: string): void {
+  onStray(scope: Scope, error: unknown, origin: string): void {
     const { logger, metrics } = this.#env;
     const help = "Rejected promises and exceptions that the application left unhandled";
     metrics.counter("drumline_object_stray_errors_total", help).add();
-    logger.error({ err: error, origin, method: what, key }, "an effect left an error unhandled; the host goes on");
+    if (!scope.mayLog(this.#env.now())) return;
+    const fields = { origin, method: scope.what, key: scope.key, ...detailsOf(error) };
+    logger.error(fields, "an effect left an error unhandled; the host goes on");
   }
 }

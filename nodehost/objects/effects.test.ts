@@ -1,4 +1,4 @@
-/** Effects on one replica: their life, failures, bounds and limits. Hosts that come and go are in effect-hosts.test.ts. */
+/** Effects on one replica: their life, failures, bounds and limits. For hosts that come and go, see effect-hosts.long.test.ts. */
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
@@ -10,6 +10,7 @@ import { ObjectShards } from "../../test/kit/object-shards.js";
 import { TestObjects } from "../testkit/test-objects.js";
 import { copiedPayload } from "./backup.js";
 import { EffectBudget } from "./effect-budget.js";
+import { EffectHost } from "./effect-host.js";
 
 type Run = (context: EffectContext, value: unknown) => unknown;
 const never = (): Promise<never> => new Promise(() => {});
@@ -239,6 +240,26 @@ test("above the budget of a shard, large objects are refused first, then large e
   assert.deepEqual(refusals(), ["object", "name", undefined]);
   budget.charge(2, "a", LIMITS.shardEffectsBytesMax / 2, 0);
   assert.deepEqual(refusals(), ["object", "shard", "shard"]);
+});
+
+test("an effect that keeps failing writes few lines to the log, and says how many it left out", () => {
+  const host = new EffectHost({});
+  const lines = Array.from({ length: 100 }, () => host.takeLogLine("a", 0)).filter((line) => line !== undefined);
+  assert.deepEqual([lines.length, host.takeLogLine("b", 0), host.takeLogLine("a", 10_000)], [20, 0, 80]);
+});
+
+test("a host has a bound over all effects, and wakes the shard that has waited longest first", () => {
+  const host = new EffectHost({ max: 2 });
+  const woken: string[] = [];
+  const [a, b] = [{ wake: () => void woken.push("a") }, { wake: () => void woken.push("b") }];
+  for (const shard of [a, b]) host.setWaiting(shard, true);
+  host.take("x", a);
+  assert.equal(host.hasSlot("z"), true);
+  host.take("y", a);
+  host.setWaiting(a, true);
+  assert.equal(host.hasSlot("z"), false);
+  host.release("x");
+  assert.deepEqual([host.hasSlot("z"), woken], [true, ["b", "a"]]);
 });
 
 test("an effect has a bound of its own, and objects take turns", async () => {

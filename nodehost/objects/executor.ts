@@ -372,7 +372,8 @@ export class Executor {
     if (isRemembered) {
       this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
     }
-    if ("call" in work) return;
+    // The asker gets the refusal of an ask.
+    if ("call" in work || (work.detail?.asker !== undefined && !hasFailed(answer))) return;
     const what = answer.kind === AnswerKind.Refused ? "was refused, and is done" : "failed, and runs again later";
     const fields = { type: work.type, key: work.key, command: work.name || "alarm", reason: answer.code };
     this.#replica.env.logger.warn(fields, `an alarm or message ${what}`);

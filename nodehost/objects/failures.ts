@@ -7,6 +7,8 @@
  * Invariant: details leave a host only through operations that need role admin. They are stored from feature level 3
  * on, because a host of version 0.2 shows the whole text of a task to role operate.
  */
+
+import { isError } from "../../shared/kinds.js";
 import type { Message } from "../../shared/objects/message.js";
 import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../shared/objects/operations.js";
 import type { ShardId } from "../../shared/types/ids.js";
@@ -18,6 +20,12 @@ const SEPARATOR = "\0";
 const TASK_TEXT_CHARS = 300;
 const TASK_STACK_CHARS = 200;
 const CALL_ARGUMENTS_BYTES = 4096;
+/** Length of the text of a failure. */
+export const ERROR_CHARS_MAX = 1000;
+const STACK_CHARS_MAX = 2000;
+/** The files that call the application. */
+const RUN_URL = new URL("./run.js", import.meta.url).href;
+const ATTEMPT_URL = new URL("./effect-attempt.js", import.meta.url).href;
 
 /** A run that has failed. */
 export interface FailedRun extends Message {
@@ -90,5 +98,20 @@ export function textOf(thrown: unknown): string {
     return String(thrown);
   } catch {
     return "a value without a text";
+  }
+}
+
+/** The text of an exception and the application's frames of its stack, both cut. */
+export function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
+  const text = cut(textOf(thrown), ERROR_CHARS_MAX);
+  try {
+    const frames = (isError(thrown) ? String(thrown.stack) : "").match(/(?<=^ +)at .*/gm) ?? [];
+    // The frames from here on are those of the host.
+    const own = frames.findIndex(
+      (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
+    );
+    return { text, stack: cut(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX) };
+  } catch {
+    return { text, stack: "" };
   }
 }

@@ -50,6 +50,9 @@ export interface LedShards {
   leftOut: number;
   alarms: number;
   messages: number;
+  timers: number;
+  effects: number;
+  runningEffects: number;
   waitingMs: Peak;
   readonly budgets: Record<ShardBudget, Peak>;
 }
@@ -130,7 +133,7 @@ export class KeyspaceMeter {
     const hotKeys = hottest(this.#slices.flatMap((slice) => slice.hotKeys));
     const windowMs = Math.ceil(this.#measuredMs - (this.#slices[0]?.fromMs ?? this.#measuredMs));
     const named = [...keyspaces].filter(([keyspace]) => keyspace !== "").slice(0, REPORTED_KEYSPACES_MAX);
-    return named.map(([keyspace, { shards, alarms, messages, waitingMs, budgets }]) => {
+    return named.map(([keyspace, { shards, alarms, messages, timers, effects, waitingMs, budgets }]) => {
       const isOwn = (row: { readonly keyspace: string }): boolean => row.keyspace === keyspace;
       const [budget, fullest] = Object.entries(budgets).reduce((a, b) => (b[1].value > a[1].value ? b : a));
       return {
@@ -139,6 +142,8 @@ export class KeyspaceMeter {
         objects: objects.filter(isOwn).map(({ type, count }) => ({ type, count })),
         alarms,
         messages,
+        timers,
+        effects,
         failing: failing.filter(isOwn).map(({ type, method, count, stopped }) => ({ type, method, count, stopped })),
         waitingMs: waitingMs.value,
         waitingShardId: waitingMs.shardId,
@@ -197,8 +202,20 @@ class Table<Counts extends object> {
 }
 
 function noShards(): LedShards {
-  const budgets = { answers: NO_PEAK, inbox: NO_PEAK, outbox: NO_PEAK, failed: NO_PEAK };
-  return { shards: 0, rows: 0, unfilled: 0, leftOut: 0, alarms: 0, messages: 0, waitingMs: NO_PEAK, budgets };
+  const budgets = { answers: NO_PEAK, inbox: NO_PEAK, outbox: NO_PEAK, failed: NO_PEAK, effects: NO_PEAK };
+  return {
+    shards: 0,
+    rows: 0,
+    unfilled: 0,
+    leftOut: 0,
+    alarms: 0,
+    messages: 0,
+    timers: 0,
+    effects: 0,
+    runningEffects: 0,
+    waitingMs: NO_PEAK,
+    budgets,
+  };
 }
 
 function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void {
@@ -209,6 +226,9 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
   led.leftOut += figures.leftOut;
   led.alarms += figures.alarms;
   led.messages += figures.messages;
+  led.timers += figures.timers;
+  led.effects += figures.effects;
+  led.runningEffects += figures.runningEffects;
   led.waitingMs = higher(led.waitingMs, figures.waitingMs);
   for (const name of Object.keys(led.budgets) as ShardBudget[]) {
     led.budgets[name] = higher(led.budgets[name], figures.budgets[name]);

@@ -17,6 +17,9 @@ const DATA_GAUGES = [
     "leftOut",
     "Objects that the last fill of indexes left out because they threw, by keyspace",
   ],
+  ["object_timers", "timers", "Timers and times of expiry that are set, by keyspace"],
+  ["object_effects", "effects", "Effects that wait or run, or whose done or failed has not run yet, by keyspace"],
+  ["object_effects_running", "runningEffects", "Attempts of effects that run, by keyspace"],
 ] as const;
 
 /** All metrics, also those without any series. */
@@ -51,29 +54,29 @@ export function objectMetrics({ keyspaces, objects, failing, runs }: Measurement
     ),
     gauge(
       "object_failing",
-      "Alarms and messages whose last run has thrown, by keyspace, type and method",
+      "Alarms, messages, timers and effects whose last run has thrown, by keyspace, type and method",
       failing.map((row) => ({ labels: labelsOf(row), value: row.count })),
     ),
     gauge(
       "object_stopped",
-      "Failing alarms and messages that have ended hosts and are not tried again, by keyspace, type and method",
+      "Failing tasks that have ended hosts and are not tried again, by keyspace, type and method",
       failing.map((row) => ({ labels: labelsOf(row), value: row.stopped })),
     ),
     gauge(
       "object_waiting_seconds",
-      "Longest time for which an alarm or message has been overdue, by keyspace",
+      "Longest time for which an alarm, message, timer or effect has been overdue, by keyspace",
       ofKeyspaces(({ waitingMs }) => waitingMs.value / MS_PER_SECOND),
     ),
     gauge(
       "object_budget_ratio",
-      "Used share of a budget in the fullest shard, by keyspace and budget: answers, inbox, outbox or failed",
+      "Used share of a budget in the fullest shard, by keyspace and budget: answers, inbox, outbox, failed or effects",
       [...keyspaces].flatMap(([keyspace, { budgets }]) =>
         Object.entries(budgets).map(([budget, { value }]) => ({ labels: { keyspace, budget }, value })),
       ),
     ),
     {
       name: "drumline_object_runs_total",
-      help: "Runs of commands, queries and alarms, by keyspace, type, method and outcome: returned, refused, failed or rejected",
+      help: "Runs of commands, queries, alarms and effects, by keyspace, type, method and outcome: returned, refused, failed or rejected",
       kind: "counter",
       samples: runs.flatMap((row) =>
         RUN_OUTCOMES.map((outcome, at) => ({ labels: { ...labelsOf(row), outcome }, value: row.outcomes[at] ?? 0 })),

@@ -96,14 +96,15 @@ export class ObjectReplica {
     this.#courier = new Courier(replica, role, inbox);
     this.#executor = new Executor(running, { role, application, courier: this.#courier, crashes, meter: this.#meter });
     this.#scheduler = new Scheduler(running, { role, executor: this.#executor, crashes, waiting: this.#waiting });
-    this.#gauge = new ShardGauge(replica, {
-      scheduler: this.#scheduler,
-      courier: this.#courier,
-      waiting: this.#waiting,
-    });
     this.#chores = new Chores(replica, role, application);
     const inside = new InsideCalls(running, (call, options) => this.call(call, options));
     this.#effects = new EffectRunner(running, { role, application, crashes, inside, meter: this.#meter });
+    this.#gauge = new ShardGauge(replica, {
+      scheduler: this.#scheduler,
+      courier: this.#courier,
+      effects: this.#effects,
+      waiting: this.#waiting,
+    });
     this.#operated = { replica, inbox, application, delays: () => this.#delays() };
     replica.machine.listener = {
       onTask: (task) => (task.detail?.kind === TaskKind.Effect ? this.#effects : this.#scheduler).onTask(task),

@@ -20,7 +20,7 @@ import { applyChanges, Draft } from "./draft.js";
 import { Mistake } from "./draft-part.js";
 import { EffectHost, type EffectHostOptions } from "./effect-host.js";
 import { LEVEL_3 } from "./entry.js";
-import { cut, Failures, textOf } from "./failures.js";
+import { detailsOf, ERROR_CHARS_MAX, Failures, textOf } from "./failures.js";
 import type { ShardMachine } from "./machine.js";
 import {
   argumentsOf,
@@ -37,10 +37,6 @@ import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
 const NO_COLLECTIONS = Object.freeze({});
-/** Length of the text of a failure. */
-const ERROR_CHARS_MAX = 1000;
-const STACK_CHARS_MAX = 2000;
-const ATTEMPT_URL = new URL("./effect-attempt.js", import.meta.url).href;
 /** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */
 const QUERIES_PER_CHECK = 100;
 
@@ -196,14 +192,14 @@ export class Application {
     this.#env.logger.warn({ method: method.what }, message);
   }
 
-  /** The answer for something that the application has thrown. An exception is logged. */
-  failed(error: unknown, what: string, key: string): Answer {
+  /** The answer for something that the application has thrown. An exception is logged, unless the caller does that. */
+  failed(error: unknown, what: string, key: string, logs = true): Answer {
     if (isRefusal(error)) {
       try {
         const value = encoded(error.data, `the data of refusal ${error.code}`, this.#writer);
         return { kind: AnswerKind.Refused, code: error.code, value };
       } catch (cause) {
-        return this.failed(cause, what, key);
+        return this.failed(cause, what, key, logs);
       }
     }
     if (error instanceof WrongArguments) {
@@ -217,13 +213,13 @@ export class Application {
       return failure(errorText(error));
     const isClone = isError(error) && error.name === "DataCloneError";
     const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
-    return { ...failure(`${what}, ${this.#logged(error, what, key)}${hint}`), thrown: detailsOf(error) };
+    return { ...failure(`${what}, ${this.#logged(error, what, key, logs)}${hint}`), thrown: detailsOf(error) };
   }
 
   /** Logs an exception of the application, and returns what its caller may know of it. */
-  #logged(error: unknown, what: string, key: string): string {
+  #logged(error: unknown, what: string, key: string, logs = true): string {
     const errorId = this.#env.random.hex(4);
-    this.#env.logger.error({ errorId, method: what, key, err: error }, "a command or query failed");
+    if (logs) this.#env.logger.error({ errorId, method: what, key, err: error }, "a command or query failed");
     return this.#options.showErrors === true ? `${errorId}: ${textOf(error)}` : errorId;
   }
 }
@@ -307,21 +303,6 @@ function restorePrototype(before: readonly string[]): string | undefined {
 function atOnce(value: unknown, what: string): unknown {
   if (!isPromised(value)) return value;
   throw new Mistake(`${what} returned a promise, but commands and queries run at once`);
-}
-
-function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
-  const text = cut(textOf(thrown), ERROR_CHARS_MAX);
-  try {
-    const frames = (isError(thrown) ? String(thrown.stack) : "").match(/(?<=^ +)at .*/gm) ?? [];
-    // The frames from here on are those of the host.
-    const own = frames.findIndex(
-      (frame) =>
-        (frame.includes(import.meta.url) && frame.startsWith("at Application.")) || frame.includes(ATTEMPT_URL),
-    );
-    return { text, stack: cut(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX) };
-  } catch {
-    return { text, stack: "" };
-  }
 }
 
 /** Returns an error text if a newer version wrote the state, because older code must never run on it. */

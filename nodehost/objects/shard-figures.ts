@@ -4,6 +4,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { FailingCounts, MethodName, ShardBudget } from "../../shared/types/object-reports.js";
 import type { WaitList } from "./backlog.js";
 import type { Courier } from "./courier.js";
+import type { EffectRunner } from "./effect-runner.js";
 import { sentAtMs } from "./outbox.js";
 import { isPaused } from "./pause.js";
 import { type ReplicaPort, shardTime } from "./replica-port.js";
@@ -18,8 +19,12 @@ export interface ShardFigures {
   readonly leftOut: number;
   readonly alarms: number;
   readonly messages: number;
+  readonly timers: number;
+  /** Effects that have not finished, and the attempts that run on this host. */
+  readonly effects: number;
+  readonly runningEffects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
-  /** How long the oldest alarm or message has been overdue. Failing ones are not due until their next run. */
+  /** How long the oldest task has been overdue. Failing ones are not due until their next run. */
   readonly waitingMs: number;
   /** The used share of each budget. At 1 the shard begins to refuse work. */
   readonly budgets: Readonly<Record<ShardBudget, number>>;
@@ -28,6 +33,7 @@ export interface ShardFigures {
 interface Workers {
   readonly scheduler: Pick<Scheduler, "nextDueMs">;
   readonly courier: Pick<Courier, "fullness">;
+  readonly effects: Pick<EffectRunner, "running" | "oldestDueMs">;
   readonly waiting: Pick<WaitList, "objects" | "bytes">;
 }
 
@@ -68,6 +74,9 @@ export class ShardGauge {
       leftOut,
       alarms: tasks.alarms,
       messages: tasks.messages + outbox.all.size,
+      timers: machine.data.timers.count + tasks.timers,
+      effects: tasks.effects,
+      runningEffects: this.#workers.effects.running,
       // Nothing runs in a paused copy, so what had failed before its backup is no reason for an alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: name || "alarm", count: all.size, stopped };
@@ -78,6 +87,7 @@ export class ShardGauge {
         inbox: Math.max(tasks.messageBytes - waiting.bytes, waiting.bytes) / LIMITS.objectMessagesBytesMax,
         outbox: courier.fullness,
         failed: tasks.parkedBytes / LIMITS.objectParkedBytesMax,
+        effects: tasks.effectBudget.bytes / LIMITS.shardEffectsBytesMax,
       },
     };
   }
@@ -100,6 +110,7 @@ export class ShardGauge {
     const now = shardTime(this.#replica);
     const [sent] = machine.outbox.all.values();
     let oldestMs = Math.min(this.#workers.scheduler.nextDueMs ?? now, sent === undefined ? now : sentAtMs(sent));
+    oldestMs = Math.min(oldestMs, this.#workers.effects.oldestDueMs);
     for (const { tasks } of this.#workers.waiting.objects) oldestMs = Math.min(oldestMs, tasks[0]?.dueMs ?? now);
     if (now - oldestMs < OVERDUE_MS || isPaused(machine)) {
       this.#overdueSinceMs = undefined;

@@ -18,7 +18,7 @@ import {
   type ObjectShardStatus,
   OUTCOMES_MAX,
   PAGE,
-  sizeOfCollections,
+  sizeOfParts,
 } from "../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import {
@@ -49,6 +49,7 @@ import { type Application, stateOf, tooOld } from "./run.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "./shard-clock.js";
 import type { Stored } from "./stored.js";
 import { isStopped, objectOf, type Task } from "./tasks.js";
+import { importedTimers, setTimers, timerPage } from "./timer-transfer.js";
 
 /** The parts of a replica that operations use. */
 export interface Operated {
@@ -86,9 +87,14 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
   if (name === "inspect") return inspect(replica, String(type), String(fields["key"]));
   if (name === "failing") return failingPage(replica, fields);
   if (name === "rows") return exportedRows(machine, fields);
+  if (name === "timers")
+    return timerPage(machine, machine.find(String(type), String(fields["key"]))?.extra?.life ?? 0, after);
   if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
     // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
-    if (replica.level() >= LEVEL_3 || records.some((record) => isPlain(record) && "collections" in record)) {
+    if (
+      replica.level() >= LEVEL_3 ||
+      records.some((record) => isPlain(record) && ("collections" in record || "timers" in record))
+    ) {
       await demandLevel(replica, options);
     }
     const outcomes = records.map((record) => outcomeOf(parts, record, replace === true));
@@ -102,11 +108,12 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
     await demandLevel(replica, options);
     return void (await commit(replica, resumeEntry(), options.timeoutMs));
   }
-  if (name !== "amend" && name !== "hold" && name !== "release" && name !== "stage") {
+  if (name !== "amend" && name !== "hold" && name !== "release" && name !== "stage" && name !== "setTimers") {
     throw invalid('the type of the object is "", expected the name given to defineObject');
   }
   await demandLevel(replica, options);
   if (name === "stage") return await stageRows(replica, fields, options.timeoutMs);
+  if (name === "setTimers") return await setTimers(replica, fields, options.timeoutMs);
   if (name === "amend") return await amend(replica, amendmentOf(fields), options.timeoutMs);
   return await hold(replica, name, fields, options);
 }
@@ -234,13 +241,23 @@ function pageOf(machine: ShardMachine, { type, after, exact }: ExportPage): Enco
     const alarm = machine.tasks.alarmOf(type, key);
     const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
     const collections = exportedCollections(machine, stored);
-    if (collections.length > 0 && exact !== true) {
-      throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has collections: export it with version 0.3 or later`);
+    const { timers, hasMore } = timerPage(machine, stored.extra?.life ?? 0);
+    if (collections.length + timers.length > 0 && exact !== true) {
+      const what = collections.length > 0 ? "collections" : "timers";
+      throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has ${what}: export it with version 0.3 or later`);
     }
     const more = { ...(alarm && { wakeAt: alarm.dueMs }), ...(collections.length > 0 && { collections }) };
-    const record = { type, key, version: stored.version, state, ...more };
+    const record = {
+      type,
+      key,
+      version: stored.version,
+      state,
+      ...more,
+      ...(timers.length > 0 && { timers }),
+      ...(hasMore && { hasMoreTimers: true as const }),
+    };
     records.push(record);
-    bytes += state.length + key.length + sizeOfCollections(record);
+    bytes += state.length + key.length + sizeOfParts(record);
   }
   return records;
 }
@@ -278,8 +295,9 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
     extra: undefined,
     hash: undefined,
   };
+  const work = rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"]);
   const data = dataOf(parts, definition, stored, rest["collections"]);
-  return { type: definition.name, key, revision, version, calls: [], tasks: [], sent: [], data, ...effect };
+  return { type: definition.name, key, revision, version, calls: [], tasks: [], sent: [], data, work, ...effect };
 }
 
 /** The rows and index values of an imported object, which replace all that it had. */

@@ -41,9 +41,9 @@ export class TimerRows {
   }
 
   /** The timers of one object in the order of their names, after the one named `after`. */
-  of(life: number, limit: number, after?: string): Timer[] {
+  *of(life: number, limit: number, after?: string): Iterable<Timer> {
     const range = under(encodeNumber(life), { from: after === undefined ? "" : justAfter(after) });
-    return this.#rows.keys(TIMERS, range, limit).flatMap((key) => this.#read(key) ?? []);
+    for (const key of this.#rows.keys(TIMERS, range, limit)) yield readTimer(key, this.#rows.get(TIMERS, key) ?? "");
   }
 
   set(timer: Timer): void {

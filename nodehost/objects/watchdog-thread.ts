@@ -2,13 +2,14 @@
 import { writeSync } from "node:fs";
 import { Session } from "node:inspector";
 import { workerData } from "node:worker_threads";
-import { BLAME_EFFECT } from "./effect-scope.js";
 import { NoteState } from "./task-note.js";
-import { FIELDS, LOOKS, Shared, type WatchdogData } from "./watchdog.js";
+import { EFFECT_STORAGE, FIELDS, LOOKS, Shared, type WatchdogData } from "./watchdog.js";
 
 const STDERR = 2;
 /** The code with which a shell reports SIGKILL. */
 const KILLED = 137;
+/** Asks which effect blocks the process. */
+const BLAME_EFFECT = `{ const store = process[Symbol.for("${EFFECT_STORAGE}")]?.getStore(); store?.scopes.blame(store.scope) }`;
 
 function watch({ memory, limitMs, fd }: WatchdogData): void {
   const fields = new Int32Array(memory, 0, FIELDS);

@@ -14,6 +14,8 @@ export const Shared = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, Nam
 export const FIELDS = Shared.NamesAt / 4;
 /** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
 export const LOOKS = 10;
+/** Name of the symbol under which `process` has the storage of effect-scope.ts. */
+export const EFFECT_STORAGE = "drumline.effects";
 const MEMORY_BYTES = 64 * 1024;
 const NAME_BYTES_MAX = 255;
 

@@ -11,7 +11,7 @@ import { encodeValue } from "./value.js";
 
 /**
  * One object, as it is exported and imported. The rows of a large collection come before it, in records that have
- * `collection` and `rows` and no `state`.
+ * `collection` and `rows` and no `state`. So do its timers if they are many, in records that have only `timers`.
  */
 export interface ObjectRecord {
   readonly type: string;
@@ -21,11 +21,37 @@ export interface ObjectRecord {
   readonly state?: unknown;
   /** Time of its alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
+  /** Time at which it is removed, in milliseconds since 1970. */
+  readonly expireAt?: number;
+  readonly timers?: readonly ObjectTimer[];
   /** Its collections by name. `last` is the last key that `append` has used; the default is the highest one. */
   readonly collections?: Readonly<Record<string, { readonly last?: number; readonly rows?: readonly Row[] }>>;
   /** Name of the collection to which `rows` belong. */
   readonly collection?: string;
   readonly rows?: readonly Row[];
+}
+
+/** A timer, with the arguments that `schedule` got. */
+export interface ObjectTimer {
+  readonly name: string;
+  /** In milliseconds since 1970. */
+  readonly time: number;
+  readonly command: string;
+  readonly args: readonly unknown[];
+}
+
+/** A timer on its way to or from a shard. The name "" stands for `expireAt`. */
+export type EncodedTimer = Omit<ObjectTimer, "args"> & { readonly args: Uint8Array };
+
+/** Some timers of one object, in the order of their names. */
+export interface TimerPage {
+  readonly timers: readonly EncodedTimer[];
+  readonly hasMore: boolean;
+}
+
+/** Upper bound of the bytes that a timer takes in a page. */
+export function sizeOfTimer({ name, command, args }: EncodedTimer): number {
+  return args.length + 64 + 3 * (name.length + command.length);
 }
 
 export type EncodedRow = readonly [key: RowKey, value: Uint8Array];
@@ -46,16 +72,23 @@ export interface EncodedCollection {
 }
 
 /** A record on its way to or from a shard. */
-export type EncodedRecord = Omit<ObjectRecord, "collections" | "collection" | "rows"> & {
+export type EncodedRecord = Omit<ObjectRecord, "collections" | "collection" | "rows" | "timers" | "expireAt"> & {
+  /** The first page of its timers. */
+  readonly timers?: readonly EncodedTimer[];
+  readonly hasMoreTimers?: true;
   readonly collections?: readonly EncodedCollection[];
   readonly state: Uint8Array;
   /** In an import: the state with its dictionaries and holes, if it has any. Hosts of version 0.2 ignore it. */
   readonly exact?: Uint8Array;
 };
 
-/** Upper bound of the bytes that the collections of a record take in a page. */
-export function sizeOfCollections({ collections = [] }: EncodedRecord): number {
-  return collections.reduce((sum, { rows }) => rows.reduce((bytes, row) => bytes + sizeOfRow(row), sum + 320), 0);
+/** Upper bound of the bytes that the collections and timers of a record take in a page. */
+export function sizeOfParts({ collections = [], timers = [] }: EncodedRecord): number {
+  const timerBytes = timers.reduce((sum, timer) => sum + sizeOfTimer(timer), 0);
+  return collections.reduce(
+    (sum, { rows }) => rows.reduce((bytes, row) => bytes + sizeOfRow(row), sum + 320),
+    timerBytes,
+  );
 }
 
 export interface ExportPage {
@@ -65,11 +98,11 @@ export interface ExportPage {
   readonly exact?: boolean;
 }
 
-/** An alarm or message whose command has thrown, and runs again. */
+/** An alarm, message, timer or effect that has thrown, and runs again. */
 export interface FailingTask {
   readonly type: string;
   readonly key: string;
-  /** Name of the command, or "alarm". */
+  /** Name of the command, "alarm", or a function of an effect such as "charge.run". */
   readonly name: string;
   readonly failures: number;
   readonly error: string;
@@ -146,11 +179,13 @@ export interface FailureDetails {
 
 /** A run that has failed. The details are missing if a host of version 0.2 ran it, or if it has ended its host. */
 export interface ObjectFailure extends Partial<FailureDetails> {
-  readonly kind: "call" | "message" | "alarm";
+  readonly kind: "call" | "message" | "alarm" | "timer" | "effect";
+  /** The name of a timer, or the id of an effect. */
+  readonly id?: string;
   readonly shardId: ShardId;
   readonly type: string;
   readonly key: string;
-  /** Name of the command or query, or "alarm". */
+  /** Name of the command or query, "alarm", or a function of an effect such as "charge.run". */
   readonly name: string;
   /** Absent for an alarm, and for a call whose arguments have more than 4 KiB. */
   readonly args?: readonly unknown[];
@@ -190,6 +225,17 @@ export interface FailureReport {
 /** Number of failed calls that a host remembers. */
 export const FAILED_CALLS_KEPT = 100;
 
+/** An effect that has not finished. */
+export interface OpenEffect {
+  readonly name: string;
+  readonly id: string;
+  readonly args: readonly unknown[];
+  /** "ended": its `done` or `failed` has not run yet. */
+  readonly state: "waiting" | "running" | "ended";
+  /** Number of attempts that have begun. Absent once it has ended. */
+  readonly attempts?: number;
+}
+
 /** One object as it is stored, with its open work. */
 export interface ObjectInspection {
   readonly type: string;
@@ -210,16 +256,29 @@ export interface ObjectInspection {
   readonly indexes?: Readonly<Record<string, IndexValue>>;
   /** Time of its alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
+  /** Time at which it is removed, in milliseconds since 1970. */
+  readonly expireAt?: number;
+  /** Its first 100 timers by name, and whether it has more. Absent if there are none, as are the next two. */
+  readonly timers?: readonly ObjectTimer[];
+  readonly hasMoreTimers?: true;
+  /** Its first 100 unfinished effects, and the number of all. */
+  readonly effects?: readonly OpenEffect[];
+  readonly effectCount?: number;
   /** The first 100 messages that have arrived and not run yet, and the number of all. */
   readonly waiting: readonly { readonly name: string; readonly args: readonly unknown[] }[];
   readonly waitingCount: number;
-  /** The first 100 of its messages, and its alarm, whose last run has thrown, and the number of all. */
+  /** The first 100 of its messages, timers and effects, and its alarm, whose last run has thrown, and the number of all. */
   readonly failing: readonly ObjectFailure[];
   readonly failingCount: number;
 }
 
 /** An inspection on its way from a host. */
-export type EncodedInspection = Omit<ObjectInspection, "type" | "key" | "exists" | "state" | "waiting" | "failing"> & {
+export type EncodedInspection = Omit<
+  ObjectInspection,
+  "type" | "key" | "exists" | "state" | "waiting" | "failing" | "timers" | "expireAt" | "effects"
+> & {
+  readonly timers?: readonly EncodedTimer[];
+  readonly effects?: readonly (Omit<OpenEffect, "args"> & { readonly args: Uint8Array })[];
   readonly state?: Uint8Array;
   readonly waiting: readonly { readonly name: string; readonly args: Uint8Array }[];
   readonly failing: readonly EncodedFailure[];
@@ -236,6 +295,16 @@ export interface Operations {
   /** Stores rows for an object that an import writes later. Parts count from 0. */
   readonly stage: readonly [
     Omit<Followed, "key"> & { readonly id: string; readonly part: number; readonly rows: readonly EncodedRow[] },
+    undefined,
+  ];
+  /** The next timers of an object that has many. */
+  readonly timers: readonly [
+    { readonly type: string; readonly key: string; readonly after: string | undefined },
+    TimerPage,
+  ];
+  /** Adds timers to an object that an import has written. Without `key` it only checks them. */
+  readonly setTimers: readonly [
+    { readonly type: string; readonly key?: string; readonly timers: readonly EncodedTimer[] },
     undefined,
   ];
   /** The next two pass `authorize`, and need only role data. */
@@ -282,16 +351,16 @@ export function operationCall<Name extends keyof Operations>(
   return { shardId, type: "", key: "", name, args: encodeValue(argument, name) };
 }
 
-/** Names alarms and messages. A field that is left out matches all. */
+/** Names alarms, messages, timers and effects. A field that is left out matches all. */
 export interface TaskSelection {
   readonly type?: string | undefined;
   readonly key?: string | undefined;
-  /** Name of a command, or "alarm". */
+  /** Name of a command or effect, or "alarm". */
   readonly name?: string | undefined;
 }
 
 export interface Amendment extends TaskSelection {
-  /** `drop` takes failing tasks, `dropAll` also messages that have not run yet, `remove` objects with their tasks. */
+  /** `drop` takes failing tasks, `dropAll` also unfinished messages and effects, `remove` objects with their tasks. */
   readonly action: "retry" | "drop" | "dropAll" | "remove";
   readonly dryRun: boolean;
   /** `next` of the previous page. */

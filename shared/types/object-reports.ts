@@ -24,6 +24,7 @@ export const SHARD_BUDGETS = {
   inbox: "messages that wait to run",
   outbox: "messages for another shard",
   failed: "failed messages",
+  effects: "unfinished effects",
 } as const;
 export type ShardBudget = keyof typeof SHARD_BUDGETS;
 
@@ -64,6 +65,9 @@ export interface KeyspaceReport {
   readonly alarms: number;
   /** Messages that wait to be delivered or to run, the failing ones included. */
   readonly messages: number;
+  readonly timers: number;
+  /** Effects that have not finished. */
+  readonly effects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
   /** The longest time for which an alarm or message has been overdue, and its shard. Both are 0 if none is. */
   readonly waitingMs: number;

@@ -113,6 +113,8 @@ const keyspaceReport = fc.record({
   shards: uint,
   objects: fc.array(fc.record({ type: name, count: uint }), few),
   alarms: uint,
+  timers: uint,
+  effects: uint,
   messages: uint,
   failing: fc.array(fc.record({ ...method, count: uint, stopped: uint }), few),
   waitingMs: uint,

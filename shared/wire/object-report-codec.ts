@@ -41,6 +41,8 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
     })),
     alarms: uint(m.alarms, "alarms"),
     messages: uint(m.messages, "messages"),
+    timers: uint(m.timers, "timers"),
+    effects: uint(m.effects, "effects"),
     failing: rows(m.failing, "failing methods").map((row) => ({
       type: optionalName(row.type, "type"),
       method: optionalName(row.method, "method"),

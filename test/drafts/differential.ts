@@ -108,7 +108,7 @@ export class Differential {
 
   /** Returns false if the command has failed. */
   #onDraft(seed: number, run: ObjectRun, { command, mustFail, mayFail }: Expected): boolean {
-    const method = this.#application.methods(this.#definition).get("run") ?? assert.fail();
+    const method = this.#application.methods(this.#definition).named.get("run") ?? assert.fail();
     this.#command = new Command(seed);
     if (command.isHuge) this.#onHuge?.();
     const { kind, code } = run.keep(this.#application.run(method, CALL, run));

@@ -95,10 +95,7 @@ test("a failing message is seen everywhere, and runs once after the fix", async 
     return undefined;
   });
   await limit.until("the masters know", async () => (await failing()) === 1 || undefined);
-  assert.match(
-    await drumline("status"),
-    /^objects +1 in keyspace main\n +1 alarm or message is failing: invoice\.issue \(1\)$/m,
-  );
+  assert.match(await drumline("status"), /^objects +1 in keyspace main\n +1 task is failing: invoice\.issue \(1\)$/m);
   const metrics = await textAt(host.httpAddress, "/metrics");
   const answers = await Promise.all(
     ["keyspaces", "overview"].map((page) => textAt(master.httpAddress, `/api/${page}`)),
@@ -143,7 +140,7 @@ test("a failing message is seen everywhere, and runs once after the fix", async 
   });
 
   assert.equal((await client.inspect("invoice", KEY)).exists, false);
-  assert.equal(await drumline("object", "retry", "main"), "1 failing alarms and messages run again");
+  assert.equal(await drumline("object", "retry", "main"), "1 failing tasks run again");
   await limit.until(
     "nothing is open",
     async () => (await client.status()).every(({ messages }) => messages === 0) || undefined,

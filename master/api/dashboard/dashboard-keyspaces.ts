@@ -47,6 +47,8 @@ function detailsOf(leading: Leading, figures: KeyspaceFigures): object {
     app: record?.spec.app ?? "",
     alarms: sumOf(reports, ({ alarms }) => alarms),
     messages: sumOf(reports, ({ messages }) => messages),
+    timers: sumOf(reports, ({ timers }) => timers),
+    effects: sumOf(reports, ({ effects }) => effects),
     perSecond: sumOf(methods, ({ perSecond }) => perSecond),
     waitingMs: slowest?.waitingMs ?? 0,
     budget: fullest && { text: budgetText(fullest), percent: fullest.budgetPercent, shardId: fullest.budgetShardId },

@@ -74,7 +74,7 @@ function verdict({ name, app, shards, shardsReported, problems }, names) {
   );
 }
 
-function tiles({ objects, alarms, perSecond, messages, failing, waitingMs, budget }) {
+function tiles({ objects, alarms, timers, effects, perSecond, messages, failing, waitingMs, budget }) {
   const tile = (title, value, ...more) =>
     h("figure", { class: "panel tile" }, h("figcaption", {}, title), h("strong", {}, value), more);
   const note = (...text) => h("small", {}, text);
@@ -82,9 +82,14 @@ function tiles({ objects, alarms, perSecond, messages, failing, waitingMs, budge
   return h(
     "div",
     { class: "panels tiles", "data-key": "tiles" },
-    tile("Objects", number(objects), note(`${number(alarms)} with an alarm`)),
+    tile(
+      "Objects",
+      number(objects),
+      note(`${number(alarms)} with an alarm`, timers > 0 && `, ${plural(timers, "timer")}`),
+    ),
     tile("Runs per second", rounded(perSecond), note("mean of the last minute")),
     tile("Messages that wait", number(messages), note(waits || "none is overdue")),
+    effects > 0 && tile("Unfinished effects", number(effects), note("they run, or wait for an attempt")),
     tile(
       "Fullest budget",
       `${number(budget.percent)} %`,
@@ -106,7 +111,7 @@ function failingWork({ name, failingMethods }) {
   ]);
   const command = (verb) => h("code", {}, `drumline object ${verb} ${name}`);
   return [
-    h("h2", {}, "Failing alarms and messages"),
+    h("h2", {}, "Failing tasks"),
     table(["Method", "Failing", "Next run"], rows),
     quiet(command("errors"), " shows errors and arguments. After a fix, ", command("retry"), " runs them at once."),
   ];
@@ -139,7 +144,7 @@ function methods({ methods: all, moreMethods }) {
     ),
     quiet(
       moreMethods > 0 && `${number(moreMethods)} more have run less often. `,
-      "The last minute, with alarms and messages. Refused: the object said no. ",
+      "The last minute, with alarms, messages, timers and effects. Refused: the object said no. ",
       "Rejected: wrong arguments, or a caller that is not allowed. Failed: it threw an error.",
     ),
   ];

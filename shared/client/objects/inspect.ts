@@ -12,6 +12,7 @@ import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ShardClient, ShardRegistry } from "../index.js";
+import { timerFields } from "./timer-transfer.js";
 import type { Operate } from "./transfer.js";
 
 /** The connections of a client. */
@@ -51,12 +52,14 @@ export async function inspectObject(
   shardId: ShardId,
   object: { readonly type: string; readonly key: string },
 ): Promise<ObjectInspection> {
-  const { state, waiting, failing, ...rest } = await operate(shardId, "inspect", object);
+  const { state, waiting, failing, timers, effects, ...rest } = await operate(shardId, "inspect", object);
   return {
     ...object,
     exists: state !== undefined,
     ...rest,
     ...(state !== undefined && { state: decodeValue(state) }),
+    ...timerFields(timers),
+    ...(effects && { effects: effects.map((effect) => ({ ...effect, args: argumentsOf(effect.args) })) }),
     waiting: waiting.map(({ name, args }) => ({ name, args: argumentsOf(args) })),
     failing: failing.map(decoded),
   };

@@ -15,13 +15,16 @@ import {
 import { encodeRowKey, type RowKey } from "../../objects/order.js";
 import { decodeValue, EXACT, encodeWith, isPlain } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
+import { timerFields, timerRecords } from "./timer-transfer.js";
 
 /** Yields the records of one object. */
 export async function* recordsOf(
   operate: Operate,
   shardId: ShardId,
-  { collections, ...encoded }: EncodedRecord,
+  record: EncodedRecord,
 ): AsyncGenerator<ObjectRecord> {
+  const { collections, timers, hasMoreTimers, ...encoded } = record;
+  if (hasMoreTimers === true) yield* timerRecords(operate, shardId, record);
   const { type, key } = encoded;
   for (const { name: collection, isLarge } of collections ?? []) {
     for (let after: RowKey | undefined; isLarge === true; ) {
@@ -32,7 +35,12 @@ export async function* recordsOf(
     }
   }
   const decoded = collections?.map(({ name, last, rows }) => [name, { last, rows: rows.map(decodeRow) }]);
-  yield { ...encoded, state: decodeValue(encoded.state), ...(decoded && { collections: Object.fromEntries(decoded) }) };
+  yield {
+    ...encoded,
+    state: decodeValue(encoded.state),
+    ...timerFields(timers),
+    ...(decoded && { collections: Object.fromEntries(decoded) }),
+  };
 }
 
 function decodeRow([key, value]: EncodedRow): Row {

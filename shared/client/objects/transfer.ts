@@ -4,15 +4,17 @@ import { LIMITS } from "../../limits.js";
 import { checkKey, checkState, invalid, TIME_MAX_MS } from "../../objects/define.js";
 import {
   type EncodedRecord,
+  type EncodedTimer,
   type ObjectRecord,
   type Operate,
   PAGE,
-  sizeOfCollections,
+  sizeOfParts,
 } from "../../objects/operations.js";
 import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
 import { RowImport, recordsOf } from "./row-transfer.js";
+import { isTimerPart, TimerImport } from "./timer-transfer.js";
 
 export type { Operate };
 
@@ -106,6 +108,7 @@ class Import {
 
   async pass(records: Records, writes: boolean): Promise<ImportCounts> {
     const rows = new RowImport(this.#parts.operate, writes);
+    const timers = new TimerImport(this.#parts.operate);
     let position = 0;
     let total = 0;
     this.#writes = writes;
@@ -118,11 +121,19 @@ class Import {
           await rows.addPart(given, this.#parts.shardOf).catch(placed);
           continue;
         }
+        if (isTimerPart(given)) {
+          await (async () => timers.addPart(given))().catch(placed);
+          continue;
+        }
         total += 1;
         const { shardId, record } = await this.#check(given, rows).catch(placed);
-        if (writes || (await this.#hasIndexes(shardId, record.type))) await this.#add(shardId, record, place);
+        const [first, ...later] = await timers.pagesOf(shardId, given).catch(placed);
+        const whole = first === undefined ? record : { ...record, timers: first };
+        if (writes && later.length > 0) await this.#writeAlone(shardId, { records: [whole], place, bytes: 0 }, later);
+        else if (writes || (await this.#hasIndexes(shardId, record.type))) await this.#add(shardId, whole, place);
       }
       rows.end();
+      timers.end();
       for (const [shardId, page] of this.#pages) await this.#write(shardId, page);
     } catch (error) {
       throw this.#withCount(error);
@@ -170,7 +181,7 @@ class Import {
 
   /** A page ends before it passes its size, so only a single large object exceeds it. */
   async #add(shardId: ShardId, record: EncodedRecord, place: string): Promise<void> {
-    const stateBytes = record.state.length + (record.exact?.length ?? 0) + sizeOfCollections(record);
+    const stateBytes = record.state.length + (record.exact?.length ?? 0) + sizeOfParts(record);
     const bytes = stateBytes + Buffer.byteLength(record.type + record.key) + RECORD_BYTES;
     const open = this.#pages.get(shardId);
     if (open !== undefined && (open.records.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
@@ -180,6 +191,20 @@ class Import {
     this.#pages.set(shardId, page);
     page.records.push(record);
     page.bytes += bytes;
+  }
+
+  /** Only with a page of its own is it known whether the object was written, and so is to get its further timers. */
+  async #writeAlone(shardId: ShardId, page: Page, later: readonly EncodedTimer[][]): Promise<void> {
+    const open = this.#pages.get(shardId);
+    if (open !== undefined) await this.#write(shardId, open);
+    const before = this.#imported;
+    await this.#write(shardId, page);
+    const [{ type, key } = { type: "", key: "" }] = page.records;
+    for (const timers of this.#imported > before ? later : []) {
+      await this.#parts.operate(shardId, "setTimers", { type, key, timers }).catch((error: unknown) => {
+        throw reworded(error, `${page.place} is written, but lacks some of its timers`);
+      });
+    }
   }
 
   async #write(shardId: ShardId, { records, place }: Page): Promise<void> {
