@@ -27,6 +27,7 @@ const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
   "on-disk-kv": [/^500 puts; key 42 is value 442$/, /^after a restart host three reads value 442$/],
   "optimistic-locking": [/^counter is 60 at version 60/, /^\d+ changes were refused/],
   "lock-service": [/her page is printed$/, /^bob must wait: true$/, /bob's page is printed, her late page is refused$/],
+  chat: [/^here: ann, bob$/, /^bob reads ann: hello$/, /^bob in ann's own room: DL_ERR_NOT_AUTHORIZED$/],
   shop: [
     /^the page lists the open order: true$/,
     /^lost-answer: paid, the provider keeps 500 cents$/,

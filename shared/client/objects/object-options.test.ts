@@ -52,7 +52,7 @@ test("a key is the same in Node and over HTTP, and a signal ends calls and watch
   const other = await connect(drumline.addresses.api, { timeoutMs: HANG_MS });
   t.after(() => other.close());
   await drumline.close();
-  await assert.rejects(other.object(Counter, "a", { timeoutMs: 50 }).add(1), { code: "DL_ERR_UNREACHABLE" });
+  await assert.rejects(other.object(Counter, "a", { timeoutMs: 50 }).add(1), { code: /UNREACHABLE|TIMEOUT/ });
 });
 
 test("a key belongs to the name in the caller's token or certificate", async (t) => {

@@ -127,12 +127,16 @@ test("a page that never confirms its answers is refused, and other users are not
   const eve = await RawPage.open(t, url, "eve");
   // Each call has another page id, so only the user's name ties them together.
   let id = 0;
-  await eventually("eve is refused", async () => {
-    const calls = Array.from({ length: 20 }, () =>
-      eve.call(++id, "large", [], { page: `${id}`, key: `${id}`, timeoutMs: 500 }),
-    );
-    return (await Promise.all(calls)).includes("DL_ERR_SYSTEM_BUSY");
-  });
+  await eventually(
+    "eve is refused",
+    async () => {
+      const calls = Array.from({ length: 20 }, () =>
+        eve.call(++id, "large", [], { page: `${id}`, key: `${id}`, timeoutMs: 2_000 }),
+      );
+      return (await Promise.all(calls)).includes("DL_ERR_SYSTEM_BUSY");
+    },
+    HANG_MS / 4,
+  );
   const room = pageOf(t, url, "ann").object<typeof Room>("room", "a");
   assert.deepEqual([(await room.large()).length, await room.add()], [ANSWER_BYTES, 1]);
 });

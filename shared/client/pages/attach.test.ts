@@ -60,7 +60,7 @@ async function serve(t: TestContext, more: Partial<AttachOptions> = {}) {
   const web = await webServer(t);
   const log: string[] = [];
   const logger = { warn: (fields: object, message: string) => void log.push(`${message} ${JSON.stringify(fields)}`) };
-  const options = { path: "/objects", types: [Room], authenticate: userOf, logger, ...more };
+  const options = { path: "/objects", types: [Room], authenticate: userOf, logger, heartbeatMs: HANG_MS, ...more };
   const attachment = drumline.attach(web.server, options);
   t.after(() => attachment.close());
   return { ...web, options, attachment, log, stats: attachment.stats };
