@@ -145,7 +145,9 @@ function start(running: Running, effect: unknown, args: readonly unknown[]): voi
     throw new Mistake(`start: "${type}" has no effect "${textOf(effect)}", ${expected}`);
   }
   const detail = { kind: TaskKind.Effect, life: 0, label: running.random.uuid() };
-  const bytes = encoded(args, `the arguments of effect ${type}.${effect}`);
+  const schemas = effects[effect]?.args;
+  const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
+  const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`);
   const task = { type, key: invocation.key, name: `${effect}.run`, args: bytes, detail };
   const startedBytes = ran.startedBytes + bytesOf(task);
   const refusal = subject.refusalOfStart?.(task, startedBytes, "dueMs" in invocation);

@@ -194,6 +194,11 @@ test("a wrong start changes nothing, and says why", async () => {
     /arguments of effect job\.work/,
   );
   await assert.rejects(shards.call("a", "go", [1, 100_000]), /sends more than 524288 bytes/);
+  const typed = new ObjectShards([jobOf(run, { args: [Number] })]);
+  await assert.rejects(
+    typed.call("a", "go", ["5"]),
+    /start of job\.work, argument 1: expected number, received string/,
+  );
   const old = new ObjectShards([jobOf(run)]);
   old.level = 2;
   await assert.rejects(old.call("a", "go"), /start needs feature level 3/);

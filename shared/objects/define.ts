@@ -19,7 +19,7 @@ import type {
   Schemas,
 } from "./definition.js";
 import { shown } from "./order.js";
-import type { InferredFrom, NotInferred, OwnParts } from "./own-types.js";
+import type { InferredFrom, NotInferred, OwnParts, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
 import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
 
@@ -79,43 +79,49 @@ export function defineObject<
   // The rest serves the checks of own-types.ts.
   CommandName extends PropertyKey = never,
   EffectName extends PropertyKey = never,
+  EffectArgs = unknown,
   Own = unknown,
   ForDone = unknown,
   Parts extends PropertyKey = never,
   Flag extends number = 1,
 >(
   name: string,
-  definition: Omit<Hooks<State, Collections>, "alarm"> & {
-    /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
-    readonly args?: Args;
-    /** Ordered maps of any size that belong to each object: `{ messages: collection<Message>() }`. */
-    readonly collections?: Collections;
-    /** For `find`: functions from the state to a value, or to `undefined`. After a change, raise `version`. */
-    readonly indexes?: Indexes & NoInfer<IndexFunctions<State>>;
-    // TypeScript 5.5 needs `Methods` here to know the type of the context.
-    readonly queries?: Queries &
-      Methods<QueryContext<State, NoInfer<Collections>>> &
-      Synchronous<Queries> &
-      NoInfer<Checked<QueryContext<State, Collections>, Args>>;
-    /** Commands that only messages, replies, timers and effects may run. */
-    readonly internal?: readonly (Internal & NoInfer<CommandName>)[];
-  } & InferredFrom<
-      Parts,
-      Own & { readonly commands: Commands; readonly effects?: Effects } & { readonly effects?: ForDone } & {
-        readonly [Name in Parts]?: unknown;
-      }
-    > &
-    OwnParts<
-      NoInfer<State>,
-      NoInfer<Collections>,
-      NoInfer<Args>,
-      NoInfer<Commands>,
-      CommandName,
-      EffectName,
-      Own,
-      ForDone
-    > &
-    NotInferred<Flag>,
+  definition:
+    | SchemaTuples<Flag>
+    | (Omit<Hooks<State, Collections>, "alarm"> & {
+        /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
+        readonly args?: Args;
+        /** Ordered maps of any size that belong to each object: `{ messages: collection<Message>() }`. */
+        readonly collections?: Collections;
+        /** For `find`: functions from the state to a value, or to `undefined`. After a change, raise `version`. */
+        readonly indexes?: Indexes & NoInfer<IndexFunctions<State>>;
+        // TypeScript 5.5 needs `Methods` here to know the type of the context.
+        readonly queries?: Queries &
+          Methods<QueryContext<State, NoInfer<Collections>>> &
+          Synchronous<Queries> &
+          NoInfer<Checked<QueryContext<State, Collections>, Args>>;
+        /** Commands that only messages, replies, timers and effects may run. */
+        readonly internal?: readonly (Internal & NoInfer<CommandName>)[];
+      } & InferredFrom<
+          Parts,
+          Own & { readonly commands: Commands; readonly effects?: Effects } & { readonly effects?: ForDone } & {
+            readonly effects?: { readonly [Name in keyof EffectArgs]: { readonly args?: EffectArgs[Name] } };
+          } & {
+            readonly [Name in Parts]?: unknown;
+          }
+        > &
+        OwnParts<
+          NoInfer<State>,
+          NoInfer<Collections>,
+          NoInfer<Args>,
+          NoInfer<Commands>,
+          CommandName,
+          EffectName,
+          NoInfer<EffectArgs>,
+          Own,
+          ForDone
+        > &
+        NotInferred<Flag>),
 ): ObjectDefinition<
   State,
   {
@@ -190,8 +196,12 @@ function checkWork(name: string, parts: { effects?: unknown; internal?: unknown 
 }
 
 function checkEffect(what: string, effect: unknown): void {
-  const parts = optionsOf(effect, what, ["run", "done", "failed", "timeoutMs", "attempts"]);
+  const parts = optionsOf(effect, what, ["run", "done", "failed", "args", "timeoutMs", "attempts"]);
   if (typeof parts["run"] !== "function") throw invalid(`${what}.run is no function`);
+  const { args = [] } = parts;
+  if (!Array.isArray(args) || !args.every(isArgumentSchema)) {
+    throw invalid(`${what}.args is no list with Number, String, Boolean or a schema for each argument`);
+  }
   const highest = { timeoutMs: LIMITS.objectEffectMsMax, attempts: Number.MAX_SAFE_INTEGER };
   for (const [name, max] of Object.entries(highest)) {
     const { [name]: value = 1 } = parts;

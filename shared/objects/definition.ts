@@ -175,6 +175,8 @@ export interface EffectError extends Error {
 
 /** The options of an effect. */
 export interface EffectOptions {
+  /** Schemas of the arguments, as for commands. `start` checks them, and stores what the schemas return. */
+  readonly args?: readonly ArgumentSchema[] | undefined;
   /** Time limit of one attempt in milliseconds, at most a day. Default 300,000. */
   readonly timeoutMs?: number | undefined;
   /** After this many attempts the effect fails with an unknown outcome. Default: no limit. */

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { type CommandContext, defineObject, type ObjectHandle } from "./define.js";
+import { type CommandContext, defineObject, type ObjectDefinition, type ObjectHandle } from "./define.js";
 import type { Asked, Reply } from "./definition.js";
 
 interface State {
@@ -27,6 +27,20 @@ const Stock = defineObject("stock", {
       schedule("more", 1, "add", 1);
       // @ts-expect-error an argument that does not fit its schema
       schedule("more", 1, "add", "1");
+    },
+    order({ start }) {
+      start("order", "pens", 1);
+      // @ts-expect-error an argument that does not fit its schema
+      start("order", 1, 1);
+    },
+  },
+  effects: {
+    order: {
+      args: [String, Number],
+      run: (_, item, count) => item.length * count,
+      done({ state }, result, item) {
+        state.count += result + item.length;
+      },
     },
   },
 });
@@ -136,6 +150,15 @@ const Explicit = defineObject<State, { add(context: CommandContext<State>, by: n
   initial,
   commands: { add: ({ state }, by) => state.cents + by },
 });
+
+/** An annotation, as definitions that send to each other need one. */
+const Annotated: ObjectDefinition<State, { add(context: CommandContext<State>, by: number): void }> = defineObject(
+  "annotated",
+  {
+    initial,
+    commands: { add: ({ send }, by: number): void => send(Annotated, "k", "add", by) },
+  },
+);
 
 test("handles have the types of their commands, without the internal ones", () => {
   const use = async (

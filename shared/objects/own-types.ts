@@ -21,7 +21,7 @@ import type {
   ObjectDefinition,
   Reply,
 } from "./definition.js";
-import type { ArgumentsOf, WithOptional } from "./schemas.js";
+import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
 /**
  * Lets TypeScript infer from `Sites` without taking them as the context of the functions there, which TypeScript 5.5
@@ -37,18 +37,34 @@ type Answering<M> = M extends (...args: never[]) => never
     : unknown;
 
 type At<Parts, Name> = Name extends keyof Parts ? Parts[Name] : unknown;
+/** An annotation of the whole definition may leave `Args` open. */
+type WithSchemas<Args> = string extends keyof Args ? never : keyof Args;
 type Declared<M> = M extends (context: never, ...args: infer Args) => unknown ? Args : unknown[];
 type RunOf<Effects, Name> = At<At<Effects, Name>, "run">;
 type Given<Run> = Run extends (context: never, ...args: infer Args) => unknown ? Args : never[];
 type ResultOf<Run> = Run extends (...args: never) => infer Result ? Awaited<Result> : never;
 
-type Start<Names, Effects> = <Name extends Names>(effect: Name, ...args: Declared<RunOf<Effects, Name>>) => void;
+/** The arguments that the schemas of an effect describe, if it has any. */
+type Described<Schemas, Side extends "input" | "output", Otherwise extends unknown[]> = [Schemas] extends [
+  readonly ArgumentSchema[],
+]
+  ? ArgumentsOf<Schemas, Side>
+  : Otherwise;
+
+type Start<Names, Effects, EffectArgs> = <Name extends Names>(
+  effect: Name,
+  ...args: At<EffectArgs, Name> extends readonly ArgumentSchema[]
+    ? WithOptional<ArgumentsOf<At<EffectArgs, Name>, "input">>
+    : Declared<RunOf<Effects, Name>>
+) => void;
 
 type Schedule<Names, Commands, Args> = <Name extends Names>(
   name: string,
   timeMs: number,
   command: Name,
-  ...args: Name extends keyof Args ? WithOptional<ArgumentsOf<Args[Name], "input">> : Declared<At<Commands, Name>>
+  ...args: Name extends WithSchemas<Args>
+    ? WithOptional<ArgumentsOf<At<Args, Name>, "input">>
+    : Declared<At<Commands, Name>>
 ) => void;
 
 /** The names of the commands that can take this reply. */
@@ -94,6 +110,10 @@ interface HelperContext<State, Collections> extends CommandContext<State, Collec
 export type NotInferred<Flag extends number> = ({ readonly 1: unknown } & Readonly<Record<number, Hidden>>)[Flag];
 type Hidden = Readonly<Record<"commands" | "effects" | "alarm", never>>;
 
+/** While `OwnParts` is hidden, this makes TypeScript read the `args` of an effect as a tuple. Otherwise it is `never`. */
+export type SchemaTuples<Flag extends number> = ({ readonly 1: never } & Readonly<Record<number, WithTuples>>)[Flag];
+type WithTuples = { readonly effects: Readonly<Record<string, { readonly args: readonly [] }>> };
+
 /** `Known` has all that is settled before the first command, at once: settling a part later would settle `Own` too. */
 type OwnContext<Known extends unknown[], S, T, A> = HelperContext<Known[0], Known[1]> & {
   /** Begins one of the definition's `effects` once this command is committed. */
@@ -117,22 +137,23 @@ export interface OwnParts<
   Commands,
   CommandName extends PropertyKey,
   EffectName extends PropertyKey,
+  EffectArgs,
   Own,
   ForDone,
 > {
   readonly commands: {
     readonly [Name in CommandName]: <
-      S extends Start<EffectName, At<Own, "effects">>,
+      S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
       T extends Schedule<CommandName, At<Own, "commands">, Args>,
       A extends Ask<CommandName, At<Own, "commands">>,
     >(
       context: OwnContext<[State, Collections, Args], S, T, A>,
-      ...args: Name extends keyof Args ? ArgumentsOf<Args[Name], "output"> : never[]
+      ...args: Name extends WithSchemas<Args> ? ArgumentsOf<At<Args, Name>, "output"> : never[]
     ) => Answering<At<Commands, Name>>;
   };
   /** Runs like a command when the time of `wakeAt` has come. */
   alarm?<
-    S extends Start<EffectName, At<Own, "effects">>,
+    S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
     T extends Schedule<CommandName, At<Own, "commands">, Args>,
     A extends Ask<CommandName, At<Own, "commands">>,
   >(context: OwnContext<[State, Collections, Args], S, T, A>): void;
@@ -140,17 +161,17 @@ export interface OwnParts<
   readonly effects?: {
     readonly [Name in EffectName]: EffectOptions & {
       /** Does the work, at least once. A `Refusal` fails the effect at once; other errors are retried. */
-      readonly run: (context: EffectContext, ...args: never[]) => unknown;
+      readonly run: (context: EffectContext, ...args: Described<At<EffectArgs, Name>, "output", never[]>) => unknown;
       /** Runs like a command, once, with the result of `run` and the arguments of `start`. */
       done?<
-        S extends Start<EffectName, At<Own, "effects">>,
+        S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
         T extends Schedule<CommandName, At<Own, "commands">, Args>,
         A extends Ask<CommandName, At<Own, "commands">>,
         Result extends ResultOf<RunOf<ForDone, Name>>,
-        A1 extends Given<RunOf<ForDone, Name>>[0],
-        A2 extends Given<RunOf<ForDone, Name>>[1],
-        A3 extends Given<RunOf<ForDone, Name>>[2],
-        A4 extends Given<RunOf<ForDone, Name>>[3],
+        A1 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[0],
+        A2 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[1],
+        A3 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[2],
+        A4 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[3],
       >(
         context: OwnContext<[State, Collections, Args], S, T, A> & WithId,
         result: Result,
@@ -158,13 +179,13 @@ export interface OwnParts<
       ): unknown;
       /** Runs instead of `done` if the effect was refused or given up. */
       failed?<
-        S extends Start<EffectName, At<Own, "effects">>,
+        S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
         T extends Schedule<CommandName, At<Own, "commands">, Args>,
         A extends Ask<CommandName, At<Own, "commands">>,
-        A1 extends Given<RunOf<ForDone, Name>>[0],
-        A2 extends Given<RunOf<ForDone, Name>>[1],
-        A3 extends Given<RunOf<ForDone, Name>>[2],
-        A4 extends Given<RunOf<ForDone, Name>>[3],
+        A1 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[0],
+        A2 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[1],
+        A3 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[2],
+        A4 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[3],
       >(
         context: OwnContext<[State, Collections, Args], S, T, A> & WithId,
         error: EffectError,

@@ -37,10 +37,15 @@ await alice.deposit("100");
 await alice.depositt(100);
 `;
 
-/** The JavaScript object of README.md gives a client its types, with TypeScript 5.5, 6 and 7. */
+/** The JavaScript object of README.md gives a client its types, and definitions check themselves, with TypeScript 5.5, 6 and 7. */
 async function checkObjectTypes(folder: string): Promise<void> {
   writeFileSync(path.join(folder, "account.mjs"), /```js\n([^`]*)```/.exec(read("README.md"))?.[1] ?? "");
   writeFileSync(path.join(folder, "client.mts"), CLIENT);
+  const definitions = read("shared/objects/own-types.test.ts").split("\ntest(")[0] ?? "";
+  const own = definitions
+    .replace(/^import .* from "node:.*\n/gm, "")
+    .replace(/"\.\/defin\w+\.js"/g, '"drumline/objects"');
+  writeFileSync(path.join(folder, "own.mts"), own);
   const compilerOptions = {
     strict: true,
     allowJs: true,
@@ -49,7 +54,10 @@ async function checkObjectTypes(folder: string): Promise<void> {
     module: "nodenext",
     types: [],
   };
-  writeFileSync(path.join(folder, "tsconfig.json"), JSON.stringify({ compilerOptions, files: ["client.mts"] }));
+  writeFileSync(
+    path.join(folder, "tsconfig.json"),
+    JSON.stringify({ compilerOptions, files: ["client.mts", "own.mts"] }),
+  );
   for (const [base, name] of [
     [folder, "typescript"],
     [ROOT, "typescript"],
