@@ -45,9 +45,12 @@ const ACCEPTED: Readonly<Record<string, string>> = {
 /** These functions take any host with the few methods that they call, so every NodeHost still fits. */
 const ASKS_FOR_LESS = /^(objectCalls|serveObjects)\(host\)\.\S+ is removed$/;
 
-/** A definition has two more type parameters, with defaults, and two more parts that may be left out. */
+/**
+ * A definition has more type parameters, with defaults, and more parts that may be left out. A handle lacks only the
+ * commands in its new part `internal`. shared/objects/own-types.test.ts compiles definitions in the older styles.
+ */
 const MORE_PARTS =
-  /^(CallArguments|defineObject\(definition\)|isObjectDefinition): is .*(Collections|unknown, unknown>)/;
+  /^((CallArguments|isObjectDefinition): is .*unknown, unknown, string>|ObjectHandle: is Remote<Definition, PublicCommands<|defineObject\(definition\): Hooks<State> & .* is removed$)/;
 
 function recorded(release: string): Surface {
   return JSON.parse(readFileSync(join(FOLDER, release, "surface.json"), "utf8"));
