@@ -14,7 +14,8 @@ import { json } from "node:stream/consumers";
 import { setTimeout as sleep } from "node:timers/promises";
 
 interface Charge {
-  readonly order: string;
+  /** The key of the order. */
+  readonly key: string;
   readonly card: string;
   readonly cents: number;
 }
@@ -41,24 +42,24 @@ export class PaymentsStandIn {
 
   /** The cents that were charged for an order and not refunded. */
   paidFor(order: string): number {
-    const kept = [...this.charges].filter(([key, charge]) => charge.order === order && !this.reversed.has(key));
+    const kept = [...this.charges].filter(([id, { key }]) => key === order && !this.reversed.has(id));
     return kept.reduce((sum, [, { cents }]) => sum + cents, 0);
   }
 
   async #answer(request: IncomingMessage, response: ServerResponse): Promise<unknown> {
     const body = await json(request);
-    if (request.url === "/reversals") {
+    if (request.url === "/reverse") {
       this.reversed.add((body as { charge: string }).charge);
       return response.end();
     }
     const charge = body as Charge;
-    const key = String(request.headers["idempotency-key"]);
-    const isFirst = !this.requests.has(key);
-    this.requests.set(key, (this.requests.get(key) ?? 0) + 1);
+    const id = String(request.headers["idempotency-key"]);
+    const isFirst = !this.requests.has(id);
+    this.requests.set(id, (this.requests.get(id) ?? 0) + 1);
     if (charge.card === "flaky" && isFirst) return response.writeHead(503).end("try again");
     if (charge.card === "slow") await sleep(2000);
-    if (charge.card === "declined" || this.reversed.has(key)) return response.writeHead(402).end();
-    this.charges.set(key, charge);
+    if (charge.card === "declined" || this.reversed.has(id)) return response.writeHead(402).end();
+    this.charges.set(id, charge);
     if (charge.card === "dropped" && isFirst) return response.destroy();
     if (charge.card === "silent" && !this.#speaks.signal.aborted) await once(this.#speaks.signal, "abort");
     return response.end();
