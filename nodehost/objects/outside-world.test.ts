@@ -6,29 +6,35 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import type { Random } from "../../shared/env/env.js";
 import { returnedBy } from "../../shared/objects/handle.js";
-import { checkErrands, Errands, ledgerOf, type Note, type Surroundings } from "../../test/hosts/errands.js";
+import {
+  checkErrands,
+  Errands,
+  ledgerOf,
+  MORTAL,
+  type Note,
+  type Surroundings,
+  TIMERS,
+} from "../../test/hosts/errands.js";
 import { SimObjects } from "../../test/hosts/sim-objects.js";
 import { volume } from "../../test/kit/volume.js";
 
-/** These are removed and expire often. The others never do, so all their work must end. */
-const MORTAL = ["0", "1", "4", "5"];
 const KEYS = [...MORTAL, "2", "3", "6", "7"];
 const TELLERS = ["8", "9", "10", "11"];
 const CLIENTS = 6;
-const CALLS = 35;
+const ROUNDS = 25;
 const PAUSE_MS = 200;
 /** `OBJECT_SEEDS=100-300` runs other seeds. */
-const [FIRST = 1, LAST = volume(4, 20)] = process.env["OBJECT_SEEDS"]?.split("-").map(Number) ?? [];
+const [FIRST = 1, LAST = volume(3, 10)] = process.env["OBJECT_SEEDS"]?.split("-").map(Number) ?? [];
 
-function anyCall(random: Random): [key: string, name: string, args: unknown[]] {
+function anyCall(random: Random, key: string): [name: string, args: unknown[]] {
   const pick = (list: readonly string[]): string => list[random.int(list.length)] ?? "";
-  const kind = random.int(20);
-  if (kind < 6) return [pick(KEYS), "start", [pick(["patient", "brief"]), random.int(8) === 0]];
-  if (kind < 11) return [pick(KEYS), "schedule", [pick(["a", "b c", "ü"]), random.int(1200) - 200]];
-  if (kind < 13) return [pick(KEYS), "unschedule", [pick(["a", "b c", "ü"])]];
-  if (kind < 17) return [pick(KEYS), "ask", [pick(TELLERS)]];
-  if (kind < 19) return [pick(MORTAL), "expire", random.int(3) === 0 ? [] : [random.int(1000)]];
-  return [pick(MORTAL), "remove", []];
+  const kind = random.int(MORTAL.includes(key) ? 20 : 17);
+  if (kind < 6) return ["start", [pick(["patient", "brief"]), random.int(8) === 0]];
+  if (kind < 11) return ["schedule", [pick(TIMERS), random.int(1200) - 200]];
+  if (kind < 13) return ["unschedule", [pick(TIMERS)]];
+  if (kind < 17) return ["ask", [pick(TELLERS)]];
+  if (kind < 19) return ["expire", random.int(3) === 0 ? [] : [random.int(1000)]];
+  return ["remove", []];
 }
 
 for (let seed = FIRST; seed <= LAST; seed++) {
@@ -41,9 +47,12 @@ for (let seed = FIRST; seed <= LAST; seed++) {
     let running = true;
     const trouble = objects.trouble(() => running);
     const client = async (): Promise<void> => {
-      for (let i = 0; i < CALLS; i++) {
+      for (let i = 0; i < ROUNDS; i++) {
         await objects.pause(random.int(PAUSE_MS));
-        await objects.call(...anyCall(random), random.int(3));
+        // Calls that arrive together run as one batch.
+        const [key = "", host] = [KEYS[random.int(KEYS.length)], random.int(3)];
+        const call = () => objects.call(key, ...anyCall(random, key), host);
+        await Promise.all(Array.from({ length: 1 + random.int(3) }, call));
       }
     };
     await world.until(Promise.all(Array.from({ length: CLIENTS }, client)), 300_000);

@@ -25,7 +25,7 @@ const effects = {
   ignoresSignal: { ...counted, timeoutMs: 50, attempts: 2, run: () => new Promise<void>(() => {}) },
   throws: { ...counted, attempts: 2, run: (): Promise<void> => JSON.parse("{") },
   throwsNothing: { ...counted, attempts: 1, run: () => Promise.reject(undefined) },
-  throwsForEver: { ...counted, run: () => Promise.reject(new Error("x".repeat(1_000))) },
+  throwsForEver: { ...counted, run: () => Promise.reject(new Error("x".repeat(1_000_000))) },
   leaks: {
     ...counted,
     async run() {

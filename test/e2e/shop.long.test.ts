@@ -106,10 +106,7 @@ class Customers {
       const price = items.reduce((sum, [sku, count]) => sum + count * GOODS[sku].cents, 0);
       assert.ok(status === "cancelled" || (status === "paid" && !isCancelled), `${id} is ${status}`);
       assert.ok(status === "cancelled" || card !== "declined", `${id} is paid with ${card}`);
-      assert.ok(
-        [...payments.charges.values()].filter(({ order }) => order === id).length <= 1,
-        `${id} is charged twice`,
-      );
+      assert.ok([...payments.charges.values()].filter(({ key }) => key === id).length <= 1, `${id} is charged twice`);
       assert.equal(payments.paidFor(id), status === "paid" ? price : 0, `${id} is ${status} (${why})`);
       if (status === "paid") for (const [sku, count] of items) sold.set(sku, (sold.get(sku) ?? 0) + count);
       ends[why || status] = (ends[why || status] ?? 0) + 1;

@@ -19,7 +19,10 @@ import {
 } from "../../nodehost/objects.js";
 import type { Random } from "../../shared/env/env.js";
 
-export const TIMEOUT_MS = 700;
+const TIMEOUT_MS = 700;
+export const TIMERS = ["a", "b c", "ü"];
+/** Keys of the objects that are removed and expire often. The others never do, so all their work must end. */
+export const MORTAL = ["0", "1", "4", "5"];
 
 /** What an errand needs from the simulation. */
 export interface Surroundings {
@@ -62,6 +65,18 @@ function note({ state, key, now, send }: Pick<CommandContext<State>, "state" | "
   send(Ledger, ledgerOf(key), "note", { ...fact, life: state.life, now });
 }
 
+/** Sometimes takes away work that may be due at the same moment. */
+function interfere(context: CommandContext<State>, token: number): void {
+  const name = TIMERS[token % 7];
+  if (name !== undefined) {
+    note(context, { kind: "unschedule", name });
+    context.unschedule(name);
+  } else if (token % 7 === 6 && MORTAL.includes(context.key)) {
+    note(context, { kind: "remove" });
+    context.remove();
+  }
+}
+
 const Ledger = defineObject("errand", {
   initial: (): State => ({ life: 0, notes: [] }),
   commands: {
@@ -94,6 +109,7 @@ export class Errands {
       run: ({ id, attempt, signal }: EffectContext, token: number) => this.#run({ token, id, attempt }, signal),
       done(context: CommandContext<State> & { id: string }, result: string, token: number) {
         note(context, { kind: "end", token, id: context.id, result });
+        interfere(context, token);
       },
       failed(context: CommandContext<State> & { id: string }, error: unknown, token: number) {
         note(context, { kind: "end", token, id: context.id, result: isRefusal(error) ? error.code : "unknown" });
@@ -109,7 +125,8 @@ export class Errands {
           if (isRefused) throw new Refusal("undone");
         },
         schedule(context, name: string, afterMs: number) {
-          const atMs = context.now + afterMs;
+          // Round times, so that several timers of an object are due at once.
+          const atMs = Math.ceil((context.now + afterMs) / 500) * 500;
           context.schedule(name, atMs, "ring", name, act(context, { kind: "schedule", name, atMs }));
         },
         unschedule(context, name: string) {
@@ -128,7 +145,10 @@ export class Errands {
         ask(context, name: string) {
           context.ask("replied", Ledger, name, "serve", act(context, { kind: "ask", name }));
         },
-        ring: (context, name: string, token: number) => note(context, { kind: "ring", name, token }),
+        ring(context, name: string, token: number) {
+          note(context, { kind: "ring", name, token });
+          interfere(context, token);
+        },
         serve: (context, token: number): string => {
           if (token % 3 === 0) throw new Refusal(`refused ${token}`, { token });
           const result = `served ${++this.#tokens}`;
@@ -138,6 +158,7 @@ export class Errands {
         replied(context, reply: Reply<string>, { key, args: [token] }: Asked<[number]>) {
           const result = reply.value ?? `${reply.refusal} ${JSON.stringify(reply.data)}`;
           note(context, { kind: "reply", token, name: key, result });
+          interfere(context, token);
         },
         note: Ledger.commands.note,
       },

@@ -1,8 +1,9 @@
 /** The planted bugs. Each guards a rule of safety, and its `find` must match exactly once in its file (bank.test.ts). */
+import { OUTSIDE_WORLD } from "./bank-effects.js";
 import { LOG } from "./bank-log.js";
 import { MASTERS } from "./bank-masters.js";
 import { EXACTLY_ONCE } from "./bank-once.js";
 import { RAFT } from "./bank-raft.js";
 import type { Mutant } from "./mutant.js";
 
-export const MUTANTS: readonly Mutant[] = [...RAFT, ...LOG, ...MASTERS, ...EXACTLY_ONCE];
+export const MUTANTS: readonly Mutant[] = [...RAFT, ...LOG, ...MASTERS, ...EXACTLY_ONCE, ...OUTSIDE_WORLD];

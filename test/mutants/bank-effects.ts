@@ -1,0 +1,110 @@
+/** Planted bugs of effects, timers, expiry and replies. The invariants of test/hosts/errands.ts catch them. */
+import type { Mutant } from "./mutant.js";
+
+const BUGS: readonly Mutant[] = [
+  {
+    id: "effect-runs-uncommitted",
+    file: "nodehost/objects/context.ts",
+    find: "  ran.startedBytes = startedBytes;",
+    replace: `  ran.startedBytes = startedBytes;
+  const early = { id: detail.label, attempt: 0, signal: new AbortController().signal };
+  Promise.resolve(effects[effect]?.run(early as never, ...(args as never[]))).catch(() => {});`,
+    invariant: "an effect runs although its start is not committed",
+  },
+  {
+    id: "effect-id-changes",
+    file: "nodehost/objects/effect-attempt.ts",
+    find: 'id: this.task.detail?.label ?? "",',
+    replace: 'id: (this.task.detail?.label ?? "") + "+".repeat(this.number - 1),',
+    invariant: "the attempts of an effect have different ids",
+  },
+  {
+    id: "effect-ends-twice",
+    file: "nodehost/objects/work.ts",
+    find: "    tasks.remove(id);\n    if (verdict",
+    replace: "    if (attempt > 1) tasks.remove(id);\n    if (verdict",
+    invariant: "an effect has two results",
+  },
+  {
+    id: "effect-of-dead-host-stays",
+    file: "nodehost/objects/effect-runner.ts",
+    find: "env.now() < heardMs + LEASE_MS",
+    replace: "env.now() < heardMs + 1000 * LEASE_MS",
+    invariant: "an effect whose host has died never ends",
+  },
+  {
+    id: "snapshot-forgets-attempts",
+    file: "nodehost/objects/task-detail.ts",
+    find: "w.varint(attempts).varint(runner)",
+    replace: "w.varint(0 * attempts).varint(runner)",
+    invariant: "attempts count from 1 again after a snapshot",
+  },
+  {
+    id: "work-outlives-object",
+    file: "nodehost/objects/machine.ts",
+    find: "this.#tasks.ownedBy(life)",
+    replace: "this.#tasks.ownedBy(-life)",
+    invariant: "done runs for an object that was removed",
+  },
+  {
+    id: "work-outlives-object-in-batch",
+    file: "nodehost/objects/object-run.ts",
+    find: "    if (this.#wasRemoved) return true;\n",
+    replace: "",
+    invariant: "a timer or result runs after the command before it has removed the object",
+  },
+  {
+    id: "timer-early",
+    file: "nodehost/objects/context.ts",
+    find: 'const dueMs = timeOf(timeMs, "schedule");',
+    replace: 'const dueMs = timeOf(timeMs, "schedule") - 20;',
+    invariant: "a timer runs early",
+  },
+  {
+    id: "timer-runs-twice",
+    file: "nodehost/objects/timer-rows.ts",
+    find: "this.deleteRow(key.slice(NUMBER_CHARS));",
+    replace: "timeMs % 8 === 0 ? this.#read(key.slice(NUMBER_CHARS)) : this.deleteRow(key.slice(NUMBER_CHARS));",
+    invariant: "a timer stays in the table after it has run",
+  },
+  {
+    id: "due-timer-not-cancelled",
+    file: "nodehost/objects/work.ts",
+    find: "    tasks.remove(tasks.timerOf(life, label)?.id ?? 0);\n",
+    replace: "",
+    invariant: "a timer that was already due runs after it was cancelled or replaced",
+  },
+  {
+    id: "timer-not-cancelled-in-batch",
+    file: "nodehost/objects/object-run.ts",
+    find: "kind !== TaskKind.Effect && label === detail.label",
+    replace: "kind === TaskKind.Effect && label === detail.label",
+    invariant: "a timer runs after the command before it has cancelled it",
+  },
+  {
+    id: "expiry-not-cleared",
+    file: "nodehost/objects/context.ts",
+    find: '    cancel(running, "expireAt", "");\n',
+    replace: "",
+    invariant: "an object expires after its expiry was cleared",
+  },
+  {
+    id: "reply-to-next-life",
+    file: "nodehost/objects/work.ts",
+    find: "lifeOf(parts, letter) !== detail.life",
+    replace: "lifeOf(parts, letter) === undefined",
+    invariant: "an object that was made again gets a reply to the removed one",
+  },
+  {
+    id: "reply-loses-refusal",
+    file: "nodehost/objects/task-detail.ts",
+    find: "label: key, verdict: { kind, code, value } }",
+    replace: "label: key, verdict: { kind: 0 * kind, code, value } }",
+    invariant: "a refusal arrives as a value",
+  },
+];
+
+export const OUTSIDE_WORLD: readonly Mutant[] = BUGS.map((bug) => ({
+  ...bug,
+  tests: ["nodehost/objects/outside-world.test.ts"],
+}));
