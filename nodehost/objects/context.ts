@@ -128,6 +128,10 @@ function ask(running: Running, reply: unknown, given: readonly unknown[]): void 
   const { method, invocation, ran } = running;
   checkAwaits(running, "ask");
   const label = commandOf(method.definition, reply, "ask, for the reply");
+  const schemas = Object.hasOwn(method.definition.args, label) ? method.definition.args[label] : undefined;
+  if (schemas !== undefined && (schemas.length < 2 || schemas.slice(0, 2).some((one) => !("~standard" in one)))) {
+    throw new Mistake(`ask: a reply is two objects, which args.${label} of "${method.type}" can never accept`);
+  }
   const { type, key, name, args } = messageOf(running, "ask", given);
   const asker = { type: method.type, key: invocation.key };
   send(running, { type, key, name, args, detail: { kind: TaskKind.Ask, life: 0, label, asker } });

@@ -11,6 +11,7 @@ import { TestObjects } from "../testkit/test-objects.js";
 import { copiedPayload } from "./backup.js";
 import { EffectBudget } from "./effect-budget.js";
 import { EffectHost } from "./effect-host.js";
+import { effectsEntry } from "./work-changes.js";
 
 type Run = (context: EffectContext, value: unknown) => unknown;
 const never = (): Promise<never> => new Promise(() => {});
@@ -317,6 +318,29 @@ test("an attempt whose process has ended counts, and a paused copy runs nothing 
   assert.match(
     JSON.stringify(await shards.call("a", "log")),
     /^\[\["unknown","attempts",".*has stopped or lost contact"\]\]$/,
+  );
+});
+
+test("an attempt that another replica takes over is aborted, and the new one is waited for while it gives signs of life", async () => {
+  const { run, runs } = recorded(never);
+  const shards = new ObjectShards([jobOf(run)]);
+  await shards.call("a", "go");
+  await shards.world.run(100);
+  const machine = shards.machine();
+  const reports = [{ id: 1, attempt: 1, retry: { dueMs: 1, error: "silent" } }];
+  const cmd = effectsEntry({ replicaId: 2, claims: [{ id: 1, attempt: 2 }], reports });
+  for (let beats = 0; beats < 10; beats++) {
+    machine.update([{ index: machine.index + 1, cmd }]);
+    await shards.world.run(2_000);
+  }
+  assert.deepEqual(
+    runs.map(({ signal }) => signal.reason?.message),
+    ["another host has taken the effect over"],
+  );
+  await shards.world.run(5_000);
+  assert.deepEqual(
+    runs.map(({ attempt }) => attempt),
+    [1, 3],
   );
 });
 

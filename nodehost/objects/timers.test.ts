@@ -43,6 +43,9 @@ const Box = defineObject("box", {
     query({ ask }, key: string, text: string) {
       ask("replied", Box, key, "note", text);
     },
+    misfit({ ask }, reply: string) {
+      ask(reply as "counted", Box, "b", "nothing");
+    },
     flood({ ask }, key: string, count: number) {
       for (let i = 0; i < count; i++) ask("counted", Box, key, "large", 60_000);
     },
@@ -139,7 +142,7 @@ test("thousands of timers outlast a snapshot, write nothing while they wait, and
   assert.deepEqual([data.timers.count, data.timers.firstDueMs], [0, Number.POSITIVE_INFINITY]);
 });
 
-test("a wrong timer changes nothing, and says why", async () => {
+test("a wrong timer or reply changes nothing, and says why", async () => {
   const shards = new ObjectShards([Box]);
   const longest = "n".repeat(LIMITS.objectOrderedCharsMax);
   for (const name of ["", `${longest}n`, 1])
@@ -151,6 +154,8 @@ test("a wrong timer changes nothing, and says why", async () => {
     shards.call("a", "any", ["t", 1, "note", 5]),
     /schedule of box\.note, argument 1: expected string/,
   );
+  await assert.rejects(shards.call("a", "misfit", ["repleid"]), /ask, for the reply: "box" has no command "repleid"/);
+  await assert.rejects(shards.call("a", "misfit", ["note"]), /args\.note of "box" can never accept/);
   assert.equal(shards.machine().counts().size, 0);
   await shards.call("a", "any", [longest, 8.64e15, "nothing"]);
   const old = new ObjectShards([Box]);

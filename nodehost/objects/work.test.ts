@@ -17,8 +17,10 @@ import { amendEntry, EntryKind, levelEntry, messagesEntry } from "./entry.js";
 import { objectApp } from "./host.js";
 import { ObjectMachine } from "./machine.js";
 import { EffectKind, encodeEntry } from "./outcome.js";
+import { memoryTable } from "./shard-data.js";
 import { TaskKind, VerdictKind } from "./task-detail.js";
 import { type EffectNews, effectsEntry, fireEntry } from "./work-changes.js";
+import { WorkCopy } from "./work-copy.js";
 
 const args = encodeValue([], "arguments");
 const OBJECT = { type: "t", key: "a" };
@@ -58,6 +60,18 @@ test("one replica gets an attempt, repeats change nothing, and only the success 
   const [returned, refused] = [report(1, verdict(VerdictKind.Returned)), report(2, verdict(VerdictKind.Refused))];
   assert.deepEqual(tasksAfter(...second, returned, returned, refused), ["e.done 0"]);
   assert.deepEqual(tasksAfter(...second, refused, returned), ["e.failed 0"]);
+});
+
+test("the copy on disk follows an effect that changes under its id", async () => {
+  const options = { giveWay: async () => {} };
+  const [machine, reopened] = [new ObjectMachine(1, new Map(), options), new ObjectMachine(1, new Map(), options)];
+  const copy = new WorkCopy(memoryTable(options.giveWay).rows);
+  for (const [at, cmd] of [levelEntry(3), STARTED, fireEntry(10), claim(1, 1), report(1, retry)].entries()) {
+    machine.update([{ index: at + 1, cmd }]);
+    copy.update(machine.prepareSnapshot());
+  }
+  await reopened.recoverFromSnapshot(copy.snapshot(machine.prepareSnapshot()), new AbortController().signal);
+  assert.deepEqual([...reopened.tasks.all.values()], [...machine.tasks.all.values()]);
 });
 
 test("damaged entries of timers, effects and replies never stop a replica, and leave a state that snapshots hold", async () => {
