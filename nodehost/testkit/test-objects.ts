@@ -258,7 +258,7 @@ export class TestObjects {
     const task = [...this.#machine.tasks.all.values()].find(({ dueMs }) => dueMs <= this.#nowMs);
     const next = task === undefined ? "" : `, next ${task.type}.${task.name || "alarm"} of ${JSON.stringify(task.key)}`;
     const what = `alarms or messages have run ${ENTRIES_MAX} times while the test's time stood still${next}`;
-    const remedy = "give wakeAt and schedule a time after the context's now, which is not Date.now()";
+    const remedy = "give wakeAt a time after the context's now, which is not Date.now(), and schedule too";
     throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: ${remedy}`, { outcome: "unknown" });
   }
 
