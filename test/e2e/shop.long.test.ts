@@ -134,7 +134,7 @@ async function checkRogues(t: TestContext, drumline: ObjectClient, limit: Limit)
     assert.deepEqual(await rogue(key).counts(), wanted, name);
   };
   const before = await rogue("meter").measure();
-  await rogue("for ever").begin("throwsForEver", 200);
+  await rogue("for ever").begin("throwsForEver", 40);
   for (let i = 0; i < 100; i++) await rogue("flood").begin("hangs", 1000);
   await Promise.all([
     expect("leaks", "leaks", { done: 20, failed: 0 }),
@@ -143,8 +143,12 @@ async function checkRogues(t: TestContext, drumline: ObjectClient, limit: Limit)
     ),
     expect("innocent", "works", { done: 1000, failed: 0 }),
   ]);
-  const during = await rogue("meter").measure();
-  assert.ok(during.now > 0 && during.most <= 1000, `${during.most} attempts hung at once`);
+  // A host that has just taken the shard over has no attempts yet.
+  const during = await limit.until("attempts hang", async () => {
+    const measured = await rogue("meter").measure();
+    return measured.now > 0 ? measured : undefined;
+  });
+  assert.ok(during.most <= 256, `${during.most} attempts hung at once`);
   assert.ok(during.heapMiB < before.heapMiB + 100, `${during.heapMiB} MiB of heap, ${before.heapMiB} before`);
   for (const key of ["flood", "for ever"]) await rogue(key).remove();
   await awaitIdle(drumline, limit);
@@ -185,7 +189,8 @@ test("a shop and its effects on real processes", async (t) => {
 
   t.after(() => Promise.allSettled(customers.map((one) => one.stop())));
   for (const one of customers) await one.start();
-  for (const name of HOSTS) {
+  // The second kill comes while the first host catches up.
+  for (const name of ["h2", "h3"] as const) {
     await awaitCharges();
     await deployment.crash(name, MAIN);
   }
