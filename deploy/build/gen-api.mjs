@@ -17,13 +17,14 @@ import ts from "typescript";
 const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
 const ENTRIES = [
   ["drumline", "nodehost/index.d.ts"],
-  ["drumline/browser", "shared/browser/index.d.ts"],
   ["drumline/client", "shared/client/index.d.ts"],
   ["drumline/kv", "nodehost/kv.d.ts"],
   ["drumline/objects", "nodehost/objects.d.ts"],
   ["drumline/objects/testing", "nodehost/testkit/test-objects.d.ts"],
   ["drumline/server", "deploy/server/index.d.ts"],
   ["drumline/testing", "nodehost/testing.d.ts"],
+  // Last, because test/compat/api.ts compares the first export of a name, and `connect` is also that of objects.
+  ["drumline/browser", "shared/browser/index.d.ts"],
 ];
 const FORMAT = ts.TypeFormatFlags.NoTruncation | ts.TypeFormatFlags.UseAliasDefinedOutsideCurrentScope;
 const HEAD = `The public interface of the package: generated from the compiled declarations by "node deploy/build/gen-api.mjs"

@@ -66,6 +66,7 @@ export function commit(): string {
 export const SEPARATE: ReadonlyMap<string, string> = new Map([
   ["objects", "objects.js"],
   ["objects-data", "objects-data.js"],
+  ["objects-effects", "objects-effects.js"],
   ["pages", "pages.js"],
   ["workers", "worker-cost.js"],
 ]);

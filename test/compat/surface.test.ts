@@ -20,6 +20,7 @@ const LOCAL_HELLO =
   '"wireVersionMin" | "wireVersionMax">>, was Omit<Hello, "raftAddress" | "wireVersionMin" | "wireVersionMax"> & ' +
   'Partial<Pick<Hello, "wireVersionMin" | "wireVersionMax">>';
 
+const ROLES = '{ readonly [K in keyof Service]: "read" | "data" | "operate" | "admin"';
 const SNAPSHOT_NEEDS = "sendSnapshot(header): is SnapshotHeader, was SnapshotHeader & SnapshotNeeds";
 const ANY_PEER_READS = "the type had one more optional property, which hosts alone set: every peer reads all snapshots";
 const OWN_LINK = "only if the program itself left it out, which no release allowed";
@@ -35,6 +36,7 @@ const ACCEPTED: Readonly<Record<string, string>> = {
   "HostClient.read(options): ClientCallOptions & { readonly stale?: boolean | undefined; } is removed":
     "one more property, which may be left out",
   "ObjectRecord.state may be absent": "only in a record with the rows of a collection, which no release could have",
+  [`RoleTable: is ${ROLES} | "web"; }, was ${ROLES}; }`]: "one more role, in a table that is only passed in",
   "MasterLink.nats may be absent": OWN_LINK,
   "MasterLink.nats: may also be undefined": OWN_LINK,
   [`Transport.${SNAPSHOT_NEEDS}`]: ANY_PEER_READS,
