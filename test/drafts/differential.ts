@@ -108,7 +108,9 @@ export class Differential {
 
   /** Returns false if the command has failed. */
   #onDraft(seed: number, run: ObjectRun, { command, mustFail, mayFail }: Expected): boolean {
-    const method = this.#application.methods(this.#definition).named.get("run") ?? assert.fail();
+    const methods = this.#application.methods(this.#definition);
+    // Release 0.2 returns the map itself.
+    const method = (methods instanceof Map ? methods : methods.named).get("run") ?? assert.fail();
     this.#command = new Command(seed);
     if (command.isHuge) this.#onHuge?.();
     const { kind, code } = run.keep(this.#application.run(method, CALL, run));
