@@ -26,13 +26,13 @@ function open() {
   });
   const shards = new ObjectShards([Job]);
   /** Returns the numbers of tasks and objects. */
-  const amend = async (order: Omit<Amendment, "dryRun">, dryRun = false): Promise<number[]> => {
+  const amend = async (order: Omit<Amendment, "dryRun">, dryRun = false, pauseMs = 50): Promise<number[]> => {
     let [tasks, objects] = [0, 0];
     let from: Amendment["from"];
     do {
       const page = await shards.operate(1, "amend", { ...order, dryRun, from });
       [tasks, objects, from] = [tasks + page.tasks, objects + page.objects, page.next];
-      await shards.world.run(50);
+      await shards.world.run(pauseMs);
     } while (from !== undefined);
     return [tasks, objects];
   };
@@ -52,6 +52,29 @@ test("retry runs the named failing tasks now and once, and drop discards them", 
   assert.deepEqual(await amend({ action: "drop", type: "job", key: "b" }), [3, 0]);
   await shards.world.run(4_000_000);
   assert.deepEqual([await shards.call("b", "done"), await failing()], [[], 0]);
+});
+
+test("drop and remove take each task once, also one that fails again at that moment", async () => {
+  for (const action of ["drop", "dropAll", "remove"] as const) {
+    for (let beforeMs = 0; beforeMs < 4; beforeMs += 0.5) {
+      const { shards, amend, failing } = open();
+      await shards.call("a", "post", [3]);
+      await shards.world.run(200);
+      const [{ dueMs } = assert.fail()] = shards.machine().tasks.all.values();
+      await shards.world.run(dueMs - shards.now + 2 - beforeMs);
+      const [tasks] = await amend({ action, type: "job" });
+      assert.equal(await failing(), 0, `${action}, ${beforeMs} ms`);
+      // An alarm that has just failed goes with its object, and is not counted.
+      if (action !== "remove") assert.equal(tasks, 4);
+    }
+  }
+});
+
+test("a drop of more tasks than a page takes those that fail again between its pages", async () => {
+  const { shards, amend, failing } = open();
+  for (let i = 0; i < 7; i++) await shards.call(`o${i}`, "post", [1500]);
+  await shards.world.run(200);
+  assert.deepEqual([await amend({ action: "drop", type: "job" }, false, 2_000), await failing()], [[10_507, 0], 0]);
 });
 
 test("a retry of more tasks than a page takes each once, although they fail again meanwhile", async () => {

@@ -179,13 +179,14 @@ export abstract class ShardMachine {
       if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind));
       if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
       if (kind === EntryKind.Letters) return this.#receive(r.varint(), r.items(readSentLetter));
+      if (kind === EntryKind.Amend)
+        return { value: amendWork(this.#work(), r.items(readTaskResult), r.items(readNamed)) };
       if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
       else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
       else if (kind === EntryKind.Level) this.#raise(readLevel(r));
       else if (kind === EntryKind.Hold) this.#holds = withHold(this.#holds, readHold(r));
       else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
       else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
-      else if (kind === EntryKind.Amend) amendWork(this.#work(), r.items(readTaskResult), r.items(readNamed));
       else if (kind === EntryKind.Fire) fire(this.#work(), r.varint());
       else if (kind === EntryKind.Effects) applyEffectNews(this.#work(), readEffectNews(r));
       else if (kind === EntryKind.Fill) this.#data.fill(readFill(r));

@@ -96,9 +96,13 @@ export function fire(parts: WorkParts, timeMs: number): void {
   }
 }
 
-/** An operator's or a restarted host's change of tasks, and removal of objects. Who waits for a dropped task is told. */
-export function amendWork(parts: WorkParts, changed: readonly TaskResult[], removed: readonly Named[]): void {
+/**
+ * An operator's or a restarted host's change of tasks, and removal of objects. Who waits for a dropped task is told.
+ * Returns the number of tasks that were not found.
+ */
+export function amendWork(parts: WorkParts, changed: readonly TaskResult[], removed: readonly Named[]): number {
   const { data, tasks } = parts;
+  const missed = changed.filter(({ id }) => !tasks.all.has(id)).length;
   for (const { id, retryMs, error } of changed) {
     const task = tasks.remove(id);
     if (task === undefined) continue;
@@ -113,6 +117,7 @@ export function amendWork(parts: WorkParts, changed: readonly TaskResult[], remo
     data.remove(data.table.objects.get(type, key));
     tasks.setAlarm(type, key, null);
   }
+  return missed;
 }
 
 /** Every claim and report may be repeated, or come from a replica that has lost its attempt. */
