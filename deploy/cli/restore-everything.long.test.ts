@@ -57,7 +57,8 @@ test("a new deployment of one host takes everything, in place of its empty keysp
   const everything = ["restore", "--from", from, "--everything"];
   assert.match((await b.run(...everything, "--dry-run")).err, /DL_ERR_NOT_PLACEABLE/);
   assert.match(await b.ok(...everything, "--voters", "1", "--yes"), /in place of the empty one/);
-  await eventually("clients find it", async () => (await (await b.connect()).status()).length === 3);
+  // Until the host has heard of the new shards, a call asks for the deleted ones, and goes on until its time limit.
+  await eventually("clients find it", async () => (await (await b.connect("main", 1_000)).status()).length === 3);
   const main = await b.connect();
   assert.deepEqual(await objectsOf(main), expected);
   await account(main, "key 1").pay("key 2", 1);

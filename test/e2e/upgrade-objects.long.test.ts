@@ -106,6 +106,8 @@ async function checkEffectsRun(client: objectsOfToday.ObjectClient, limit: Limit
   for (const name of CLERK_COMMANDS) await limit.until(`${name} is accepted`, () => clerk[name]().then(() => true));
   await limit.until("the effect and the timer have run", async () => (await clerk.seen()).length >= 2);
   assert.deepEqual((await clerk.seen()).sort(), ["effect", "timer"]);
+  // The release cannot export an object that expires.
+  await client.remove({ type: "clerk", key: "clerk" });
 }
 
 /** The tills gain a collection and an index in a rolling restart, and then move to disk through a backup. */

@@ -117,9 +117,9 @@ export class BackedUp {
     return this.d.pathOf(name);
   }
 
-  async connect(keyspace?: string): Promise<ObjectClient> {
+  async connect(keyspace?: string, timeoutMs = HANG_MS): Promise<ObjectClient> {
     const addresses = this.hosts.map(({ apiAddress }) => apiAddress);
-    const client = await connect(addresses, { ...(keyspace !== undefined && { keyspace }), timeoutMs: HANG_MS });
+    const client = await connect(addresses, { ...(keyspace !== undefined && { keyspace }), timeoutMs });
     this.#clients.push(client);
     return client;
   }
