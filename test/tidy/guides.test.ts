@@ -34,6 +34,7 @@ export const Room = defineObject("room", {
   collections: { messages: collection<{ text: string }>({ follow: true }) },
   commands: {},
 });`,
+  "order.ts": `export { Order } from "./docs-guide-effects-md-0.js";`,
   "your-app.ts": `import type { App } from "drumline";
 export declare const app: App;`,
   "your-machine.ts": `import type { StateMachine } from "drumline";
