@@ -39,7 +39,7 @@ const flags = read<Flags>(
     .option("--systems <names>", "only these, or none", list, NAMES)
     .option("--against <dir...>", "also these built checkouts")
     .option("--repeat <n>", "rounds of each row", positive, 3)
-    .option("--seconds <n>", "length of a round", positive, 4)
+    .option("--seconds <n>", "length of a round", positive, 3)
     .option("--warmup <seconds>", "load before each round that does not count", positive, 8)
     .option("--dir <dir>", "disk to measure: data directories are made below it", tmpdir()),
   mistake,
