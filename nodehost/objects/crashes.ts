@@ -92,7 +92,7 @@ export class Crashes {
       if (note.hasHung || (machine.tasks.suspects.get(task.id) ?? note.processId) !== note.processId) {
         const error = verdictOf(task, note);
         await commit(this.#replica, amendEntry([{ id: task.id, retryMs: NEVER_MS, error }], []));
-        env.logger.error({ shardId, type: task.type, key: task.key, reason: error }, "an alarm or message is stopped");
+        env.logger.error({ shardId, type: task.type, key: task.key, reason: error }, "a task is stopped");
       }
     }
     this.#unreported = undefined;

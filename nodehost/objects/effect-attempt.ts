@@ -18,7 +18,7 @@ import { type Application, failure, NO_ANSWER } from "./run.js";
 import { unknownOutcome, type Verdict } from "./task-detail.js";
 import { effectNameOf, methodOf, type Task } from "./tasks.js";
 
-/** What an attempt needs of its replica. */
+/** The parts of a replica that an attempt uses. */
 export interface AttemptParts {
   readonly application: Application;
   readonly inside: Pick<InsideCalls, "call">;

@@ -1,5 +1,5 @@
 /**
- * What the effects of all shards on one host share: the bounds on how many run at once, and the end of the host. An
+ * Limits how many effects run at once on a host, over all its shards, and lets them finish when the host stops. An
  * attempt holds its slot from its claim until it ends or times out. Shards that wait for a slot get one in turn.
  */
 import type { Timers } from "../../shared/env/env.js";

@@ -376,7 +376,7 @@ export class Executor {
     if ("call" in work || (work.detail?.asker !== undefined && !hasFailed(answer))) return;
     const what = answer.kind === AnswerKind.Refused ? "was refused, and is done" : "failed, and runs again later";
     const fields = { type: work.type, key: work.key, command: work.name || "alarm", reason: answer.code };
-    this.#replica.env.logger.warn(fields, `an alarm or message ${what}`);
+    this.#replica.env.logger.warn(fields, `a task ${what}`);
   }
 
   /** Requeues the commands of a stale outcome ahead of later ones, or fails them after `RUNS_MAX` runs. */

@@ -1,6 +1,6 @@
 /**
- * What a task or sent message has besides its command, if it is more than a plain message or an alarm. From feature
- * level 3 on.
+ * The extra fields of asks, replies, timers, effects and their results, and their bytes. Plain messages and alarms
+ * have none. They need feature level 3.
  *
  *   detail   u8 kind, varint life, text label, then by kind:
  *   ask      text type and text key of the object that asks

@@ -38,7 +38,7 @@ export interface Report extends Claim {
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
 }
 
-/** What one replica says about its attempts. */
+/** One entry of effects: the attempts that a replica claims, and the results of those that have ended. */
 export interface EffectNews {
   readonly replicaId: number;
   readonly claims: readonly Claim[];

@@ -35,7 +35,7 @@ export interface LinkUser {
   onState(state: ConnectionState, reason: string): void;
 }
 
-/** What a browser has beside Node. */
+/** The globals of a browser that the client uses. Node may lack them. */
 export interface Browser {
   readonly location?: { readonly href: string };
   readonly WebSocket?: SocketClass;

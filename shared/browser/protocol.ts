@@ -53,7 +53,7 @@ export interface FollowRequest extends Omit<Invocation, "args"> {
   readonly after: number;
 }
 
-/** What a page sends. Each `beat` of the server comes back with its token. */
+/** A message from a page to the server. The page answers each `beat` with the same token. */
 export type Request =
   | CallRequest
   | WatchRequest
@@ -103,7 +103,7 @@ export interface Failure {
   readonly isPassing: boolean;
 }
 
-/** What the server sends. */
+/** A message from the server to a page. */
 export type Reply =
   | Welcome
   | Answer

@@ -27,7 +27,7 @@ interface Subscription {
   wanted: Wanted;
   /** 0 while the server does not have it. */
   id: number;
-  /** What the loop has not taken yet. A watch keeps only the newest answer. */
+  /** Replies that the page's loop has not read yet. A watch keeps only the newest answer. */
   inbox: (Answer | Rows)[];
   /** Bytes that are taken and not reported yet. */
   taken: number;

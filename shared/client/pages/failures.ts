@@ -13,7 +13,7 @@ import { PageError } from "./requests.js";
 
 /** Errors that a page causes by itself, and that need no operator. */
 const OF_PAGES: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
-/** What follows the name of the method in the message of a schema, unless the schema threw. */
+/** Matches an error about arguments after its method name. Excludes schemas that threw, whose text may be private. */
 const OF_SCHEMAS = /^( has \d+ arguments, expected|, argument \d+(?!\d|: its schema (threw|is asynchronous)))/;
 
 /** Counts the error, logs it unless the page is at fault, and returns the reply. */

@@ -137,7 +137,7 @@ class Feed implements Position {
     throw new OpError("DL_ERR_CLOSED");
   }
 
-  /** False if the collection is no longer the feed's. Releases the readers whose position belongs to another one. */
+  /** False if the collection was removed or replaced. Releases readers whose position is in an earlier one. */
   #sees({ exists, born }: Tail): boolean {
     if (this.born !== 0) return born === this.born;
     this.born = born;

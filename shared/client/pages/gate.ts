@@ -1,8 +1,8 @@
 /**
  * Admits the connections of pages, and keeps asking who they are.
  *
- * Invariants: no message is read before `authenticate` has named the caller. A connection has one name; when the login
- * no longer gives that name, for whatever reason, the connection ends.
+ * Invariants: no message is read before `authenticate` has named the caller. A connection has one name; it is closed
+ * when `authenticate` returns another name or none, or fails.
  */
 import type { IncomingMessage } from "node:http";
 import type { Duplex } from "node:stream";

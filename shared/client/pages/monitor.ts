@@ -1,4 +1,4 @@
-/** What an operator sees of the pages of one `attach`: counts, and warnings that no page can flood the log with. */
+/** The counters and warnings of one `attach`. Warnings are rate-limited, so that no page can flood the log. */
 import type { Env, Logger } from "../../env/env.js";
 import { LogRateLimit } from "../../env/log-rate-limit.js";
 
