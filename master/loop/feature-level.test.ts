@@ -21,7 +21,7 @@ const asToday: Disguise = (hello) => hello;
 const as01: Disguise = ({ build: _build, ...hello }) => hello;
 const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.9.0", featureLevel: 9, requiredLevel: 9 } });
 
-const TODAY = "0.3.0/3";
+const TODAY = "0.4.0/4";
 const VIEW = new MasterState().view();
 
 /** Longer than an election, the warm-up, and the time after which a master counts as silent. */
