@@ -7,6 +7,8 @@ import { test } from "node:test";
 import type { NodeHostOptions } from "../../nodehost/index.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { isOpError } from "../../shared/errors.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
+import { VERSION } from "../../shared/version.js";
 import { SimCluster } from "../../test/hosts/sim-cluster.js";
 import { MasterState } from "../db/index.js";
 import { deriveTiming } from "../detect/index.js";
@@ -21,7 +23,7 @@ const asToday: Disguise = (hello) => hello;
 const as01: Disguise = ({ build: _build, ...hello }) => hello;
 const asLater: Disguise = (hello) => ({ ...hello, build: { version: "0.9.0", featureLevel: 9, requiredLevel: 9 } });
 
-const TODAY = "0.4.0/4";
+const TODAY = `${VERSION}/${FEATURE_LEVEL}`;
 const VIEW = new MasterState().view();
 
 /** Longer than an election, the warm-up, and the time after which a master counts as silent. */
@@ -152,7 +154,7 @@ test("a master with newer peers ends, and names the version to install", async (
   await masters.cluster.world.when("it ends", () => masters.faults.length > 0);
   const [fault] = masters.faults;
   assert.ok(isOpError(fault) && fault.code === "DL_ERR_VERSION", String(fault));
-  assert.match(fault.message, /feature level 9, .* knows 3: install version 0\.9 or later/);
+  assert.match(fault.message, /feature level 9, .* knows \d+: install version 0\.9 or later/);
   assert.equal(masters.get(1).store.view().revision, 0, "nothing was applied");
 });
 

@@ -1,6 +1,6 @@
 /**
- * Feature level 3 with real masters and hosts on virtual time. A host plays version 0.2 by reporting that version,
- * sending no build in its handshake, and ignoring the level in the masters' replies.
+ * Feature levels with real masters and hosts on virtual time. A host plays an older version by reporting that version,
+ * sending its build in the handshake (0.2 has none), and ignoring the level in the masters' replies.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -18,6 +18,7 @@ import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import type { TransportFactory } from "../../nodehost/transport/factory.js";
 import type { Bus } from "../../shared/bus/port.js";
 import { silentLogger } from "../../shared/env/env.js";
+import { FEATURE_LEVEL, versionOfLevel } from "../../shared/types/features.js";
 import { KV, SHARD, SimCluster } from "../hosts/sim-cluster.js";
 import { volume } from "../kit/volume.js";
 
@@ -31,11 +32,15 @@ const MASTER = 4;
 const QUIET_MS = 2 * TIMING.downMs;
 const PUT = encodeKvCommand({ op: "put", key: kvBytes("a"), value: kvBytes("b") });
 
-type Version = "0.2" | "today";
+type Version = keyof typeof OLDER | "today";
 
-function withoutBuild(make: TransportFactory | undefined): TransportFactory {
+const OLDER = { "0.2": { version: "0.2.0", featureLevel: 2 }, "0.3": { version: "0.3.0", featureLevel: 3 } } as const;
+const INSTALL = `install version ${versionOfLevel(FEATURE_LEVEL)} or later`;
+
+function withBuildOf(version: keyof typeof OLDER, make: TransportFactory | undefined): TransportFactory {
   return (setup) => {
-    const hello = () => ({ ...setup.hello(), build: undefined });
+    const build = version === "0.2" ? undefined : { ...OLDER[version], requiredLevel: 0 };
+    const hello = () => ({ ...setup.hello(), build });
     return make?.({ ...setup, hello }) ?? assert.fail("a simulated network");
   };
 }
@@ -120,16 +125,18 @@ class Deployment {
     const process = this.cluster.newProcess(this.cluster.machine(number));
     const nats = this.#bus(number);
     const { reportIntervalMs, peerEvidenceMs: peerSilenceMs } = TIMING;
+    const older = version === "today" ? "0.2" : version;
     const client: MasterClientFactory = ({ learnFeatureLevel: _, ...host }) => {
       const options = { bus: nats, env: process.env, host, deploymentId: DEPLOYMENT, reportIntervalMs };
       const real = new NatsMasterClient({ ...options, onPushed: () => {} });
       const send = real.sendNodeHostInfo.bind(real);
-      real.sendNodeHostInfo = (url, info, call) => send(url, { ...info, version: "0.2.0", featureLevel: 2 }, call);
+      real.sendNodeHostInfo = (url, info, call) => send(url, { ...info, ...OLDER[older] }, call);
       return real;
     };
     const master = { nats, reportIntervalMs, peerSilenceMs };
-    const factories = { ...process.factories, transport: withoutBuild(process.factories.transport) };
-    const own: Partial<NodeHostOptions> = version === "0.2" ? { factories, master: { ...master, client } } : { master };
+    const factories = { ...process.factories, transport: withBuildOf(older, process.factories.transport) };
+    const own: Partial<NodeHostOptions> =
+      version === "today" ? { master } : { factories, master: { ...master, client } };
     const opening = this.cluster.openHost(number, { ...process, deploymentId: DEPLOYMENT, apps: [KV], ...own });
     this.#ids.set(number, (await this.cluster.world.until(opening)).hostId);
   }
@@ -162,7 +169,7 @@ test("the level rises with the last host, and hosts keep it without their master
   assert.equal(deployment.level, 2);
   assert.deepEqual(deployment.levelsOfHosts().slice(0, 2), [2, 2]);
   assert.equal(await deployment.fileVersion(0), 1, "0.2 can still open the directory");
-  const note = "holds back feature level 3: install version 0.3 or later";
+  const note = `holds back feature level ${FEATURE_LEVEL}: ${INSTALL}`;
   assert.deepEqual(levelLines(deployment.view), [`host-2.sim:7500: ${note}`]);
   assert.deepEqual(
     hostList(deployment.view).hosts.map(({ reason }) => reason),
@@ -176,13 +183,32 @@ test("the level rises with the last host, and hosts keep it without their master
   assert.equal(deployment.level, 2, "a silent host with members may return as it was");
   await deployment.start(2, "today");
   await deployment.run(3 * TIMING.reportIntervalMs);
-  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], [3, 3, 3, 3]);
+  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
   assert.deepEqual(levelLines(deployment.view), []);
   assert.equal(await deployment.fileVersion(0), 2);
 
   deployment.stop(MASTER);
   await deployment.start(0, "today");
-  assert.equal(deployment.levelsOfHosts()[0], 3);
+  assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
+});
+
+test("each level rises with the last host below it, and a silent host with members keeps the level in force", async () => {
+  const deployment = await Deployment.begin(["today", "0.3", "0.2"]);
+  assert.equal(deployment.level, 2);
+  await deployment.start(2, "today");
+  await deployment.run();
+  assert.deepEqual([deployment.level, deployment.levelsOfHosts()[0]], [3, 3]);
+  assert.deepEqual(levelLines(deployment.view), [
+    `host-1.sim:7500: holds back feature level ${FEATURE_LEVEL}: ${INSTALL}`,
+  ]);
+  assert.equal(new Set(await deployment.write()).size, 1, "the host of 0.3 takes part");
+  deployment.stop(1);
+  await deployment.startMaster();
+  await deployment.run();
+  assert.equal(deployment.level, 3);
+  await deployment.start(1, "today");
+  await deployment.run();
+  assert.deepEqual([deployment.level, ...deployment.levelsOfHosts()], Array(4).fill(FEATURE_LEVEL));
 });
 
 test("a paused scheduler keeps the level; a removed host, or a dead one without members, does not", async () => {
@@ -199,13 +225,13 @@ test("a paused scheduler keeps the level; a removed host, or a dead one without 
   assert.equal(deployment.level, 2);
   await deployment.commit({ ...scheduler, paused: false });
   await deployment.run(TIMING.reportIntervalMs);
-  assert.equal(deployment.level, 3);
+  assert.equal(deployment.level, FEATURE_LEVEL);
 
   const other = await Deployment.begin(["0.2", "today", "today"]);
   other.stop(0);
   await other.commit({ kind: "removeHost", hostId: other.hostId(0), reason: "", atMs: 0 });
   await other.run();
-  assert.equal(other.level, 3, "although nothing can replace its member");
+  assert.equal(other.level, FEATURE_LEVEL, "although nothing can replace its member");
 });
 
 test("new masters wait for a host before they raise the level, so old hosts can follow", async () => {
@@ -215,12 +241,12 @@ test("new masters wait for a host before they raise the level, so old hosts can 
   assert.equal(deployment.level, 2);
   await deployment.start(0, "today");
   await deployment.cluster.world.when("it is registered", () => deployment.view.db.hosts.size === 1);
-  assert.equal(deployment.level, 3);
+  assert.equal(deployment.level, FEATURE_LEVEL);
   await deployment.run(TIMING.reportIntervalMs / 2);
   await deployment.cluster.world.when("the masters plan", () => deployment.view.detector.mayPlan);
   await deployment.createShard(1);
   await deployment.cluster.world.when("the replica runs", () => deployment.cluster.host(0).engineStats().replicas > 0);
-  assert.equal(deployment.levelsOfHosts()[0], 3);
+  assert.equal(deployment.levelsOfHosts()[0], FEATURE_LEVEL);
 });
 
 test("after the rise an old host gets no replicas", async () => {
@@ -232,8 +258,7 @@ test("after the rise an old host gets no replicas", async () => {
   await deployment.run();
   assert.equal(deployment.cluster.host(SPARE).engineStats().replicas, 0);
   assert.deepEqual(levelLines(deployment.view), [
-    "host-3.sim:7500: refused by other hosts: it runs version 0.2.0, feature level 3 is in force; " +
-      "install version 0.3 or later",
+    `host-3.sim:7500: refused by other hosts: it runs version 0.2.0, feature level ${FEATURE_LEVEL} is in force; ${INSTALL}`,
   ]);
   await deployment.start(SPARE, "today");
   await deployment.run();
@@ -288,7 +313,7 @@ test("without masters a shard has the lowest level of its members' hosts, and no
   const levels = () => HOSTS.map((number) => cluster.machine(number).host?.featureLevelOf(SHARD));
   for (const number of [0, 1]) await world.until(cluster.openHost(number));
   const process = cluster.newProcess(cluster.machine(2));
-  const factories = { ...process.factories, transport: withoutBuild(process.factories.transport) };
+  const factories = { ...process.factories, transport: withBuildOf("0.2", process.factories.transport) };
   await world.until(cluster.openHost(2, { ...process, factories }));
   assert.deepEqual(levels(), [1, 1, 1], "no replica runs");
   await cluster.startKv(3);
@@ -305,9 +330,9 @@ test("without masters a shard has the lowest level of its members' hosts, and no
   await world.until(cluster.openHost(2, { apps: [KV] }));
   await world.run(2_000);
   const leaderId = cluster.host(0).getLeaderId(SHARD)?.leaderId ?? 0;
-  assert.equal(levels()[leaderId - 1], 3);
+  assert.equal(levels()[leaderId - 1], FEATURE_LEVEL);
 
   const alone = await SimCluster.open({ hosts: 1 }, 1);
   await alone.world.run(1_000);
-  assert.equal(alone.host(0).featureLevelOf(SHARD), 3);
+  assert.equal(alone.host(0).featureLevelOf(SHARD), FEATURE_LEVEL);
 });

@@ -1,5 +1,8 @@
 /** Test helpers: reports of hosts and replicas. */
+
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
+import { FEATURE_LEVEL } from "../../../shared/types/features.js";
+import { VERSION } from "../../../shared/version.js";
 
 export function info(hostId: string, sequence: number, change: Partial<NodeHostInfo> = {}): NodeHostInfo {
   const load = {
@@ -39,8 +42,8 @@ export function info(hostId: string, sequence: number, change: Partial<NodeHostI
     recoveredSequence: 0,
     durableSequence: 0,
     controlLevel: 2,
-    version: "0.3.0",
-    featureLevel: 3,
+    version: VERSION,
+    featureLevel: FEATURE_LEVEL,
     load,
     ...change,
   };
