@@ -1,4 +1,5 @@
 /** Machines in network namespaces that run `drumline serve`, each in a working directory of its own. */
+import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
@@ -10,6 +11,8 @@ import type { Cleanup } from "./cleanup.js";
 import type { Namespaces } from "./namespaces.js";
 
 export class Machine {
+  /** Its number in the network. */
+  readonly at: number;
   readonly address: string;
   readonly dir: string;
   /** What all commands on this machine have printed. */
@@ -18,6 +21,7 @@ export class Machine {
   #child: ChildProcess | undefined;
 
   constructor(cleanup: Cleanup, net: Namespaces, at: number, root: string) {
+    this.at = at;
     this.address = net.address(at);
     this.dir = join(root, `machine ${at} ü`);
     this.#prefix = net.prefix(at);
@@ -42,9 +46,9 @@ export class Machine {
     return command;
   }
 
-  /** The one command of every machine. */
-  serve(): OpenCommand {
-    return this.open(`serve ./app.mjs --data ./data --host ${this.address}`);
+  /** The one command of every machine, with further flags. */
+  serve(flags = ""): OpenCommand {
+    return this.open(`serve ./app.mjs --data ./data --host ${this.address} ${flags}`.trimEnd());
   }
 
   /** Runs `drumline <words>` to its end. */
@@ -55,6 +59,13 @@ export class Machine {
         resolve({ code: error === null ? 0 : Number(error.code), stdout, stderr });
       });
     });
+  }
+
+  /** Runs `drumline <words>`, which must succeed, and resolves to its output. */
+  async succeeds(words: string): Promise<string> {
+    const { code, stdout, stderr } = await this.run(words);
+    assert.equal(code, 0, `${words}: ${stdout}${stderr}`);
+    return stdout;
   }
 
   /** Waits until the running command has printed this. Fails at once if it ends without. */

@@ -1,32 +1,41 @@
 /**
- * Hosts in separate network namespaces, joined by a bridge that this process is also on. Test clients can always reach
- * every host, even when the hosts cannot reach each other.
+ * Hosts in separate network namespaces, joined by a bridge that this process is also on. A cut between hosts leaves
+ * test clients alone; `CLIENT` names this process as one end of a cut.
  *
  * A cut is an ARP entry with a MAC address that does not exist: packets from one host to another vanish silently, in
  * that direction only. This needs no firewall and resets no connection.
  */
+import { existsSync } from "node:fs";
 import { type Cleanup, command } from "./cleanup.js";
 
 const NOBODY = "02:00:00:00:de:ad";
+/** Without an address of its own, a bridge changes it with its ports. */
+const BRIDGE_MAC = "02:00:00:00:00:01";
 const DEVICE = "eth0";
+/** The range for network benchmarks (RFC 2544) has this many networks of 256 addresses. */
+const NETWORKS = 512;
+
+/** In place of the number of a host: this process. */
+export const CLIENT = 253;
 
 export class Namespaces {
   readonly #names: readonly string[];
-  /** The first three octets, from the range for network benchmarks (RFC 2544). */
+  /** The first three octets. */
   readonly #net: string;
+  readonly #bridge: string;
   readonly #cuts = new Set<string>();
 
   constructor(cleanup: Cleanup, count: number) {
-    const { pid } = process;
-    this.#net = `198.${18 + (pid % 2)}.${(pid >> 1) % 256}`;
-    this.#names = Array.from({ length: count }, (_, i) => `drumline-${pid}-${i}`);
-    const bridge = `dlb${pid}`;
-    command("ip", "link", "add", bridge, "type", "bridge");
+    const network = claimNetwork();
+    const bridge = bridgeOf(network);
     cleanup.add(() => command("ip", "link", "del", bridge));
-    command("ip", "addr", "add", `${this.#net}.254/24`, "dev", bridge);
-    command("ip", "link", "set", bridge, "up");
+    this.#bridge = bridge;
+    this.#net = `198.${18 + (network >> 8)}.${network % 256}`;
+    this.#names = Array.from({ length: count }, (_, i) => `drumline-${process.pid}-${network}-${i}`);
+    command("ip", "addr", "add", `${this.address(CLIENT)}/24`, "dev", bridge);
+    command("ip", "link", "set", bridge, "address", BRIDGE_MAC, "up");
     for (const [i, name] of this.#names.entries()) {
-      const outside = `dlv${pid}n${i}`;
+      const outside = `dlv${network}n${i}`;
       command("ip", "netns", "add", name);
       cleanup.add(() => command("ip", "netns", "del", name));
       command("ip", "link", "add", outside, "type", "veth", "peer", "name", DEVICE, "netns", name);
@@ -50,7 +59,7 @@ export class Namespaces {
 
   /** From this call on, nothing that host `from` sends to host `to` arrives. */
   cut(from: number, to: number): void {
-    command("ip", "-n", this.#name(from), "neigh", "replace", this.address(to), "lladdr", NOBODY, ...PERMANENT);
+    this.#neighbor("replace", from, to, ["lladdr", NOBODY, "nud", "permanent"]);
     this.#cuts.add(`${from} ${to}`);
   }
 
@@ -58,9 +67,14 @@ export class Namespaces {
   heal(): void {
     for (const cut of this.#cuts) {
       const [from = 0, to = 0] = cut.split(" ").map(Number);
-      command("ip", "-n", this.#name(from), "neigh", "del", this.address(to), "dev", DEVICE);
+      this.#neighbor("del", from, to, []);
     }
     this.#cuts.clear();
+  }
+
+  #neighbor(verb: string, from: number, to: number, more: readonly string[]): void {
+    const [namespace, device] = from === CLIENT ? [[], this.#bridge] : [["-n", this.#name(from)], DEVICE];
+    command("ip", ...namespace, "neigh", verb, this.address(to), "dev", device, ...more);
   }
 
   #name(i: number): string {
@@ -70,4 +84,19 @@ export class Namespaces {
   }
 }
 
-const PERMANENT = ["dev", DEVICE, "nud", "permanent"] as const;
+function bridgeOf(network: number): string {
+  return `dlb${network}`;
+}
+
+/** Creates the bridge of a free network. The kernel gives a name only once, so tests that run in parallel never share one. */
+function claimNetwork(): number {
+  for (let tried = 0; ; tried++) {
+    const network = (process.pid + tried) % NETWORKS;
+    try {
+      command("ip", "link", "add", bridgeOf(network), "type", "bridge");
+      return network;
+    } catch (error) {
+      if (tried === NETWORKS || !existsSync(`/sys/class/net/${bridgeOf(network)}`)) throw error;
+    }
+  }
+}
