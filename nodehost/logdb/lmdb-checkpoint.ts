@@ -10,7 +10,7 @@ import { existsSync } from "node:fs";
 import { open, type RootDatabase } from "lmdb";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import { commitLmdb, lmdbOptions, openLmdb, walkLmdb } from "../../shared/lmdb/index.js";
+import { commitLmdb, isSystemFailure, lmdbOptions, openLmdb, walkLmdb } from "../../shared/lmdb/index.js";
 import type { CheckpointChange, CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 
 const CRC_BYTES = 4;
@@ -37,7 +37,8 @@ export function lmdbCheckpointFactory(crc32: Crc32, how: LmdbCheckpointHow = {})
       return new LmdbCheckpoint(db, crc32, directory);
     } catch (error) {
       if (isOpError(error)) throw error;
-      throw new OpError("DL_ERR_LOGDB_CORRUPT", `LMDB cannot open ${file}: ${errorText(error)}`, { cause: error });
+      const code = isSystemFailure(error) ? "DL_ERR_STORAGE_FAILED" : "DL_ERR_LOGDB_CORRUPT";
+      throw new OpError(code, `LMDB cannot open ${file}: ${errorText(error)}`, { outcome: "rejected", cause: error });
     }
   };
 }

@@ -4,7 +4,7 @@ import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { open as openLmdb } from "lmdb";
-import { lmdbOptions } from "../../shared/lmdb/index.js";
+import { lmdbOptions, walkLmdb } from "../../shared/lmdb/index.js";
 import { ObjectHosts } from "../../test/kit/object-hosts.js";
 import { ObjectShards } from "../../test/kit/object-shards.js";
 import { tempDir } from "../../test/kit/temp.js";
@@ -133,6 +133,28 @@ test("a record that is missing after a crash is found at the start, and a clean 
   await clean.close();
   assert.ok(existsSync(join(directory, "in-use")));
   await assert.rejects(opened(t, directory), { code: "DL_ERR_LOGDB_CORRUPT", message: /records are missing/ });
+});
+
+test("a damaged page of a table is an error after a crash, and does not end the process", async (t) => {
+  const directory = await tempDir();
+  const disk = await opened(t, directory);
+  await disk.update(await logOf(t, 60));
+  await disk.close();
+  writeFileSync(join(directory, "in-use"), "");
+  const file = join(directory, "data.mdb");
+  const sound = readFileSync(file);
+  await walkLmdb(directory);
+  // A page with records: its flags say leaf.
+  const pages = Array.from({ length: sound.length / 4096 }, (_, page) => page * 4096);
+  const leaves = pages.filter(
+    (at) => sound.readUInt16LE(at + 18) === 2 && sound.subarray(at, at + 4096).includes("k1"),
+  );
+  for (const byte of [0, 0xff]) {
+    const damaged = Buffer.from(sound);
+    for (const at of leaves) damaged.fill(byte, at, at + 4096);
+    writeFileSync(file, damaged);
+    await assert.rejects(opened(t, directory), { code: "DL_ERR_LOGDB_CORRUPT", message: /LMDB damaged/ });
+  }
 });
 
 test("a damaged row fences its replica, and a command that catches the error runs again elsewhere", async (t) => {

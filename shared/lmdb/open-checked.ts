@@ -23,13 +23,15 @@ export interface CheckedLmdb {
   close(isSuspect?: boolean): Promise<void>;
 }
 
-/** `read` checks the content before anything is written. Rejects with its error, or with DL_ERR_LOGDB_CORRUPT. */
+/** `read` checks the content before anything is written. Rejects with its error, or with one of `walkLmdb`. */
 export async function openCheckedLmdb<T>(directory: string, read: (opened: CheckedLmdb) => Promise<T>): Promise<T> {
   const file = join(directory, "data.mdb");
   const mark = join(directory, "in-use");
   const isUnclean = existsSync(mark);
   const bytes = existsSync(file) ? (await stat(file)).size : 0;
   if (isUnclean && bytes > 0) await walkLmdb(directory);
+  // The first reads may already crash this process, and the next start must know.
+  if (bytes > 0) await markInUse(directory, mark);
   const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
   const close = async (isSuspect = false): Promise<void> => {
     await db.close();
@@ -37,7 +39,7 @@ export async function openCheckedLmdb<T>(directory: string, read: (opened: Check
   };
   try {
     const result = await read({ db, directory, file, bytes, isUnclean, close });
-    await markInUse(directory, mark);
+    if (bytes === 0) await markInUse(directory, mark);
     return result;
   } catch (error) {
     await db.close();

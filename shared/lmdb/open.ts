@@ -5,9 +5,11 @@
  */
 import { mkdirSync } from "node:fs";
 import { open as openFile, stat } from "node:fs/promises";
+import { constants } from "node:os";
 import { join } from "node:path";
 import { type Key, open, type RootDatabase } from "lmdb";
-import { isDiskFull } from "../errors.js";
+import { isDiskFull, systemCode } from "../errors.js";
+import { isError } from "../kinds.js";
 import { fullDisk } from "./commit.js";
 import { lmdbOptions } from "./options.js";
 
@@ -15,6 +17,31 @@ import { lmdbOptions } from "./options.js";
 const LOCK_BYTES = 3 * 4096;
 /** Unit of `blocks` in stat(2). */
 const BLOCK_BYTES = 512;
+
+const { EACCES, EAGAIN, EDQUOT, EINTR, EIO, EMFILE, ENFILE, ENOENT, ENOLCK, ENOMEM, ENOSPC, EPERM, EROFS } =
+  constants.errno;
+/** lmdb gives errors of the system by their numbers. EINVAL is left out, because damaged numbers cause it. */
+const OF_SYSTEM: readonly unknown[] = [
+  EACCES,
+  EAGAIN,
+  EDQUOT,
+  EINTR,
+  EIO,
+  EMFILE,
+  ENFILE,
+  ENOENT,
+  ENOLCK,
+  ENOMEM,
+  ENOSPC,
+  EPERM,
+  EROFS,
+];
+
+/** True if the operating system has refused something, so that the error says nothing about the content of a file. */
+export function isSystemFailure(error: unknown): boolean {
+  if (isDiskFull(error) || systemCode(error) !== undefined) return true;
+  return isError(error) && "code" in error && OF_SYSTEM.includes(error.code);
+}
 
 /** Rejects with DL_ERR_DISK_FULL, or with the original error. */
 export async function openLmdb<V, K extends Key>(

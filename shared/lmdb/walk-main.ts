@@ -1,30 +1,72 @@
-/** Child process of walk.ts: reads a whole LMDB environment. Arguments: directory, "read" or "write". */
-import { open } from "lmdb";
-import { isDiskFull } from "../errors.js";
+/**
+ * Child process of walk.ts: reads a whole LMDB environment. Arguments: directory, "read" or "write". It tells on stdout
+ * how far it got (walk-steps.ts), and on stderr what stopped it.
+ */
+import { accessSync, constants, writeSync } from "node:fs";
+import { join } from "node:path";
+import { open, type RootDatabase } from "lmdb";
+import { errorText, isDiskFull } from "../errors.js";
 import { commitLmdb } from "./commit.js";
+import { isSystemFailure, openLmdb } from "./open.js";
 import { lmdbOptions } from "./options.js";
+import { WalkStep } from "./walk-steps.js";
+
+type Db = RootDatabase<Uint8Array, Uint8Array>;
 
 const COMMITS = 4;
-const [directory = "", mode = ""] = process.argv.slice(2);
-try {
-  const db = open<Uint8Array, string>({ ...lmdbOptions(directory), readOnly: mode === "read" });
-  let bytes = 0;
-  for (const { value } of db.getRange()) for (const byte of value) bytes += byte;
-  if (mode !== "read") {
-    // Each commit reuses pages that earlier ones have freed.
-    for (let commit = 0; commit < COMMITS; commit++) {
-      const change = (): void => {
-        if (commit % 2 === 0) db.putSync("~", new Uint8Array(8192).fill(bytes & 255));
-        else db.removeSync("~");
-      };
-      await commitLmdb(directory, () => db.transaction(change)).catch((error: unknown) => {
-        // A full disk is no evidence of damaged pages.
-        if (!isDiskFull(error)) throw error;
-      });
-    }
+const KEY = Buffer.from("~");
+/** At most the size of a page, so that each page of a value is read. */
+const STRIDE_BYTES = 512;
+/** With any other encoding, a range leaves out the keys that begin with a byte below 5. */
+const KEYS = { keyEncoding: "binary" } as const;
+const [STDOUT, STDERR] = [1, 2];
+
+/** Returns a sum of the bytes that it has read. */
+function readAll(db: Db): number {
+  const { entryCount } = db.getStats() as { readonly entryCount: number };
+  let records = 0;
+  let sum = 0;
+  for (const { value } of db.getRange()) {
+    for (let at = 0; at < value.length; at += STRIDE_BYTES) sum += value[at] ?? 0;
+    // Damaged pages may form a cycle.
+    if (++records > entryCount) break;
   }
-  await db.close();
-} catch (error) {
-  process.stderr.write(`${error instanceof Error ? error.message : String(error)}\n`);
-  process.exitCode = 1;
+  if (records !== entryCount) throw new Error(`error: ${records} records were found, ${entryCount} should be there`);
+  return sum;
 }
+
+/** Each commit reuses pages that earlier ones have freed. */
+async function commitSome(db: Db, directory: string, fill: number): Promise<void> {
+  for (let commit = 0; commit < COMMITS; commit++) {
+    const change = (): void => {
+      if (commit % 2 === 0) db.putSync(KEY, new Uint8Array(8192).fill(fill));
+      else db.removeSync(KEY);
+    };
+    await commitLmdb(directory, () => db.transaction(change)).catch((error: unknown) => {
+      // A full disk is no evidence of damaged pages.
+      if (!isDiskFull(error)) throw error;
+    });
+  }
+}
+
+async function walk(directory: string, mayWrite: boolean): Promise<void> {
+  // lmdb may crash on a file that it cannot open, which would look like damage.
+  accessSync(join(directory, "data.mdb"), constants.R_OK);
+  writeSync(STDOUT, WalkStep.Begun);
+  const db: Db = mayWrite
+    ? await openLmdb(directory, KEYS)
+    : open({ ...lmdbOptions(directory), ...KEYS, readOnly: true });
+  const sum = readAll(db);
+  if (mayWrite) await commitSome(db, directory, sum % 256);
+  await db.close();
+}
+
+try {
+  await walk(process.argv[2] ?? "", process.argv[3] === "write");
+  writeSync(STDOUT, WalkStep.Sound);
+} catch (error) {
+  writeSync(STDERR, `${errorText(error)}\n`);
+  writeSync(STDOUT, isSystemFailure(error) ? WalkStep.Hindered : WalkStep.Damaged);
+}
+// A preload may have left timers or servers.
+process.exit(0);

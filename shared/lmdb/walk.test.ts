@@ -1,10 +1,12 @@
-/** The walk also commits to a copy, if there is space for one, and so finds damage that only affects commits. */
+/** What the walk calls damage, and what not. nodehost/objects/disk-machine.test.ts damages the pages of a real table. */
 import assert from "node:assert/strict";
+import { existsSync } from "node:fs";
 import { readdir, readFile, writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { test } from "node:test";
+import { type TestContext, test } from "node:test";
 import { tempDir } from "../../test/kit/temp.js";
-import { openLmdb, walkLmdb } from "./index.js";
+import { openCheckedLmdb, openLmdb, walkLmdb } from "./index.js";
+import { WalkStep } from "./walk-steps.js";
 
 const PAGE_BYTES = 4096;
 
@@ -36,18 +38,86 @@ async function damageFreePages(directory: string): Promise<void> {
   await writeFile(file, bytes);
 }
 
+function setVariable(t: TestContext, name: string, value: string): void {
+  const before = process.env[name];
+  t.after(() => {
+    if (before === undefined) delete process.env[name];
+    else process.env[name] = before;
+  });
+  process.env[name] = value;
+}
+
+/** Makes a shell script stand in for Node. `"$node" "$@"` in it runs the real child. */
+async function replaceNode(t: TestContext, script: string): Promise<void> {
+  const { execPath } = process;
+  const path = join(await tempDir(), "node");
+  await writeFile(path, `#!/bin/sh\nnode='${execPath}'\n${script}\n`, { mode: 0o700 });
+  t.after(() => {
+    process.execPath = execPath;
+  });
+  process.execPath = path;
+}
+
+async function preload(t: TestContext, code: string): Promise<void> {
+  const path = join(await tempDir(), "preload.cjs");
+  await writeFile(path, code);
+  setVariable(t, "NODE_OPTIONS", `--require ${JSON.stringify(path)}`);
+}
+
 for (const hasTmp of [true, false]) {
   test(`damaged free pages are found ${hasTmp ? "with" : "without"} a directory for temporary files`, async (t) => {
     const directory = await environment();
-    const { TMPDIR } = process.env;
-    t.after(() => {
-      if (TMPDIR === undefined) delete process.env["TMPDIR"];
-      else process.env["TMPDIR"] = TMPDIR;
-    });
-    if (!hasTmp) process.env["TMPDIR"] = join(directory, "nothing");
+    if (!hasTmp) setVariable(t, "TMPDIR", join(directory, "nothing"));
     await walkLmdb(directory);
     await damageFreePages(directory);
     await assert.rejects(walkLmdb(directory), { code: "DL_ERR_LOGDB_CORRUPT" });
     assert.deepEqual((await readdir(directory)).sort(), ["data.mdb", "lock.mdb"]);
   });
 }
+
+test("the child does not run the preloads of the application", async (t) => {
+  const directory = await environment();
+  await preload(t, "process.abort();");
+  await walkLmdb(directory);
+});
+
+test("a child that cannot begin without the preloads gets them, and ends in spite of their timers", async (t) => {
+  const directory = await environment();
+  await preload(t, "setInterval(() => {}, 1000); console.log('an agent');");
+  await replaceNode(t, '[ -n "$NODE_OPTIONS" ] && exec "$node" "$@"');
+  await walkLmdb(directory);
+  await damageFreePages(directory);
+  await assert.rejects(walkLmdb(directory), { code: "DL_ERR_LOGDB_CORRUPT" });
+});
+
+const BEGIN = `printf '${WalkStep.Begun}'`;
+const NO_FINDINGS = {
+  "fails before it begins": "exit 1",
+  "crashes before it begins": "kill -SEGV $$",
+  "exits without having looked": "exit 0",
+  "is killed from outside": `${BEGIN}; kill -KILL $$`,
+  "is refused by the system": 'exec "$node" "$1" "$2/gone" "$3"',
+};
+for (const [what, script] of Object.entries(NO_FINDINGS)) {
+  test(`a child that ${what} has found nothing`, async (t) => {
+    const directory = await environment();
+    await replaceNode(t, script);
+    await assert.rejects(walkLmdb(directory), { code: "DL_ERR_STORAGE_FAILED", message: /could not be checked/ });
+  });
+}
+
+test("the original is read if the copy cannot be used", async (t) => {
+  const directory = await environment();
+  await replaceNode(t, `[ "$3" = read ] && exec "$node" "$@"; ${BEGIN}; printf '${WalkStep.Hindered}'`);
+  await walkLmdb(directory);
+});
+
+test("an environment is marked before its first read, so that a crash in it is followed by a check", async () => {
+  const directory = await environment();
+  const opened = await openCheckedLmdb(directory, async (lmdb) => ({
+    lmdb,
+    isMarked: existsSync(join(directory, "in-use")),
+  }));
+  await opened.lmdb.close();
+  assert.deepEqual([opened.isMarked, opened.lmdb.isUnclean], [true, false]);
+});

@@ -3,32 +3,63 @@
  * follows the offsets in its pages, so damaged pages crash the process that uses them. The child (walk-main.ts) reads
  * all data of a copy, and commits to it a few times, because only commits read the list of free pages. Run it before
  * opening an environment: damage then becomes an error, instead of a host that crashes at every start.
+ *
+ * Invariant: only the child's own verdict, or its crash while it uses the pages, counts as damage. A check that could not
+ * run has found nothing.
  */
-import { execFile } from "node:child_process";
+import { type ExecFileException, execFile } from "node:child_process";
 import { copyFile, mkdtemp, readdir, rm, stat } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { OpError } from "../errors.js";
+import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
+import { WalkStep } from "./walk-steps.js";
 
 const PROGRAM = fileURLToPath(new URL("./walk-main.js", import.meta.url));
 const FILE = "data.mdb";
 const COPY = "drumline-walk-";
+/** Signals with which a process ends itself. All others come from outside, as from an operator or the OOM killer. */
+const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "SIGILL", "SIGTRAP"];
 
-/** DL_ERR_LOGDB_CORRUPT if the child fails or exceeds its time limit; DL_ERR_STORAGE_FAILED if it cannot be started. */
+interface Walked {
+  /** `notBegun`: the child has not reached the environment. `unfinished`: something else than its pages stopped it. */
+  readonly verdict: "sound" | "damaged" | "notBegun" | "unfinished";
+  /** How the child ended. */
+  readonly ended: string;
+}
+
+/** Rejects with DL_ERR_LOGDB_CORRUPT for damage, and with DL_ERR_STORAGE_FAILED if the check could not run to its end. */
 export async function walkLmdb(directory: string): Promise<void> {
-  const { size } = await stat(join(directory, FILE));
+  const file = join(directory, FILE);
+  const { size } = await stat(file);
   const copy = size > LIMITS.lmdbCopyBytesMax ? undefined : await copied(directory);
-  const timeoutMs = LIMITS.lmdbWalkMs + size / LIMITS.lmdbWalkBytesPerMs;
+  const timeoutMs = Math.ceil(LIMITS.lmdbWalkMs + size / LIMITS.lmdbWalkBytesPerMs);
+  let walked: Walked | undefined;
   try {
-    const args = copy === undefined ? [PROGRAM, directory, "read"] : [PROGRAM, copy, "write"];
-    const ended = await run(args, timeoutMs);
-    if (ended === undefined) return;
-    throw new OpError("DL_ERR_LOGDB_CORRUPT", `LMDB damaged: ${join(directory, FILE)}: reading it ended with ${ended}`);
+    if (copy !== undefined) walked = await walk([copy, "write"], timeoutMs);
   } finally {
     if (copy !== undefined) await rm(copy, { recursive: true, force: true });
   }
+  // The obstacle may have been the place of the copy, such as a full disk.
+  if (walked === undefined || walked.verdict === "unfinished") walked = await walk([directory, "read"], timeoutMs);
+  const { verdict, ended } = walked;
+  if (verdict === "sound") return;
+  if (verdict === "damaged") {
+    throw new OpError("DL_ERR_LOGDB_CORRUPT", `LMDB damaged: ${file}: reading it ended with ${ended}`);
+  }
+  const what = `${file} could not be checked and may be sound: the child process that reads it ended with ${ended}`;
+  throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected" });
+}
+
+/**
+ * The preloads in NODE_OPTIONS are meant for the application, and may fail in a second process, as one that listens on a
+ * port does. The child gets them only if it cannot begin without, because they may also be what finds its packages.
+ */
+async function walk(args: readonly string[], timeoutMs: number): Promise<Walked> {
+  const { NODE_OPTIONS, ...env } = process.env;
+  const walked = await run(args, env, timeoutMs);
+  return walked.verdict === "notBegun" && NODE_OPTIONS ? await run(args, process.env, timeoutMs) : walked;
 }
 
 /** Undefined if there is no space for a copy. Then the original is only read. */
@@ -53,19 +84,26 @@ async function copiedTo(place: string, directory: string): Promise<string | unde
   }
 }
 
-/** Returns how the child failed; undefined if it succeeded. */
-function run(args: readonly string[], timeoutMs: number): Promise<string | undefined> {
-  const options = { timeout: Math.ceil(timeoutMs), killSignal: "SIGKILL" as const };
-  return new Promise((resolve, reject) => {
-    execFile(process.execPath, args, options, (error, _stdout, stderr) => {
-      if (error === null) resolve(undefined);
-      else if (typeof error.code === "string") {
-        const what = `LMDB cannot be looked at: ${error.code}`;
-        reject(new OpError("DL_ERR_STORAGE_FAILED", what, { cause: error }));
-      } else if (error.killed === true) resolve(`no end after ${options.timeout} ms`);
-      else resolve(error.signal ?? firstError(stderr));
+function run(args: readonly string[], env: NodeJS.ProcessEnv, timeout: number): Promise<Walked> {
+  return new Promise<Walked>((resolve) => {
+    execFile(process.execPath, [PROGRAM, ...args], { env, timeout, killSignal: "SIGKILL" }, (error, stdout, stderr) => {
+      const cause = typeof error?.code === "string" ? error.code : (error?.signal ?? firstError(stderr));
+      resolve({
+        verdict: verdictOf(stdout, error),
+        ended: error?.killed === true ? `no end after ${timeout} ms` : cause,
+      });
     });
-  });
+  }).catch((error: unknown) => ({ verdict: "notBegun", ended: errorText(error) }));
+}
+
+function verdictOf(stdout: string, error: ExecFileException | null): Walked["verdict"] {
+  if (stdout.includes(WalkStep.Sound)) return "sound";
+  if (stdout.includes(WalkStep.Damaged)) return "damaged";
+  if (!stdout.includes(WalkStep.Begun)) return "notBegun";
+  // Windows has no signals: there a crash gives an exit code with the highest bit set.
+  const hasCrashed =
+    CRASHES.includes(error?.signal ?? "") || (typeof error?.code === "number" && error.code >= 2 ** 31);
+  return hasCrashed && !stdout.includes(WalkStep.Hindered) ? "damaged" : "unfinished";
 }
 
 function firstError(text: string): string {
