@@ -93,9 +93,16 @@ export class Watchdog {
     return at;
   }
 
-  #start(): Worker {
+  /**
+   * A thread runs the preloads in NODE_OPTIONS again, and one that listens on a port would fail and end the process. So
+   * the thread gets them only if it cannot start without, because they may also be what finds its file.
+   */
+  #start(hasPreloads = false): Worker {
     const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd };
-    const worker = new Worker(new URL("./watchdog-thread.js", import.meta.url), { workerData, execArgv: [] });
+    const { NODE_OPTIONS, ...others } = process.env;
+    const env = hasPreloads ? process.env : others;
+    const worker = new Worker(new URL("./watchdog-thread.js", import.meta.url), { workerData, execArgv: [], env });
+    if (NODE_OPTIONS && !hasPreloads) worker.once("error", () => this.#start(true));
     worker.unref();
     return worker;
   }
