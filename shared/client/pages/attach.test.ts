@@ -263,6 +263,50 @@ test("attach shares its server, serves the client, and leaves nothing behind", a
   assert.deepEqual([server.listenerCount("upgrade"), attachment.stats().pages], [1, 0]);
 });
 
+test("a WebSocket library that takes every upgrade does not see those of the path, in either order", async (t) => {
+  for (const isFirst of [true, false]) {
+    const { server, address, url } = await webServer(t);
+    const greedy = (): WebSocketServer =>
+      new WebSocketServer({ server }).on("connection", (ws) => ws.close(4000, "own"));
+    if (isFirst) greedy();
+    const attachment = drumline.attach(server, { path: "/objects", types: [Room], authenticate: userOf });
+    t.after(() => attachment.close());
+    if (!isFirst) greedy();
+    assert.match(await new RawPage(t, url, "").ended, /not logged in/);
+    assert.equal(await pageOf(t, url, "ann").object<Room>("room", "beside").count(), 0);
+    assert.equal(await new RawPage(t, `ws://${address}/own`, "ann").ended, "4000 own");
+    await attachment.close();
+    assert.equal(await new RawPage(t, url, "ann").ended, "4000 own");
+  }
+});
+
+test("an exception while a page is admitted ends only its connection", async (t) => {
+  const { url, log } = await serve(t);
+  const failing = t.mock.method(WebSocketServer.prototype, "handleUpgrade", secret);
+  await new RawPage(t, url, "ann").ended;
+  assert.match(log.join(), /a page could not be admitted.*a secret of the server/);
+  failing.mock.restore();
+  assert.equal(await pageOf(t, url, "ann").object<Room>("room", "beside").count(), 0);
+});
+
+for (const isPeriodic of [false, true]) {
+  test(`a watch that authorize no longer allows ends with ${isPeriodic ? "the next check" : "recheck"}`, async (t) => {
+    const { url, attachment, stats } = await serve(t, isPeriodic ? { recheckMs: 200 } : {});
+    const key = `withdrawn ${isPeriodic}`;
+    const watchAs = (user: string) => pageOf(t, url, user).object<Room>("room", key).watch("count");
+    const [allowed, ...withdrawn] = [watchAs("ann"), watchAs("mallory"), watchAs("mallory")] as const;
+    for (const watch of [allowed, ...withdrawn]) assert.equal((await watch.next()).value, 0);
+    banned.add("mallory");
+    t.after(() => banned.delete("mallory"));
+    if (isPeriodic) await eventually("the watches have ended", () => stats().watches === 1);
+    else await attachment.recheck();
+    await drumline.object(Room, key).add();
+    for (const watch of withdrawn) await assert.rejects(watch.next(), { code: "DL_ERR_NOT_AUTHORIZED" });
+    assert.equal((await allowed.next()).value, 1);
+    await eventually("one upstream is left", () => stats().upstreams === 1 && stats().watches === 1);
+  });
+}
+
 test("a page without a login is refused, one whose login ends is closed, and a failing check is tried again", async (t) => {
   const sessions = new Map<string, unknown>([
     ["a", "ann"],

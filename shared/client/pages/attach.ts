@@ -17,7 +17,8 @@ import type { PageRoute } from "./route.js";
 export interface Attachment {
   /**
    * Asks `authenticate` again now, for the connections of one user or for all, and closes those whose login has ended.
-   * Call it after a logout.
+   * The watches and `follow` loops of the others must pass `authorize` again. Call it after a logout, or when a user
+   * loses a right.
    */
   recheck(caller?: string): Promise<void>;
   /** Counts since `attach`, for the application's metrics. */
@@ -50,29 +51,36 @@ export function attach(given: WebServer, options: AttachOptions, route: PageRout
   const stopping = new AbortController();
   const gate = import("./gate.js").then(({ Gate }) => new Gate({ settings, route, monitor, env }, stopping.signal));
   const onUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
-    const wanted = pathOf(request);
-    if (wanted === path) {
-      // Node has removed its own listener, and an error without one would end the process.
-      socket.on("error", () => socket.destroy());
-      void gate.then((opened) => opened.admit(request, socket, head));
-      return;
-    }
-    // Node leaves an upgrade open if there is any listener. Unless the application has one, the last of ours ends it.
-    const paths = attachedPaths();
-    if (paths.at(-1) === path && !paths.includes(undefined) && !paths.includes(wanted)) refuseUpgrade(socket, 404);
+    // Node has removed its own listener, and an error without one would end the process.
+    socket.on("error", () => socket.destroy());
+    gate
+      .then((opened) => opened.admit(request, socket, head))
+      .catch((error) => {
+        socket.destroy();
+        monitor.warn("a page could not be admitted", { error: errorText(error) });
+      });
   };
-  server.on("upgrade", Object.assign(onUpgrade, { [PATH]: path }));
-  const stopServing = intercept(server, `${path.replace(/\/$/, "")}/client.js`, (request, response) => {
+  // Node emits upgrades only while there is a listener, and then leaves them open. Unless the application has one, the
+  // last of ours ends those of other paths.
+  const onOtherUpgrade = (request: IncomingMessage, socket: Duplex): void => {
+    const paths = attachedPaths();
+    if (paths.at(-1) === path && !paths.includes(undefined) && !paths.includes(pathOf(request)))
+      refuseUpgrade(socket, 404);
+  };
+  server.on("upgrade", Object.assign(onOtherUpgrade, { [PATH]: path }));
+  const onClientRequest = (request: IncomingMessage, response: ServerResponse): void => {
     import("./client-file.js")
       .then(({ sendClient }) => sendClient(request, response))
       .catch((error) => {
         monitor.warn("the client for pages cannot be served", { error: errorText(error) });
-        response.writeHead(500).end();
+        if (response.headersSent) response.destroy();
+        else response.writeHead(500).end();
       });
-  });
+  };
+  const stopServing = intercept(server, path, { onUpgrade, onClientRequest });
   let closing: Promise<void> | undefined;
   const close = async (): Promise<void> => {
-    server.off("upgrade", onUpgrade);
+    server.off("upgrade", onOtherUpgrade);
     stopServing();
     onClose();
     // At once, so that pages repeat their calls elsewhere, and get no error of a client that is closing.
@@ -93,22 +101,27 @@ function pathOf({ url = "" }: IncomingMessage): string {
   return url.split("?", 1)[0] ?? "";
 }
 
+interface Handlers {
+  onUpgrade(request: IncomingMessage, socket: Duplex, head: Buffer): void;
+  onClientRequest(request: IncomingMessage, response: ServerResponse): void;
+}
+
 /**
- * Answers GET and HEAD of one path in the place of the application. A listener could not do that, because all others
- * would answer too. Returns the function that ends it.
+ * Takes the upgrades of a path, and GET and HEAD of `client.js` below it, before any listener sees them. A listener could
+ * not do that, because all others would answer too: most WebSocket libraries accept or destroy every upgrade. Returns
+ * the function that ends it.
  */
-function intercept(
-  server: Server,
-  path: string,
-  answer: (request: IncomingMessage, response: ServerResponse) => void,
-): () => void {
+function intercept(server: Server, path: string, handlers: Handlers): () => void {
+  const clientPath = `${path.replace(/\/$/, "")}/client.js`;
   const before = server.emit;
   let isActive = true;
   const emit = (event: string, ...args: unknown[]): boolean => {
-    const [request, response] = args as [IncomingMessage, ServerResponse];
+    const request = args[0] as IncomingMessage;
     const isRead = isActive && event === "request" && (request.method === "GET" || request.method === "HEAD");
-    if (!isRead || pathOf(request) !== path) return Reflect.apply(before, server, [event, ...args]);
-    answer(request, response);
+    if (isRead && pathOf(request) === clientPath) handlers.onClientRequest(request, args[1] as ServerResponse);
+    else if (isActive && event === "upgrade" && pathOf(request) === path) {
+      handlers.onUpgrade(request, args[1] as Duplex, args[2] as Buffer);
+    } else return Reflect.apply(before, server, [event, ...args]);
     return true;
   };
   server.emit = emit;

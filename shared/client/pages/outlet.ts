@@ -10,7 +10,7 @@ export interface Wire {
 
 export class Outlet {
   readonly id: number;
-  /** Set while the outlet gets rows that were read in another caller's name. It makes it read in its own once. */
+  /** Set while the outlet gets answers or rows from an upstream. It makes it pass `authorize` before it gets more. */
   authorizeAgain: (() => void) | undefined;
   readonly #wire: Wire;
   readonly #ending = new AbortController();

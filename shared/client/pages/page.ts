@@ -120,7 +120,7 @@ export class Page {
     else this.#webSocket.send(encodeValue(reply, "a reply"));
   }
 
-  /** Makes each `follow` that shares an upstream pass `authorize` again. */
+  /** Makes each watch and `follow` pass `authorize` again. */
   authorizeAgain(): void {
     for (const outlet of this.#outlets.values()) outlet.authorizeAgain?.();
   }

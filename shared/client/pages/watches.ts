@@ -3,7 +3,8 @@
  * because a query sees `caller`. A page that is slow skips answers.
  *
  * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So each page that joins
- * replaces the upstream by a new one, for all its readers.
+ * replaces the upstream by a new one, for all its readers, and so does each check of a login: hosts ask `authorize` only
+ * when a watch begins.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../errors.js";
@@ -15,6 +16,7 @@ import type { Context } from "./route.js";
 
 interface Shared {
   readonly readers: Set<Outlet>;
+  /** Undefined until the next reader that runs begins one. */
   upstream: AbortController | undefined;
   /** Of the present upstream. */
   newest: ObjectAnswer | { readonly error: unknown } | undefined;
@@ -37,15 +39,20 @@ export class Watches {
     const shared = this.#shared.get(id) ?? { readers: new Set(), upstream: undefined, newest: undefined };
     this.#shared.set(id, shared);
     shared.readers.add(outlet);
-    void this.#read(shared, caller, { type, key, name, args });
+    outlet.authorizeAgain = () => dropUpstream(shared);
+    dropUpstream(shared);
     try {
       for (let sent: ObjectAnswer | undefined; outlet.isOpen; ) {
+        if (shared.upstream === undefined) void this.#read(shared, caller, { type, key, name, args });
         const { newest } = shared;
         if (newest !== undefined && "error" in newest) throw newest.error;
         if (newest === undefined || newest === sent || outlet.isBlocked) await outlet.changed();
         else {
+          const { value, refusal } = newest;
+          // A new upstream begins with the present answer, which the page mostly has.
+          const isKnown = sent !== undefined && sent.refusal === refusal && Buffer.compare(sent.value, value) === 0;
           sent = newest;
-          outlet.send({ kind: "answer", id: outlet.id, value: newest.value, refusal: newest.refusal });
+          if (!isKnown) outlet.send({ kind: "answer", id: outlet.id, value, refusal });
         }
       }
     } finally {
@@ -59,9 +66,7 @@ export class Watches {
 
   async #read(shared: Shared, caller: string, query: Message): Promise<void> {
     const { route, monitor } = this.#context;
-    shared.upstream?.abort();
     shared.upstream = new AbortController();
-    shared.newest = undefined;
     const { signal } = shared.upstream;
     const publish = (newest: Shared["newest"]): void => {
       if (signal.aborted) return;
@@ -79,4 +84,12 @@ export class Watches {
       monitor.stats.upstreams -= 1;
     }
   }
+}
+
+/** No reader gets another answer before a new upstream has passed `authorize`. */
+function dropUpstream(shared: Shared): void {
+  shared.upstream?.abort();
+  shared.upstream = undefined;
+  shared.newest = undefined;
+  for (const reader of shared.readers) reader.wake();
 }
