@@ -2,6 +2,7 @@
 import { Access, type ClientAccess } from "../access/index.js";
 import type { Index, ReplicaId, ShardId } from "../types/ids.js";
 import { NODE_HOST_SERVICE } from "../wire/index.js";
+import { Connection } from "./connection.js";
 import { HostLink, limitOf } from "./host-link.js";
 
 /** See proto/backups.proto for the requests. */
@@ -10,7 +11,7 @@ export class ExportClient {
 
   /** Connects at the first call. */
   constructor(address: string, access: ClientAccess | Access) {
-    this.#link = new HostLink(address, Access.of(access));
+    this.#link = new HostLink(new Connection(address, Access.of(access)));
   }
 
   /** Yields an export of the pinned state, or with `pinnedIndex` 0 of the present one. */
