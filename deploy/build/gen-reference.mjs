@@ -155,7 +155,12 @@ async function metrics() {
   const { NodeHost } = await load("nodehost/index.js");
   const { updateMasterMetrics } = await load("deploy/server/master-metrics.js");
   const dataDir = mkdtempSync(join(tmpdir(), "drumline-metrics-"));
-  const host = await NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: join(dataDir, "host"), shardMetrics: true });
+  const host = await NodeHost.open({
+    raftAddress: "127.0.0.1:0",
+    apiAddress: "127.0.0.1:0",
+    dataDir: join(dataDir, "host"),
+    shardMetrics: true,
+  });
   const text = host.writeHealthMetrics();
   await host.close();
   rmSync(dataDir, { recursive: true, force: true });

@@ -38,7 +38,7 @@ type Duplex = ServerDuplexStream<CallsRequestSent, CallsReplySent>;
 
 export interface CallStreamsOptions {
   readonly calls: Pick<RoutedCalls, "propose" | "proposeBatch" | "read">;
-  readonly objects?: Pick<ObjectService, "call" | "list">;
+  readonly objects?: Pick<ObjectService, "call" | "list" | "forward">;
   readonly env: Env;
   /** Memory limits of the gRPC server. */
   readonly limits?: Pick<CallLimits, "of">;
@@ -230,6 +230,7 @@ class CallStream {
       else if (call.proposeBatch) answer = { id, proposeBatch: await calls.proposeBatch(call.proposeBatch, limit) };
       else if (objects && call.objectCall) answer = { id, objectCall: await objects.call(call.objectCall, limit) };
       else if (objects && call.objectList) answer = { id, objectList: await objects.list(call.objectList, limit) };
+      else if (objects && call.forward) answer = { id, ...(await objects.forward(call.forward, limit)) };
       else throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
       memory.takeAnswer(sizeOf(answer));
       const doneMs = env.now();

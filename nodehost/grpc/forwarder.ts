@@ -1,24 +1,43 @@
 /**
  * Forwards proposals, reads and sessions of shards without a replica on this host to a host that has one, so that
  * clients need no routing. The registry of the masters says which hosts these are. Without it, the caller gets the
- * refusal of this host.
+ * refusal of this host. Calls of objects go to the one host that the caller names, because the caller counts the hosts
+ * that a command may have ended.
  *
  * Invariants:
  * - A call is forwarded by one host only: a forwarded call carries a mark, and is never forwarded again.
  * - A caller gains no rights. Forwarded calls show the certificate of this host, which may make all calls. So only
- *   calls for the role "data" are forwarded, after this host has found that the caller has that role.
+ *   calls for the role "data" are forwarded, after this host has found that the caller has that role. Calls and
+ *   watches of objects also carry the caller's name and role, which the other host believes because this is a host.
  * - A write goes on to the next host only if it certainly had no effect.
  */
 import { Metadata } from "@grpc/grpc-js";
-import { Access } from "../../shared/access/index.js";
-import { DEFAULT_TIMEOUT_MS, HostLink, HostOrder, isElsewhere, isOfShard } from "../../shared/client/port.js";
+import { Access, copyCaller } from "../../shared/access/index.js";
+import {
+  Connection,
+  DEFAULT_TIMEOUT_MS,
+  GRACE_MS,
+  HostLink,
+  HostOrder,
+  isElsewhere,
+  isOfShard,
+  limitOf,
+  SilenceError,
+} from "../../shared/client/port.js";
+import type { Metrics } from "../../shared/env/env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
+import { type AnswerSent, DEPLOYMENT_KEY, type ForwardSent } from "../../shared/wire/index.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 
 /** Metadata key of forwarded calls. */
 export const FORWARDED = "drumline-forwarded";
+/** Metadata key of forwarded calls that carry the name and role of their caller. Hosts before 0.4 send neither. */
+export const FOR_CALLER = "drumline-for-caller";
+
+/** Time for reaching the host that a caller names. That host may be dead, and the caller has others to ask. */
+const REACH_MS = 500;
 
 export interface ForwarderOptions {
   readonly hostId: HostId;
@@ -26,6 +45,9 @@ export interface ForwarderOptions {
   /** Certificate of this host, if it has one. */
   readonly tls: MutualTls | undefined;
   readonly now: () => number;
+  /** 0 while this host has joined no deployment. */
+  readonly deploymentId?: () => number;
+  readonly metrics?: Metrics;
 }
 
 /** A call that this host cannot serve. */
@@ -42,10 +64,17 @@ export class Forwarder {
   readonly #options: ForwarderOptions;
   readonly #links = new Map<string, HostLink>();
   readonly #order = new HostOrder();
+  /** By the metadata of a caller's stream or watch, and by address. Their streams end by themselves when idle. */
+  readonly #callerLinks = new WeakMap<Metadata, Map<string, HostLink>>();
+  readonly #forwarded: ReturnType<Metrics["counter"]> | undefined;
   #access: Access | undefined;
 
   constructor(options: ForwarderOptions) {
     this.#options = options;
+    this.#forwarded = options.metrics?.counter(
+      "drumline_forwarded_calls_total",
+      "Calls and watches that another host answered, because their client did not or could not call that host",
+    );
   }
 
   /**
@@ -63,22 +92,81 @@ export class Forwarder {
     for (const link of this.#order.of(
       hosts.map(({ apiAddress }) => this.#link(apiAddress)),
       "leader",
+      shardId,
     )) {
       const leftMs = endMs - now();
       if (leftMs < 1 || signal?.aborted === true) break;
+      if (link.connection.liveness.isSilent()) continue;
       try {
         const answer = await call(link, Math.floor(leftMs));
-        this.#order.onAnswer(link.address);
+        this.#order.onAnswer(link.address, shardId);
+        this.#forwarded?.add();
         return answer;
       } catch (error) {
         if (!isOpError(error)) throw error;
         const isGone = error.code === "DL_ERR_UNREACHABLE";
         if (isGone) this.#order.onUnreachable(link.address);
+        if (error.code === "DL_ERR_TIMEOUT") this.#order.onTimeout(link.address, shardId);
         if (!isElsewhere(error)) throw isGone ? lost(link.address, error) : error;
         if (isOfShard(error)) last = error;
       }
     }
     throw last;
+  }
+
+  /**
+   * Passes a call of objects to the host that the caller names. Resolves to undefined if that is this host, which the
+   * caller knows under another address.
+   */
+  async forwardTo(
+    { address, objectCall, objectList }: ForwardSent,
+    metadata: Metadata,
+  ): Promise<AnswerSent | undefined> {
+    const { now, hostId, registry } = this.#options;
+    const request = objectCall ?? objectList;
+    if (!request) throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
+    if (metadata.get(FORWARDED).length > 0) throw new OpError("DL_ERR_INVALID_OPERATION", "a call is forwarded once");
+    const shardId = request.shardId ?? 0;
+    const givenMs = request.timeoutMs || DEFAULT_TIMEOUT_MS;
+    // The margin lets this host name a silent one before the caller gives up.
+    const endMs = now() + givenMs - Math.min(GRACE_MS, givenMs / 2);
+    // Only the registry says where this host's certificate is shown, never the caller.
+    const target = (await registry.hostsOf(shardId)).find(({ apiAddress }) => apiAddress === address);
+    if (target === undefined)
+      throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no replica of shard ${shardId} is known at ${address}`);
+    if (target.hostId === hostId) return undefined;
+    const link = this.forCaller(target.apiAddress, metadata);
+    try {
+      const silence = link.connection.silence();
+      if (silence !== undefined) throw silence;
+      await link.prepare({ timeoutMs: Math.min(REACH_MS, givenMs) });
+      request.timeoutMs = Math.max(1, Math.floor(endMs - now()));
+      const answer = await link.ask(
+        shardId,
+        objectCall ? { objectCall } : { objectList: request },
+        limitOf(request.timeoutMs),
+      );
+      this.#forwarded?.add();
+      return answer;
+    } catch (error) {
+      if (!(error instanceof SilenceError)) throw error;
+      throw new OpError("DL_ERR_UNREACHABLE", `${address} fell silent with a forwarded call`, { outcome: "unknown" });
+    }
+  }
+
+  /** The link on which calls have the name and role of the caller whose own call has `metadata`. */
+  forCaller(address: string, metadata: Metadata): HostLink {
+    const links = this.#callerLinks.get(metadata) ?? new Map<string, HostLink>();
+    this.#callerLinks.set(metadata, links);
+    let link = links.get(address);
+    if (link === undefined) {
+      const passed = this.#marks();
+      passed.set(FOR_CALLER, "1");
+      copyCaller(metadata, passed);
+      link = new HostLink(this.#link(address).connection, passed);
+      links.set(address, link);
+    }
+    return link;
   }
 
   close(): void {
@@ -89,13 +177,19 @@ export class Forwarder {
   #link(address: string): HostLink {
     let link = this.#links.get(address);
     if (link === undefined) {
-      const metadata = new Metadata();
-      metadata.set(FORWARDED, this.#options.hostId);
       this.#access ??= new Access({ tls: this.#options.tls });
-      link = new HostLink(address, this.#access, metadata);
+      link = new HostLink(new Connection(address, this.#access, () => {}), this.#marks());
       this.#links.set(address, link);
     }
     return link;
+  }
+
+  #marks(): Metadata {
+    const metadata = new Metadata();
+    metadata.set(FORWARDED, this.#options.hostId);
+    const deploymentId = this.#options.deploymentId?.() ?? 0;
+    if (deploymentId !== 0) metadata.set(DEPLOYMENT_KEY, String(deploymentId));
+    return metadata;
   }
 }
 

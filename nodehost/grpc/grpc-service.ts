@@ -25,6 +25,7 @@ import type { RegistryFeed } from "../api/registry-feed.js";
 import type { App } from "../rsm/index.js";
 import { CallStreams } from "./call-streams.js";
 import { callOptions, completedOf, DataCalls } from "./data-calls.js";
+import { deploymentOf, refuseOtherDeployments } from "./deployment-check.js";
 import { Forwarder } from "./forwarder.js";
 import { holdsObjects, ObjectService } from "./object-calls.js";
 import { NODE_HOST_ROLES } from "./permissions.js";
@@ -57,18 +58,27 @@ export async function startNodeHostService(options: GrpcServiceOptions): Promise
   const { guard, host, registry, env } = options;
   const service = { ...NODE_HOST_SERVICE, calls: CALLS };
   const limits = new CallLimits(env);
-  const guarded = guard?.serverOptions(service, NODE_HOST_ROLES);
-  const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions(guarded) });
+  const deploymentId = deploymentOf(host);
+  const guarded = guard?.serverOptions(service, NODE_HOST_ROLES).interceptors ?? [];
+  const interceptors = [...guarded, refuseOtherDeployments(deploymentId)];
+  const server = new Server({ ...GRPC_OPTIONS, ...limits.serverOptions({ interceptors }) });
   const onBug = (method: string, error: unknown): void =>
     env.logger.error(
       { method, error: errorText(error) },
       "a call failed with an internal error; please report this bug",
     );
-  const forwarder = new Forwarder({ hostId: host.hostId, registry, tls: host.options.mutualTls, now: env.now });
-  const objects = new ObjectService({ host, registry, isGuarded: guard !== undefined });
+  const forwarder = new Forwarder({
+    hostId: host.hostId,
+    registry,
+    tls: host.options.mutualTls,
+    now: env.now,
+    metrics: env.metrics,
+    deploymentId,
+  });
+  const objects = new ObjectService({ host, registry, forwarder, isGuarded: guard !== undefined });
   const calls = new RoutedCalls(new DataCalls(host, registry, env, objects), forwarder);
   const streams = new CallStreams({ calls, objects, env, limits });
-  const unary = serve(NODE_HOST_SERVICE, handlers({ ...options, calls }), onBug, limits);
+  const unary = serve(NODE_HOST_SERVICE, handlers({ ...options, calls, deploymentId }), onBug, limits);
   server.addService(service, {
     ...unary,
     calls: (stream: Parameters<CallStreams["serve"]>[0]) => streams.serve(stream),
@@ -120,8 +130,10 @@ const LOG_QUERY_BYTES = 1024 * 1024;
 
 type Service = Handlers<typeof NODE_HOST_SERVICE>;
 
-function handlers(options: GrpcServiceOptions & { readonly calls: RoutedCalls }): Service {
-  const { host, apps, info, registry } = options;
+function handlers(
+  options: GrpcServiceOptions & { readonly calls: RoutedCalls; readonly deploymentId: () => number },
+): Service {
+  const { host, apps, info, registry, deploymentId } = options;
   return {
     ...dataHandlers(host, options.calls),
     ...membershipHandlers(host),
@@ -157,11 +169,12 @@ function handlers(options: GrpcServiceOptions & { readonly calls: RoutedCalls })
     },
     async *watchRegistry(_request, { signal }) {
       for await (const change of untilAborted(await registry.watch(), signal)) {
-        yield registryChangeToWire({ ...change, timeMs: host.clock.isSettled ? host.time() : 0 });
+        const timeMs = host.clock.isSettled ? host.time() : 0;
+        yield { ...registryChangeToWire({ ...change, timeMs }), deploymentId: deploymentId() };
       }
     },
     async ping() {
-      return {};
+      return { deploymentId: deploymentId() };
     },
   };
 }

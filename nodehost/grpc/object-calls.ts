@@ -19,9 +19,10 @@ import {
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { CallBytes } from "../../shared/wire/call-memory.js";
+import type { AnswerSent, ForwardSent } from "../../shared/wire/index.js";
 import type { HostCalls } from "../api/host-calls.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
-import { FORWARDED } from "./forwarder.js";
+import { FOR_CALLER, FORWARDED, type Forwarder } from "./forwarder.js";
 
 type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
 type IdOnWire = Sent<{ client: string; number: number; latestMs: number; confirmed: number; alias: string }>;
@@ -51,10 +52,12 @@ interface ObjectLimit {
 }
 
 const NOTHING = new Uint8Array(0);
+const PAGE_CALL = "a call in the name of a user";
 
 export interface ObjectServiceOptions {
   readonly host: Pick<HostCalls, "objects" | "machineOf">;
   readonly registry: Pick<RegistryFeed, "leaderOf">;
+  readonly forwarder: Pick<Forwarder, "forwardTo">;
   /** Callers are authenticated. Otherwise the name in the metadata could be anyone's. */
   readonly isGuarded: boolean;
 }
@@ -84,9 +87,7 @@ export class ObjectService {
       const value = encodeValue(this.#callerOf(metadata, undefined), name);
       return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
     }
-    // These two operations pass `authorize`.
-    const isAuthorized = name === "find" || name === "follow";
-    if (!type && !isAuthorized) demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);
+    demandRoleFor(request, metadata);
     // A backup must tell a shard of another app from one that is not ready, also on a host without objects.
     if (!type && name === "hold") demandObjects(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
@@ -125,9 +126,18 @@ export class ObjectService {
     };
   }
 
+  /** Passes a call to the host that the caller cannot reach. That host checks the caller again. */
+  async forward(request: ForwardSent, limit: ObjectLimit): Promise<AnswerSent> {
+    const { objectCall, objectList } = request;
+    if (objectCall) demandRoleFor(objectCall, limit.metadata);
+    const answer = await this.#options.forwarder.forwardTo(request, limit.metadata);
+    if (objectCall) return { objectCall: answer?.objectCall ?? (await this.call(objectCall, limit)) };
+    return { objectList: answer?.objectList ?? (await this.list(objectList ?? {}, limit)) };
+  }
+
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
-    // A forwarded call shows the certificate of a host, which could name any caller.
-    if (metadata.get(FORWARDED).length > 0) {
+    // A host before 0.4 does not say for whom it forwards, and with its certificate a query could name any caller.
+    if (metadata.get(FORWARDED).length > 0 && metadata.get(FOR_CALLER).length === 0) {
       throw new OpError("DL_ERR_SHARD_NOT_READY", `objects are watched on a host with a replica of shard ${shardId}`);
     }
     const named = decodeWatchQuery(query);
@@ -154,9 +164,17 @@ export class ObjectService {
   }
 }
 
+/** Throws DL_ERR_PERMISSION_DENIED if the call needs more than the role data, and the caller lacks that. */
+function demandRoleFor({ type, name }: ObjectCallOnWire, metadata: Metadata): void {
+  if (type?.startsWith(FOR_PAGE)) demandRole(metadata, "web", PAGE_CALL);
+  // `find` and `follow` pass `authorize`.
+  if (type || name === "find" || name === "follow" || name === ASK_CALLER) return;
+  demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);
+}
+
 /** Returns the call that a web server makes for a page. Throws unless the server may name callers. */
 function ofPage<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
-  demandRole(metadata, "web", "a call in the name of a user");
+  demandRole(metadata, "web", PAGE_CALL);
   const type = call.type.slice(FOR_PAGE.length);
   // All other operations on a shard bypass `authorize`.
   if (!call.caller || (type === "" && call.name !== "follow")) {

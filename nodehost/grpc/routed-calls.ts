@@ -26,9 +26,9 @@ type Replies = AsyncIterator<Sent<WatchReply>>;
 
 export class RoutedCalls {
   readonly #local: DataCalls;
-  readonly #forwarder: Pick<Forwarder, "forward">;
+  readonly #forwarder: Pick<Forwarder, "forward" | "forCaller">;
 
-  constructor(local: DataCalls, forwarder: Pick<Forwarder, "forward">) {
+  constructor(local: DataCalls, forwarder: Pick<Forwarder, "forward" | "forCaller">) {
     this.#local = local;
     this.#forwarder = forwarder;
   }
@@ -85,9 +85,10 @@ export class RoutedCalls {
       try {
         return await open(this.#local.watch(request, limit));
       } catch (refusal) {
-        return await this.#forward(refusal, { request, limit }, (link, timeoutMs) => {
+        return await this.#forward(refusal, { request, limit }, ({ address }, timeoutMs) => {
           const call = limitOf(timeoutMs, limit.signal);
-          return open(relay(link.newest(NODE_HOST_SERVICE.watch, { ...request, timeoutMs }, call), limit));
+          const link = this.#forwarder.forCaller(address, limit.metadata);
+          return open(relay(link.newest(NODE_HOST_SERVICE.watch, { ...request, timeoutMs }, call, true), limit));
         });
       }
     };

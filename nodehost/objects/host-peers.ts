@@ -64,7 +64,10 @@ export class HostPeers implements ObjectPeers {
     if (apiAddress === "") throw new OpError("DL_ERR_INVALID_CONFIG", "apiAddress is missing, which objects need");
     const { signal } = this.#closed;
     const registry = await ShardRegistry.open([apiAddress], { tls: options.mutualTls }, { signal });
-    this.#connection = { registry, slots: new SlotMap(registry, undefined), shards: new ShardClient(registry) };
+    const slots = new SlotMap(registry, undefined);
+    const shards = new ShardClient(registry);
+    shards.locate = slots.locate;
+    this.#connection = { registry, slots, shards };
     if (signal.aborted) this.close();
     return this.#connection;
   }

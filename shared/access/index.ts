@@ -2,4 +2,4 @@
 export { CallLimits } from "./call-limits.js";
 export { Access, type ClientAccess, type ClientTls } from "./client.js";
 export { type HttpServer, isOwnName, listen } from "./http.js";
-export { type Admission, CALLER_KEY, demandRole, Guard, type RoleTable, UnknownCaller } from "./server.js";
+export { type Admission, CALLER_KEY, copyCaller, demandRole, Guard, type RoleTable, UnknownCaller } from "./server.js";

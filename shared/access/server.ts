@@ -73,6 +73,11 @@ export function demandRole(metadata: Metadata, needed: Role, what: string): void
   throw new OpError("DL_ERR_PERMISSION_DENIED", detail);
 }
 
+/** Copies the caller's name and role into the metadata of a call that a host makes for this caller. */
+export function copyCaller(from: Metadata, to: Metadata): void {
+  for (const key of [CALLER_KEY, ROLE_KEY]) for (const value of from.get(key)) to.add(key, value);
+}
+
 /** Interval at which open streams and the expiry of certificates are checked. */
 const REVIEW_MS = 5_000;
 /** How long streams on a connection that accepts no new calls may continue. They are checked individually. */

@@ -9,6 +9,10 @@ import type { HostClient } from "./host-client.js";
 
 const HOSTS: Hosts = {
   isClosed: () => false,
+  epoch: () => 0,
+  forwarders: () => [],
+  silenceOf: () => undefined,
+  onTimeout() {},
   of: () => [{ address: "a" } as HostClient],
   onAnswer() {},
   onUnreachable() {},

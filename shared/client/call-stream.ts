@@ -6,7 +6,7 @@
  * `unknown`, unless the host says that it did not accept it.
  */
 import { performance } from "node:perf_hooks";
-import { type Client, type ClientDuplexStream, Metadata, type ServiceError } from "@grpc/grpc-js";
+import type { ClientDuplexStream, Metadata, ServiceError } from "@grpc/grpc-js";
 import { OpError } from "../errors.js";
 import type { ShardId } from "../types/ids.js";
 import {
@@ -22,6 +22,7 @@ import {
   weightOf,
 } from "../wire/index.js";
 import { CallQueue, type QueuedCall } from "./call-queue.js";
+import type { Connection } from "./connection.js";
 
 /** Content of a call. The stream reduces its timeout by the time that it waits in the client. */
 export type Question = Omit<CallSent, "id">;
@@ -98,6 +99,8 @@ type Duplex = ClientDuplexStream<CallsRequestSent, CallsReplySent>;
 
 export class CallStream {
   readonly #duplex: Duplex;
+  readonly #connection: Connection;
+  readonly #release: () => void;
   readonly #queue = new CallQueue<Waiting>(
     (call) => this.#send(call),
     (call) => this.#refuse(call),
@@ -114,8 +117,15 @@ export class CallStream {
   #usedMs = Number.POSITIVE_INFINITY;
   #isEnded = false;
 
-  private constructor(duplex: Duplex) {
+  private constructor(duplex: Duplex, connection: Connection) {
     this.#duplex = duplex;
+    this.#connection = connection;
+    this.#release = connection.liveness.add({
+      isWaiting: () => this.#open.size > 0 || this.#usedMs === Number.POSITIVE_INFINITY,
+      onSilent: () => {
+        if (connection.leavesSilent) this.#rejectWaiting(connection.silence());
+      },
+    });
     this.#timer = setInterval(() => this.#tick(), TICK_MS).unref();
   }
 
@@ -123,10 +133,10 @@ export class CallStream {
    * Resolves when the host has granted the first window; no call is sent before. Rejects with DL_ERR_NOT_IMPLEMENTED if
    * the host is of version 0.1.
    */
-  static open(client: Client, metadata = new Metadata()): Promise<CallStream> {
+  static open(connection: Connection, metadata: Metadata): Promise<CallStream> {
     const { path, requestSerialize, responseDeserialize } = CALLS;
-    const duplex = client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
-    const stream = new CallStream(duplex);
+    const duplex = connection.client.makeBidiStreamRequest(path, requestSerialize, responseDeserialize, metadata);
+    const stream = new CallStream(duplex, connection);
     return new Promise((resolve, reject) => {
       const end = (reason: OpError): void => {
         reject(reason);
@@ -194,10 +204,15 @@ export class CallStream {
       this.#flush();
       if (this.#refused.length === 0) return;
       // Shared, because creating an error costs more than a whole call.
-      const error = new BacklogError();
+      const error = this.#backlogError();
       for (const call of this.#refused) settle(call, error);
       this.#refused = [];
     });
+  }
+
+  /** The calls that a silent host leaves unanswered fill its window, however few the client makes. */
+  #backlogError(): OpError {
+    return this.#connection.silence() ?? new BacklogError();
   }
 
   #flush(): void {
@@ -212,6 +227,7 @@ export class CallStream {
   #take({ answers, windowCalls, windowBytes, goingAway, lastId }: CallsReplySent): void {
     const nowMs = performance.now();
     this.#usedMs = nowMs;
+    this.#connection.liveness.onHeard();
     for (const answer of answers ?? []) this.#onAnswer(answer);
     if (goingAway === true) this.#leave(lastId ?? 0);
     else this.#queue.grant(windowCalls ?? 0, windowBytes ?? 0, nowMs);
@@ -226,7 +242,8 @@ export class CallStream {
     if (read?.data) call.parts?.push(read.data);
     if (answer.more === true) return;
     this.#open.delete(id);
-    call.isAnswered = true;
+    // A forwarder that names a silent host does not answer for it.
+    call.isAnswered = !call.question.forward || error?.code !== "DL_ERR_UNREACHABLE";
     this.#queue.answered(call);
     if (error) settle(call, errorFromWire(error));
     else if (call.parts === undefined) settle(call, answer);
@@ -246,6 +263,7 @@ export class CallStream {
 
   #end(reason: OpError): void {
     clearInterval(this.#timer);
+    this.#release();
     this.#isEnded = true;
     const unknown = errorWithOutcome(reason, "unknown");
     for (const call of this.#open.values()) settle(call, unknown);
@@ -253,8 +271,7 @@ export class CallStream {
     this.#rejectWaiting();
   }
 
-  #rejectWaiting(): void {
-    const error = notSent("the connection ended");
+  #rejectWaiting(error = notSent("the connection ended")): void {
     for (const call of this.#queue.drain()) settle(call, error);
   }
 
@@ -271,7 +288,7 @@ export class CallStream {
     let late: OpError | undefined;
     this.#queue.forEachWaiting((call) => {
       if (call.isSettled || call.askedMs + call.timeoutMs > nowMs) return;
-      late ??= new BacklogError();
+      late ??= this.#backlogError();
       settle(call, late);
     });
     const isIdle = this.#open.size === 0 && this.#queue.waiting === 0;
@@ -296,6 +313,7 @@ function cancelWith(call: Waiting, signal: AbortSignal): void {
 }
 
 function requestOf(question: Question): { timeoutMs?: number | null } {
+  if (question.forward) return question.forward.objectCall ?? question.forward.objectList ?? {};
   return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};
 }
 

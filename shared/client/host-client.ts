@@ -20,6 +20,7 @@ import {
   nodeHostInfoFromWire,
   registryChangeFromWire,
 } from "../wire/index.js";
+import { Connection } from "./connection.js";
 import { type ClientCallOptions, checkUint, DEFAULT_TIMEOUT_MS, HostLink, limitOf } from "./host-link.js";
 
 export type { ClientCallOptions } from "./host-link.js";
@@ -95,9 +96,17 @@ export class HostClient {
   readonly #check = new OptionCheck("HostClient");
 
   /** Connects at the first call. Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used. */
-  constructor(address: string, access: ClientAccess | Access = {}) {
+  constructor(address: string, access?: ClientAccess | Access);
+  /** @internal */
+  constructor(address: string, access: Access, link: HostLink);
+  constructor(address: string, access: ClientAccess | Access = {}, link?: HostLink) {
     this.address = address;
-    this.#link = new HostLink(address, Access.of(access));
+    this.#link = link ?? new HostLink(new Connection(address, Access.of(access)));
+  }
+
+  /** @internal */
+  get connection(): Connection {
+    return this.#link.connection;
   }
 
   /**
@@ -170,22 +179,32 @@ export class HostClient {
     }
   }
 
-  /** Calls a command or query of an object; see ObjectClient. @internal */
-  callObject(request: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer & Pick<ProposeAnswer, "leader">> {
+  /** Calls a command or query of an object; see ObjectClient. With `address`, this host forwards it. @internal */
+  callObject(
+    request: ObjectCall,
+    options?: ClientCallOptions,
+    address?: string,
+  ): Promise<ObjectAnswer & Pick<ProposeAnswer, "leader">> {
     try {
       const timeoutMs = this.#timeoutOf(options);
       const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = request;
-      const question = { objectCall: { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs } };
+      const objectCall = { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs };
+      const question = address === undefined ? { objectCall } : { forward: { address, objectCall } };
       return this.#link.askFor(shardId, question, limitOf(timeoutMs, options?.signal), objectAnswerOf);
     } catch (error) {
       return Promise.reject(error);
     }
   }
 
-  /** Returns keys of a shard's objects. @internal */
-  async listObjects({ shardId, ...listing }: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
+  /** Returns keys of a shard's objects. With `address`, this host forwards the call. @internal */
+  async listObjects(
+    { shardId, ...listing }: ObjectListing,
+    options?: ClientCallOptions,
+    address?: string,
+  ): Promise<readonly string[]> {
     const timeoutMs = this.#timeoutOf(options);
-    const question = { objectList: { ...listing, shardId, timeoutMs } };
+    const objectList = { ...listing, shardId, timeoutMs };
+    const question = address === undefined ? { objectList } : { forward: { address, objectList } };
     const { objectList: reply } = await this.#link.ask(shardId, question, limitOf(timeoutMs, options?.signal));
     return reply?.keys ?? [];
   }
@@ -196,15 +215,30 @@ export class HostClient {
    * time until the first value. Throws when the host loses the leader of the shard, or is not reached. Then watch
    * again, on any host, with `after`: the index of the last value. ShardClient does that by itself.
    */
-  async *watch(
+  watch(
     shardId: ShardId,
     query: BytesInput,
     options?: ClientCallOptions & { readonly after?: Index },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
+    return this.openWatch(shardId, query, options, false);
+  }
+
+  /** With `leavesSilent` the watch also throws when the host falls silent. @internal */
+  async *openWatch(
+    shardId: ShardId,
+    query: BytesInput,
+    options: (ClientCallOptions & { readonly after?: Index }) | undefined,
+    leavesSilent: boolean,
+  ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
     const timeoutMs = this.#timeoutOf(options, WATCH_OPTIONS);
     checkUint("shardId", shardId);
     const request = { shardId, query: inputBytes(query, "query"), afterIndex: options?.after ?? 0, timeoutMs };
-    const replies = this.#link.newest(NODE_HOST_SERVICE.watch, request, limitOf(timeoutMs, options?.signal));
+    const replies = this.#link.newest(
+      NODE_HOST_SERVICE.watch,
+      request,
+      limitOf(timeoutMs, options?.signal),
+      leavesSilent,
+    );
     for await (const { found, data, index } of replies) yield { value: found ? ownBytes(data) : undefined, index };
   }
 

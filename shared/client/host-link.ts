@@ -1,33 +1,29 @@
 /**
- * The connection of this process to one host: proposals, reads and calls of objects on a call stream, everything else
- * as separate gRPC calls. It never retries.
+ * The calls of one caller to one host: proposals, reads and calls of objects on a call stream, everything else as
+ * separate gRPC calls. It never retries.
  *
  * Invariant: a call that was certainly not sent ends `rejected`.
  */
-import { Client, connectivityState, Metadata } from "@grpc/grpc-js";
-import type { Access } from "../access/index.js";
+import { connectivityState, Metadata } from "@grpc/grpc-js";
 import { isOpError, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { isSafeUint, type ShardId } from "../types/ids.js";
 import {
   type AnswerSent,
   bytesOf,
-  CHANNEL_OPTIONS,
   callStream,
   callUnary,
-  connectionProblem,
   errorWithOutcome,
   type Method,
   NODE_HOST_SERVICE,
 } from "../wire/index.js";
 import { type CallLimit, CallStream, type Question } from "./call-stream.js";
+import { CONNECT_MS, type Connection } from "./connection.js";
 import { Newest } from "./newest.js";
 
 export const DEFAULT_TIMEOUT_MS = 10_000;
 /** Margin of the client's deadline over the server's, so that the server's more specific error arrives first. */
-const GRACE_MS = 250;
-/** Time limit for connecting. A host whose machine is down does not refuse connections, it just does not respond. */
-const CONNECT_MS = 3_000;
+export const GRACE_MS = 250;
 /** Longer timers would fire at once. */
 const TIMER_MS_MAX = 2 ** 31 - 1;
 /**
@@ -38,20 +34,18 @@ const STREAMED_BYTES_MAX = 256 * 1024;
 
 export class HostLink {
   readonly address: string;
-  readonly #client: Client;
+  readonly connection: Connection;
   readonly #metadata: Metadata;
   /** Carries proposals and reads. */
   #stream: CallStream | undefined;
   #opening: Promise<CallStream | undefined> | undefined;
   /** The host has version 0.1, so each call is a separate gRPC call. */
   #hasNoStreams = false;
-  #isClosed = false;
 
-  /** Connects at the first call. `metadata` is sent with every call. */
-  constructor(address: string, access: Access, metadata = new Metadata()) {
-    this.address = address;
-    const { credentials, options } = access.channel(address);
-    this.#client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
+  /** `metadata` is sent with every call. */
+  constructor(connection: Connection, metadata = new Metadata()) {
+    this.address = connection.address;
+    this.connection = connection;
     this.#metadata = metadata;
   }
 
@@ -66,10 +60,11 @@ export class HostLink {
     checkUint("shardId", shardId);
     const bytes = bytesOf(question);
     if (bytes > STREAMED_BYTES_MAX) {
-      if (!question.objectCall) return this.#askUnary(question, limit).then(convert);
+      const objectCall = question.objectCall ?? question.forward?.objectCall;
+      if (!objectCall) return this.#askUnary(question, limit).then(convert);
       // No host accepts it, and a message beyond the limit of gRPC would end the stream with all its other calls.
       if (bytes > LIMITS.commandBytesMax) {
-        const what = `${bytes} bytes of arguments of ${question.objectCall.name}`;
+        const what = `${bytes} bytes of arguments of ${objectCall.name}`;
         return Promise.reject(
           new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectArgumentBytesMax}`),
         );
@@ -79,6 +74,11 @@ export class HostLink {
     return this.#openStream(limit).then(
       (stream) => stream?.ask(shardId, question, limit, convert) ?? this.#askUnary(question, limit).then(convert),
     );
+  }
+
+  /** Opens the call stream, or throws with the outcome `rejected`. The attempt goes on after `limit`. */
+  async prepare(limit: CallLimit): Promise<void> {
+    if (this.#stream?.isEnded !== false) await this.#openStream(limit);
   }
 
   async #askUnary(question: Question, limit: CallLimit): Promise<AnswerSent> {
@@ -96,8 +96,13 @@ export class HostLink {
     request: Request,
     limit: CallLimit,
   ): Promise<Reply> {
-    await this.#ready(limit.timeoutMs);
-    return await callUnary(this.#client, method, request, { ...limit, metadata: this.#metadata.clone() });
+    const { connection } = this;
+    await connection.ready(limit.timeoutMs);
+    const options = { ...limit, metadata: this.#metadata.clone() };
+    const answer = callUnary(connection.client, method, request, options);
+    const reply = await (connection.leavesSilent ? connection.awaiting(answer) : answer);
+    connection.liveness.onHeard();
+    return reply;
   }
 
   /** Calls a method with many replies. Ends when `signal` aborts; leaving the loop cancels the call. */
@@ -106,20 +111,23 @@ export class HostLink {
     request: Request,
     signal?: AbortSignal,
   ): AsyncGenerator<Reply> {
-    await this.#ready(DEFAULT_TIMEOUT_MS);
+    await this.connection.ready(DEFAULT_TIMEOUT_MS);
     const options = { metadata: this.#metadata.clone(), ...(signal === undefined ? {} : { signal }) };
-    yield* callStream(this.#client, method, request, options);
+    yield* callStream(this.connection.client, method, request, options);
   }
 
   /**
    * Like `follow`, but reads the replies as fast as they come, and yields only the newest one. So a slow reader never
-   * gets an old reply while there is a newer one. `timeoutMs` limits the time until the first reply.
+   * gets an old reply while there is a newer one. `timeoutMs` limits the time until the first reply. With
+   * `leavesSilent` it throws a SilentHostError if the host falls silent after that.
    */
   async *newest<Request, Reply>(
     method: Method<Request, unknown, never, Reply, true>,
     request: Request,
     { timeoutMs, signal }: CallLimit,
+    leavesSilent = false,
   ): AsyncGenerator<Reply> {
+    const { connection } = this;
     const stop = new AbortController();
     const leave = (): void => stop.abort();
     signal?.addEventListener("abort", leave, { once: true });
@@ -131,16 +139,27 @@ export class HostLink {
       },
       Math.min(timeoutMs, TIMER_MS_MAX),
     );
+    let isAnswered = false;
+    const release = connection.liveness.add({
+      isWaiting: () => leavesSilent && !stop.signal.aborted,
+      onSilent: () => {
+        if (leavesSilent && isAnswered) replies.end(connection.silence());
+      },
+    });
     const read = async (): Promise<void> => {
       for await (const reply of this.follow(method, request, stop.signal)) {
         clearTimeout(timer);
+        isAnswered = true;
+        connection.liveness.onHeard();
         replies.put(reply);
       }
     };
-    read().then(
-      () => replies.end(),
-      (error: unknown) => replies.end(error),
-    );
+    read()
+      .finally(release)
+      .then(
+        () => replies.end(),
+        (error: unknown) => replies.end(error),
+      );
     try {
       yield* replies.read();
     } finally {
@@ -153,27 +172,16 @@ export class HostLink {
   /** Measures the round trip time to the host, in milliseconds. */
   async ping(options?: ClientCallOptions): Promise<number> {
     const limit = limitOf(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
-    await this.#ready(limit.timeoutMs);
+    await this.connection.ready(limit.timeoutMs);
     const startMs = performance.now();
     await this.call(NODE_HOST_SERVICE.ping, {}, limit);
     return performance.now() - startMs;
   }
 
-  /** Throws unless there is a connection. */
-  async #ready(timeoutMs: number): Promise<void> {
-    if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
-    const problem = await connectionProblem(this.#client, Math.min(timeoutMs, CONNECT_MS));
-    if (problem === undefined) return;
-    // The call was not sent, so even a write can safely go to another host.
-    const what = problem.code === "DL_ERR_TIMEOUT" ? this.address : `${this.address}: ${problem.message}`;
-    throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected", cause: problem });
-  }
-
   /** Closes the connection. Open calls end with outcome `unknown`. */
   close(): void {
-    this.#isClosed = true;
     this.#stream?.close();
-    this.#client.close();
+    this.connection.close();
   }
 
   /** Undefined if the host has no call streams. All calls of a burst wait for the same attempt to connect. */
@@ -199,17 +207,18 @@ export class HostLink {
   }
 
   #silence(): OpError {
-    return this.#client.getChannel().getConnectivityState(false) === connectivityState.READY
+    return this.connection.isConnected
       ? new OpError("DL_ERR_TIMEOUT", "the host does not answer", { outcome: "rejected" })
       : new OpError("DL_ERR_UNREACHABLE", this.address, { outcome: "rejected" });
   }
 
   async #newStream(): Promise<CallStream | undefined> {
-    await this.#ready(CONNECT_MS);
+    const { connection } = this;
+    await connection.ready(CONNECT_MS);
     if (this.#hasNoStreams) return undefined;
     try {
-      const stream = await CallStream.open(this.#client, this.#metadata.clone());
-      if (this.#isClosed) stream.close();
+      const stream = await CallStream.open(connection, this.#metadata.clone());
+      if (connection.isClosed) stream.close();
       this.#stream = stream;
       return stream;
     } catch (error) {
@@ -218,7 +227,7 @@ export class HostLink {
       if (error.code !== "DL_ERR_NOT_IMPLEMENTED") throw errorWithOutcome(error, "rejected");
       this.#hasNoStreams = true;
       // After the next connect, try a stream again: the host may have been upgraded.
-      this.#client.getChannel().watchConnectivityState(connectivityState.READY, Number.POSITIVE_INFINITY, () => {
+      connection.client.getChannel().watchConnectivityState(connectivityState.READY, Number.POSITIVE_INFINITY, () => {
         this.#hasNoStreams = false;
       });
       return undefined;

@@ -1,8 +1,10 @@
 /**
  * Sorts the hosts that a ShardClient tries for a call: the leader's host first, the nearest one first, or randomly.
- * Hosts that were recently unreachable come last, because trying a dead machine takes seconds. Distances are measured
- * in the background and never delay a call.
+ * Hosts that were recently unreachable come last, because trying a dead machine takes seconds. So does a replica on
+ * which a call has timed out, whose state machine may hang. Distances are measured in the background and never delay a
+ * call.
  */
+import type { ShardId } from "../types/ids.js";
 import type { ClientCallOptions } from "./host-client.js";
 
 /** The replica that is tried first. The others follow if it does not answer. */
@@ -15,6 +17,8 @@ const PING_TIMEOUT_MS = 2_000;
 const NEWEST = 0.3;
 /** How long an unreachable host is tried last. */
 const AVOID_MS = 5_000;
+/** How long a replica is tried last after a timeout. Finding out that it still hangs costs a caller seconds. */
+const LATE_MS = 30_000;
 
 /** The part of HostClient that is needed here. */
 interface Host {
@@ -32,22 +36,42 @@ interface Distance {
 export class HostOrder {
   readonly #distances = new Map<string, Distance>();
   readonly #avoidedUntilMs = new Map<string, number>();
+  /** Replicas on which a call has timed out: until when each is avoided, by shard and address. */
+  readonly #late = new Map<ShardId, Map<string, number>>();
 
   /** Returns all of `hosts`, in the order in which to try them. The leader's must be the first of `hosts`. */
-  of<H extends Host>(hosts: readonly H[], from: ReadFrom): readonly H[] {
+  of<H extends Host>(hosts: readonly H[], from: ReadFrom, shardId: ShardId = 0): readonly H[] {
     const wanted = from === "nearest" ? this.#byDistance(hosts) : from === "random" ? shuffled(hosts) : hosts;
-    if (this.#avoidedUntilMs.size === 0) return wanted;
-    const isAvoided = ({ address }: Host): boolean => (this.#avoidedUntilMs.get(address) ?? 0) > performance.now();
-    const avoided = wanted.filter(isAvoided);
-    return [...wanted.filter((host) => !avoided.includes(host)), ...avoided];
+    const late = this.#late.get(shardId);
+    if (this.#avoidedUntilMs.size === 0 && late === undefined) return wanted;
+    const nowMs = performance.now();
+    for (const [address, untilMs] of late ?? []) if (untilMs <= nowMs) this.#forgetTimeout(address, shardId);
+    const rank = ({ address }: Host): number => late?.get(address) ?? (this.isAvoided(address) ? 1 : 0);
+    return [...wanted].sort((a, b) => rank(a) - rank(b));
   }
 
-  onAnswer(address: string): void {
+  /** True if the host was recently unreachable. */
+  isAvoided(address: string): boolean {
+    return (this.#avoidedUntilMs.get(address) ?? 0) > performance.now();
+  }
+
+  onAnswer(address: string, shardId: ShardId = 0): void {
     this.#avoidedUntilMs.delete(address);
+    this.#forgetTimeout(address, shardId);
+  }
+
+  onTimeout(address: string, shardId: ShardId): void {
+    const late = this.#late.get(shardId) ?? new Map<string, number>();
+    this.#late.set(shardId, late.set(address, performance.now() + LATE_MS));
   }
 
   onUnreachable(address: string): void {
     this.#avoidedUntilMs.set(address, performance.now() + AVOID_MS);
+  }
+
+  #forgetTimeout(address: string, shardId: ShardId): void {
+    const late = this.#late.get(shardId);
+    if (late?.delete(address) === true && late.size === 0) this.#late.delete(shardId);
   }
 
   /** Hosts without a measurement come last, in random order. */

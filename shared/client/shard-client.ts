@@ -6,16 +6,20 @@
  * After an unknown outcome the caller decides. Within a session (`withSession`) writes are retried after unknown
  * outcomes, too, because a series applies once. Reads are retried after every failure that another host may not have.
  */
+import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess } from "../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../access/option-check.js";
 import { type BytesInput, inputBytes } from "../codec/input-bytes.js";
 import type { OpError } from "../errors.js";
-import type { ObjectAnswer, ObjectCall, ObjectListing } from "../objects/port.js";
+import { FOR_PAGE, type ObjectAnswer, type ObjectCall, type ObjectListing } from "../objects/port.js";
+import { decodeWatchQuery } from "../objects/watch-codec.js";
 import type { Index, ShardId } from "../types/ids.js";
 import type { WatchedValue } from "../types/watched-value.js";
-import { type Attempt, Attempts, type Hosts } from "./attempts.js";
+import { DEPLOYMENT_KEY } from "../wire/index.js";
+import { type Attempt, Attempts, type Hosts, movedError } from "./attempts.js";
+import { Connection } from "./connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "./host-client.js";
-import { DEFAULT_TIMEOUT_MS } from "./host-link.js";
+import { DEFAULT_TIMEOUT_MS, HostLink } from "./host-link.js";
 import { HostOrder, type ReadFrom } from "./host-order.js";
 import { isElsewhere } from "./retry.js";
 import type { ShardRegistry } from "./shard-registry.js";
@@ -61,19 +65,29 @@ export class ShardClient {
   readonly #clients = new Map<string, HostClient>();
   /** Last result of `Route` for each shard, with the host that answered moved to the front. */
   readonly #addresses = new Map<ShardId, readonly string[]>();
-  readonly #order = new HostOrder();
+  /** Sent with every call. It names the deployment, so that no other one takes the call. */
+  readonly #metadata = new Metadata();
+  readonly #unfollow: (() => void) | undefined;
+  #order = new HostOrder();
+  #epoch = 0;
   readonly #check = new OptionCheck("ShardClient");
   readonly #hosts: Hosts = {
     isClosed: () => this.#isClosed,
+    epoch: () => this.#epoch,
     of: (shardId, from) => this.#hostsOf(shardId, from),
+    forwarders: (hosts) => this.#forwarders(hosts),
+    silenceOf: (host) => host.connection.silence(),
     onAnswer: (shardId, address, from) => {
-      this.#order.onAnswer(address);
+      this.#order.onAnswer(address, shardId);
       if (from === "leader") this.#stayWith(shardId, address);
     },
     onUnreachable: (address) => this.#order.onUnreachable(address),
+    onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
     forget: (shardId) => this.#addresses.delete(shardId),
   };
   #isClosed = false;
+  /** The shard that has a key now, in the keyspace that `shardId` had. Set by clients of objects. @internal */
+  locate: ((shardId: ShardId, key: string) => ShardId) | undefined;
 
   /**
    * `access` defaults to that of the registry. Closing the client does not close the registry. Throws
@@ -83,6 +97,10 @@ export class ShardClient {
     this.#route = route;
     const known = access ?? (isRegistry(route) ? route.access : {});
     this.#access = Access.of(known);
+    // A registry of an older copy of this package knows no deployments.
+    this.#unfollow = isRegistry(route)
+      ? route.followDeployment?.((id, isMove) => this.#onDeployment(id, isMove))
+      : undefined;
   }
 
   /**
@@ -127,13 +145,21 @@ export class ShardClient {
    * Calls an object through the leader's host. Also retries after unknown outcomes, because a command with an id is
    * applied once. @internal
    */
-  callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
-    const { shardId } = call;
+  callObject(first: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
+    let call = first;
     let silent: SilentHosts | undefined;
     let name: UnknownName | undefined;
-    return this.#try(shardId, options, {
+    return this.#try(call.shardId, options, {
       call: (host, timeoutMs) => host.callObject(call, callOf(timeoutMs, options)),
-      onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+      forward: (host, address, timeoutMs) => host.callObject(call, callOf(timeoutMs, options), address),
+      locate: () => {
+        // An operation is meant for its shard, and not for a key.
+        const isOfKey = call.type !== "" && call.type !== FOR_PAGE;
+        const shardId = (isOfKey ? this.locate?.(call.shardId, call.key) : undefined) ?? call.shardId;
+        if (shardId !== call.shardId) call = { ...call, shardId };
+        return shardId;
+      },
+      onAnswer: ({ leader }) => this.#learnLeader(call.shardId, leader),
       onError: (address, error) => {
         silent ??= new SilentHosts();
         silent.note(address, error);
@@ -142,8 +168,9 @@ export class ShardClient {
       },
       explain: (error) => silent?.explain(name?.explain(error)) ?? error,
       allows: (address) => silent?.allows(address) ?? true,
+      needsCheck: (address) => silent?.needsCheck(address) ?? false,
       limitMs: SESSION_ATTEMPT_MS,
-      again: (error) => isObjectCallAgain(error) || name?.doubts(error) === true,
+      again: (error) => silent?.isExhausted !== true && (isObjectCallAgain(error) || name?.doubts(error) === true),
     });
   }
 
@@ -151,6 +178,7 @@ export class ShardClient {
   async listObjects(listing: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
     return await this.#try(listing.shardId, options, {
       call: (host, timeoutMs) => host.listObjects(listing, callOf(timeoutMs, options)),
+      forward: (host, address, timeoutMs) => host.listObjects(listing, callOf(timeoutMs, options), address),
       again: isReadAgain,
       from: "random",
       share: 0.5,
@@ -160,7 +188,7 @@ export class ShardClient {
   /**
    * Queries the state machine now and whenever the state changes, for `for await`. The first value is a linearizable
    * read. Later ones follow each change of the answer; a slow reader only gets the newest one, and none ever gets an
-   * older value than before. If a replica loses its leader, the client goes on with another one. Throws
+   * older value than before. If a replica loses its leader or falls silent, the client goes on with another one. Throws
    * if none answers within `timeoutMs`. Leave the loop with `break` or `signal`.
    */
   watch(
@@ -169,17 +197,28 @@ export class ShardClient {
     options?: ClientCallOptions & { readonly from?: ReadFrom },
   ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
     const query = inputBytes(given, "query");
-    const open = (after: Index): Promise<OpenWatch> =>
-      this.#try(shardId, options, {
+    let watched = shardId;
+    let epoch: number | undefined;
+    const open = (after: Index): Promise<OpenWatch> => {
+      epoch ??= this.#epoch;
+      if (epoch !== this.#epoch) return Promise.reject(movedError());
+      return this.#try(watched, options, {
         names: WATCH_OPTIONS,
         call: async (host, timeoutMs) => {
-          const values = host.watch(shardId, query, { ...callOf(timeoutMs, options), after });
+          const values = host.openWatch(watched, query, { ...callOf(timeoutMs, options), after }, true);
           return { values, first: await values.next() };
+        },
+        locate: () => {
+          // In another shard, a reader that has had a value could go back in time.
+          if (after === 0) watched = this.locate?.(watched, decodeWatchQuery(query).key) ?? watched;
+          return watched;
         },
         again: isReadAgain,
         from: options?.from ?? this.#readFrom,
         share: 0.5,
+        firstMs: SESSION_ATTEMPT_MS,
       });
+    };
     return watchShard({ open, again: isReadAgain }, options?.signal);
   }
 
@@ -207,7 +246,8 @@ export class ShardClient {
   host(address: string): HostClient {
     let client = this.#clients.get(address);
     if (client === undefined) {
-      client = new HostClient(address, this.#access);
+      const connection = new Connection(address, this.#access, () => this.#checkHosts());
+      client = new HostClient(address, this.#access, new HostLink(connection, this.#metadata));
       this.#clients.set(address, client);
     }
     return client;
@@ -216,8 +256,37 @@ export class ShardClient {
   /** Closes the connections to all hosts. */
   close(): void {
     this.#isClosed = true;
+    this.#unfollow?.();
+    this.#disconnect();
+  }
+
+  #disconnect(): void {
     for (const client of this.#clients.values()) client.close();
     this.#clients.clear();
+  }
+
+  #onDeployment(deploymentId: number, isMove: boolean): void {
+    this.#metadata.set(DEPLOYMENT_KEY, String(deploymentId));
+    if (!isMove) return;
+    this.#epoch += 1;
+    this.#order = new HostOrder();
+    this.#disconnect();
+  }
+
+  /** What has cut off one host may have cut off others. Finding them one by one would use up a call's time. */
+  #checkHosts(): void {
+    for (const { connection } of this.#clients.values()) void connection.liveness.check();
+    if (isRegistry(this.#route)) this.#route.checkHost?.();
+  }
+
+  /** The host that the registry follows is one that this client reaches, if it reaches any. */
+  #forwarders(hosts: readonly HostClient[]): readonly HostClient[] {
+    const followed = isRegistry(this.#route) ? this.#route.followedAddress : undefined;
+    const all = new Set(followed === undefined ? hosts : [...hosts, this.host(followed)]);
+    return [...all].filter(
+      ({ address, connection }) =>
+        !connection.liveness.isSilent() && (address === followed || !this.#order.isAvoided(address)),
+    );
   }
 
   #write<Answer extends CommitAnswer>(
@@ -262,18 +331,18 @@ export class ShardClient {
 
   #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<Hosts["of"]> {
     const route = this.#route;
-    if (isRegistry(route)) return this.#ordered(route.addressesOf(shardId), from);
+    if (isRegistry(route)) return this.#ordered(shardId, route.addressesOf(shardId), from);
     const known = this.#addresses.get(shardId);
-    if (known !== undefined && known.length > 0) return this.#ordered(known, from);
+    if (known !== undefined && known.length > 0) return this.#ordered(shardId, known, from);
     return Promise.resolve(route(shardId)).then((found) => {
       this.#addresses.set(shardId, found);
-      return this.#ordered(found, from);
+      return this.#ordered(shardId, found, from);
     });
   }
 
-  #ordered(addresses: readonly string[], from: ReadFrom): readonly HostClient[] {
+  #ordered(shardId: ShardId, addresses: readonly string[], from: ReadFrom): readonly HostClient[] {
     const hosts = addresses.map((address) => this.host(address));
-    return this.#order.of(hosts, from);
+    return this.#order.of(hosts, from, shardId);
   }
 
   /** Tries the host that answered first next time. Not used with a registry. */

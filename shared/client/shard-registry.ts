@@ -2,6 +2,8 @@
  * ShardRegistry: keeps a copy of the deployment's hosts, shards and leaders in a client application. It follows one
  * NodeHost at a time (gRPC WatchRegistry) and needs no connection to masters or NATS. If no host is reachable, it keeps
  * the last known state. It is eventually consistent: it lags behind as far as the hosts lag behind their masters.
+ *
+ * Invariant: all that it holds is of one deployment, which HostFinder chooses.
  */
 import { Access, type ClientAccess } from "../access/index.js";
 import { OptionCheck } from "../access/option-check.js";
@@ -9,8 +11,12 @@ import { isOpError, OpError } from "../errors.js";
 import { type KnownLeader, RegistryTable } from "../registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../types/control.js";
 import type { HostId, ShardId } from "../types/ids.js";
-import { type ClientCallOptions, HostClient } from "./host-client.js";
-import { shuffled } from "./host-order.js";
+import { NODE_HOST_SERVICE, registryChangeFromWire } from "../wire/index.js";
+import { askDeployment } from "./ask-deployment.js";
+import { Connection } from "./connection.js";
+import type { ClientCallOptions } from "./host-client.js";
+import { HostFinder } from "./host-finder.js";
+import { HostLink } from "./host-link.js";
 import { pause } from "./pause.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -31,11 +37,16 @@ export type WatchedChange = RegistryChange & {
   readonly skipped: number;
 };
 
+/** `isMove`: the client had another deployment before. */
+type DeploymentListener = (deploymentId: number, isMove: boolean) => void;
+
 /** Hosts, shards, replicas and leaders of a deployment, kept up to date until `close`. */
 export class ShardRegistry {
   /** How the registry connects to hosts. A ShardClient that uses the registry connects in the same way. */
   readonly access: Access;
-  readonly #seeds: readonly string[];
+  readonly #finder: HostFinder;
+  readonly #listeners = new Set<DeploymentListener>();
+  #followed: Connection | undefined;
   readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
   /** The hosts' wall clock minus the monotonic clock. Until a host has sent its time, the local wall clock is used. */
@@ -45,14 +56,27 @@ export class ShardRegistry {
 
   private constructor(addresses: readonly string[], access: ClientAccess | Access) {
     this.access = Access.of(access);
-    this.#seeds = addresses;
+    this.#finder = new HostFinder(addresses, {
+      ask: (address) => askDeployment(address, this.access, this.#stop.signal),
+      known: () => [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []),
+      onError: (error) => {
+        this.#lastError = error;
+      },
+      onDeployment: (deploymentId, isMove) => {
+        if (isMove) this.#table.clear();
+        for (const listener of this.#listeners) listener(deploymentId, isMove);
+      },
+      warn: (text) => process.emitWarning(text, "DrumlineWarning"),
+    });
     this.#lastError = new OpError("DL_ERR_UNREACHABLE", addresses.join(", "), { outcome: "rejected" });
   }
 
   /**
    * Opens a registry. `addresses` are the `host:port` of the gRPC API of some hosts. It follows one of them, and moves
    * on to any other host of the deployment when these are unreachable. Resolves when it has everything that the host
-   * knows. If no host answers in time, rejects with the last error, such as DL_ERR_UNREACHABLE.
+   * knows. If no host answers in time, rejects with the last error, such as DL_ERR_UNREACHABLE. If the
+   * addresses belong to several deployments, it follows the one that most of them name, or rejects with
+   * DL_ERR_DEPLOYMENT_MISMATCH.
    */
   static async open(
     addresses: readonly string[],
@@ -62,7 +86,7 @@ export class ShardRegistry {
     if (addresses.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "no address is given, expected host:port");
     const registry = new ShardRegistry(addresses, access);
     registry.#check.names(options);
-    const isOpen = new Promise<void>((resolve) => void registry.#follow(resolve));
+    const isOpen = new Promise<void>((resolve, reject) => void registry.#follow(resolve, reject));
     try {
       await within(isOpen, options);
     } catch (error) {
@@ -144,6 +168,23 @@ export class ShardRegistry {
     if (this.#table.shards.has(shardId)) this.#table.learnLeader(shardId, leader);
   }
 
+  /** The address of the host that is followed at present. @internal */
+  get followedAddress(): string | undefined {
+    return this.#followed?.address;
+  }
+
+  /** Pings the followed host, and leaves it if it is silent. @internal */
+  checkHost(): void {
+    void this.#followed?.liveness.check();
+  }
+
+  /** Tells the deployment as soon as it is known, and each later one. Returns the function that ends this. @internal */
+  followDeployment(listener: DeploymentListener): () => void {
+    this.#listeners.add(listener);
+    if (this.#finder.deploymentId !== 0) listener(this.#finder.deploymentId, false);
+    return () => void this.#listeners.delete(listener);
+  }
+
   /** Stops following. The last known state can still be read. */
   close(): void {
     this.#stop.abort();
@@ -151,25 +192,22 @@ export class ShardRegistry {
   }
 
   /** Calls `onCurrent` when everything that a host knows is known here, too. */
-  async #follow(onCurrent: () => void): Promise<void> {
+  async #follow(onCurrent: () => void, onConflict: (error: unknown) => void): Promise<void> {
     const { signal } = this.#stop;
     for (let pauseMs = PAUSE_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS)) {
-      for (const address of this.#candidates()) {
-        if (signal.aborted) return;
-        const wasFollowed = await this.#followOne(address, onCurrent);
-        if (wasFollowed) pauseMs = PAUSE_MS;
+      try {
+        for await (const address of this.#finder.candidates()) {
+          if (signal.aborted) return;
+          if (!(await this.#followOne(address, onCurrent))) continue;
+          // What the other hosts answered before this one was followed is outdated.
+          pauseMs = PAUSE_MS;
+          break;
+        }
+      } catch (error) {
+        onConflict(error);
       }
       await pause(pauseMs, signal);
     }
-  }
-
-  /**
-   * The given addresses first, then all known hosts. Both in random order, which spreads the applications over the
-   * hosts.
-   */
-  #candidates(): readonly string[] {
-    const known = [...this.#table.hosts.values()].map((host) => host.apiAddress).filter((address) => address !== "");
-    return [...new Set([...shuffled(this.#seeds), ...shuffled(known)])];
   }
 
   /** Follows one host until the connection is lost. Returns true if the registry became current. Never rejects. */
@@ -177,10 +215,17 @@ export class ShardRegistry {
     const hostIds = new Set<HostId>();
     const shardIds = new Set<ShardId>();
     const state = { isCurrent: false, isComplete: false, offsetMs: Number.NEGATIVE_INFINITY };
-    let client: HostClient | undefined;
+    const left = new AbortController();
+    const leave = (): void => left.abort();
+    this.#stop.signal.addEventListener("abort", leave);
+    let connection: Connection | undefined;
     try {
-      client = new HostClient(address, this.access);
-      for await (const change of client.watchRegistry({ signal: this.#stop.signal })) {
+      connection = new Connection(address, this.access, leave);
+      this.#followed = connection;
+      for await (const sent of new HostLink(connection).follow(NODE_HOST_SERVICE.watchRegistry, {}, left.signal)) {
+        const change = registryChangeFromWire(sent);
+        if (!this.#finder.accepts(sent.deploymentId)) break;
+        connection.liveness.onHeard();
         this.#table.apply(change);
         if (change.timeMs) {
           // The message that waited least tells the time best. In a frozen process one can wait for hours.
@@ -201,7 +246,9 @@ export class ShardRegistry {
     } catch (error) {
       this.#lastError = isOpError(error) ? error : new OpError("DL_ERR_MALFORMED", address, { cause: error });
     } finally {
-      client?.close();
+      this.#stop.signal.removeEventListener("abort", leave);
+      this.#followed = undefined;
+      connection?.close();
     }
     return state.isCurrent;
   }

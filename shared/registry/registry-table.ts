@@ -113,6 +113,14 @@ export class RegistryTable {
     };
   }
 
+  /** Forgets everything, for the registry of another deployment. */
+  clear(): void {
+    this.#isComplete = false;
+    for (const hostId of this.#hosts.keys()) this.#removeHost(hostId);
+    for (const shardId of this.#shards.keys()) this.#removeShard(shardId);
+    this.#leaders.clear();
+  }
+
   close(): void {
     this.#isClosed = true;
     for (const watch of this.#watches) watch.end();

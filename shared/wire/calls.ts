@@ -10,12 +10,17 @@ const v1 = drumline.v1;
 
 export type CallSent = drumline.v1.Call.$Properties;
 export type CallGot = drumline.v1.Call.$Properties;
+export type ForwardSent = drumline.v1.ForwardRequest.$Properties;
 export type CallsRequestSent = drumline.v1.CallsRequest.$Properties;
 export type CallsReplySent = drumline.v1.CallsReply.$Properties;
 export type AnswerSent = drumline.v1.Answer.$Properties;
 
+/** Metadata key with the id of the deployment that the caller means. */
+export const DEPLOYMENT_KEY = "drumline-deployment";
+
 /** Bytes of the commands, the query or the arguments. */
-export function bytesOf({ propose, proposeBatch, read, objectCall }: Omit<CallSent, "id">): number {
+export function bytesOf({ propose, proposeBatch, read, objectCall, forward }: Omit<CallSent, "id">): number {
+  if (forward) return forward.objectCall?.args?.length ?? 0;
   if (proposeBatch) return (proposeBatch.commands ?? []).reduce((sum, command) => sum + command.length, 0);
   return (propose?.command?.length ?? 0) + (read?.query?.length ?? 0) + (objectCall?.args?.length ?? 0);
 }

@@ -139,6 +139,7 @@ export class ObjectClient {
     this.#registry = registry;
     this.#slots = slots;
     this.#shards = new ShardClient(registry);
+    this.#shards.locate = slots.locate;
     this.#timeoutMs = timeoutMs;
     this.#ids = new CallIds(() => registry.time());
   }

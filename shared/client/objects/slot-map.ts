@@ -4,7 +4,7 @@
  * Invariant: a slot that once had a shard keeps it until the registry names another one, so calls go on while no host
  * can be followed.
  */
-import { SLOTS } from "../../codec/slots.js";
+import { SLOTS, slotOf } from "../../codec/slots.js";
 import { OpError } from "../../errors.js";
 import type { RegistryShard } from "../../types/control.js";
 import type { ShardId } from "../../types/ids.js";
@@ -13,8 +13,10 @@ import type { ShardRegistry } from "../index.js";
 /** Shards by slot; 0 = unknown. */
 type Slots = Float64Array;
 
+type Registry = Pick<ShardRegistry, "watch"> & Partial<Pick<ShardRegistry, "followDeployment">>;
+
 export class SlotMap {
-  readonly #registry: Pick<ShardRegistry, "watch">;
+  readonly #registry: Registry;
   #wanted: string | undefined;
   readonly #keyspaces = new Map<string, Slots>();
   readonly #byShard = new Map<ShardId, Slots>();
@@ -28,9 +30,12 @@ export class SlotMap {
   #isClosed = false;
 
   /** `wanted`: name of the keyspace; undefined = the only one of the deployment. */
-  constructor(registry: Pick<ShardRegistry, "watch">, wanted: string | undefined) {
+  constructor(registry: Registry, wanted: string | undefined) {
     this.#registry = registry;
     this.#wanted = wanted;
+    registry.followDeployment?.((_, isMove) => {
+      if (isMove) this.#clear();
+    });
     void this.#follow();
   }
 
@@ -51,6 +56,9 @@ export class SlotMap {
     // After a keyspace has taken the name of a deleted one, the slots have shards of both for a moment.
     return target !== undefined && this.#owners.get(target) === this.#owners.get(shardId) ? target : undefined;
   }
+
+  /** The shard that has a key now, under the name of the keyspace that `shardId` has or had. */
+  readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
   /** Resolves to the shard of a slot in any keyspace. It does not wait for keyspaces or shards to be created. */
   async within(keyspace: string, slot: number): Promise<ShardId> {
@@ -126,6 +134,12 @@ export class SlotMap {
       this.#wake();
     }
     this.close();
+  }
+
+  /** In another deployment the same shard ids may belong to other keyspaces. */
+  #clear(): void {
+    for (const known of [this.#keyspaces, this.#byShard, this.#owners, this.#copies]) known.clear();
+    this.#isComplete = false;
   }
 
   #ordinary(): string[] {

@@ -1,0 +1,116 @@
+/**
+ * Notices that a host has fallen silent: its machine vanished, its process hangs, or the network drops packets. The
+ * connection itself shows that only after 10 to 20 s. So a host that owes an answer and sends nothing is pinged.
+ *
+ * Invariant: a pause of this process makes no host silent. That is why ticks are counted, and not time.
+ */
+import { performance } from "node:perf_hooks";
+
+const TICK_MS = 250;
+/** Ticks without a message of the host after which it is pinged, and after which it is silent. */
+const PING_TICKS = 3;
+const SILENT_TICKS = 8;
+/** Shortest time between two pings of a silent host. */
+const PING_AGAIN_MS = 100;
+
+/** Something that depends on the host, such as a stream of calls or a watch. */
+export interface Dependant {
+  isWaiting(): boolean;
+  onSilent(): void;
+}
+
+export class Liveness {
+  readonly #ping: () => Promise<boolean>;
+  readonly #onSilent: (() => void) | undefined;
+  readonly #dependants = new Set<Dependant>();
+  /** Callers of `check` that wait for its result. */
+  readonly #checks = new Set<() => void>();
+  #timer: NodeJS.Timeout | undefined;
+  #quietTicks = 0;
+  #isSilent = false;
+  #isPinging = false;
+  #pingedMs = Number.NEGATIVE_INFINITY;
+
+  /** `ping` resolves to true if the host has answered, and never rejects. */
+  constructor(ping: () => Promise<boolean>, onSilent?: () => void) {
+    this.#ping = ping;
+    this.#onSilent = onSilent;
+  }
+
+  /** True until the host is heard again. Asking pings a silent host, so one that nobody needs costs nothing. */
+  isSilent(): boolean {
+    if (this.#isSilent && performance.now() - this.#pingedMs >= PING_AGAIN_MS) this.#startPing();
+    return this.#isSilent;
+  }
+
+  /** Call it for every message of the host. */
+  onHeard(): void {
+    this.#quietTicks = 0;
+    this.#isSilent = false;
+  }
+
+  /** Returns the function that removes the dependant. */
+  add(dependant: Dependant): () => void {
+    this.#dependants.add(dependant);
+    this.#startTicks();
+    return () => void this.#dependants.delete(dependant);
+  }
+
+  /** Pings the host. Resolves when it has answered, has refused the connection or is silent, or after `timeoutMs`. */
+  check(timeoutMs = 2 * SILENT_TICKS * TICK_MS): Promise<void> {
+    if (this.isSilent()) return Promise.resolve();
+    return new Promise((resolve) => {
+      const done = (): void => {
+        clearTimeout(timer);
+        this.#checks.delete(done);
+        resolve();
+      };
+      const timer = setTimeout(done, Math.min(timeoutMs, 2 * SILENT_TICKS * TICK_MS));
+      this.#checks.add(done);
+      this.#quietTicks = Math.max(this.#quietTicks, PING_TICKS);
+      this.#startTicks();
+      this.#startPing();
+    });
+  }
+
+  #startTicks(): void {
+    this.#timer ??= setInterval(() => this.#tick(), TICK_MS).unref();
+  }
+
+  #tick(): void {
+    if (!this.#isAwaited()) {
+      this.#quietTicks = 0;
+      if (this.#dependants.size > 0) return;
+      clearInterval(this.#timer);
+      this.#timer = undefined;
+      return;
+    }
+    this.#quietTicks += 1;
+    if (this.#quietTicks >= PING_TICKS) this.#startPing();
+    if (this.#quietTicks < SILENT_TICKS || this.#isSilent) return;
+    this.#isSilent = true;
+    for (const dependant of [...this.#dependants]) dependant.onSilent();
+    this.#endChecks();
+    this.#onSilent?.();
+  }
+
+  #isAwaited(): boolean {
+    for (const dependant of this.#dependants) if (dependant.isWaiting()) return true;
+    return this.#checks.size > 0;
+  }
+
+  #startPing(): void {
+    if (this.#isPinging) return;
+    this.#isPinging = true;
+    this.#pingedMs = performance.now();
+    void this.#ping().then((isAnswered) => {
+      this.#isPinging = false;
+      if (isAnswered) this.onHeard();
+      this.#endChecks();
+    });
+  }
+
+  #endChecks(): void {
+    for (const done of this.#checks) done();
+  }
+}
