@@ -49,6 +49,12 @@ test("rebuilt masters and new hosts with the old names get everything back, with
   assert.deepEqual([code, /2 shards are restored/.test(out), /waiting for/.test(err)], [0, true, true], out + err);
   assert.deepEqual(await objectsOf(await b.connect()), expected);
   assert.match((await b.run("restore", "--from", from, "--everything", "--yes")).err, /nothing is lost/);
+
+  // The lineage stays raised, as after growth. That does not make a deleted keyspace one that is not lost.
+  await b.d.call(MASTER_SERVICE.deleteKeyspace, { name: "main", deleteShards: true });
+  assert.match(await b.ok("restore", "--from", from, "--everything", "--yes"), /keyspace main is restored as main/);
+  await eventually("clients find it", async () => (await (await b.connect("main", 1_000)).status()).length === 2);
+  assert.deepEqual(await objectsOf(await b.connect()), expected);
 });
 
 test("a new deployment of one host takes everything, in place of its empty keyspace", async (t) => {

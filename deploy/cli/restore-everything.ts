@@ -1,9 +1,10 @@
 /**
- * `drumline restore --everything`. If the masters are those of the backup, it takes all steps from there to healthy
- * shards under their own ids. In a new deployment it makes a copy of each keyspace and shard under its own name.
+ * `drumline restore --everything`. If the masters are those of the backup and shards are lost, it takes all steps from
+ * there to healthy shards under their own ids. In a new deployment, and after a deletion, it makes a copy of each
+ * keyspace and shard under its own name.
  */
 import { isRestoring, type MasterView, slotsByShard } from "../../master/db/index.js";
-import type { DetailedStatus, ManagedShard } from "../../shared/client/index.js";
+import type { DetailedStatus } from "../../shared/client/index.js";
 import { detailOf, isOpError, OpError } from "../../shared/errors.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { damaged, StoredBackup } from "./backup-stored.js";
@@ -44,10 +45,25 @@ export async function restoreEverything(call: Call, flags: CopyFlags): Promise<n
     const shards = await admin.shards({ unhealthy: true });
     return [await admin.detailed.status(), shards] as const;
   });
-  const isItsOwn = status.lineage > 0 || unhealthy.some(({ state }) => state === "unavailable");
   const restoring = { call, backup, masters, flags, waiting };
-  if (status.deploymentId === masters.deploymentId && isItsOwn) return await inPlace(restoring, status, unhealthy);
+  if (status.deploymentId !== masters.deploymentId) return await asCopies(restoring);
+  const begun = (await admin.operations({ finished: true })).filter(({ reason }) => /^restore from /.test(reason));
+  const live = unhealthy.filter(({ state }) => state !== "tombstoned");
+  const isRepeat = live.some(({ shardId }) => begun.some((operation) => operation.shardId === shardId));
+  if (isRepeat || unhealthy.some(({ state }) => state === "unavailable")) {
+    return await inPlace(restoring, status, isRepeat);
+  }
+  if (status.lineage > 0 && (await hasAllShards(restoring))) {
+    throw new OpError("DL_ERR_REJECTED", "nothing is lost: all shards have a leader");
+  }
   return await asCopies(restoring);
+}
+
+/** True if no shard of the backup has been deleted since. */
+async function hasAllShards({ call, masters }: Restoring): Promise<boolean> {
+  const live = (await call.admin.shards()).filter(({ state }) => state !== "tombstoned");
+  const shardIds = new Set(live.map(({ shardId }) => shardId));
+  return [...masters.shards.values()].every((one) => one.tombstone || isRestoring(one) || shardIds.has(one.shardId));
 }
 
 interface Restoring {
@@ -70,11 +86,7 @@ async function until<T>(waiting: Waiting, codes: readonly string[], what: string
   }
 }
 
-async function inPlace(
-  restoring: Restoring,
-  status: DetailedStatus,
-  unhealthy: readonly ManagedShard[],
-): Promise<number> {
+async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: boolean): Promise<number> {
   const { call, backup, flags, waiting } = restoring;
   const { output, admin } = call;
   if ((flags.app ?? flags.storage) !== undefined || Object.keys(membersOfFlags(flags)).length > 0) {
@@ -82,11 +94,6 @@ async function inPlace(
       "DL_ERR_INVALID_ARGUMENT",
       "these masters know the shards, so app, storage and members stay as they are",
     );
-  }
-  const begun = (await admin.operations({ finished: true })).filter(({ reason }) => /^restore from /.test(reason));
-  const isRepeat = unhealthy.some(({ shardId }) => begun.some((operation) => operation.shardId === shardId));
-  if (!isRepeat && !unhealthy.some(({ state }) => state === "unavailable")) {
-    throw new OpError("DL_ERR_REJECTED", "nothing is lost: all shards have a leader");
   }
   if (flags.force !== true) for (const shardId of backup.manifest?.shardIds ?? []) await backup.verify(shardId);
   const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
