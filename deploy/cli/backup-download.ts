@@ -6,7 +6,7 @@
  */
 import { mkdir, readdir, rm } from "node:fs/promises";
 import * as path from "node:path";
-import { exportName, parseManifest, writeManifestText } from "../../master/loop/index.js";
+import { exportName, parseManifest, STARTED, writeManifestText, writeStarted } from "../../master/loop/index.js";
 import { writeExport } from "../../nodehost/backups.js";
 import type { BackupProgress } from "../../shared/client/index.js";
 import type { BackupPart } from "../../shared/client/master-backups.js";
@@ -34,13 +34,14 @@ export async function download(
   };
   try {
     let part = await next();
+    await writeStarted(createRealFiles(), directory, { shards: part.total, mastersOnly });
     while (part.manifest === "") part = part.description === "" ? await next() : await receive(directory, part, next);
     // The master records the backup before it ends the call, and only then accepts the next one.
     await parts.next();
     return { ...(await complete(directory, part.manifest)), id: part.id, done: part.done, total: part.total };
   } catch (error) {
     const names = await readdir(directory).catch(() => []);
-    for (const name of names.filter((one) => /^shard-\d+$/.test(one))) {
+    for (const name of names.filter((one) => one === STARTED || /^shard-\d+$/.test(one))) {
       await rm(path.join(directory, name), { recursive: true, force: true });
     }
     throw isOpError(error) ? error : unwritable(directory, error);

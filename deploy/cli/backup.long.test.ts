@@ -96,7 +96,7 @@ test("a host that dies between pin and write costs a second cut, not the backup"
           if (part.data.length > 0) await meet();
         }
       }
-      return { ...pin, stream, exportTo: (to: string) => meet().then(() => pin.exportTo(to)) };
+      return { ...pin, stream };
     });
   }
   const consistentIn = (directory: string) =>
@@ -122,18 +122,21 @@ test("through any master a backup shows its progress, and a download that is lef
   const admin = new MasterClient(follower.api.address, {}, { timeoutMs: HANG_MS });
   t.after(() => admin.close());
   const host = b.hosts[0] ?? assert.fail();
-  const snapshot = host.syncRequestSnapshot.bind(host);
+  const streamExport = host.streamExport.bind(host);
   let open = (): void => {};
   const gate = new Promise<void>((resolve) => (open = resolve));
-  t.mock.method(host, "syncRequestSnapshot", (...args: Parameters<typeof snapshot>) =>
-    gate.then(() => snapshot(...args)),
-  );
+  t.mock.method(host, "streamExport", async function* (shardId: number) {
+    await gate;
+    yield* streamExport(shardId);
+  });
   const { id } = await admin.backups.begin({ to: b.d.pathOf("shared") });
   await eventually("shard 0 is saved", async () => (await admin.backups.get(id)).done === 1);
   assert.deepEqual(
     (await admin.backups.list()).map(({ state, saved, shards }) => [state, saved, shards]),
     [["running", 1, 2]],
   );
+  // This is also what a master that dies now leaves behind.
+  assert.match((await runCaptured("backup", "list", b.d.pathOf("shared"))).out, /interrupted +1 of 2 /);
   const ended = await admin.backups.wait(id, { onProgress: open });
   assert.deepEqual([ended.running, ended.failed, ended.done], [false, 0, 2]);
 

@@ -70,7 +70,7 @@ export async function listBackups(call: Call, directory: string | undefined): Pr
     output.table(
       ["BACKUP", "STATE", "SHARDS", "DIRECTORY"],
       backups.map(({ id, state, mastersOnly, saved, shards, directory: where }) => {
-        return [id, stateCell(state), mastersOnly ? "only 0" : `${saved} of ${shards}`, where || "(download)"];
+        return [id, stateCell(state), mastersOnly ? "only 0" : `${saved} of ${shards || "?"}`, where || "(download)"];
       }),
     );
   }

@@ -32,7 +32,7 @@ export function addBackupVerbs(program: Command, run: Run): void {
 export function asBackupVerb(command: Command, run: Run): void {
   command
     .description("back up shard 0 and all shards now, and verify the backup")
-    .option("--to <dir>", "absolute path that masters and hosts share, for a directory below it (default: backupDir)")
+    .option("--to <dir>", "absolute path on the leading master, for a directory below it (default: backupDir)")
     .option("--download <dir>", "write the backup into this new directory of this machine")
     .option("--keep <number>", "number of complete backups to keep; older ones are removed")
     .option("--masters-only", "back up only shard 0")

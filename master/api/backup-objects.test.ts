@@ -1,6 +1,7 @@
 /** Tests backups of keyspaces through the calls of masters and hosts. keyspace-cut.test.ts checks the rule itself. */
 import assert from "node:assert/strict";
-import { readFile } from "node:fs/promises";
+import { existsSync } from "node:fs";
+import { readdir, readFile } from "node:fs/promises";
 import * as path from "node:path";
 import { type TestContext, test } from "node:test";
 import { kvApp } from "../../nodehost/apps/index.js";
@@ -8,6 +9,7 @@ import { OpError } from "../../nodehost/index.js";
 import { defineObject, encodeValue, objectApp, objectCalls } from "../../nodehost/objects.js";
 import { HostClient } from "../../shared/client/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
+import { BackedUp } from "../../test/kit/backups.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 
@@ -32,7 +34,7 @@ async function consistentIn({ directory }: { readonly directory: string }): Prom
   return JSON.parse(await readFile(path.join(directory, "backup.json"), "utf8")).consistent;
 }
 
-test("objects are saved at one moment; a broken hold fails the backup, which removes nothing", async (t) => {
+test("objects are saved at one moment; a broken hold fails the backup, which removes no complete one", async (t) => {
   const { d, host, backUp } = await open(t);
   const whole = await backUp();
   assert.deepEqual([whole.failed, whole.warnings, await consistentIn(whole)], [0, [], ["main"]]);
@@ -55,14 +57,45 @@ test("objects are saved at one moment; a broken hold fails the backup, which rem
   assert.match(events.find(({ kind }) => kind === "backup.failed")?.text ?? "", /not at one moment/);
 });
 
-test("below feature level 3 a backup succeeds, and warns of the messages", async (t) => {
-  const { d, host, backUp } = await open(t);
+async function useLevel2(t: TestContext, d: Deployment): Promise<void> {
   const { loop } = d.masters.get(await d.leaderId())?.master ?? assert.fail();
   const view = loop.view.bind(loop);
   t.mock.method(loop, "view", () => {
     const real = view();
     return real && { ...real, db: Object.create(real.db, { featureLevel: { value: 2 } }) };
   });
+}
+
+test("hosts need no access to the directory; old ones that do are named as the reason, also on a retry", async (t) => {
+  const b = await BackedUp.open(t, { hosts: 2, shards: 2 });
+  // Both hosts run on one machine, which has a disk of its own.
+  const theirDisk = b.d.pathOf("their disk");
+  for (const host of b.hosts) {
+    const [snapshot, pinState] = [host.syncRequestSnapshot.bind(host), host.pinState.bind(host)];
+    t.mock.method(host, "syncRequestSnapshot", (shardId: number, { exportPath = "" }) =>
+      snapshot(shardId, { exportPath: path.join(theirDisk, exportPath) }, { timeoutMs: HANG_MS }),
+    );
+    t.mock.method(host, "pinState", async (...args: Parameters<typeof pinState>) => {
+      const pin = await pinState(...args);
+      return { ...pin, exportTo: (to: string) => pin.exportTo(path.join(theirDisk, to)) };
+    });
+  }
+  const backUp = () => b.d.call(MASTER_SERVICE.runBackup, { directory: b.d.pathOf("backups"), keep: 1 });
+  const whole = await backUp();
+  assert.deepEqual([whole.failed, await consistentIn(whole), existsSync(theirDisk)], [0, ["main"], false]);
+  assert.deepEqual(await readdir(whole.directory), ["backup.json", "shard-0", "shard-1", "shard-2"]);
+  await b.ok("backup", "verify", whole.directory);
+
+  await useLevel2(t, b.d);
+  const first = await backUp();
+  assert.equal(first.failed, 2);
+  for (const { error } of first.entries.slice(1)) assert.match(error ?? "", /the master does not see it/);
+  assert.deepEqual((await backUp()).pruned, [first.id], "failed backups do not pile up");
+});
+
+test("below feature level 3 a backup succeeds, and warns of the messages", async (t) => {
+  const { d, host, backUp } = await open(t);
+  await useLevel2(t, d);
   const calls = t.mock.method(host.objects ?? assert.fail(), "call", () =>
     Promise.reject(new OpError("DL_ERR_INTERNAL")),
   );

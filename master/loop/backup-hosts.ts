@@ -3,22 +3,26 @@
 import { decodeValue, type ObjectCall } from "../../nodehost/objects.js";
 import { ExportClient } from "../../shared/client/export-client.js";
 import { type ClientAccess, HostClient } from "../../shared/client/index.js";
+import type { Timers } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { operationCall } from "../../shared/objects/operations.js";
 import type { HostId, Index, ShardId } from "../../shared/types/ids.js";
+import { supports } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
 import type { CutPort, Pin } from "./keyspace-cut.js";
 
-export const EXPORT_MS = 600_000;
+/** Limit of an export that a host writes, and of the wait for each piece of one that it sends. */
+const EXPORT_MS = 600_000;
 /** The share of a hold that one call may take. A step has a third, so it can try three replicas. */
 const ATTEMPT_SHARE = 1 / 10;
 
 /** A state of a shard on one host. */
 export interface Source {
   readonly hostId: HostId;
-  exportTo(exportPath: string): Promise<Index>;
   /** The description of the export as JSON, then its snapshot. */
   stream(): AsyncIterable<{ readonly description: string; readonly data: Uint8Array }>;
+  /** Set while the host may be too old for `stream`. It then writes the export to this path of its own machine. */
+  readonly exportTo?: ((exportPath: string) => Promise<Index>) | undefined;
 }
 
 export type PinnedSource = Source & Pin;
@@ -27,9 +31,11 @@ export class BackupHosts {
   readonly #view: () => PlanView;
   readonly #access: ClientAccess;
   readonly #signal: AbortSignal;
+  readonly #timers: Timers;
   readonly #clients = new Map<string, { readonly client: HostClient; readonly exports: ExportClient }>();
 
-  constructor(view: () => PlanView, access: ClientAccess, signal: AbortSignal) {
+  constructor(view: () => PlanView, access: ClientAccess, signal: AbortSignal, timers: Timers) {
+    this.#timers = timers;
     this.#view = view;
     this.#access = access;
     this.#signal = signal;
@@ -38,11 +44,34 @@ export class BackupHosts {
   /** The state that the shard has at the time of the export. Throws if no replica runs. */
   present(shardId: ShardId, avoided: readonly HostId[]): Source {
     const { hostId, client, exports } = this.#choose(shardId, 0, avoided);
-    return {
-      hostId,
-      exportTo: (exportPath) => client.requestSnapshot(shardId, { exportPath }, { timeoutMs: EXPORT_MS }),
-      stream: () => exports.stream(shardId, 0),
-    };
+    const stream = () => this.#stream(exports, shardId, 0);
+    if (supports(this.#view().db, "createCopy")) return { hostId, stream };
+    const exportTo = (exportPath: string) => client.requestSnapshot(shardId, { exportPath }, { timeoutMs: EXPORT_MS });
+    return { hostId, stream, exportTo };
+  }
+
+  /** Ends with the backup, and if the host stays silent, because no other backup can run meanwhile. */
+  async *#stream(exports: ExportClient, shardId: ShardId, pinnedIndex: Index) {
+    this.#signal.throwIfAborted();
+    const silent = new AbortController();
+    const watch = () => this.#timers.after(EXPORT_MS, () => silent.abort());
+    const leave = (): void => silent.abort();
+    this.#signal.addEventListener("abort", leave);
+    let timer = watch();
+    try {
+      for await (const part of exports.stream(shardId, pinnedIndex, silent.signal)) {
+        timer.cancel();
+        yield part;
+        timer = watch();
+      }
+    } catch (error) {
+      if (!silent.signal.aborted) throw error;
+    } finally {
+      timer.cancel();
+      this.#signal.removeEventListener("abort", leave);
+    }
+    this.#signal.throwIfAborted();
+    if (silent.signal.aborted) throw new OpError("DL_ERR_TIMEOUT", `the host has sent nothing for ${EXPORT_MS} ms`);
   }
 
   /** True if a host that is not one of these runs a replica with data. */
@@ -66,11 +95,7 @@ export class BackupHosts {
       pin: async (shardId, attempt) => {
         const { hostId, client, exports } = this.#choose(shardId, attempt);
         const { index, close } = await client.pinState(shardId, limit);
-        const exportTo = async (exportPath: string): Promise<Index> => {
-          await client.exportPinned({ shardId, index, exportPath }, { timeoutMs: EXPORT_MS }).finally(close);
-          return index;
-        };
-        return { hostId, exportTo, stream: () => exports.stream(shardId, index), close };
+        return { hostId, stream: () => this.#stream(exports, shardId, index), close };
       },
     };
   }

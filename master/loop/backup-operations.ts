@@ -78,7 +78,7 @@ export class BackupOperations {
   /** Lets the alarms and messages of these shards of a copy run. */
   async resume(shardIds: readonly ShardId[]): Promise<void> {
     const { env, view, access, signal } = this.#context();
-    const hosts = new BackupHosts(view, access, signal);
+    const hosts = new BackupHosts(view, access, signal, env.timers);
     try {
       await resumeShards(env, shardIds, RESUME_MS, (shardId, attempt) => hosts.resume(shardId, attempt, RESUME_MS / 3));
     } finally {

@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import fc from "fast-check";
 import { createRealFiles } from "../../shared/files/real-files.js";
-import { parseManifest, prune, runName } from "./backup-runs.js";
+import { listRuns, parseManifest, prune, pruneIncomplete, runName, writeStarted } from "./backup-runs.js";
 
 const manifest = (shardIds: number[], more: object): string =>
   JSON.stringify({ version: 1, failed: 0, entries: shardIds.map((shardId) => ({ shardId })), ...more });
@@ -19,6 +19,11 @@ const RUNS = {
   fullOf02: [[0, 1], manifest([0, 1], {})],
   mastersOf02: [[0], manifest([0], {})],
   failed: [[0, 1], manifest([0, 1, 2], { failed: 1 })],
+  without1: [[0, 2], manifest([0, 2], { failed: 1 })],
+  unsound: [
+    [0, 1],
+    JSON.stringify({ failed: 1, entries: [{ shardId: 0 }, { shardId: 1, error: "not at one moment" }] }),
+  ],
   halfRemoved: [[0], manifest([0, 1], {})],
   interrupted: [[0, 1], undefined],
   truncated: [[0, 1], '{ "failed": 0'],
@@ -34,11 +39,15 @@ async function left(t: TestContext, kinds: readonly Kind[], keep: number, at = k
     for (const shardId of shardIds) await mkdir(join(base, runName(i), `shard-${shardId}`), { recursive: true });
     if (text !== undefined) await writeFile(join(base, runName(i), "backup.json"), text);
   }
-  const pruned = await prune(createRealFiles(), base, {
-    name: runName(at),
-    mastersOnly: kinds[at] === "masters",
-    keep,
-  });
+  const pruned = await (["full", "masters", "noShards"].includes(kinds[at] ?? "") ? prune : pruneIncomplete)(
+    createRealFiles(),
+    base,
+    {
+      name: runName(at),
+      mastersOnly: kinds[at] === "masters",
+      keep,
+    },
+  );
   const names = await readdir(base);
   assert.equal(pruned.length + names.length, kinds.length);
   return kinds.flatMap((kind, i) => (names.includes(runName(i)) ? [`${i} ${kind}`] : []));
@@ -63,6 +72,26 @@ test("backups of a deployment without shards are removed like other full ones", 
 
 test("the new backup stays although the clock was set back", async (t) => {
   assert.deepEqual(await left(t, ["full", "full", "full"], 2, 0), ["0 full", "2 full"]);
+});
+
+test("a failed backup removes incomplete ones beyond the number to keep, but no last export of a shard", async (t) => {
+  const kinds: Kind[] = ["full", "masters", "failed", "interrupted", "failed", "failed"];
+  assert.deepEqual(await left(t, kinds, 2), ["0 full", "1 masters", "4 failed", "5 failed"]);
+  assert.equal((await left(t, kinds, Number.POSITIVE_INFINITY)).length, kinds.length);
+  for (const worse of ["without1", "unsound"] as const) {
+    assert.deepEqual(await left(t, ["failed", "failed", worse, worse], 1), ["1 failed", `3 ${worse}`]);
+  }
+});
+
+test("an interrupted backup says how many shards it should have, if it knows", async (t) => {
+  const base = await mkdtemp(join(tmpdir(), "drumline-runs-"));
+  t.after(() => rm(base, { recursive: true }));
+  const files = createRealFiles();
+  for (const i of [0, 1, 2]) await mkdir(join(base, runName(i), "shard-0"), { recursive: true });
+  await writeStarted(files, join(base, runName(0)), { shards: 13, mastersOnly: false });
+  await writeFile(join(base, runName(1), "started.json"), "null");
+  const listed = (await listRuns(files, base)).map(({ state, saved, shards }) => `${state} ${saved} ${shards}`);
+  assert.deepEqual(listed, ["interrupted 1 13", "interrupted 1 0", "interrupted 1 0"]);
 });
 
 test("any JSON gives a manifest with typed fields, or none", () => {

@@ -1,8 +1,8 @@
 /**
  * The runs in a backup directory: their names, their manifests, and the removal of old ones.
  *
- * Invariant: a run is removed only if enough newer complete runs can take its place. A run of shard 0 alone never takes
- * the place of one with other shards, and an incomplete run takes the place of none.
+ * Invariant: a run is removed only if enough newer runs can take its place. A run of shard 0 alone never takes the place
+ * of one with other shards. An incomplete run only takes the place of an incomplete one, and only for its own shards.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../shared/files/port.js";
@@ -13,7 +13,7 @@ export interface BackupEntry {
   readonly index: number;
   /** The host that exported it; "" for shard 0. */
   readonly hostId: string;
-  /** True if this master has restored the export as a test. */
+  /** True if this master has read the export back, and found it sound. */
   readonly checked: boolean;
   /** Why the export failed or is invalid; empty = it is valid. */
   readonly error: string;
@@ -45,6 +45,8 @@ export interface RunSummary {
 }
 
 export const MANIFEST = "backup.json";
+/** Says what a run should have, until its manifest is written. */
+export const STARTED = "started.json";
 const RUN_NAME = /^\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d-\d{3}Z$/;
 
 /** For example 2026-11-28T03-00-00-000Z. Names sort by time. */
@@ -67,8 +69,34 @@ export function writeManifest(files: Files, directory: string, manifest: Manifes
 }
 
 export async function writeManifestText(files: Files, directory: string, text: string): Promise<void> {
+  await writeText(files, directory, MANIFEST, text);
+  await files.remove(path.join(directory, STARTED));
+}
+
+/** What a run is about to save. Shard 0 counts. */
+export interface RunPlan {
+  readonly shards: number;
+  readonly mastersOnly: boolean;
+}
+
+export function writeStarted(files: Files, directory: string, { shards, mastersOnly }: RunPlan): Promise<void> {
+  return writeText(files, directory, STARTED, `${JSON.stringify({ shards, mastersOnly })}\n`);
+}
+
+/** Undefined for a run of a version before 0.4. */
+async function readStarted(files: Files, directory: string): Promise<RunPlan | undefined> {
+  try {
+    const bytes = await readWhole(files, path.join(directory, STARTED));
+    const { shards, mastersOnly }: Record<string, unknown> = JSON.parse(new TextDecoder().decode(bytes));
+    return isSafeUint(shards) ? { shards, mastersOnly: mastersOnly === true } : undefined;
+  } catch {
+    return undefined;
+  }
+}
+
+async function writeText(files: Files, directory: string, name: string, text: string): Promise<void> {
   const bytes = new TextEncoder().encode(text);
-  const handle = await files.open(path.join(directory, MANIFEST), { create: true });
+  const handle = await files.open(path.join(directory, name), { create: true });
   try {
     await handle.write(bytes, 0);
     await handle.sync();
@@ -127,6 +155,7 @@ export interface ListedRun {
   readonly state: string;
   readonly mastersOnly: boolean;
   readonly saved: number;
+  /** 0 if an interrupted run does not say how many it should have. */
   readonly shards: number;
 }
 
@@ -135,13 +164,14 @@ export async function listRuns(files: Files, directory: string, depth = 2): Prom
   const names = await files.list(directory);
   const present = names.filter((name) => /^shard-\d+$/.test(name));
   const name = path.basename(directory);
-  if (names.includes(MANIFEST) || present.length > 0 || RUN_NAME.test(name)) {
+  if (names.includes(MANIFEST) || names.includes(STARTED) || present.length > 0 || RUN_NAME.test(name)) {
     const manifest = await readManifest(files, directory);
     const isSaved = ({ shardId, error }: BackupEntry): boolean => error === "" && present.includes(exportName(shardId));
     const saved = manifest?.entries.filter(isSaved).length ?? present.length;
-    const shards = manifest?.entries.length ?? saved;
+    const plan = manifest ? { ...manifest, shards: manifest.entries.length } : await readStarted(files, directory);
+    const { shards = 0, mastersOnly = false } = plan ?? {};
     const state = manifest === undefined ? "interrupted" : manifest.failed || saved < shards ? "failed" : "complete";
-    return [{ id: manifest?.id || name, directory, state, mastersOnly: manifest?.mastersOnly === true, saved, shards }];
+    return [{ id: manifest?.id || name, directory, state, mastersOnly, saved, shards }];
   }
   const runs: ListedRun[] = [];
   for (const below of depth === 0 ? [] : names) {
@@ -151,42 +181,95 @@ export async function listRuns(files: Files, directory: string, depth = 2): Prom
   return runs.sort((a, b) => (a.id < b.id ? -1 : 1));
 }
 
-/** The complete run that has just been made. */
+/** The run that has just been made. */
 export interface NewRun {
   readonly name: string;
   readonly mastersOnly: boolean;
-  /** Number of complete runs of its kind to keep, including itself. */
+  /** Number of runs of its kind to keep, including itself. */
   readonly keep: number;
 }
 
+/** A run that retention counts, and may remove. Several masters may have a run of one name. */
+export interface StoredRun {
+  readonly name: string;
+  readonly mastersOnly: boolean;
+  readonly complete: boolean;
+  /** Resolves to false if it is still there. */
+  remove(): Promise<boolean>;
+}
+
+export function isRunName(name: string): boolean {
+  return RUN_NAME.test(name);
+}
+
 /**
- * Removes what is older than the runs to keep, and returns the names. The new run counts as the newest whatever its
- * name is, because the clock may have been set back.
+ * After a complete run: removes what is older than the runs to keep, here and `elsewhere`, and returns the names. The
+ * new run counts as the newest whatever its name is, because the clock may have been set back.
  */
-export async function prune(files: Files, base: string, made: NewRun): Promise<string[]> {
-  const others = (await files.list(base)).filter((name) => RUN_NAME.test(name) && name !== made.name).reverse();
+export async function prune(
+  files: Files,
+  base: string,
+  made: NewRun,
+  elsewhere: readonly StoredRun[] = [],
+): Promise<string[]> {
+  const all = [...(await runsIn(files, base)), ...elsewhere];
+  const names = [...new Set(all.map(({ name }) => name))].filter((name) => name !== made.name);
   const pruned: string[] = [];
   let kept = 1;
-  for (const name of others) {
-    const directory = path.join(base, name);
-    const { mastersOnly, complete } = await inspect(files, directory);
-    if (made.mastersOnly && !mastersOnly) continue;
+  for (const name of names.sort().reverse()) {
+    const runs = all.filter((run) => run.name === name && (run.mastersOnly || !made.mastersOnly));
     if (kept >= made.keep) {
-      await files.remove(directory);
-      pruned.push(name);
-    } else if (complete && mastersOnly === made.mastersOnly) kept += 1;
+      let isGone = runs.length > 0;
+      for (const run of runs) isGone = (await run.remove()) && isGone;
+      if (isGone) pruned.push(name);
+    } else if (runs.some((run) => run.complete && run.mastersOnly === made.mastersOnly)) kept += 1;
   }
   return pruned;
 }
 
-async function inspect(files: Files, directory: string): Promise<{ mastersOnly: boolean; complete: boolean }> {
-  const manifest = await readManifest(files, directory);
-  const present = new Set(await files.list(directory).catch(() => []));
-  if (manifest === undefined) {
-    const hasData = [...present].some((name) => /^shard-[1-9]/.test(name));
-    return { mastersOnly: !hasData, complete: false };
+/**
+ * After a failed run: removes the incomplete runs beyond the number to keep, so that a lasting failure does not fill
+ * the disk. A run stays if it has the newest export of a shard, or the newest one without an error.
+ */
+export async function pruneIncomplete(files: Files, base: string, made: NewRun): Promise<string[]> {
+  const runs = (await runsIn(files, base)).reverse();
+  const newestFirst = [
+    ...runs.filter(({ name }) => name === made.name),
+    ...runs.filter(({ name }) => name !== made.name),
+  ];
+  const [present, sound] = [new Set<string>(), new Set<string>()];
+  const pruned: string[] = [];
+  let kept = 0;
+  for (const run of newestFirst) {
+    const isCounted = !run.complete && run.mastersOnly === made.mastersOnly;
+    const isReplaced = run.present.every((name) => present.has(name)) && run.sound.every((name) => sound.has(name));
+    if (isCounted && isReplaced && kept >= made.keep) {
+      await run.remove();
+      pruned.push(run.name);
+      continue;
+    }
+    if (isCounted) kept += 1;
+    for (const name of run.present) present.add(name);
+    for (const name of run.sound) sound.add(name);
   }
-  // A removal that was interrupted may have left the manifest.
-  const hasAll = manifest.shardIds.every((shardId) => present.has(exportName(shardId)));
-  return { mastersOnly: manifest.mastersOnly, complete: !manifest.failed && hasAll };
+  return pruned;
+}
+
+/** Oldest first. `present` are the names of a run's exports, and `sound` those that its manifest vouches for. */
+async function runsIn(files: Files, base: string) {
+  const runs: (StoredRun & { readonly present: readonly string[]; readonly sound: readonly string[] })[] = [];
+  for (const name of (await files.list(base)).filter(isRunName)) {
+    const directory = path.join(base, name);
+    const manifest = await readManifest(files, directory);
+    const names = new Set(await files.list(directory).catch(() => []));
+    const present = [...names].filter((one) => /^shard-\d+$/.test(one));
+    const hasData = [...names].some((one) => /^shard-[1-9]/.test(one));
+    const mastersOnly = (manifest ?? (await readStarted(files, directory)))?.mastersOnly ?? !hasData;
+    const saved = (manifest?.entries ?? []).filter(({ error }) => error === "").map((e) => exportName(e.shardId));
+    // A removal that was interrupted may have left the manifest.
+    const sound = saved.filter((one) => names.has(one));
+    const complete = manifest?.failed === false && sound.length === manifest.entries.length;
+    runs.push({ name, mastersOnly, complete, present, sound, remove: () => files.remove(directory).then(() => true) });
+  }
+  return runs;
 }

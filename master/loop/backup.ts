@@ -4,6 +4,7 @@
  * exported from states that fit together (keyspace-cut.ts).
  *
  *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/datadir/exported.ts)
+ *                                     /started.json          until the end: how many shards it should have
  *                                     /backup.json           written last: contents and failures
  *
  * Invariant: the exports of a keyspace that counts as consistent all come from one cut.
@@ -16,7 +17,7 @@ import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
 import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 import { isRestoring } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
-import { BackupHosts, EXPORT_MS, type PinnedSource, type Source } from "./backup-hosts.js";
+import { BackupHosts, type PinnedSource, type Source } from "./backup-hosts.js";
 import type { BackupEntry } from "./backup-runs.js";
 import type { BackupTarget } from "./backup-targets.js";
 import { type Cut, cutKeyspace } from "./keyspace-cut.js";
@@ -77,12 +78,12 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
   const shards = mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
   const single = new Set(shards.filter((shard) => !isRestoring(shard)).map(({ shardId }) => shardId));
   progress.total = 1 + single.size;
-  const hosts = new BackupHosts(context.view, context.access, context.signal);
+  const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
   const run: Run = { ...context, ...job, hosts, consistent: [], warnings: [], tried: new Set() };
   const { consistent, warnings } = run;
   if (single.size < shards.length)
     warnings.push(`${shards.length - single.size} shards of unfinished restores are left out`);
-  await target.begin();
+  await target.begin({ shards: progress.total, mastersOnly });
   const entries = [await exportShard(run, MASTER_SHARD, () => mastersSource(run))];
   try {
     for (const keyspace of linkedKeyspaces(db)) {
@@ -102,11 +103,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
 }
 
 function mastersSource({ store: { host } }: Run): Source {
-  return {
-    hostId: "",
-    exportTo: (exportPath) => host.syncRequestSnapshot(MASTER_SHARD, { exportPath }, { timeoutMs: EXPORT_MS }),
-    stream: () => host.streamExport(MASTER_SHARD),
-  };
+  return { hostId: "", stream: () => host.streamExport(MASTER_SHARD) };
 }
 
 /** Exports each shard from its pin, or else as it is now. */

@@ -9,7 +9,9 @@ export {
   parseManifest,
   type RunSummary,
   readManifest,
+  STARTED,
   writeManifestText,
+  writeStarted,
 } from "./backup-runs.js";
 export { type DownloadPart, downloadTarget } from "./backup-targets.js";
 export { confirmMove } from "./confirm-move.js";

@@ -15,8 +15,12 @@ export class ExportClient {
   }
 
   /** Yields an export of the pinned state, or with `pinnedIndex` 0 of the present one. */
-  stream(shardId: ShardId, pinnedIndex: Index): AsyncIterable<Readonly<{ description: string; data: Uint8Array }>> {
-    return this.#link.follow(NODE_HOST_SERVICE.streamExport, { shardId, pinnedIndex });
+  stream(
+    shardId: ShardId,
+    pinnedIndex: Index,
+    signal?: AbortSignal,
+  ): AsyncIterable<Readonly<{ description: string; data: Uint8Array }>> {
+    return this.#link.follow(NODE_HOST_SERVICE.streamExport, { shardId, pinnedIndex }, signal);
   }
 
   /** Stores a piece of an export on the host. */

@@ -313,7 +313,7 @@ export interface RecoveryPlan
 
 /** Options of `backup`. */
 export interface BackupOptions extends ClientCallOptions {
-  /** Absolute path that masters and hosts share. Each backup gets a directory below it. */
+  /** Absolute path on the leading master. Each backup gets a directory below it. */
   readonly to: string;
   /** Number of complete backups to keep. Default 0: all. */
   readonly keep?: number;

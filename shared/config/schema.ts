@@ -117,7 +117,7 @@ const master = {
   backupDir: text("expected an absolute path")
     .refine((path) => path.startsWith("/"), { error: "expected an absolute path" })
     .optional()
-    .describe("where backups go: storage that masters and hosts share under this path"),
+    .describe("where the leading master collects backups; hosts need no access to it"),
   backupSchedule: cronExpression
     .default("0 3 * * *")
     .describe("when the leading master makes a backup into backupDir, as a cron expression in local time"),
