@@ -246,6 +246,7 @@ test("alerts and dashboard use durations in seconds, as Prometheus and Grafana e
 test("commands and settings named in the documents of deploy/ exist", () => {
   const program = buildProgram(() => {}, addSettings);
   const settings = new Set([...settingsOf("master"), ...settingsOf("nodehost")].map(({ env }) => env));
+  settings.add("DRUMLINE_CONFIG");
   for (const path of ["deploy/README.md", "deploy/RUNBOOK.md", "docs/guide/operations.md"]) {
     const page = read(path);
     const commands = [...page.matchAll(/\bdrumline(?:\.cjs)? ([a-z]+)(?: ([a-z]+))?/g)];
