@@ -18,7 +18,7 @@ export async function addMaster(call: Call, word: string, flags: MasterOrderFlag
   const raftAddress = addressOf(word);
   await change(call, { action: "add", raftAddress, flags });
   if (flags.dryRun === true) return;
-  call.output.note(`start it: drumline master --raft-address ${raftAddress} --data <an empty directory>`);
+  call.output.note(`start it${howToStart(raftAddress)}`);
   call.output.note(`and name it in masters of drumline.yaml, where masters and NodeHosts read it`);
   if (flags.wait === true) await untilVoter(call, raftAddress);
 }
@@ -49,7 +49,7 @@ export async function replaceMaster(
     if (dry)
       await tell(call.output, { dryRun: true, plan: [`${next} is added under a new id, without a vote at first`] });
     else await change(call, add);
-    call.output.note(`then start it: drumline master --raft-address ${next} --data <an empty directory>`);
+    call.output.note(`then start it${howToStart(next)}`);
     if (!dry && flags.wait === true) await untilVoter(call, next);
   } else {
     const removesFirst = await isRemovedFirst(call, old);
@@ -59,13 +59,19 @@ export async function replaceMaster(
     if (dry && !removesFirst) {
       await tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is removed permanently`] });
     }
-    call.output.note(`start the new one: drumline master --raft-address ${next} --data <an empty directory>`);
+    call.output.note(`start the new one${howToStart(next)}`);
     if (!dry) {
       await untilVoter(call, next);
       if (!removesFirst) await change(call, remove);
     }
   }
   return confirmedCode(call.output, flags);
+}
+
+/** The command cannot know how the deployment runs its masters. */
+function howToStart(raftAddress: string): string {
+  const alone = `drumline master --raft-address ${raftAddress} --data <an empty directory>`;
+  return `, unless it waits already: drumline serve on its machine, or where masters run without serve, ${alone}`;
 }
 
 /**

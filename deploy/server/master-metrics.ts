@@ -5,7 +5,7 @@
 
 import type { HostState } from "../../master/detect/index.js";
 import type { Master } from "../../master/loop/index.js";
-import { type PlanView, thrashOf } from "../../master/plan/index.js";
+import { type PlanView, successorsOf, thrashOf } from "../../master/plan/index.js";
 import { VERSION } from "../../nodehost/index.js";
 import { setBuildInfo } from "../../shared/env/build-info.js";
 import type { Metrics } from "../../shared/env/env.js";
@@ -42,6 +42,7 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   const { complete, failed } = master.backups.endedAtMs;
   set("backup_complete_timestamp_seconds", "When this process last completed a backup; 0 if never", complete / 1000);
   set("backup_failed_timestamp_seconds", "When a backup of this process last failed; 0 if never", failed / 1000);
+  set("masters_empty", "Masters that have lost their data and wait to be replaced", master.emptyMasters.list().length);
   set("hosts_up", "Hosts that are reporting", up);
   set("hosts_away", "Hosts that are long silent, unreachable for their peers, or on a wrong directory", away);
 }
@@ -52,8 +53,9 @@ function mayPlan({ detector, db, observeOnly }: PlanView): boolean {
 
 function hostCounts(view: PlanView | undefined): { readonly up: number; readonly away: number } {
   const hosts = view === undefined ? [] : [...view.detector.hosts.values()];
+  const successors = view === undefined ? undefined : successorsOf(view);
   return {
     up: hosts.filter(({ liveness, state }) => liveness === "up" && !AWAY.has(state)).length,
-    away: hosts.filter(({ state }) => AWAY.has(state)).length,
+    away: hosts.filter(({ hostId, state }) => AWAY.has(state) && !successors?.has(hostId)).length,
   };
 }

@@ -4,7 +4,7 @@
  */
 import { Metadata, Server } from "@grpc/grpc-js";
 import { bindServer, closeServer } from "../../nodehost/index.js";
-import { Access, CallLimits, Guard } from "../../shared/access/index.js";
+import { Access, CallLimits, demandRole, Guard } from "../../shared/access/index.js";
 import { publicServer } from "../../shared/bus/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
@@ -110,6 +110,10 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
     // The only call that must succeed without a leader, in order to report that there is none.
     async status(request, context) {
       master.spares.onAsked(request.spareAddress);
+      if (request.emptyAddress !== "") {
+        demandRole(context.metadata, "admin", "asking for the replacement of a master");
+        master.emptyMasters.onAsked(request.emptyAddress);
+      }
       const own = leading();
       if (own === undefined && !forwarder.isForwarded(context)) {
         try {
@@ -122,7 +126,8 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
         }
       }
       const counts = own === undefined ? undefined : await inSlices(env.timers, shardCounts(own.view, own.plan));
-      const spares = { spares: master.spares.list(), replacement: master.spares.waiting() };
+      const replacement = master.emptyMasters.waiting() || master.spares.waiting();
+      const spares = { spares: master.spares.list(), replacement };
       const keyspaces = own === undefined ? [] : (await inSlices(env.timers, keyspaceFigures(own.view))).map(summaryOf);
       return { ...statusOf(master, version, { leading: own, counts, why: "" }), natsServers, ...spares, keyspaces };
     },

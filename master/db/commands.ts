@@ -13,6 +13,7 @@ import type { Membership } from "../../shared/types/membership.js";
 import { COPY_READERS, type CopyCommand, isCopyCommand, writeCopyCommand } from "./copies.js";
 import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./keyspaces.js";
 import { isLifeCommand, LIFE_READERS, type LifeCommand, writeLifeCommand } from "./life-commands.js";
+import { type MasterReplacement, readReplacement, writeReplacement } from "./master-replacement.js";
 import {
   isOperatorCommand,
   OPERATOR_READERS,
@@ -142,6 +143,7 @@ export type Command =
   | { readonly kind: "setFeatureLevel"; readonly level: number }
   | { readonly kind: "setShardDefaults"; readonly defaults: ShardDefaults }
   | { readonly kind: "setSnapshotRate"; readonly bytesPerSecond: number }
+  | { readonly kind: "setMasterReplacement"; readonly replacement: MasterReplacement | undefined }
   | CopyCommand
   | KeyspaceCommand
   | LifeCommand
@@ -196,6 +198,7 @@ const KINDS: readonly Kind[] = [
   "createCopy",
   "finishCopy",
   "promoteCopy",
+  "setMasterReplacement",
 ];
 
 export function encodeCommand(command: Command): Uint8Array {
@@ -296,6 +299,10 @@ function writeRest(w: ByteWriter, c: Exclude<OwnCommand, { readonly kind: Early 
       return void writeDefaults(w, c.defaults);
     case "setSnapshotRate":
       return void w.u64(c.bytesPerSecond);
+    case "setMasterReplacement":
+      w.u8(c.replacement === undefined ? 0 : 1);
+      if (c.replacement !== undefined) writeReplacement(w, c.replacement);
+      return;
   }
 }
 
@@ -388,6 +395,10 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
   setFeatureLevel: (r) => ({ kind: "setFeatureLevel", level: r.u64() }),
   setShardDefaults: (r) => ({ kind: "setShardDefaults", defaults: readDefaults(r) }),
   setSnapshotRate: (r) => ({ kind: "setSnapshotRate", bytesPerSecond: r.u64() }),
+  setMasterReplacement: (r) => ({
+    kind: "setMasterReplacement",
+    replacement: r.bool() ? readReplacement(r) : undefined,
+  }),
   ...COPY_READERS,
   ...KEYSPACE_READERS,
   ...LIFE_READERS,

@@ -5,6 +5,7 @@ export { copyStateOf, isRestoring, restoringKey } from "./copies.js";
 export { type KeyspaceRecord, slotsByShard, slotsOf } from "./keyspaces.js";
 export type { RecoverEntry } from "./life-commands.js";
 export { MasterDb } from "./machine.js";
+export type { MasterReplacement } from "./master-replacement.js";
 export type { AdoptEntry } from "./recovery-commands.js";
 export { type CommandResult, decodeResult, encodeResult } from "./result.js";
 export { encodeSnapshot, SnapshotDecoder, stateHash } from "./snapshot.js";

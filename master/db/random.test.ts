@@ -178,6 +178,13 @@ const command: fc.Arbitrary<Command> = fc.oneof(
   }),
   fc.record({ kind: fc.constant("setSnapshotRate" as const), bytesPerSecond: small }),
   fc.record({
+    kind: fc.constant("setMasterReplacement" as const),
+    replacement: fc.option(
+      fc.record({ raftAddress: text, oldId: small, newId: small, lineage: small }).map((fields) => ({ ...fields })),
+      { nil: undefined },
+    ),
+  }),
+  fc.record({
     kind: fc.constant("setShardDefaults" as const),
     defaults: fc.record({ voters: small, nonVotings: small, witnesses: small, placement: fc.array(text) }),
   }),

@@ -12,6 +12,7 @@ import { hex32 } from "../../shared/codec/mix.js";
 import { OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
 import { readKeyspace, writeKeyspace } from "./keyspaces.js";
+import { readReplacement, writeReplacement } from "./master-replacement.js";
 import {
   readDefaults,
   readEvent,
@@ -52,6 +53,7 @@ const SECTION = {
   shardDefaults: 11,
   snapshotRate: 12,
   copy: 13,
+  masterReplacement: 14,
 } as const;
 
 /** Encodes a view. The caller may keep the chunks. */
@@ -98,6 +100,8 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   // Written only when set, because masters below feature level 2 refuse these sections.
   if (view.shardDefaults !== undefined) yield [SECTION.shardDefaults, each([view.shardDefaults], writeDefaults)];
   if (view.snapshotRate !== 0) yield [SECTION.snapshotRate, [(w) => void w.u64(view.snapshotRate)]];
+  const { masterReplacement } = view;
+  if (masterReplacement !== undefined) yield [SECTION.masterReplacement, each([masterReplacement], writeReplacement)];
 }
 
 /** Removes complete chunks from the buffer. The rest stays there, unless `all` is set. */
@@ -219,6 +223,9 @@ export class SnapshotDecoder {
         break;
       case SECTION.snapshotRate:
         state.snapshotRate = r.u64();
+        break;
+      case SECTION.masterReplacement:
+        state.masterReplacement = readReplacement(r);
         break;
       case SECTION.end:
         if (r.u64() !== this.#records) throw new MalformedError("snapshot misses records");

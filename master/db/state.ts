@@ -10,6 +10,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
+import type { MasterReplacement } from "./master-replacement.js";
 import { Sharing } from "./sharing.js";
 import { type ReadonlyTable, Table } from "./table.js";
 import {
@@ -47,6 +48,8 @@ export interface MasterView {
   readonly snapshotRate: number;
   /** Undefined: no operator has set any. */
   readonly shardDefaults: ShardDefaults | undefined;
+  /** The last one that began; it may be over. */
+  readonly masterReplacement: MasterReplacement | undefined;
   readonly scheduler: Scheduler;
   readonly hosts: ReadonlyTable<HostId, HostRecord>;
   readonly shards: ReadonlyTable<ShardId, ShardRecord>;
@@ -80,6 +83,7 @@ export class MasterState {
   limits: MasterLimits = DEFAULT_LIMITS;
   snapshotRate = 0;
   shardDefaults: ShardDefaults | undefined;
+  masterReplacement: MasterReplacement | undefined;
   scheduler: Scheduler = { paused: false, reason: "", changedAtMs: 0 };
   history: readonly Operation[] = [];
   events: readonly EventRecord[] = [];
@@ -180,6 +184,7 @@ export class MasterState {
       limits: this.limits,
       snapshotRate: this.snapshotRate,
       shardDefaults: this.shardDefaults,
+      masterReplacement: this.masterReplacement,
       scheduler: this.scheduler,
       hosts: this.hosts.freeze(),
       shards: this.#shards.freeze(),

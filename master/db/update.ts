@@ -95,6 +95,9 @@ function dispatch(state: MasterState, command: Command): CommandResult {
     case "setSnapshotRate":
       state.snapshotRate = command.bytesPerSecond;
       return ok();
+    case "setMasterReplacement":
+      state.masterReplacement = command.replacement;
+      return ok();
     case "setFeatureLevel":
       if (command.level < state.featureLevel) return refused("DL_ERR_REJECTED", "the feature level never goes down");
       state.featureLevel = command.level;

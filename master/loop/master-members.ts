@@ -1,7 +1,7 @@
 /**
- * Membership of the masters, i.e. of shard 0. Operators and spare-masters.ts change it, one member at a time. A new
- * master starts as a non-voting member, and the leader promotes it when it has caught up. A removal is refused if the
- * remaining voters would not have a live quorum.
+ * Membership of the masters, i.e. of shard 0. Operators, spare-masters.ts and empty-masters.ts change it, one member
+ * at a time. A new master starts as a non-voting member, and the leader promotes it when it has caught up. A removal is
+ * refused if the remaining voters would not have a live quorum.
  */
 import { portAbove } from "../../shared/codec/host-port.js";
 import { OpError } from "../../shared/errors.js";
@@ -29,6 +29,8 @@ export interface MasterState extends MasterMember {
 const SILENT_MS = 2_000;
 /** Maximum lag, in entries, at which a new master is promoted. The engine checks again. */
 const LAG_MAX = 100;
+/** Time for a master that was added to learn of it, start, and answer. */
+const JOIN_MS = 20_000;
 const STEP = { timeoutMs: 5_000 };
 const NOT_TOLD: Build = { version: "", featureLevel: 0 };
 
@@ -70,6 +72,24 @@ export function isCaughtUp(info: ClusterInfo, replicaId: ReplicaId): boolean {
   return isHeard(progress) && info.commit - (progress?.match ?? 0) <= LAG_MAX;
 }
 
+/** On the leader: for how long it has not heard this master. The time begins again with each leadership. */
+export function silentMs({ progress }: ClusterInfo, replicaId: ReplicaId): number {
+  return progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;
+}
+
+/** On the leader: true if this master without a vote answers, or may still be starting. */
+export function isJoining(info: ClusterInfo, replicaId: ReplicaId): boolean {
+  return silentMs(info, replicaId) < JOIN_MS;
+}
+
+/** Why the leader must not replace masters by itself; empty = it may. */
+export function whyMastersStay(store: Pick<Store, "view" | "lineage">): string {
+  const { deploymentId, scheduler, confirmedLineage } = store.view();
+  if (deploymentId === 0) return "the deployment is not initialised";
+  if (store.lineage() > confirmedLineage) return "the recovery of the masters is not confirmed";
+  return scheduler.paused ? "the scheduler is paused" : "";
+}
+
 /** On the leader: the voters that it does not hear. */
 export function silentVoters({ membership, progress, replicaId }: ClusterInfo): ReplicaId[] {
   const others = [...(membership?.voters.keys() ?? [])].filter((id) => id !== replicaId);
@@ -108,7 +128,7 @@ export function planAdd(store: Store, raftAddress: string): MasterChange {
     const plan = role === "voter" ? "is already a master" : "was added before; start it, and it becomes a voter";
     return { replicaId, needed: false, plan: [`${raftAddress} ${plan} (master ${replicaId})`] };
   }
-  const replicaId = highestId(membership) + 1;
+  const replicaId = nextMasterId(membership);
   const start = `start it on an empty directory; it becomes a voter once it has caught up`;
   const plan = [`${raftAddress} is added as master ${replicaId}, without a vote`, start];
   for (const silent of membership.voters.size % 2 === 1 ? silentVoters(info) : []) {
@@ -179,9 +199,10 @@ function leadersMembership({ isLeader, membership, leaderId }: ClusterInfo): Mem
   throw new OpError("DL_ERR_NOT_LEADER", leaderId === 0 ? "no master leads" : `master ${leaderId} leads`);
 }
 
-function highestId(m: Membership): ReplicaId {
+/** The id that the next master gets. Ids are never used again. */
+export function nextMasterId(m: Membership): ReplicaId {
   let highest = 0;
   for (const [id] of membersOf(m)) highest = Math.max(highest, id);
   for (const id of m.removed) highest = Math.max(highest, id);
-  return highest;
+  return highest + 1;
 }

@@ -26,6 +26,7 @@ import { type BackupOperation, BackupOperations } from "./backup-operations.js";
 import { directoryTarget } from "./backup-targets.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 import { reportClockStep } from "./clock-events.js";
+import { EmptyMasters } from "./empty-masters.js";
 import { raiseFeatureLevel, VersionLog } from "./feature-level.js";
 import { SelfWatch } from "./hearing-watch.js";
 import type { KnownMasters, MasterMember } from "./identify.js";
@@ -106,6 +107,7 @@ export class Master {
   readonly scrubber: Scrubber;
   readonly backups: BackupOperations;
   readonly spares: SpareMasters;
+  readonly emptyMasters: EmptyMasters;
   readonly unverified: UnverifiedSenders;
   readonly clock: DeploymentClock;
   readonly #watch: SelfWatch;
@@ -172,8 +174,9 @@ export class Master {
       wanted: options.wanted ?? options.members.length,
       deadMs: timing.downMs,
     });
+    this.emptyMasters = new EmptyMasters({ env, store, deadMs: timing.downMs });
     const ofMasters = {
-      promoteMasters: () => this.spares.advance(),
+      promoteMasters: () => this.emptyMasters.advance().then(() => this.spares.advance()),
       raiseFeatureLevel: (hostsLevel: number) => this.#raiseFeatureLevel(hostsLevel),
     };
     const onStep = options.onStep ?? (() => {});

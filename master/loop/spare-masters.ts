@@ -11,15 +11,22 @@ import { errorText } from "../../shared/errors.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { ReplicaId, TimeMs } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
-import { addMaster, isCaughtUp, promoteMasters, removeMaster, silentVoters } from "./master-members.js";
+import {
+  addMaster,
+  isCaughtUp,
+  isJoining,
+  promoteMasters,
+  removeMaster,
+  silentMs,
+  silentVoters,
+  whyMastersStay,
+} from "./master-members.js";
 import type { Store } from "./store.js";
 
 /** Interval at which a waiting spare asks the masters whether it is needed. */
 export const SPARE_POLL_MS = 5_000;
 /** A spare counts as running for this long after it has asked. */
 const RUNNING_MS = 3 * SPARE_POLL_MS;
-/** Time for a spare that was added to learn of it, start, and answer. */
-const JOIN_MS = 4 * SPARE_POLL_MS;
 /** A running spare that was given up is not preferred for this long, so that two broken ones do not alternate fast. */
 const RETRY_MS = 120_000;
 
@@ -51,6 +58,8 @@ interface Rules extends Pick<SpareOptions, "spares" | "wanted" | "deadMs"> {
   readonly running?: readonly string[];
   /** Addresses that this master has added or removed. */
   readonly tried?: readonly string[];
+  /** The member that was added in the place of one without data (empty-masters.ts). It is given up like a spare. */
+  readonly successorId?: ReplicaId | undefined;
 }
 
 /** The next change from the view of the leader; undefined = none is needed or possible. */
@@ -60,13 +69,14 @@ export function nextSpareStep(info: ClusterInfo, rules: Rules): SpareStep | unde
   if (!info.isLeader || membership === undefined || spares.length === 0) return undefined;
   const { voters, nonVotings } = membership;
   const dead = deadMaster(info, rules);
-  const joining = [...nonVotings.keys()].filter((id) => silentMs(info, id) < JOIN_MS);
+  const joining = [...nonVotings.keys()].filter((id) => isJoining(info, id));
   const isSucceeded = voters.size % 2 === 1 && joining.some((id) => isCaughtUp(info, id));
   if (dead !== undefined && (voters.size > wanted || isSucceeded)) return { kind: "remove", ...dead };
 
-  const [, raftAddress] = [...nonVotings].find(([id, at]) => !joining.includes(id) && spares.includes(at)) ?? [];
+  const isCandidate = (id: ReplicaId, at: string): boolean => spares.includes(at) || id === rules.successorId;
+  const [, raftAddress] = [...nonVotings].find(([id, at]) => !joining.includes(id) && isCandidate(id, at)) ?? [];
   const failed =
-    raftAddress === undefined ? undefined : { raftAddress, why: `the spare at ${raftAddress} does not answer` };
+    raftAddress === undefined ? undefined : { raftAddress, why: `the new master at ${raftAddress} does not answer` };
   // The failed spare stays until the next one is added. If the dead master is gone already, only this tells a new
   // leader that a replacement is unfinished.
   const need = dead ?? (voters.size < wanted ? failed : undefined);
@@ -87,10 +97,6 @@ function deadMaster(info: ClusterInfo, { deadMs }: Rules): Omit<SpareStep, "kind
     return { raftAddress, why: `master ${replicaId} at ${raftAddress} is silent for ${Math.round(forMs / 1_000)} s` };
   }
   return undefined;
-}
-
-function silentMs({ progress }: ClusterInfo, replicaId: ReplicaId): number {
-  return progress.find((p) => p.replicaId === replicaId)?.silentMs ?? 0;
 }
 
 function freeSpares(membership: Membership, spares: readonly string[]): string[] {
@@ -143,7 +149,8 @@ export class SpareMasters {
         texts.push(`${raftAddress} becomes a voter when master ${silent} is back or removed`);
     }
     if (dead === undefined) return texts.join("; ");
-    if (this.#options.store.view().scheduler.paused) texts.push("the scheduler is paused");
+    const whyNot = whyMastersStay(this.#options.store);
+    if (whyNot !== "") texts.push(whyNot);
     else if (texts.length === 1 && nextSpareStep(info, this.#options) === undefined) texts.push("no spare is free");
     return texts.join("; ");
   }
@@ -162,14 +169,12 @@ export class SpareMasters {
   /** A failure is retried in the next cycle. */
   async #replace(): Promise<void> {
     const { env, store, ...rules } = this.#options;
-    if (rules.spares.length === 0) return;
-    const { deploymentId, scheduler, confirmedLineage } = store.view();
-    const info = store.info();
-    if (deploymentId === 0 || scheduler.paused || info.lineage > confirmedLineage) return;
+    if (rules.spares.length === 0 || whyMastersStay(store) !== "") return;
     const running = rules.spares.filter(
       (at) => this.#isRecent(this.#askedMs, at, RUNNING_MS) && !this.#isRecent(this.#triedMs, at, RETRY_MS),
     );
-    const step = nextSpareStep(info, { ...rules, running, tried: [...this.#triedMs.keys()] });
+    const successorId = store.view().masterReplacement?.newId;
+    const step = nextSpareStep(store.info(), { ...rules, running, tried: [...this.#triedMs.keys()], successorId });
     if (step === undefined) return;
     const { kind, raftAddress, why } = step;
     try {

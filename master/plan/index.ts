@@ -29,6 +29,7 @@ export {
   type Survivor,
   shardLoss,
 } from "./repair/survivors.js";
+export { successorsOf } from "./successors.js";
 export {
   derivePlanConfig,
   type Plan,

@@ -7,7 +7,15 @@ import { MASTER_SHARD } from "../../shared/types/ids.js";
 import type { EventRecord, HostRecord, Operation } from "../db/index.js";
 import type { Mode } from "../detect/index.js";
 import type { Master, ScrubProgress } from "../loop/index.js";
-import { diskWarning, explainSlowHosts, levelLines, levelNote, type Plan, type PlanView } from "../plan/index.js";
+import {
+  diskWarning,
+  explainSlowHosts,
+  levelLines,
+  levelNote,
+  type Plan,
+  type PlanView,
+  successorsOf,
+} from "../plan/index.js";
 import type { Leading } from "./leading.js";
 import type { ShardCounts } from "./shard-views.js";
 
@@ -107,11 +115,13 @@ export function hostList(view: PlanView) {
 /** Converts hosts for a reply. Prefers their records in `view`, because the given ones may be older. */
 export function hostsShown(view: PlanView, hosts: readonly HostRecord[]) {
   const slow = explainSlowHosts(view);
-  return hosts.map((host) => {
-    const why = slow.get(host.hostId);
-    const note = why === undefined ? "" : `slow, so its leaders are moved away: ${why}`;
-    return hostOf(view, view.db.hosts.get(host.hostId) ?? host, note);
-  });
+  const successors = successorsOf(view);
+  const noteOf = ({ hostId }: HostRecord): string => {
+    const [why, successor] = [slow.get(hostId), successors.get(hostId)];
+    if (successor !== undefined) return `host ${successor} has taken its place, so it does not count as away`;
+    return why === undefined ? "" : `slow, so its leaders are moved away: ${why}`;
+  };
+  return hosts.map((host) => hostOf(view, view.db.hosts.get(host.hostId) ?? host, noteOf(host)));
 }
 
 /** Estimated from the speed so far. */

@@ -136,10 +136,12 @@ test("one process grows to three machines through crashes, and then loses the fi
     await decided(() => admin.changeKeyspace("main", { place: ["vary=machine"] }));
     await callers.verify(all);
 
+    await decided(() => admin.pauseScheduler());
     a.serve();
     await a.says(/waits to be added.*drumline master replace/);
     assert.ok(!existsSync(join(a.data, "master")), "the master's directory stays empty");
     await b.succeeds(`master replace ${a.address}:7400 --yes --timeout 2m`);
+    await decided(() => admin.resumeScheduler());
     await b.succeeds("cluster status --wait");
     await b.crash();
     writeFileSync(join(b.dir, "one.yaml"), "");

@@ -75,6 +75,22 @@ export const MASTERS: readonly Mutant[] = [
     tests: ["master/loop/spare-masters.test.ts"],
   },
   {
+    id: "master-replaced-while-paused",
+    file: "master/loop/empty-masters.ts",
+    find: 'step !== undefined && this.#whyNot() === ""',
+    replace: "step !== undefined",
+    invariant: "a master without data is replaced although the scheduler is paused (M10)",
+    tests: ["test/system-sim/empty-master.test.ts"],
+  },
+  {
+    id: "silent-master-taken-for-empty",
+    file: "master/loop/empty-masters.ts",
+    find: "waiting.includes(raftAddress) && ",
+    replace: "",
+    invariant: "a master that is only down is removed, and has to copy shard 0 again",
+    tests: ["master/loop/empty-masters.test.ts"],
+  },
+  {
     id: "feature-level-raised-early",
     file: "master/loop/feature-level.ts",
     find: "(reachable ? featureLevel : 0)",

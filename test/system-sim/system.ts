@@ -19,6 +19,7 @@ import { type BusTap, ProcessBus } from "./process-bus.js";
 
 export const DEPLOYMENT = 77;
 const NEVER_MS = 1e12;
+const ASK_AGAIN_MS = 500;
 
 /** Observers of the system. */
 export interface SystemListeners {
@@ -61,6 +62,8 @@ export class SimSystem {
   readonly #listeners: SystemListeners;
   readonly #buses = new Map<number, { readonly name: string; readonly bus: ProcessBus }>();
   readonly #opening = new Set<number>();
+  /** Masters that have not run since their disk was wiped. */
+  readonly #emptyMasters = new Set<number>();
   #starts = 0;
   #echo: Bus | undefined;
 
@@ -219,6 +222,11 @@ export class SimSystem {
     const members = this.masterMachines.map(({ address }, i) => {
       return { replicaId: i + 1, raftAddress: address, apiAddress: address.replace("7500", "7501") };
     });
+    const isEmpty = this.#emptyMasters.has(number);
+    while (isEmpty && !this.#askAsEmpty(machine.address)) {
+      await new Promise<void>((resolve) => env.timers.after(ASK_AGAIN_MS, resolve));
+    }
+    const known = isEmpty ? this.#knownMasters() : undefined;
     const master = await Master.open({
       env,
       bus,
@@ -226,7 +234,7 @@ export class SimSystem {
       raftAddress: machine.address,
       members,
       spares: this.options.spareMaster ? ["switched-off:7400", this.cluster.spare.address] : [],
-      known: async () => (machine === this.cluster.spare ? this.#knownMasters() : undefined),
+      known: async () => (machine === this.cluster.spare ? this.#knownMasters() : known),
       dataDir,
       timing: this.timing,
       tuning: this.#tuning(),
@@ -237,10 +245,17 @@ export class SimSystem {
     });
     if (this.#buses.get(number)?.bus !== bus) return;
     this.masters.set(number, master);
+    this.#emptyMasters.delete(number);
     const runner: PlannerRunner = { ask: (input) => this.planner(input), stop: () => {} };
     // Needs no cleanup: its timers end with the simulated process.
     new PlannerRounds(master, this.withoutPlanner.has(number) ? undefined : runner);
     this.#cameUp(number);
+  }
+
+  /** What the master of `drumline serve` does with an empty directory. True when it was added, and may start. */
+  #askAsEmpty(raftAddress: string): boolean {
+    this.leader()?.master.emptyMasters.onAsked(raftAddress);
+    return this.#knownMasters()?.members.some((m) => m.raftAddress === raftAddress && m.role === "nonVoting") === true;
   }
 
   #knownMasters(): KnownMasters | undefined {
@@ -276,6 +291,7 @@ export class SimSystem {
 
   /** Erases the disk of a machine whose process is dead. */
   wipe(number: number): void {
+    if (this.isMaster(number)) this.#emptyMasters.add(number);
     this.wipedMs.set(number, this.world.nowMs);
     this.cluster.machine(number).restore();
   }

@@ -48,8 +48,9 @@ async function untilMember(
   const apiAddresses = others.map((address) => portAbove(address, 1));
   const access = new Access({ tls: securityOf(values).mutualTls });
   const isSpare = spareMasters.includes(raftAddress);
+  const waiting = { spareAddress: isSpare ? raftAddress : "", emptyAddress: present.length === 0 ? raftAddress : "" };
   for (;;) {
-    const known = await askMasters(apiAddresses, deploymentId, access, isSpare ? raftAddress : "");
+    const known = await askMasters(apiAddresses, deploymentId, access, waiting);
     const here = known?.members.find((member) => member.raftAddress === raftAddress);
     const isAdded = known?.led === true && here?.role === "nonVoting" && here.replicaId > Math.max(0, ...present);
     // Other answers are not passed on: a master that replays its log names the address from before the growth.
@@ -63,7 +64,7 @@ async function untilMember(
       await removeGrowth(data);
     }
     if (founds) onWaiting(`before it founds the deployment, it must know that no master runs at ${unsure.join(", ")}`);
-    else onWaiting(isSpare ? "it is a spare, and no master is lost" : whyWaiting(known, others));
+    else onWaiting(isSpare && here === undefined ? "it is a spare, and no master is lost" : whyWaiting(known, others));
     await pause(ASK_AGAIN_MS);
   }
 }
@@ -81,7 +82,8 @@ function whyWaiting(known: KnownMasters | undefined, others: readonly string[]):
   }
   if (!known.led) return "the other masters have no leader";
   if (known.members.some((member) => member.raftAddress === raftAddress)) {
-    return `its data is gone; if that is for good, run drumline master replace ${raftAddress} --yes`;
+    const sooner = `drumline master status says what that waits for, and drumline master replace ${raftAddress} --yes does it now`;
+    return `its data is gone, so the leading master replaces it after downAfter; ${sooner}`;
   }
   return `founding and growth add it when all machines run; otherwise run drumline master add ${raftAddress}`;
 }

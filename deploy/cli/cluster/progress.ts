@@ -19,6 +19,8 @@ type Shard = Pick<ManagedShard, "shardId" | "state" | "reason" | "voters"> & {
 /** The state of the deployment, as the leading master reports it. */
 export interface Facts {
   readonly masters: readonly Pick<DetailedStatus["masters"][number], "raftAddress" | "role" | "reachable">[];
+  /** What the replacement of a master waits for. */
+  readonly replacement?: string;
   readonly hosts: readonly Host[];
   readonly shards: readonly Shard[];
   readonly keyspaces: readonly Pick<ManagedKeyspace, "name" | "shards">[];
@@ -38,8 +40,8 @@ const SHARDS_SHOWN = 3;
 /** Rejects if no master leads. */
 export async function askFacts(admin: MasterClient): Promise<Facts> {
   const [hosts, shards, keyspaces] = await Promise.all([admin.hosts(), admin.shards(), admin.keyspaces()]);
-  const { masters } = await admin.detailed.status();
-  return { masters, hosts, shards: shards.filter(({ state }) => state !== "tombstoned"), keyspaces };
+  const { masters, replacement } = await admin.detailed.status();
+  return { masters, replacement, hosts, shards: shards.filter(({ state }) => state !== "tombstoned"), keyspaces };
 }
 
 /** The machines of these masters on which no host is up. */
@@ -69,13 +71,14 @@ export function progressOf(listed: readonly string[], facts: Facts): Progress {
   };
 }
 
-function whyFewMasters(listed: readonly string[], { masters }: Facts): string[] {
+function whyFewMasters(listed: readonly string[], { masters, replacement = "" }: Facts): string[] {
   const strangers = listed.filter((address) => !masters.some(({ raftAddress }) => raftAddress === address));
   const reasons = strangers.map((address) => `master ${address} is not added yet`);
   for (const { raftAddress, role, reachable } of masters) {
     if (!reachable) reasons.push(`master ${raftAddress} does not answer`);
     else if (role !== "voter") reasons.push(`master ${raftAddress} is catching up`);
   }
+  if (replacement !== "") reasons.push(replacement);
   return reasons.length > 0 ? reasons : [`${VOTERS} masters are needed, and there are only ${masters.length}`];
 }
 

@@ -10,17 +10,20 @@ import { CHANNEL_OPTIONS, callUnary, MASTER_SERVICE } from "../../../shared/wire
 /** Maximum delay of the start by a master that does not answer. */
 const ASK_MS = 2_000;
 
+/** What a waiting master says about itself: its Raft address, as that of a spare, or of an empty directory. */
+type Waiting = Pick<drumline.v1.IStatusRequest, "spareAddress" | "emptyAddress">;
+
 /**
  * The newest answer; undefined if no master answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if one belongs to another
- * deployment. A waiting spare gives its Raft address as `spareAddress`, so that the masters know that it runs.
+ * deployment.
  */
 export async function askMasters(
   apiAddresses: readonly string[],
   deploymentId: number,
   access = new Access({}),
-  spareAddress = "",
+  waiting: Waiting = {},
 ): Promise<KnownMasters | undefined> {
-  const answers = await Promise.all(apiAddresses.map((address) => ask(address, deploymentId, access, spareAddress)));
+  const answers = await Promise.all(apiAddresses.map((address) => ask(address, deploymentId, access, waiting)));
   return answers.reduce((best, answer) => (isBetter(answer, best) ? answer : best), undefined);
 }
 
@@ -34,9 +37,9 @@ async function ask(
   address: string,
   deploymentId: number,
   access: Access,
-  spareAddress: string,
+  waiting: Waiting,
 ): Promise<KnownMasters | undefined> {
-  const status = await askStatus(address, access, spareAddress);
+  const status = await askStatus(address, access, waiting);
   if (status === undefined) return undefined;
   if (status.deploymentId !== deploymentId) {
     const what = `the master at ${address} is of deployment ${status.deploymentId}, this is ${deploymentId}`;
@@ -54,12 +57,12 @@ async function ask(
 export async function askStatus(
   address: string,
   access: Access,
-  spareAddress = "",
+  waiting: Waiting = {},
 ): Promise<drumline.v1.StatusReply | undefined> {
   const { credentials, options } = access.channel(address);
   const client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
   try {
-    return await callUnary(client, MASTER_SERVICE.status, { spareAddress }, { timeoutMs: ASK_MS });
+    return await callUnary(client, MASTER_SERVICE.status, waiting, { timeoutMs: ASK_MS });
   } catch (error) {
     if (isOpError(error)) return undefined;
     throw error;

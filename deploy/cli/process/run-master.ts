@@ -51,7 +51,7 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
       all.map((address) => portAbove(address, 1)),
       values.deploymentId,
       new Access({ tls: mutualTls }),
-      spareAddress,
+      { spareAddress },
     );
   // Checked before anything is created, so that an empty directory that must not become a master stays empty.
   const identity = await readIdentity(createRealFiles(), values.data);

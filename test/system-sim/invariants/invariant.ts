@@ -1,6 +1,6 @@
 /**
  * Interface of an invariant of the whole system, with its hooks and what it can observe. There is one file for each,
- * m1.ts to m9.ts.
+ * from m1.ts on.
  */
 import type { HostRequest } from "../../../shared/types/control.js";
 import type { Ledger, MembershipSeen } from "../ledger.js";
