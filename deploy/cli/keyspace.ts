@@ -4,13 +4,14 @@ import type { MasterClient } from "../../shared/client/index.js";
 import { appWith } from "../../shared/types/storage.js";
 import type { Call, Run } from "./call.js";
 import { type Output, stateCell } from "./common/output.js";
+import { untilCreated, type WaitFlags, waits, withWaitFlags } from "./creation-wait.js";
 import { audit, confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
 import { addCopyVerbs } from "./program-backup.js";
 import { addObjectVerbs } from "./program-object.js";
 import { withMemberFlags } from "./shard-defaults.js";
 import { countIfGiven, given, type MemberFlags, membersOfFlags } from "./words.js";
 
-interface CreateFlags extends MemberFlags {
+interface CreateFlags extends MemberFlags, WaitFlags {
   readonly app: string;
   readonly storage?: string;
   readonly shards?: string;
@@ -35,7 +36,7 @@ export function addKeyspaceVerbs(program: Command, run: Run): void {
   const keyspace = program
     .command("keyspace")
     .description("create, show, change and delete keyspaces, which spread objects over shards");
-  withMemberFlags(keyspace.command("create <name>"))
+  withWaitFlags(withMemberFlags(keyspace.command("create <name>")), "the keyspace answers")
     .description("create a keyspace with its shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that defines the objects")
     .option("--storage <kind>", "where replicas keep the objects: disk or memory (default: memory)")
@@ -80,12 +81,12 @@ async function createKeyspace({ output, admin }: Call, name: string, flags: Crea
   const shards = given({ shards: countIfGiven("shards", flags.shards), existingShards: flags.existing });
   const options = { app: appWith(flags.app, flags.storage), ...shards, ...membersOfFlags(flags), dryRun };
   const { created, plan } = await admin.detailed.createKeyspace(name, options);
-  if (output.json) {
-    output.object({ name, created, dryRun, plan });
-    return;
+  if (output.json) output.object({ name, created, dryRun, plan });
+  else {
+    if (!dryRun) output.line(`${created ? "created" : "known already:"} keyspace ${name}`);
+    for (const line of plan) output.line(dryRun ? `would: ${line}` : line);
   }
-  if (!dryRun) output.line(`${created ? "created" : "known already:"} keyspace ${name}`);
-  for (const line of plan) output.line(dryRun ? `would: ${line}` : line);
+  if (waits(output, flags)) await untilCreated({ output, admin }, async () => (await admin.keyspace(name)).shards);
 }
 
 async function listKeyspaces(output: Output, admin: MasterClient): Promise<void> {

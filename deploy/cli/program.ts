@@ -14,6 +14,7 @@ import { Output } from "./common/output.js";
 import type { AddSettings, Flags } from "./common/settings.js";
 import { programVersion } from "./common/version.js";
 import { completionScript } from "./completion.js";
+import { withWaitFlags } from "./creation-wait.js";
 import type { CheckDiskFlags, DataFlags, ImportFlags, ReconfigureFlags, ShrinkFlags } from "./data.js";
 import type { DevFlags } from "./dev/dev.js";
 import { type ExportFlags, exportShard } from "./export.js";
@@ -285,7 +286,7 @@ function numberFlag(name: string, text: string, max: number): number {
 
 function addShardVerbs(program: Command, run: Run): void {
   const shard = program.command("shard").description("create, inspect, change and delete shards");
-  withMemberFlags(shard.command("create"))
+  withWaitFlags(withMemberFlags(shard.command("create")), "the shards answer")
     .description("create shards; the masters choose the hosts")
     .requiredOption("--app <name>", "app that the shards run, such as kv")
     .option("--count <number>", "number of shards, at most 1,000", "1")

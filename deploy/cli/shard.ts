@@ -4,10 +4,11 @@ import type { ManagedReplica, ManagedShard, MasterClient } from "../../shared/cl
 import { bytesText, copyText } from "../../shared/codec/size-text.js";
 import { OpError } from "../../shared/errors.js";
 import { type Cell, type Output, stateCell } from "./common/output.js";
+import { untilCreated, type WaitFlags, waits } from "./creation-wait.js";
 import { type HostNames, hostNames } from "./host-names.js";
 import { count, given, type MemberFlags, membersOfFlags } from "./words.js";
 
-export interface CreateFlags extends MemberFlags {
+export interface CreateFlags extends MemberFlags, WaitFlags {
   readonly app: string;
   readonly count: string;
   readonly name?: string;
@@ -29,6 +30,11 @@ export async function createShard(output: Output, admin: MasterClient, flags: Cr
     output.line(`${created ? "created" : "known already:"} shard${shardIds.length > 1 ? "s" : ""} ${ids}`);
     for (const line of plan) output.note(line);
   }
+  if (!waits(output, flags)) return;
+  const made = new Set(shardIds);
+  await untilCreated({ output, admin }, async () =>
+    (await admin.shards({ unhealthy: true })).filter(({ shardId }) => made.has(shardId)),
+  );
 }
 
 export interface ListFlags {

@@ -240,7 +240,8 @@ export function placesFor(view: PlanView, spec: ShardSpec, seed: number): readon
   }
   const placement = placeNewShard(view, spec, seed);
   if ("places" in placement) return placement.places;
-  if (view.detector.mode === "warming") throw new OpError("DL_ERR_WARMING_UP", placement.reason);
+  const { mode, isNew } = view.detector;
+  if (mode === "warming" || isNew) throw new OpError("DL_ERR_WARMING_UP", placement.reason);
   throw new OpError("DL_ERR_NOT_PLACEABLE", placement.reason);
 }
 

@@ -238,6 +238,34 @@ test("D5, D6: no plan before warm-up; 90 % of hosts and shards; the cap ends it"
   assert.equal(capped.mode, "normal");
 });
 
+test("D5: the warm-up ends early when all hosts have reported to this leader, and 90 % of the shards are led", () => {
+  const begin = (led: number, shards: number, knowsHosts = true): Bench => {
+    const b = new Bench(20);
+    b.run(STEP);
+    b.detector.onLeadership(true, b.nowMs);
+    b.detector.onCoverage(led, shards, knowsHosts);
+    return b;
+  };
+  const modeOf = (b: Bench): string => {
+    b.run(STEP);
+    assert.equal(b.detector.view().mayRestart, b.mode === "normal");
+    return b.mode;
+  };
+  assert.equal(modeOf(begin(9, 10)), "normal");
+  assert.equal(modeOf(begin(0, 0)), "normal");
+  assert.equal(modeOf(begin(89, 100)), "warming");
+  assert.equal(modeOf(begin(10, 10, false)), "warming", "restored masters may not know all hosts");
+
+  const b = begin(10, 10);
+  b.silent.add("h7");
+  assert.equal(modeOf(b), "warming", "its last report is current, but older than this leadership");
+  b.register({ removed: true }, "h7");
+  assert.equal(modeOf(b), "normal");
+  b.detector.onLeadership(false, b.nowMs);
+  b.detector.onLeadership(true, b.nowMs);
+  assert.equal(modeOf(b), "warming", "this leadership has not looked at the shards yet");
+});
+
 test("D7: more than 2 hosts and 20 % silent slow down repairs", () => {
   const b = new Bench(9).lead();
   b.silent.add("h1").add("h2");

@@ -25,6 +25,7 @@ const KNOWN_PART = 0.9;
 const BRAKE_FRACTION = 0.1;
 /** Maximum number of hosts that a reason names. */
 const NAMED_MAX = 8;
+const NO_COVERAGE = { led: 0, shards: 0, knowsHosts: false };
 
 export class FailureDetector {
   readonly #timing: DetectTiming;
@@ -42,7 +43,9 @@ export class FailureDetector {
   #leading = false;
   #leadSinceMs = 0;
   #warm = false;
-  #coverage = { led: 0, shards: 0 };
+  #coverage = NO_COVERAGE;
+  /** Hosts that have reported during the warm-up of this leadership. */
+  readonly #reported = new Set<HostId>();
   #outageLevel: "none" | "brake" | "observe" = "none";
   /** The silent hosts that count in an outage. */
   #awaited: readonly HostId[] = [];
@@ -82,10 +85,11 @@ export class FailureDetector {
 
   /**
    * Fraction of the shards whose leader is known from current reports: the second condition for the end of the warm-up
-   * (D5).
+   * (D5). `knowsHosts`: the registry has every host that may hold a replica, so the warm-up may end as soon as all of
+   * them have reported. That does not hold for masters that were restored from a backup.
    */
-  onCoverage(shardsLed: number, shards: number): void {
-    this.#coverage = { led: shardsLed, shards };
+  onCoverage(shardsLed: number, shards: number, knowsHosts = false): void {
+    this.#coverage = { led: shardsLed, shards, knowsHosts };
   }
 
   /** `nowMs` is the time at which the report reached this process (D3). Only accepted reports may enter the image. */
@@ -97,7 +101,9 @@ export class FailureDetector {
       host.strangerUntilMs = this.#clock.nowMs + this.#timing.disconnectedMs;
       host.stranger = why;
     }
-    if (verdict === "accepted") host.hear(info, this.#clock.nowMs, this.#clock.gaps, this.#timing);
+    if (verdict !== "accepted") return verdict;
+    host.hear(info, this.#clock.nowMs, this.#clock.gaps, this.#timing);
+    if (this.#leading && !this.#warm) this.#reported.add(info.hostId);
     return verdict;
   }
 
@@ -153,7 +159,8 @@ export class FailureDetector {
     if (isLeader && !this.#leading) {
       this.#leadSinceMs = this.#clock.nowMs;
       this.#warm = false;
-      this.#coverage = { led: 0, shards: 0 };
+      this.#coverage = NO_COVERAGE;
+      this.#reported.clear();
       this.#outage.end();
       this.#zones.reset();
       // D4: an age that includes an interruption is not reliable.
@@ -186,10 +193,10 @@ export class FailureDetector {
     const connected = this.#leading && this.#clock.running;
     const mayPlan = mode === "normal" || mode === "braked";
     // A restart in place is always safe, so a large outage does not stop it.
-    const warmEnough = nowMs - this.#leadSinceMs >= this.#timing.warmUpMs;
-    const mayRestart = connected && warmEnough && nowMs >= this.#quietUntilMs;
+    const isNew = nowMs - this.#leadSinceMs < this.#timing.warmUpMs;
+    const mayRestart = connected && (this.#warm || !isNew) && nowMs >= this.#quietUntilMs;
     const repairFraction = mode === "normal" ? 1 : mode === "braked" ? BRAKE_FRACTION : 0;
-    return { effectiveMs: nowMs, mode, reasons, connected, mayRestart, mayPlan, repairFraction, hosts };
+    return { effectiveMs: nowMs, mode, reasons, connected, isNew, mayRestart, mayPlan, repairFraction, hosts };
   }
 
   #track(hostId: HostId): TrackedHost {
@@ -273,11 +280,21 @@ export class FailureDetector {
   }
 
   #isWarm(known: number, counted: number): boolean {
+    if (!this.#leading) return false;
     const passedMs = this.#clock.nowMs - this.#leadSinceMs;
-    if (!this.#leading || passedMs < this.#timing.warmUpMs) return false;
     if (passedMs >= this.#timing.warmUpCapMs) return true;
-    const { led, shards } = this.#coverage;
-    return known >= counted * KNOWN_PART && led >= shards * KNOWN_PART;
+    const { led, shards, knowsHosts } = this.#coverage;
+    if (led < shards * KNOWN_PART) return false;
+    return passedMs < this.#timing.warmUpMs ? knowsHosts && this.#haveAllReported() : known >= counted * KNOWN_PART;
+  }
+
+  /** Then no report is left to wait for. A host that is silent for any reason, even an expected one, prevents this. */
+  #haveAllReported(): boolean {
+    for (const host of this.#hosts.values()) {
+      if (host.registered === undefined || host.registered.removed) continue;
+      if (!this.#reported.has(host.hostId) || !this.#fresh(host)) return false;
+    }
+    return true;
   }
 
   #liveness(host: TrackedHost): Liveness {

@@ -71,6 +71,8 @@ export interface DetectorView {
   readonly reasons: readonly string[];
   /** This master leads, and its connection to the bus works. */
   readonly connected: boolean;
+  /** This master has led for less than `warmUpMs`. Hosts that start together with it may not be registered yet. */
+  readonly isNew: boolean;
   /** Replicas may be restarted where their data is. */
   readonly mayRestart: boolean;
   /** Repairs, new shards and the removal of zombies are allowed. */

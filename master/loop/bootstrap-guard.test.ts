@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
-import { DISCOVER_SUBJECT } from "../../shared/bus/subjects.js";
+import { DISCOVER_SUBJECT, rollCallSubject } from "../../shared/bus/subjects.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { decodeDiscoverRequest, encodeDiscoverReply } from "../../shared/wire/index.js";
 import { VirtualTime } from "../../test/kit/bus/virtual-time.js";
@@ -15,7 +15,7 @@ import { ObservationImage } from "../detect/index.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 
 const DEPLOYMENT = 7;
-const LISTEN_MS = 1_000;
+const LISTEN_MS = 9_000;
 
 async function open() {
   const time = new VirtualTime(1);
@@ -48,6 +48,32 @@ test("the first leader listens without interruption before it initializes the de
   );
   await time.run(LISTEN_MS);
   assert.equal(bootstrapGuard.whyNotInitialised(), "");
+});
+
+test("the guard ends early when hosts have answered its call, and none has obeyed a master", async () => {
+  const { time, other, image, bootstrapGuard } = await open();
+  other.subscribe(rollCallSubject(DEPLOYMENT), () => image.onReport(obeyed(0, 0)));
+  bootstrapGuard.whyNotInitialised();
+  await time.run(900);
+  assert.match(bootstrapGuard.whyNotInitialised(), /checking/, "other masters and hosts get time to object");
+  await time.run(100);
+  assert.equal(bootstrapGuard.whyNotInitialised(), "");
+});
+
+test("a host that objects after an early end stops the masters for good; one that they registered does not", async () => {
+  const { time, image, bootstrapGuard } = await open();
+  const db = new MasterState().view();
+  const own = { lineage: 0, term: 5 };
+  image.onReport({ ...obeyed(0, 0), hostId: "h2" });
+  bootstrapGuard.whyNotInitialised();
+  await time.run(1_000);
+  assert.equal(bootstrapGuard.whyNotInitialised(), "");
+  image.onStranger(obeyed(0, 3));
+  const registered = Object.create(db, { hosts: { value: new Map([["h1", {}]]) } });
+  assert.equal(bootstrapGuard.whyObserveOnly(registered, own), "");
+  assert.match(bootstrapGuard.whyObserveOnly(db, own), /refused: host h1 has obeyed masters/);
+  await time.run(LISTEN_MS);
+  assert.match(bootstrapGuard.whyObserveOnly(registered, own), /refused: host h1 has obeyed masters/);
 });
 
 test("leading masters of the same deployment are detected; those of another one are not asked", async () => {

@@ -2,15 +2,18 @@
  * Protects a deployment against two sets of masters. It returns a reason, shown to operators, while these masters must
  * not act:
  *
- * - The deployment is not initialised. Before the first leader commits the deployment id, it listens on the bus for a
- *   while and asks for other masters. If another master leads this deployment, or a host has obeyed one, this is a
- *   second bootstrap, and it is refused.
+ * - The deployment is not initialised. Before the first leader commits the deployment id, it asks on the bus for other
+ *   masters, and calls all hosts to report. If another master leads this deployment, or a host has obeyed one, this is
+ *   a second bootstrap, and it is refused. The question is answered when hosts have reported that they never obeyed a
+ *   master, and nobody has objected within ANSWER_MS. Without any host the leader waits for `listenMs`.
+ * - A host objects after such an early answer, but within `listenMs`: it was reconnecting, or its version does not know
+ *   the call.
  * - A host has obeyed a master with a higher fence (lineage, term): there is another set of masters, or shard 0 was
  *   restored from an older state.
  * - Shard 0 was rebuilt with a new membership (`drumline master recover`), and no operator has confirmed its state yet.
  */
 import type { Bus, BusSubscription } from "../../shared/bus/port.js";
-import { DISCOVER_SUBJECT, discoverReplySubject } from "../../shared/bus/subjects.js";
+import { DISCOVER_SUBJECT, discoverReplySubject, rollCallSubject } from "../../shared/bus/subjects.js";
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import type { TimeMs } from "../../shared/types/ids.js";
@@ -23,7 +26,7 @@ export interface BootstrapGuardOptions {
   readonly bus: Bus;
   readonly image: ObservationView;
   readonly deploymentId: number;
-  /** Time for which the first leader listens. Every host reports within it. */
+  /** Time for which the first leader listens for objections. Every host reports within it. */
   readonly listenMs: number;
 }
 
@@ -32,6 +35,10 @@ interface Fence {
   readonly term: number;
 }
 
+/** Masters and hosts that are connected to the bus answer within this time. */
+const ANSWER_MS = 1_000;
+const ROLL_CALL = new Uint8Array(0);
+
 export class BootstrapGuard {
   readonly #options: BootstrapGuardOptions;
   #reply: BusSubscription | undefined;
@@ -39,37 +46,63 @@ export class BootstrapGuard {
   #sinceMs: TimeMs | undefined;
   /** API addresses of other leading masters of this deployment. */
   readonly #rivals = new Set<string>();
+  /** An objection that arrived after this master had initialised the deployment. It outlasts the leadership. */
+  #lateRefusal = "";
 
   constructor(options: BootstrapGuardOptions) {
     this.#options = options;
   }
 
+  /** True from the question until `listenMs` have passed. */
+  get isListening(): boolean {
+    const { env, listenMs } = this.#options;
+    return this.#sinceMs !== undefined && env.now() - this.#sinceMs < listenMs;
+  }
+
   /** Why the deployment must not be initialised (yet); empty = it may be. */
   whyNotInitialised(): string {
-    const { env, bus, deploymentId, listenMs } = this.#options;
+    const { env, bus, image, deploymentId } = this.#options;
     if (!bus.status().connected) {
       this.stop();
       return "not initialised: the first leader must check the bus for other masters, and is not connected to it";
     }
     this.#sinceMs ??= this.#ask();
-    const heard = this.#highestObeyed();
     if (this.#rivals.size > 0) {
       const at = [...this.#rivals].join(", ");
       return `refused: deployment ${deploymentId} has masters already, at ${at}; ${JOIN}`;
     }
-    if (heard !== undefined) {
-      const what = `host ${heard.hostId} has obeyed masters of deployment ${deploymentId} (${fenceText(heard.fence)})`;
-      return `refused: ${what}, and these know nothing of it; ${RECOVER}`;
-    }
-    return env.now() - this.#sinceMs < listenMs ? "not initialised yet: checking for other masters" : "";
+    const objection = this.#objection(() => true);
+    if (objection !== "") return objection;
+    const [witness] = image.witnesses();
+    const isAnswered = witness !== undefined && env.now() - this.#sinceMs >= ANSWER_MS;
+    return this.isListening && !isAnswered ? "not initialised yet: checking for other masters" : "";
+  }
+
+  /** Makes all hosts report now. */
+  callRoll(): void {
+    const { bus, deploymentId } = this.#options;
+    bus.publish(rollCallSubject(deploymentId), ROLL_CALL);
+  }
+
+  /** The objection of one of these hosts against a bootstrap; empty = there is none. */
+  #objection(counts: (hostId: string) => boolean): string {
+    const heard = this.#highestObeyed(counts);
+    if (heard === undefined) return "";
+    const { deploymentId } = this.#options;
+    const what = `host ${heard.hostId} has obeyed masters of deployment ${deploymentId} (${fenceText(heard.fence)})`;
+    return `refused: ${what}, and these know nothing of it; ${RECOVER}`;
   }
 
   /** Why masters with this fence must only observe; empty = they may act. */
   whyObserveOnly(db: MasterView, own: Fence): string {
+    // These masters have sent requests only to registered hosts.
+    if (this.isListening) this.#lateRefusal ||= this.#objection((hostId) => !db.hosts.has(hostId));
+    else this.stop();
+    if (this.#lateRefusal !== "") return this.#lateRefusal;
     if (own.lineage > db.confirmedLineage) {
       return `shard 0 was rebuilt (lineage ${own.lineage}): review it, then run drumline master recover --confirm`;
     }
-    const heard = this.#highestObeyed();
+    const heard = this.#highestObeyed(() => true);
     if (heard === undefined || !isAbove(heard.fence, own)) return "";
     const ours = `these lead as ${fenceText(own)}`;
     return `host ${heard.hostId} has obeyed higher masters (${fenceText(heard.fence)}), ${ours}; ${RECOVER}`;
@@ -95,14 +128,15 @@ export class BootstrapGuard {
       }
     });
     bus.publish(DISCOVER_SUBJECT, encodeDiscoverRequest("", replyTo));
+    this.callRoll();
     return env.now();
   }
 
-  #highestObeyed(): { readonly hostId: string; readonly fence: Fence } | undefined {
+  #highestObeyed(counts: (hostId: string) => boolean): { readonly hostId: string; readonly fence: Fence } | undefined {
     let highest: { readonly hostId: string; readonly fence: Fence } | undefined;
     for (const { hostId, highestMasterLineage: lineage, highestMasterTerm: term } of this.#options.image.witnesses()) {
       const fence = { lineage, term };
-      if (isAbove(fence, highest?.fence ?? NOBODY)) highest = { hostId, fence };
+      if (isAbove(fence, highest?.fence ?? NOBODY) && counts(hostId)) highest = { hostId, fence };
     }
     return highest;
   }

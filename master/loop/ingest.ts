@@ -166,8 +166,11 @@ export class Ingest {
     if (verdict === "accepted") {
       this.#incomplete.delete(info.hostId);
       this.#options.clock.observe(info.hostId, info, env.now());
+      const isFirst = image.report(info.hostId) === undefined;
       image.onReport(info);
       this.#tellNews(info);
+      // A new host changes no shard, but waits to be registered.
+      if (isFirst) this.#options.onReport();
     }
     this.#answer(message, info.hostId, { verdict, pull: undefined });
   }

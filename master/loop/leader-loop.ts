@@ -39,7 +39,10 @@ export interface LoopOptions {
   readonly detector: Pick<FailureDetector, "onLeadership" | "gapsUntil" | "setHosts" | "tick" | "view" | "onCoverage">;
   readonly image: ObservationImage;
   readonly dispatcher: Pick<Dispatcher, "set" | "refusals" | "clear">;
-  readonly bootstrapGuard: Pick<BootstrapGuard, "whyNotInitialised" | "whyObserveOnly" | "stop">;
+  readonly bootstrapGuard: Pick<
+    BootstrapGuard,
+    "whyNotInitialised" | "whyObserveOnly" | "isListening" | "callRoll" | "stop"
+  >;
   /** Promotes new masters that have caught up to voters (master-members.ts). */
   readonly promoteMasters: () => Promise<void>;
   /** Raises the feature level when all masters support a higher one, at most to `hostsLevel` (feature-level.ts). */
@@ -69,6 +72,8 @@ const GATHER_MS = 20;
  * the plan if that was longer. A leader of very many shards needs the pauses to read reports.
  */
 const REST = 4;
+/** Pause between the cycles of a first leader that waits for the end of its bootstrap guard. */
+const FOUNDING_MS = 100;
 const COMMITS_AT_ONCE = 64;
 
 export class LeaderLoop {
@@ -155,8 +160,13 @@ export class LeaderLoop {
     // Each cycle publishes the new hosts to all hosts.
     if (this.#intake.isOn) return this.#options.cycleMs;
     if (this.#goesOn) return GATHER_MS;
+    if (this.#isFounding()) return FOUNDING_MS;
     const mostMs = Math.max(this.#options.cycleMs, this.#planMs);
     return Math.min(mostMs, Math.max(GATHER_MS, REST * this.#planMs));
+  }
+
+  #isFounding(): boolean {
+    return this.#notInitialised !== "" && this.#options.bootstrapGuard.isListening;
   }
 
   async stop(): Promise<void> {
@@ -212,7 +222,7 @@ export class LeaderLoop {
     const startMs = env.now();
     const gaps = detector.gapsUntil(startMs);
     const plan = await this.#makePlan(view);
-    detector.onCoverage(plan.coverage.led, plan.coverage.shards);
+    detector.onCoverage(plan.coverage.led, plan.coverage.shards, view.detector.connected && view.observeOnly === "");
     const { dispatcher, config, onStep, onCycle } = this.#options;
     // After a stall the observations behind this plan may be outdated.
     const stoodStill = detector.gapsUntil(env.now()) !== gaps;
@@ -224,7 +234,7 @@ export class LeaderLoop {
     onStep("dispatched");
     const news = [...this.#eventDetector.of(view, plan), ...this.#leaderEvents.of(view, plan)];
     const recorded = await this.#record(plan.actions, news);
-    this.#again ||= recorded > 0;
+    this.#again ||= recorded > 0 || this.#isFounding();
     this.#goesOn = recorded > 0 && !wentOn && this.#planMs <= cycleMs;
     onStep("recorded");
     onCycle();
@@ -296,7 +306,8 @@ export class LeaderLoop {
     this.#notInitialised = bootstrapGuard.whyNotInitialised();
     if (this.#notInitialised !== "") return;
     await store.commit({ kind: "initDeployment", deploymentId, atMs: env.wallClockMs() });
-    bootstrapGuard.stop();
+    // Until now no report was answered, and the hosts still wait for that.
+    bootstrapGuard.callRoll();
   }
 
   async #promoteMasters(): Promise<void> {

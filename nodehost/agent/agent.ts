@@ -17,6 +17,9 @@ export interface AgentOptions {
   readonly info: (sequence: number, stopping: boolean) => Promise<NodeHostInfo>;
 }
 
+/** Time between reports while a replica that was just started has no leader, for at most one report interval. */
+const STARTING_MS = 200;
+
 export class MasterAgent {
   readonly #options: AgentOptions;
   #timer: TimerHandle | undefined;
@@ -25,12 +28,17 @@ export class MasterAgent {
   #reporting = false;
   #again = false;
   #lost = false;
+  #isStarted = false;
+  /** Time of the last report that was sent before its time. */
+  #pokedMs = Number.NEGATIVE_INFINITY;
+  #soon: TimerHandle | undefined;
 
   constructor(options: AgentOptions) {
     this.#options = options;
   }
 
   start(): void {
+    this.#isStarted = true;
     this.schedule();
     this.#report();
   }
@@ -52,6 +60,7 @@ export class MasterAgent {
   async stop(): Promise<void> {
     this.#stopping = true;
     this.#timer?.cancel();
+    this.#soon?.cancel();
     const timeoutMs = Math.min(1_000, this.#options.reportIntervalMs);
     try {
       await this.#options.client.sendNodeHostInfo(this.#options.url, await this.#info(), { timeoutMs });
@@ -63,6 +72,8 @@ export class MasterAgent {
 
   /** Called when requests arrive: reports and carries them out immediately. */
   poke(): void {
+    if (!this.#isStarted) return;
+    this.#pokedMs = this.#options.env.now();
     this.#report();
   }
 
@@ -87,18 +98,35 @@ export class MasterAgent {
   async #cycle(): Promise<void> {
     const { client, url, env, reportIntervalMs } = this.#options;
     try {
-      await client.sendNodeHostInfo(url, await this.#info(), { timeoutMs: reportIntervalMs });
+      const info = await this.#info();
+      await client.sendNodeHostInfo(url, info, { timeoutMs: reportIntervalMs });
+      this.#followStart(info);
       if (this.#lost) env.logger.info({}, "masters answer again");
       this.#lost = false;
     } catch (error) {
       // The first report may be sent while the bus is still connecting, which needs no warning.
       const isEarly = this.#sequence === 1 && isOpError(error) && error.code === "DL_ERR_BUS_LOST";
-      if (!this.#lost && !isEarly) {
+      const isSuperseded = isOpError(error) && error.code === "DL_ERR_CANCELED";
+      if (!this.#lost && !isEarly && !isSuperseded) {
         env.logger.warn({ error: errorText(error) }, "no master answers; still serving, and retrying");
         this.#lost = true;
       }
     }
     this.#handle();
+  }
+
+  /** The creation of a shard ends when the masters learn of its first leader, which no request of theirs announces. */
+  #followStart({ clusterInfo }: NodeHostInfo): void {
+    const { env, reportIntervalMs } = this.#options;
+    if (this.#stopping || env.now() - this.#pokedMs > reportIntervalMs) return;
+    if (
+      !clusterInfo.some(
+        ({ fault, leaderId, pending, isLeader }) => fault === "" && (leaderId === 0 || (isLeader && pending)),
+      )
+    )
+      return;
+    this.#soon?.cancel();
+    this.#soon = env.timers.after(STARTING_MS, () => this.#report());
   }
 
   /** Does not delay reports: a request may take longer than a master waits for the next report. */

@@ -9,6 +9,7 @@ import {
   registrySubject,
   reportSubject,
   resultSubject,
+  rollCallSubject,
 } from "../../shared/bus/index.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -104,6 +105,8 @@ async function rig() {
   });
   master.subscribe(resultSubject(DEPLOYMENT), ({ payload }) => results.push(decodeHostResult(payload)));
   await world.until(Promise.all([master.ready({ timeoutMs: 1_000 }), bus.ready({ timeoutMs: 1_000 })]));
+  assert.equal(state.pushed, 1, "a host reports as soon as it is connected");
+  state.pushed = 0;
   return { world, broker, master, bus, client, executed, learned, results, state };
 }
 
@@ -281,6 +284,14 @@ test("a request is executed once per round, even if it arrives several times", a
   for (let i = 0; i < 3; i++) await world.until(client.sendNodeHostInfo("", REPORT, { timeoutMs: 1_000 }));
   await world.until(client.handleMasterRequests());
   assert.deepEqual(executed, ["a"]);
+});
+
+test("a roll call ends the wait for a reply that will not come, and triggers a report", async () => {
+  const { world, master, client, state } = await rig();
+  master.subscribe(reportSubject(DEPLOYMENT), () => master.publish(rollCallSubject(DEPLOYMENT), new Uint8Array(0)));
+  await world.run(10);
+  await assert.rejects(world.until(client.sendNodeHostInfo("", REPORT)), { code: "DL_ERR_CANCELED" });
+  assert.equal(state.pushed, 1);
 });
 
 test("a pushed request triggers a report; invalid messages are dropped", async () => {

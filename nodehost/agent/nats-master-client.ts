@@ -3,7 +3,7 @@
  * host. Masters also publish requests to the host's own subject. All messages are idempotent and delivered at least
  * once, so a lost one costs one report interval.
  */
-import type { Bus, BusMessage, BusSubscription } from "../../shared/bus/port.js";
+import type { Bus, BusMessage, BusStatus, BusSubscription } from "../../shared/bus/port.js";
 import {
   DISCOVER_SUBJECT,
   deltaSubject,
@@ -13,6 +13,7 @@ import {
   registrySubject,
   reportSubject,
   resultSubject,
+  rollCallSubject,
 } from "../../shared/bus/subjects.js";
 import { type Env, pause } from "../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
@@ -43,7 +44,7 @@ export interface NatsMasterClientOptions {
   readonly host: MasterClientHost;
   readonly deploymentId: number;
   readonly reportIntervalMs: number;
-  /** Called when a request arrives between two reports. */
+  /** Called when a report is due before its time: a request has arrived, masters call, or the bus has connected. */
   readonly onPushed: () => void;
 }
 
@@ -68,6 +69,8 @@ export class NatsMasterClient implements IMasterClient {
   /** Sequence of the last message. One report of the host may need two messages. */
   #sequence = 0;
   #levelStored: Promise<void> | undefined;
+  /** Ends the wait for the reply to the last report. */
+  #waiting = new AbortController();
 
   constructor(options: NatsMasterClientOptions) {
     this.#options = options;
@@ -77,7 +80,20 @@ export class NatsMasterClient implements IMasterClient {
       this.#enqueue(decodeHostRequest(message.payload));
       options.onPushed();
     };
+    // Masters that call the roll have not answered the last report, and will not.
+    const onRollCall = (): void => {
+      this.#waiting.abort();
+      this.#waiting = new AbortController();
+      options.onPushed();
+    };
+    let { connects } = bus.status();
+    const onStatus = (status: BusStatus): void => {
+      if (status.connects > connects) options.onPushed();
+      connects = status.connects;
+    };
     this.#subscriptions = [
+      { close: bus.onStatus(onStatus) },
+      bus.subscribe(rollCallSubject(deploymentId), onRollCall),
       bus.subscribe(hostSubject(deploymentId, host.hostId), guarded(env, onPush)),
       bus.subscribe(
         registrySubject(deploymentId),
@@ -128,10 +144,11 @@ export class NatsMasterClient implements IMasterClient {
     this.#sequence += 1;
     const info = { ...made, sequence: this.#sequence };
     const delta = all ? undefined : this.#deltas.next(info);
+    const limit = { timeoutMs, signal: this.#waiting.signal };
     let sent: Promise<Uint8Array>;
     if (delta === undefined) {
-      sent = bus.request(reportSubject(deploymentId), encodeNodeHostInfo(this.#deltas.whole(info)), { timeoutMs });
-    } else sent = bus.request(deltaSubject(deploymentId), encodeHostDelta(delta), { timeoutMs });
+      sent = bus.request(reportSubject(deploymentId), encodeNodeHostInfo(this.#deltas.whole(info)), limit);
+    } else sent = bus.request(deltaSubject(deploymentId), encodeHostDelta(delta), limit);
     this.#failures += 1;
     const reply = decodeReportReply(await sent);
     this.#failures = 0;

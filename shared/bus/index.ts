@@ -11,4 +11,5 @@ export {
   registrySubject,
   reportSubject,
   resultSubject,
+  rollCallSubject,
 } from "./subjects.js";

@@ -33,6 +33,14 @@ export function hostSubject(deploymentId: number, hostId: string): string {
   return `${prefix(deploymentId)}.host.${token("host id", hostId)}`;
 }
 
+/**
+ * From the first leader of a deployment to all hosts: report now. It lies among the subjects of the hosts, which the
+ * permissions of a NATS user for hosts allow.
+ */
+export function rollCallSubject(deploymentId: number): string {
+  return `${prefix(deploymentId)}.host._all`;
+}
+
 /** Subject for the answers of one discovery. */
 export function discoverReplySubject(nonce: string): string {
   return `${DISCOVER_SUBJECT}.${token("nonce", nonce)}`;

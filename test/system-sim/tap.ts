@@ -2,7 +2,7 @@
  * Observes the bus of every process: the requests of masters, their delivery to hosts, and the results. Feeds the
  * invariants, and keeps the bytes of requests so that the nemesis can deliver them again later.
  */
-import { deltaSubject, hostSubject, reportSubject, resultSubject } from "../../shared/bus/subjects.js";
+import { deltaSubject, hostSubject, reportSubject, resultSubject, rollCallSubject } from "../../shared/bus/subjects.js";
 import type { HostRequest, HostResult } from "../../shared/types/control.js";
 import { decodeHostRequest, decodeHostResult, decodeReportReply } from "../../shared/wire/index.js";
 import type { BusTap } from "./process-bus.js";
@@ -40,6 +40,10 @@ const HOST_SUBJECT = hostSubject(DEPLOYMENT, "x").slice(0, -1);
 const REPORT_SUBJECTS: readonly string[] = [reportSubject(DEPLOYMENT), deltaSubject(DEPLOYMENT)];
 const RESULT_SUBJECT = resultSubject(DEPLOYMENT);
 
+function isRequest(subject: string): boolean {
+  return subject.startsWith(HOST_SUBJECT) && subject !== rollCallSubject(DEPLOYMENT);
+}
+
 export class Tap {
   readonly #listeners: TapListeners;
   /** Subject and payload. */
@@ -56,7 +60,7 @@ export class Tap {
   #ofMaster(number: number): BusTap {
     return {
       sent: (subject, payload) => {
-        if (!subject.startsWith(HOST_SUBJECT)) return;
+        if (!isRequest(subject)) return;
         const request = decodeHostRequest(payload);
         this.sent.push({ subject, payload });
         if (this.sent.length > KEPT_MAX) this.sent.splice(0, KEPT_MAX / 2);
@@ -93,7 +97,7 @@ export class Tap {
       },
       answered: () => {},
       heard: (subject, payload) => {
-        if (subject.startsWith(HOST_SUBJECT)) take(decodeHostRequest(payload));
+        if (isRequest(subject)) take(decodeHostRequest(payload));
       },
       gotAnswer: (subject, payload) => {
         if (!REPORT_SUBJECTS.includes(subject)) return;
