@@ -2,6 +2,8 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { RegistryTable } from "../../shared/registry/index.js";
+import type { RegistryView } from "../../shared/types/control.js";
+import { decodeRegistryView, encodeRegistryView } from "../../shared/wire/index.js";
 import { create, facts, fresh, THREE } from "../../test/kit/db/db-fixtures.js";
 import { applyCommand, type Command, type MasterState } from "../db/index.js";
 import { ObservationImage } from "../detect/index.js";
@@ -67,4 +69,23 @@ test("a reader that gets all changes, or reads all pages, forgets what was remov
     assert.equal(table.shards.size, 597);
     assert.deepEqual([...table.hosts.keys()].sort(), ["h1", "h2", "h3"]);
   }
+});
+
+test("a keyspace is published as in creation at once, and until its last shard exists", () => {
+  const state = fresh();
+  const registry = new Registry();
+  const creatingOf = (view?: RegistryView) => view && decodeRegistryView(encodeRegistryView(view)).creatingKeyspaces;
+  registry.news(sourceOf(state));
+  const { spec, places } = create() as Extract<Command, { kind: "createShard" }>;
+  apply(state, { kind: "createKeyspace", spec: { ...spec, name: "main" }, shardIds: [0], atMs: 2 });
+  for (const view of [
+    registry.news(sourceOf(state)),
+    registry.turn(sourceOf(state)),
+    registryPage(sourceOf(state), 0),
+  ]) {
+    assert.deepEqual(creatingOf(view), ["main"]);
+  }
+  apply(state, { kind: "createKeyspaceShard", keyspace: "main", firstSlot: 0, places, atMs: 3 });
+  const news = registry.news(sourceOf(state));
+  assert.deepEqual([creatingOf(news), news?.shards.length], [undefined, 1]);
 });

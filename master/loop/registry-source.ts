@@ -21,6 +21,8 @@ const HOSTS_PER_TURN = 64;
 const SHARDS_PER_TURN = 256;
 /** Limits urgent changes to about the rate of the rotation. */
 const SHARDS_PER_NEWS = 128;
+/** Clients take further keyspaces in creation for ones that do not exist. */
+const CREATING_MAX = 256;
 const SHARDS_PER_PAGE = 1_000;
 /** Maximum range of ids per page, as most ids in it may have no shard. */
 const IDS_PER_PAGE = 10_000;
@@ -40,14 +42,19 @@ export class Registry {
   readonly #underWay = new Map<ShardId, ShardRecord | undefined>();
   /** Keyspaces as `news` last saw them; undefined before its first call. */
   #keyspaces: ReadonlySet<KeyspaceRecord> | undefined;
+  /** The keyspaces in creation as `news` last published them. */
+  #creating = "";
 
-  /** Hosts, and shards with operations, that have changed since they were published; undefined: none. */
+  /** Hosts, shards with operations, and keyspaces in creation that have changed since they were published; undefined: none. */
   news(source: RegistrySource): RegistryView | undefined {
     const { db } = source;
     const hosts = [...db.hosts.values()].filter((host) => isNews(host, this.#published.get(host.hostId)));
     const shards = shardsOf(source, this.#shardNews(db));
-    if (hosts.length + shards.length === 0) return undefined;
-    return this.#tell({ revision: db.revision, shards, ...NO_RANGE }, hosts);
+    const head = headOf(db);
+    const creating = head.creatingKeyspaces?.join() ?? "";
+    if (hosts.length + shards.length === 0 && creating === this.#creating) return undefined;
+    this.#creating = creating;
+    return this.#tell({ ...head, shards, ...NO_RANGE }, hosts);
   }
 
   /** The next part of the rotation. */
@@ -57,10 +64,10 @@ export class Registry {
     const from = this.#nextHost < all.length ? this.#nextHost : 0;
     this.#nextHost = from + HOSTS_PER_TURN;
     const hosts = all.slice(from, this.#nextHost);
-    if (!withShards) return this.#tell({ revision: db.revision, shards: [], ...NO_RANGE }, hosts);
+    if (!withShards) return this.#tell({ ...headOf(db), shards: [], ...NO_RANGE }, hosts);
     const { nextShardId, ...part } = shardsAfter(source, this.#afterShardId, SHARDS_PER_TURN);
     this.#afterShardId = nextShardId;
-    return this.#tell({ revision: db.revision, ...part, nextShardId: 0 }, hosts);
+    return this.#tell({ ...headOf(db), ...part, nextShardId: 0 }, hosts);
   }
 
   /** Includes all new shards, because the creation of a shard is an operation. */
@@ -102,7 +109,14 @@ const NO_RANGE = { nextShardId: 0, afterShardId: 0, throughShardId: 0 };
 export function registryPage(source: RegistrySource, afterShardId: ShardId): RegistryView {
   const { db } = source;
   const hosts = hostsOf(afterShardId === 0 ? [...db.hosts.values()] : []);
-  return { revision: db.revision, ...hosts, ...shardsAfter(source, afterShardId, SHARDS_PER_PAGE) };
+  return { ...headOf(db), ...hosts, ...shardsAfter(source, afterShardId, SHARDS_PER_PAGE) };
+}
+
+/** What every part of the registry has. */
+function headOf({ revision, keyspaces }: MasterView): Pick<RegistryView, "revision" | "creatingKeyspaces"> {
+  const creating = [...keyspaces.values()].filter(({ ranges }) => ranges.some(({ shardId }) => shardId === 0));
+  if (creating.length === 0) return { revision };
+  return { revision, creatingKeyspaces: creating.slice(0, CREATING_MAX).map(({ name }) => name) };
 }
 
 function isNews(host: HostRecord, published: HostRecord | undefined): boolean {

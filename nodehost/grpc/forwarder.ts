@@ -108,7 +108,7 @@ export class Forwarder {
         if (isGone) this.#order.onUnreachable(link.address);
         if (error.code === "DL_ERR_TIMEOUT") this.#order.onTimeout(link.address, shardId);
         if (!isElsewhere(error)) throw isGone ? lost(link.address, error) : error;
-        if (isOfShard(error)) last = error;
+        if (isOfShard(error) || error.code === "DL_ERR_PERMISSION_DENIED") last = error;
       }
     }
     throw last;

@@ -117,7 +117,11 @@ function bindError(address: string, error: Error): OpError {
 /** Stops a gRPC server. Open calls get 500 ms to finish, then they are canceled. */
 export function closeServer(server: Server): Promise<void> {
   return new Promise((resolve) => {
-    const cut = setTimeout(() => server.forceShutdown(), 500);
+    const cut = setTimeout(() => {
+      server.forceShutdown();
+      // The shutdown itself ends only when every client has closed its side, which one that has vanished never does.
+      resolve();
+    }, 500);
     server.tryShutdown(() => {
       clearTimeout(cut);
       resolve();

@@ -6,6 +6,7 @@ import { OpError } from "../errors.js";
 import { Attempts, type Hosts } from "./attempts.js";
 import { BacklogError } from "./call-stream.js";
 import type { HostClient } from "./host-client.js";
+import { isElsewhere } from "./retry.js";
 
 const HOSTS: Hosts = {
   isClosed: () => false,
@@ -38,4 +39,22 @@ test("a call that the client's own queue refuses may wait twice as long the next
 test("such a call keeps half of its time for another host", async () => {
   const [, second = 0] = await limitsOf([new BacklogError()], 40 * HANG_MS);
   assert.ok(second > 40 * HANG_MS && second <= 50 * HANG_MS, String(second));
+});
+
+test("a host that is not reached gets the call through the others in turn, until one can forward", async () => {
+  const hosts = ["a", "old", "new"].map((address) => ({ address }) as HostClient);
+  const tried: string[] = [];
+  const call = async ({ address }: HostClient): Promise<string> => {
+    throw address === "a"
+      ? new OpError("DL_ERR_UNREACHABLE", "a", { outcome: "rejected" })
+      : new OpError("DL_ERR_NOT_LEADER");
+  };
+  const forward = async (forwarder: HostClient, address: string): Promise<string> => {
+    tried.push(`${forwarder.address} to ${address}`);
+    if (forwarder.address === "old") throw new OpError("DL_ERR_NOT_IMPLEMENTED");
+    return "done";
+  };
+  const known = { ...HOSTS, of: () => hosts, forwarders: () => hosts };
+  assert.equal(await new Attempts(known, 2, undefined, { call, forward, again: isElsewhere }).run(HANG_MS), "done");
+  assert.deepEqual(tried, ["old to a", "new to a"]);
 });

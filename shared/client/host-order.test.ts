@@ -43,3 +43,13 @@ test("leader keeps the given order, random does not; both try unreachable hosts 
   assert.equal(names(order.of(hosts, "leader")), "abc");
   assert.equal(hosts[0]?.pings.count, 0);
 });
+
+test("a replica on which a call has timed out is tried last, for its shard only and until it answers", () => {
+  const hosts = [host("a"), host("b"), host("c")];
+  const order = new HostOrder();
+  order.onTimeout("a", 1);
+  order.onAnswer("a", 2);
+  assert.deepEqual([names(order.of(hosts, "leader", 1)), names(order.of(hosts, "leader", 2))], ["bca", "abc"]);
+  order.onAnswer("a", 1);
+  assert.equal(names(order.of(hosts, "leader", 1)), "abc");
+});

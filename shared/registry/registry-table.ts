@@ -24,6 +24,7 @@ export class RegistryTable {
   readonly #leaders = new Map<ShardId, KnownLeader>();
   readonly #watches = new Set<RegistryWatch>();
   #revision = 0;
+  #creatingKeyspaces: readonly string[] = [];
   #isComplete = false;
   #isClosed = false;
 
@@ -34,6 +35,11 @@ export class RegistryTable {
   /** True if every existing host and shard has been received at least once. */
   get isComplete(): boolean {
     return this.#isComplete;
+  }
+
+  /** Keyspaces whose shards are not all created yet. */
+  get creatingKeyspaces(): readonly string[] {
+    return this.#creatingKeyspaces;
   }
 
   get hosts(): ReadonlyMap<HostId, RegistryHost> {
@@ -116,6 +122,7 @@ export class RegistryTable {
   /** Forgets everything, for the registry of another deployment. */
   clear(): void {
     this.#isComplete = false;
+    this.#creatingKeyspaces = [];
     for (const hostId of this.#hosts.keys()) this.#removeHost(hostId);
     for (const shardId of this.#shards.keys()) this.#removeShard(shardId);
     this.#leaders.clear();
@@ -132,6 +139,7 @@ export class RegistryTable {
     hosts,
     removedHostIds,
     shards,
+    creatingKeyspaces = [],
   }: Omit<RegistryChange, "removedShardIds" | "isCurrent" | "isComplete">) {
     this.#revision = revision;
     for (const host of hosts) {
@@ -141,6 +149,9 @@ export class RegistryTable {
     }
     for (const hostId of removedHostIds) this.#removeHost(hostId);
     for (const shard of shards) this.#putShard(shard);
+    if (creatingKeyspaces.join() === this.#creatingKeyspaces.join()) return;
+    this.#creatingKeyspaces = creatingKeyspaces;
+    for (const watch of this.#watches) watch.wake();
   }
 
   #putShard(reported: RegistryShard): void {

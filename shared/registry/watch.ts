@@ -19,6 +19,7 @@ export type WatchedChange = RegistryChange & { readonly skipped: number };
 interface Registry {
   readonly revision: number;
   readonly isComplete: boolean;
+  readonly creatingKeyspaces: readonly string[];
   readonly hosts: ReadonlyMap<HostId, RegistryHost>;
   readonly shards: ReadonlyMap<ShardId, RegistryShard>;
 }
@@ -58,7 +59,7 @@ export class RegistryWatch extends WaitingIterator<WatchedChange> {
   }
 
   #take(): WatchedChange {
-    const { revision, isComplete } = this.#registry;
+    const { revision, isComplete, creatingKeyspaces } = this.#registry;
     const [hosts, removedHostIds] = rows(this.#hostIds, this.#registry.hosts);
     const [shards, removedShardIds] = rows(this.#shardIds, this.#registry.shards);
     const isCurrent = this.#hostIds.size + this.#shardIds.size === 0;
@@ -67,7 +68,8 @@ export class RegistryWatch extends WaitingIterator<WatchedChange> {
     this.#skipped = 0;
     // The reader's copy is complete only when it has received everything.
     const status = { isCurrent, isComplete: isCurrent && isComplete, skipped };
-    return { revision, hosts, removedHostIds, shards, removedShardIds, ...status };
+    const creating = creatingKeyspaces.length > 0 && { creatingKeyspaces };
+    return { revision, hosts, removedHostIds, shards, removedShardIds, ...status, ...creating };
   }
 }
 

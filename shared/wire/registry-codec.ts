@@ -22,9 +22,9 @@ export function decodeRegistryRequest(bytes: Uint8Array): { readonly afterShardI
 }
 
 export function encodeRegistryView(view: RegistryView): Uint8Array {
-  const { hosts, removedHostIds, shards, ...numbers } = view;
+  const { hosts, removedHostIds, shards, creatingKeyspaces = [], ...numbers } = view;
   const rows = { hosts: [...hosts], removedHostIds: [...removedHostIds], shards: shards.map(shardToWire) };
-  return v1.RegistryView.encode({ ...numbers, ...rows }).finish();
+  return v1.RegistryView.encode({ ...numbers, ...rows, creatingKeyspaces: [...creatingKeyspaces] }).finish();
 }
 
 export function decodeRegistryView(bytes: Uint8Array): RegistryView {
@@ -47,6 +47,7 @@ export function registryChangeToWire(change: RegistryChange): drumline.v1.Regist
     current: change.isCurrent,
     complete: change.isComplete,
     timeMs: change.timeMs ?? 0,
+    creatingKeyspaces: [...(change.creatingKeyspaces ?? [])],
   };
 }
 
@@ -63,13 +64,17 @@ export function registryChangeFromWire(m: drumline.v1.RegistryChange.$Properties
 
 type Rows = drumline.v1.RegistryView.$Properties | drumline.v1.RegistryChange.$Properties;
 
-function rowsFromWire(m: Rows): Pick<RegistryView, "revision" | "hosts" | "removedHostIds" | "shards"> {
+function rowsFromWire(
+  m: Rows,
+): Pick<RegistryView, "revision" | "hosts" | "removedHostIds" | "shards" | "creatingKeyspaces"> {
+  const creating = list(m.creatingKeyspaces, LIMITS.registryShardsMax, "creatingKeyspaces");
   const removed = list(m.removedHostIds, LIMITS.registryHostsMax, "removedHostIds");
   return {
     revision: uint(m.revision, "revision"),
     hosts: list(m.hosts, LIMITS.registryHostsMax, "hosts").map(hostFromWire),
     removedHostIds: removed.map((hostId) => name(hostId, "removedHostIds")),
     shards: list(m.shards, LIMITS.registryShardsMax, "shards").map(shardFromWire),
+    ...(creating.length > 0 && { creatingKeyspaces: creating.map((keyspace) => name(keyspace, "creatingKeyspaces")) }),
   };
 }
 

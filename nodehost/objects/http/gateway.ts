@@ -188,7 +188,7 @@ class Gateway {
   async #shardOf(keyspace: string, key: string): Promise<ShardId> {
     const { slots } = await this.#peers.connection();
     try {
-      return await slots.within(keyspace, slotOf(key));
+      return await slots.within(keyspace, slotOf(key), this.#timeoutMs);
     } catch (error) {
       const isUnknown = isOpError(error) && error.code === "DL_ERR_KEYSPACE_NOT_FOUND";
       if (!isUnknown || slots.isComplete || this.#host.options.master === undefined) throw error;
@@ -226,7 +226,10 @@ class Gateway {
       watch: (shardId, query, signal) => shards.watch(shardId, query, { timeoutMs, signal }),
     };
     if (watch === undefined) {
-      this.#send(exchange, { status: 200, json: await findJson(route, await slots.allWithin(keyspace), call) });
+      this.#send(exchange, {
+        status: 200,
+        json: await findJson(route, await slots.allWithin(keyspace, timeoutMs), call),
+      });
       return;
     }
     const onTail = (): void => {

@@ -110,6 +110,17 @@ test("calls of objects reach their shard through any host, and each command is a
     connect(hosts, { keyspace: "x", timeoutMs: 300 }),
     codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /"x".*main/),
   );
+
+  const gone = new Set(objects.calls.map(({ call }) => call.shardId));
+  objects.fault = () => {
+    if (gone.has(objects.calls.at(-1)?.call.shardId ?? 0)) throw new OpError("DL_ERR_SHARD_NOT_FOUND");
+  };
+  const open = alice.deposit(7);
+  await masters.deleteKeyspace("main", { deleteShards: true, ...PATIENT });
+  await eventually("the name is taken again", () =>
+    masters.createKeyspace("main", { app: "kv", shards: 1, ...PATIENT }),
+  );
+  assert.equal(await open, 7, "an open call finds the shard that has its key now");
   drumline.close();
   await assert.rejects(alice.deposit(1), codeIs("DL_ERR_CLOSED"));
 });

@@ -1,6 +1,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { setImmediate } from "node:timers/promises";
+import { HANG_MS } from "../../../test/kit/wait.js";
 import { SLOTS } from "../../codec/slots.js";
 import { RegistryTable } from "../../registry/index.js";
 import type { ShardRegistry } from "../index.js";
@@ -39,4 +40,24 @@ test("while a copy takes the name of a deleted keyspace, no message crosses betw
   assert.deepEqual([map.beside(3, LAST), map.beside(2, 0)], [undefined, undefined]);
   await publish(4, "main");
   assert.deepEqual([map.known(0), map.beside(3, LAST), map.beside(1, LAST)], [3, 4, undefined]);
+});
+
+test("a keyspace in creation is waited for, and any other name fails as one that does not exist", async (t) => {
+  const table = new RegistryTable();
+  t.after(() => table.close());
+  const map = new SlotMap(table as unknown as ShardRegistry, "main");
+  const change = { revision: 1, hosts: [], removedHostIds: [], removedShardIds: [], isCurrent: true, isComplete: true };
+  await setImmediate();
+  table.apply({ ...change, shards: [], creatingKeyspaces: ["main"] });
+  await setImmediate();
+  await assert.rejects(map.within("other", 0, HANG_MS), { code: "DL_ERR_KEYSPACE_NOT_FOUND" });
+  const inCreation = { code: "DL_ERR_SHARD_NOT_READY", retryable: true, message: /"main" is in creation/ };
+  await assert.rejects(map.shards(AbortSignal.abort()), inCreation);
+  const waiting = Promise.all([map.within("main", LAST, HANG_MS), map.allWithin("main", HANG_MS)]);
+  const rest = { name: "", app: "a", configChangeIndex: 0, leaderReplicaId: 0, leaderTerm: 0, replicas: [] };
+  table.apply({
+    ...change,
+    shards: [{ shardId: 5, ...rest, slots: { keyspace: "main", firstSlot: 0, lastSlot: LAST } }],
+  });
+  assert.deepEqual(await waiting, [5, [5]]);
 });

@@ -24,6 +24,7 @@ export class SlotMap {
   readonly #owners = new Map<ShardId, string>();
   /** Copies from a backup, which never count as the only keyspace. */
   readonly #copies = new Set<string>();
+  #creating: readonly string[] = [];
   #isCurrent = false;
   #isComplete = false;
   #onChange: (() => void)[] = [];
@@ -60,17 +61,19 @@ export class SlotMap {
   /** The shard that has a key now, under the name of the keyspace that `shardId` has or had. */
   readonly locate = (shardId: ShardId, key: string): ShardId => this.#byShard.get(shardId)?.[slotOf(key)] || shardId;
 
-  /** Resolves to the shard of a slot in any keyspace. It does not wait for keyspaces or shards to be created. */
-  async within(keyspace: string, slot: number): Promise<ShardId> {
+  /** Resolves to the shard of a slot in any keyspace. It waits only for a keyspace in creation, up to `timeoutMs`. */
+  async within(keyspace: string, slot: number, timeoutMs = 0): Promise<ShardId> {
     if (!this.#isCurrent) await this.#changed(new AbortController().signal);
+    if (this.#creating.includes(keyspace)) await this.#created(keyspace, timeoutMs, slot);
     const shardId = this.#slots(keyspace)?.[slot] ?? 0;
     if (shardId === 0) throw this.#problem(keyspace);
     return shardId;
   }
 
-  /** Resolves to all shards of any keyspace, and does not wait either. */
-  async allWithin(keyspace: string): Promise<readonly ShardId[]> {
-    await this.within(keyspace, 0);
+  /** Resolves to all shards of any keyspace, and waits like `within`. */
+  async allWithin(keyspace: string, timeoutMs = 0): Promise<readonly ShardId[]> {
+    if (!this.#isCurrent) await this.#changed(new AbortController().signal);
+    await this.#created(keyspace, timeoutMs);
     const slots = this.#slots(keyspace);
     if (slots === undefined || slots.includes(0)) throw this.#problem(keyspace);
     return [...new Set(slots)];
@@ -94,6 +97,15 @@ export class SlotMap {
     }
   }
 
+  /** Resolves when the keyspace is no longer in creation, or has the shard of `slot`. */
+  async #created(keyspace: string, timeoutMs: number, slot = -1): Promise<void> {
+    let signal: AbortSignal | undefined;
+    while (this.#creating.includes(keyspace) && !this.#slots(keyspace)?.[slot]) {
+      signal ??= AbortSignal.timeout(timeoutMs);
+      await this.#changed(signal, keyspace);
+    }
+  }
+
   /** Why the keyspace cannot be used. */
   #problem(wanted = this.#wanted): OpError {
     const names = [...this.#keyspaces.keys()].sort().join(", ");
@@ -102,6 +114,11 @@ export class SlotMap {
         "DL_ERR_INVALID_ARGUMENT",
         `there are several keyspaces, give one as option keyspace: ${names}`,
       );
+    }
+    const creating = this.#creating.find((name) => name === (wanted ?? name));
+    if (creating !== undefined) {
+      const what = `keyspace ${JSON.stringify(creating)} is in creation; drumline status shows what the masters wait for`;
+      return new OpError("DL_ERR_SHARD_NOT_READY", what);
     }
     if (this.#slots(wanted) !== undefined)
       return new OpError("DL_ERR_SHARD_NOT_READY", "some shards are not created yet");
@@ -123,11 +140,13 @@ export class SlotMap {
   }
 
   async #follow(): Promise<void> {
-    for await (const { shards, removedShardIds, isCurrent, isComplete } of this.#registry.watch()) {
+    for await (const change of this.#registry.watch()) {
+      const { shards, removedShardIds, isCurrent, isComplete } = change;
       for (const shardId of removedShardIds) this.#owners.delete(shardId);
       for (const shard of shards) this.#put(shard);
       if (!isCurrent) continue;
       this.#isCurrent = true;
+      this.#creating = change.creatingKeyspaces ?? [];
       this.#isComplete ||= isComplete;
       // A keyspace that is created later must not break a client that found only one.
       if (this.#wanted === undefined && this.#ordinary().length === 1) [this.#wanted] = this.#ordinary();
@@ -163,9 +182,9 @@ export class SlotMap {
   }
 
   /** Resolves at the next change. Rejects with `#problem` when `signal` aborts. */
-  #changed(signal: AbortSignal): Promise<void> {
+  #changed(signal: AbortSignal, keyspace?: string): Promise<void> {
     return new Promise((resolve, reject) => {
-      const stop = (): void => reject(this.#problem());
+      const stop = (): void => reject(this.#problem(keyspace));
       const wake = (): void => {
         signal.removeEventListener("abort", stop);
         if (this.#isClosed) reject(new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" }));
