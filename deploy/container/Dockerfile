@@ -27,7 +27,7 @@ FROM node:24-slim AS app-build
 WORKDIR /app
 COPY --from=project . .
 # Data, keys and passwords that lie in a project must not get into the image.
-RUN rm -rf data certs drumline.yaml .env .env.* .git \
+RUN rm -rf data .data certs drumline.yaml .env .env.* .git \
   && npm ci && npm run build --if-present && npm prune --omit=dev && rm -f .npmrc
 
 FROM runtime AS app

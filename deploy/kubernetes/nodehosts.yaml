@@ -65,7 +65,8 @@ spec:
       annotations: { prometheus.io/scrape: "true", prometheus.io/port: "7502" }
     spec:
       enableServiceLinks: false
-      terminationGracePeriodSeconds: 30
+      # The pause of preStop counts too.
+      terminationGracePeriodSeconds: 40
       securityContext:
         runAsNonRoot: true
         runAsUser: 1000
@@ -129,6 +130,10 @@ spec:
             httpGet: { path: /readyz, port: http }
             periodSeconds: 5
             timeoutSeconds: 3
+          # Nodes go on sending connections of drumline-objects to a pod for a moment after it was told to end.
+          lifecycle:
+            preStop:
+              exec: { command: ["sleep", "10"] }
           resources:
             requests: { cpu: "1", memory: 1Gi }
             limits: { memory: 4Gi }

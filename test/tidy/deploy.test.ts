@@ -125,6 +125,17 @@ test("docker: a process in a container leaves no core dump, and gets its argumen
   assert.equal(stdout, "0\nmaster two words\n");
 });
 
+test("docker: no image gets a data directory that the manual suggests in a project", () => {
+  const manual = ["README.md", ...filesIn("docs/guide")].map(read).join("\n");
+  const suggested = new Set(
+    [...manual.matchAll(/drumline (?:dev|serve) .*--data \.\/([\w.]+)\s/g)].map(([, name = ""]) => name),
+  );
+  assert.ok(suggested.size > 1);
+  const removed = /^RUN rm -rf (.*) \\$/m.exec(read("deploy/container/Dockerfile"))?.[1]?.split(" ") ?? [];
+  const ignored = read("deploy/container/Dockerfile.dockerignore").split("\n");
+  for (const name of suggested) assert.ok(removed.includes(name) && ignored.includes(name), name);
+});
+
 interface Port {
   readonly name: string;
 }
@@ -139,12 +150,14 @@ interface Container {
   readonly volumeMounts: readonly Port[];
   readonly livenessProbe: Probe;
   readonly readinessProbe: Probe;
+  readonly lifecycle?: { readonly preStop: { readonly exec: { readonly command: readonly string[] } } };
 }
 interface Manifest {
   readonly kind: string;
   readonly metadata: Port;
   readonly spec: {
     readonly serviceName?: string;
+    readonly clusterIP?: string;
     readonly selector: { readonly matchLabels?: object };
     readonly podSelector?: { readonly matchLabels: object };
     readonly template?: {
@@ -170,6 +183,7 @@ test("kubernetes: settings are valid; selectors, services, ports and volumes fin
     assert.deepEqual([service?.spec.selector, budget?.spec.selector.matchLabels], [labels, labels]);
     assert.deepEqual(set?.spec.selector.matchLabels, labels);
     if (policy !== undefined) assert.deepEqual(policy.spec.podSelector?.matchLabels, labels);
+    const isBalanced = manifests.some(({ kind, spec }) => kind === "Service" && spec.clusterIP !== "None");
     const claims = (set?.spec.volumeClaimTemplates ?? []).map((claim) => claim.metadata.name);
     const volumes = [...claims, ...template.spec.volumes.map((volume) => volume.name)];
     for (const container of template.spec.containers) {
@@ -179,6 +193,7 @@ test("kubernetes: settings are valid; selectors, services, ports and volumes fin
         const { httpGet } = container[probe];
         assert.ok(httpGet === undefined || ports.includes(httpGet.port), `${path}: ${probe}`);
       }
+      if (isBalanced) assert.equal(container.lifecycle?.preStop.exec.command[0], "sleep", `${path}: no pause`);
       checkProcess(path, container);
     }
   }
