@@ -75,14 +75,35 @@ const OF_01 = {
 /** Entries with versions are only in snapshots here; upgrade-objects.long.test.ts has them in logs. */
 const OBJECT_ENTRIES = ["delivered", "messages", "outcomes"].map((kind) => `entry of objects 1, ${kind}`);
 
+/**
+ * The entries level and fill begin a shard, so they are also only in snapshots. Those that follow a crash or a restore
+ * (suspect, rewind) and sweep have golden bytes beside their codecs.
+ */
+const ENTRIES_OF_03 = ["amend", "bound", "data", "effects", "fire", "hold", "letters", "stage", "work"].map(
+  (kind) => `entry of objects 1, ${kind}`,
+);
+
+const OF_02 = {
+  ...OF_01,
+  host: [...OF_01.host, ...OBJECT_ENTRIES].sort(),
+  objects: ["export of objects"],
+  restored: OF_01.restored.filter((form) => !form.endsWith("changeSpec")),
+};
+
 /** Expected forms by release and kind of directory, with their names in docs/internals/formats.md. */
 const FORMS: Readonly<Record<string, Readonly<Record<string, readonly string[]>>>> = {
   "7bd38e7": OF_01,
-  d0943532: {
-    ...OF_01,
-    host: [...OF_01.host, ...OBJECT_ENTRIES].sort(),
-    objects: ["export of objects"],
-    restored: OF_01.restored.filter((form) => !form.endsWith("changeSpec")),
+  d0943532: OF_02,
+  ef507d80: {
+    ...OF_02,
+    download: OF_02.backup,
+    host: [
+      ...OF_02.host.filter((form) => form !== "host.json 1"),
+      "host.json 2",
+      "table of objects 1",
+      ...ENTRIES_OF_03,
+    ].sort(),
+    office: OF_02.objects,
   },
 };
 
@@ -90,10 +111,12 @@ for (const release of releases()) {
   test(`${release}: the recording has every stored form`, async () => {
     const top = await tempDir();
     unpack(release, top);
+    const { objects, offices } = readRecording(release);
+    const objectShards = [objects, ...(offices?.keyspaces ?? [])].flatMap((keyspace) => keyspace?.shardIds ?? []);
     const found: Record<string, string[]> = {};
     for (const name of readdirSync(top)) {
       const kind = name.replace(/-\d+$/, "");
-      const forms = await formsBelow(join(top, name), readRecording(release).objects?.shardIds);
+      const forms = await formsBelow(join(top, name), objectShards);
       found[kind] = [...new Set([...(found[kind] ?? []), ...forms])].sort();
     }
     assert.deepEqual(found, FORMS[release]);

@@ -10,12 +10,16 @@ import { lmdbCheckpointFactory, openWalLogDb } from "../../nodehost/logdb/index.
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { lmdbOptions } from "../../shared/lmdb/index.js";
+import { decodeValue } from "../../shared/objects/value.js";
 import { type EntryBlock, EntryType, entriesOf } from "../../shared/raft/block.js";
 import { FLAG_BLOCK_METADATA, FLAGS_OFFSET, VERSION_OFFSET } from "../../shared/raft/block-check.js";
 
 const env = createRealEnv();
 const files = createRealFiles();
-const OBJECT_ENTRIES = ["outcomes", "messages", "delivered", "versions"];
+const OBJECT_ENTRIES = [
+  ...["outcomes", "messages", "delivered", "versions", "level", "bound", "hold", "rewind", "suspect", "amend"],
+  ...["data", "fill", "stage", "sweep", "work", "letters", "fire", "effects"],
+];
 const SNAPSHOT_FLAGS = ["shrunk", "on disk", "compressed", "external files"];
 
 /** `objectShards`: ids of the shards whose entries are those of objects. */
@@ -30,7 +34,7 @@ export async function formsBelow(top: string, objectShards: readonly number[] = 
     if (name.endsWith(".jsonl")) forms.add("export of objects");
     if (name.endsWith("/snapshot.dls")) for (const form of snapshotForms(readFileSync(path))) forms.add(form);
     if (name.endsWith(".seg")) for (const form of frameForms(readFileSync(path))) forms.add(form);
-    if (/^machines\/[^/]+\/data\.mdb$/.test(name)) forms.add(`row of kv-disk ${await diskRowVersion(dirname(path))}`);
+    if (/^machines\/[^/]+\/data\.mdb$/.test(name)) forms.add(await tableForm(dirname(path)));
   }
   for (const name of names.filter((one) => one.endsWith("host.json"))) {
     for await (const form of logForms(join(top, dirname(name)), objectShards)) forms.add(form);
@@ -54,10 +58,16 @@ function* snapshotForms(bytes: Buffer): Generator<string> {
   if (master >= 0) yield `snapshot of shard 0 ${bytes.readUInt8(master + 4)}`;
 }
 
-async function diskRowVersion(directory: string): Promise<number> {
+async function tableForm(directory: string): Promise<string> {
   const db = open<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary", readOnly: true });
   try {
-    return db.get(Buffer.from([0]))?.readUInt8(0) ?? 0;
+    const row = db.get(Buffer.from([0]));
+    if (row !== undefined) return `row of kv-disk ${row.readUInt8(0)}`;
+    // The first record of a table of objects is its summary, after a checksum and a hash.
+    const [summary] = db.getRange({ limit: 1 });
+    return summary === undefined
+      ? "empty table"
+      : `table of objects ${Object(decodeValue(summary.value.subarray(8))).version}`;
   } finally {
     await db.close();
   }

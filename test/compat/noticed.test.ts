@@ -103,10 +103,11 @@ for (const release of releases()) {
     // Recently written values are only in the log, not in the file.
     const bytes = readFileSync(file);
     const stored = pairs.map(([, value]) => Buffer.from(value, "latin1")).filter((value) => bytes.includes(value));
-    const long = stored.filter((value) => value.length > 20);
+    // A second copy lies in a page that LMDB has freed.
+    const long = stored.filter((value) => value.length > 20 && bytes.indexOf(value) === bytes.lastIndexOf(value));
+    assert.ok(long.length > 0);
     for (let i = 0; i < OF_EACH_KIND; i++) {
       const value = long[int(long.length)] ?? Buffer.alloc(0);
-      assert.equal(bytes.indexOf(value), bytes.lastIndexOf(value), "LMDB holds one copy of it");
       const offset = bytes.indexOf(value) + int(value.length);
       flip(file, offset, 1);
       const machine = new KvDisk(directory);

@@ -10,6 +10,7 @@ import { createRequire } from "node:module";
 import { dirname, join } from "node:path";
 import { pathToFileURL } from "node:url";
 import { promisify } from "node:util";
+import { exportUrl } from "./build.js";
 
 const ROOT = dirname(createRequire(import.meta.url).resolve("drumline/package.json"));
 
@@ -25,6 +26,9 @@ export interface OldBuild {
   client(): Promise<typeof import("../../shared/client/index.js")>;
   /** From 0.2 on. */
   objects(): Promise<typeof import("../../nodehost/objects.js")>;
+  /** From 0.3 on, as is the next one. */
+  server(): Promise<typeof import("../../deploy/server/index.js")>;
+  browser(): Promise<typeof import("../../shared/browser/index.js")>;
   /** Its masters and their gRPC API. */
   masters(): Promise<typeof import("../../master/loop/index.js")>;
   admin(): Promise<typeof import("../../master/api/index.js")>;
@@ -34,13 +38,18 @@ export interface OldBuild {
 export async function oldBuild(release = "7bd38e7"): Promise<OldBuild> {
   const folder = await unpacked(release);
   const dist = join(folder, "dist");
+  const load = (name: string) => import(exportUrl(folder, name));
+  // The command has moved with 0.3.
+  const mains = ["deploy", "master"].map((top) => join(dist, top, "cli", "main.js"));
   return {
     home: folder,
     drumline: join(folder, "deploy", "drumline.cjs"),
-    main: join(dist, "master", "cli", "main.js"),
-    library: () => import(pathToFileURL(join(dist, "nodehost", "index.js")).href),
-    client: () => import(pathToFileURL(join(dist, "nodehost", "client", "index.js")).href),
-    objects: () => import(pathToFileURL(join(dist, "nodehost", "objects", "index.js")).href),
+    main: mains.find((path) => existsSync(path)) ?? "",
+    library: () => load("drumline"),
+    client: () => load("drumline/client"),
+    objects: () => load("drumline/objects"),
+    server: () => load("drumline/server"),
+    browser: () => load("drumline/browser"),
     masters: () => import(pathToFileURL(join(dist, "master", "loop", "index.js")).href),
     admin: () => import(pathToFileURL(join(dist, "master", "api", "index.js")).href),
   };

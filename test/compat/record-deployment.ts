@@ -20,9 +20,11 @@ import { eventually } from "../kit/wait.js";
 import { type Objects, writeBankModule } from "./bank-app.js";
 import { Build, exportUrl, hasObjects } from "./build.js";
 import { app as notesApp } from "./notes-app.js";
+import { canRunOffice, writeOfficeModule } from "./office-app.js";
 import { digestsOf, packDirectory, recordingFolder, writeRecording } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NATS, OBJECTS_PORT, PORT, RESTORED, raftOf, takePlaces } from "./places.js";
 import { ObjectsRecorder } from "./record-objects.js";
+import { OfficeRecorder } from "./record-office.js";
 import type {
   Pair,
   RecordedAnswers,
@@ -58,15 +60,20 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
     await startByHand(build, { top, deploymentId });
     const objectsUrl = hasObjects(home) ? exportUrl(home, "drumline/objects") : undefined;
     const objects: Objects | undefined = objectsUrl === undefined ? undefined : await import(objectsUrl);
-    await startHosts(build, objectsUrl === undefined ? undefined : writeBankModule(top, objectsUrl));
+    const hasOffice = objects !== undefined && canRunOffice(objects);
+    const writers = hasOffice ? [writeBankModule, writeOfficeModule] : [writeBankModule];
+    await startHosts(build, objectsUrl === undefined ? [] : writers.map((writeModule) => writeModule(top, objectsUrl)));
     const clients = HOSTS.map((machine) => new build.client.HostClient(apiOf(machine)));
     const made = { build, top, clients };
     const shards = await createShards(build);
     const { written, proposals } = await write(clients, shards);
     const recorder = objects && (await ObjectsRecorder.create({ ...made, objects }));
+    const office = hasOffice ? new OfficeRecorder({ ...made, objects }) : undefined;
+    await office?.begin();
     await changeMembers(build);
     await giveOrders(build);
     await build.order("scheduler", "pause", "--reason", "recorded");
+    const offices = await office?.finish();
     // Late, because the answers that it leaves expire after five minutes.
     await recorder?.write();
     const exports = await exportAll(made, deploymentId);
@@ -88,6 +95,7 @@ async function main([home = "", release = ""]: readonly string[]): Promise<void>
       restored,
       exports,
       objects: recordedObjects,
+      offices,
       files,
     };
     save(top, recording);
@@ -159,10 +167,11 @@ function notes(round: number): Pair[] {
   return Array.from({ length: 12 }, (_, i) => [`note-${round}-${i}`, `${round}.${i} of the same text. `.repeat(30)]);
 }
 
-async function startHosts(build: Build, bankModule: string | undefined): Promise<void> {
+async function startHosts(build: Build, modules: readonly string[]): Promise<void> {
   say("hosts");
   const flags = (i: number): string[] => ["--label", `zone=${"abc"[i]}`, "--label", `machine=m${i + 1}`];
-  const forObjects = bankModule === undefined ? [] : ["--app-module", bankModule, "--objects-port", `${OBJECTS_PORT}`];
+  const forObjects = modules.flatMap((path) => ["--app-module", path]);
+  if (modules.length > 0) forObjects.push("--objects-port", `${OBJECTS_PORT}`);
   await Promise.all(
     HOSTS.map((machine, i) => {
       const name = `host-${i + 1}`;

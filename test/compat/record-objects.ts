@@ -12,7 +12,7 @@ import { apiOf, HOSTS, objectsOf } from "./places.js";
 import type { RecordedCall, RecordedObjects, RecordedPayment, RecordedRequest } from "./recording.js";
 
 const KEYSPACE = "main";
-const SHARDS = 2;
+export const SHARDS = 2;
 const PATIENT = { timeoutMs: 120_000 };
 const HOUR_MS = 3_600_000;
 /** Almost the longest time for which a shard keeps an answer. */
@@ -20,7 +20,7 @@ const KEPT_MS = 290_000;
 const EXPORT = join("objects", "export.jsonl");
 
 /** The first key with this beginning that belongs to the shard at this position in the keyspace. */
-function keyIn(position: number, beginning: string): string {
+export function keyIn(position: number, beginning: string): string {
   for (let i = 0; ; i++) {
     if (Math.floor((slotOf(`${beginning}-${i}`) * SHARDS) / SLOTS) === position) return `${beginning}-${i}`;
   }

@@ -26,7 +26,7 @@ import { oldBuild } from "./old-build.js";
 import { readRecording, releases } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES, raftOf } from "./places.js";
 import type { RecordedObjects, RecordedPayment } from "./recording.js";
-import { importAll, open, type Reopened } from "./reopened.js";
+import { DIRECTORIES, importAll, open, type Reopened } from "./reopened.js";
 
 const TWO_HOURS_MS = 2 * 3_600_000;
 const PATIENT = { timeoutMs: HANG_MS };
@@ -91,8 +91,7 @@ async function awaitOpenWork(drumline: ObjectClient, expected: { messages: numbe
 }
 
 async function start(reopened: Reopened, top: string, keyspace: string) {
-  const hosts = await Promise.all(HOSTS.map((machine, i) => reopened.host(join(top, `host-${i + 1}`), machine)));
-  await Promise.all(MASTERS.map((machine, i) => reopened.master(join(top, `master-${i + 1}`), machine)));
+  const hosts = await reopened.all(top);
   return { hosts, drumline: await reopened.keep(connect(HOSTS.map(apiOf), { keyspace, ...PATIENT })) };
 }
 
@@ -103,8 +102,7 @@ for (const release of releases()) {
   const reminded = recordsOf(recorded).filter(({ wakeAt }) => wakeAt !== undefined);
 
   test(`${release}: objects, messages, alarms and answers continue, also at a new level`, NEEDS_PLACES, async (t) => {
-    const directories = [...HOSTS.map((_, i) => `host-${i + 1}`), ...MASTERS.map((_, i) => `master-${i + 1}`)];
-    const { top, reopened } = await open(t, release, [...directories, "objects"]);
+    const { top, reopened } = await open(t, release, [...DIRECTORIES, "objects"]);
     const { hosts, drumline } = await start(reopened, top, keyspace);
     const build = await Build.open(ROOT, top);
     const order = (...words: string[]) => build.order(...words, "--master", MASTERS.map(apiOf).join(","));

@@ -20,10 +20,11 @@ import { ROOT } from "../tidy/scan.js";
 import { BANK } from "./bank-app.js";
 import { Build } from "./build.js";
 import { blocksOf } from "./forms.js";
+import { OFFICE } from "./office-app.js";
 import { readRecording, releases, unpack } from "./pack.js";
 import { HOSTS, MASTERS, NEEDS_PLACES, RESTORED } from "./places.js";
 import type { RecordedAnswers, RecordedHost, RecordedShard, Recording } from "./recording.js";
-import { importAll, open } from "./reopened.js";
+import { DIRECTORIES, importAll, open } from "./reopened.js";
 
 /** Checks that the shard has all recorded pairs and no others. */
 async function checkPairs(host: NodeHost, { name, shardId, app, pairs }: RecordedShard): Promise<void> {
@@ -64,10 +65,13 @@ async function checkHost(host: NodeHost, recorded: RecordedHost, recording: Reco
     { ...identity, incarnation: identity.incarnation.counter },
     { hostId, deploymentId, dataSetId, incarnation: incarnation + 1 },
   );
-  // A replica of a deleted shard runs again if the masters had stopped it and not yet removed its data.
-  const deleted = masters.shards.filter(({ state }) => state === "tombstoned").map(({ shardId }) => shardId);
+  // A removed replica, or one of a deleted shard, runs again if it was stopped and its data not yet removed.
+  const isHere = (members: unknown): boolean => Array.isArray(members) && members.some((one) => one.hostId === hostId);
+  const gone = masters.shards
+    .filter((shard) => shard["state"] === "tombstoned" || !isHere(shard["replicas"]))
+    .map(({ shardId }) => shardId);
   const idsOf = (all: readonly { readonly shardId: number }[]): number[] =>
-    all.map(({ shardId }) => shardId).filter((shardId) => !deleted.includes(shardId));
+    all.map(({ shardId }) => shardId).filter((shardId) => !gone.includes(shardId));
   assert.deepEqual(idsOf(host.getNodeHostInfo().clusterInfo).sort(), idsOf(replicas).sort());
   for (const { shardId, replicaId, app, role, applied, stateHash, members } of replicas) {
     const what = `${recorded.directory}, shard ${shardId}`;
@@ -76,8 +80,8 @@ async function checkHost(host: NodeHost, recorded: RecordedHost, recording: Reco
       return asked.applied >= applied ? asked : undefined;
     });
     assert.deepEqual([info.replicaId, info.app, info.role, info.fault], [replicaId, app, role, ""], what);
-    // Object shards go on by themselves; recorded-objects.test.ts checks them.
-    if (app !== BANK) assert.equal(hashOf(info.stateHash), hashOf(stateHash), what);
+    // Object shards go on by themselves; recorded-objects.test.ts and recorded-office.test.ts check them.
+    if (app !== BANK && !app.startsWith(OFFICE)) assert.equal(hashOf(info.stateHash), hashOf(stateHash), what);
     const { membership } = info;
     assert.ok(membership !== undefined, what);
     const { configChangeIndex, lineage, voters, nonVotings, witnesses, removed } = membership;
@@ -122,8 +126,7 @@ async function checkAnswers(top: string, masters: readonly Master[], recorded: R
 
 for (const release of releases()) {
   test(`${release}: the deployment opens completely, and continues`, NEEDS_PLACES, async (t) => {
-    const directories = [...HOSTS.map((_, i) => `host-${i + 1}`), ...MASTERS.map((_, i) => `master-${i + 1}`)];
-    const { recording, top, reopened } = await open(t, release, directories);
+    const { recording, top, reopened } = await open(t, release, DIRECTORIES);
     const opened = recording.hosts.map(async (recorded) => {
       const { directory, machine, masterTerm } = recorded;
       const host = await reopened.host(join(top, directory), machine);

@@ -97,6 +97,30 @@ export interface RecordedObjects {
   readonly requests: readonly RecordedRequest[];
 }
 
+/** A keyspace of office-app.ts, which is named after its storage. */
+export interface RecordedOffice {
+  readonly keyspace: string;
+  readonly shardIds: readonly number[];
+  /** The file that `drumline object export` wrote. */
+  readonly exported: string;
+  /** As in RecordedObjects. */
+  readonly records: string;
+  /** The whole index `byParity`. */
+  readonly hits: readonly unknown[];
+}
+
+export interface RecordedOffices {
+  readonly keyspaces: readonly RecordedOffice[];
+  /** Directory of an earlier backup, which was downloaded. */
+  readonly download: string;
+  /** A keyspace that was restored from it, and is not resumed. */
+  readonly copy: { readonly keyspace: string; readonly of: string; readonly records: string };
+  /** Keys of the desks that have a timer, two effects and a reply open: the first in snapshots, the second in logs. */
+  readonly desks: readonly string[];
+  /** Key of the registry that holds back those replies. */
+  readonly closedRegistry: string;
+}
+
 type Rows = readonly Readonly<Record<string, unknown>>[];
 
 /** Answers of `drumline … --json`. */
@@ -121,6 +145,8 @@ export interface Recording {
   readonly exports: readonly { readonly directory: string; readonly shardId: number }[];
   /** Absent before 0.2. */
   readonly objects?: RecordedObjects | undefined;
+  /** Absent before 0.3. */
+  readonly offices?: RecordedOffices | undefined;
   /** SHA-256 of every file. */
   readonly files: Readonly<Record<string, string>>;
 }

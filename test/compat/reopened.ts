@@ -14,8 +14,9 @@ import { HostClient } from "../../shared/client/index.js";
 import type { Env } from "../../shared/env/env.js";
 import { createSteadyEnv, steadyNow } from "../kit/steady.js";
 import { tempDir } from "../kit/temp.js";
-import { BANK, defineBank } from "./bank-app.js";
+import { BANK, defineBank, defineClerk } from "./bank-app.js";
 import { app as notesApp } from "./notes-app.js";
+import { defineOffice, type Line, OFFICE } from "./office-app.js";
 import { readRecording, unpack } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, raftOf, takePlaces } from "./places.js";
 import type { Recording } from "./recording.js";
@@ -24,8 +25,13 @@ const RTT_MS = 20;
 const TIMING = deriveTiming(10_000);
 const SETTINGS = { electionTicks: 10, heartbeatTicks: 1, snapshotEntries: 10_000, compactionOverhead: 1_000 };
 
+/** The directories of the hosts and masters of a recording. */
+export const DIRECTORIES = [...HOSTS.map((_, i) => `host-${i + 1}`), ...MASTERS.map((_, i) => `master-${i + 1}`)];
+
 /** Hosts and masters on a simulated bus, which needs no NATS server. */
 export class Reopened {
+  /** It is down, as in the recording. */
+  readonly line: Line = { isUp: false };
   readonly #deploymentId: number;
   readonly #env: Env;
   readonly #apps: App[] = [...builtinApps(), notesApp];
@@ -35,13 +41,16 @@ export class Reopened {
   #buses = 0;
 
   /** With objects the wall clock continues at the end of the recording, because their answers and alarms have times. */
-  constructor({ deploymentId, objects: recorded }: Recording) {
+  constructor({ deploymentId, objects: recorded, offices }: Recording) {
     this.#deploymentId = deploymentId;
     this.#env = createSteadyEnv();
     if (recorded === undefined) return;
     this.#clockOffsetMs = recorded.atMs - steadyNow();
     this.#env = { ...this.#env, wallClockMs: () => Math.floor(steadyNow() + this.#clockOffsetMs) };
-    this.#apps.push(objects.objectApp(BANK, Object.values(defineBank(objects))));
+    const clerks = offices === undefined ? [] : [defineClerk(objects)];
+    this.#apps.push(objects.objectApp(BANK, [...Object.values(defineBank(objects)), ...clerks]));
+    if (offices !== undefined)
+      this.#apps.push(objects.objectApp(OFFICE, Object.values(defineOffice(objects, this.line))));
   }
 
   /** Sets the wall clock forward, in a recording with objects. */
@@ -59,6 +68,13 @@ export class Reopened {
   #bus(): Bus {
     this.#buses += 1;
     return this.#broker.createBus(`process-${this.#buses}`);
+  }
+
+  /** Opens all hosts, and then all masters. Resolves to the hosts. */
+  async all(top: string): Promise<NodeHost[]> {
+    const hosts = await Promise.all(HOSTS.map((machine, i) => this.host(join(top, `host-${i + 1}`), machine)));
+    await Promise.all(MASTERS.map((machine, i) => this.master(join(top, `master-${i + 1}`), machine)));
+    return hosts;
   }
 
   async host(dataDir: string, machine: string): Promise<NodeHost> {

@@ -12,7 +12,7 @@ import { oldBuild } from "./old-build.js";
 import { readRecording, releases, unpack } from "./pack.js";
 
 for (const release of releases()) {
-  const recorded = readRecording(release).objects;
+  const { objects: recorded, offices } = readRecording(release);
   if (recorded === undefined) continue;
 
   test(`${release}: its backup is verified, exported and restored as a copy, which its client does not count`, async (t) => {
@@ -32,7 +32,8 @@ for (const release of releases()) {
     );
 
     const said = await b.ok("restore", "--from", from, "--keyspace", recorded.keyspace, "--as", "old", "--voters", "1");
-    assert.match(said, /not saved at one moment/);
+    // Backups hold the messages between shards from 0.3 on.
+    assert.equal(/not saved at one moment/.test(said), offices === undefined, said);
     const copy = await b.connect("old");
     assert.deepEqual(await objectsOf(copy), byName(records));
     await b.ok("keyspace", "resume", "old", "--yes");

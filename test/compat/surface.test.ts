@@ -54,6 +54,13 @@ const ASKS_FOR_LESS = /^(objectCalls|serveObjects)\(host\)\.\S+ is removed$/;
 const MORE_PARTS =
   /^((CallArguments|isObjectDefinition): is .*unknown, unknown, string>|ObjectHandle: is Remote<Definition, PublicCommands<|defineObject\(definition\): Hooks<State> & .* is removed$)/;
 
+/** All differences above came with 0.3 or before. Against later records they would hide a new break. */
+const BEFORE_03 = ["7bd38e7", "d0943532"];
+
+function isAccepted(line: string): boolean {
+  return Object.hasOwn(ACCEPTED, line) || ASKS_FOR_LESS.test(line) || MORE_PARTS.test(line);
+}
+
 function recorded(release: string): Surface {
   return JSON.parse(readFileSync(join(FOLDER, release, "surface.json"), "utf8"));
 }
@@ -65,9 +72,7 @@ test("everything that a released version offered still exists", async () => {
   assert.ok(RELEASES.length > 0);
   for (const release of RELEASES) {
     const differences = compareSurfaces(recorded(release), now);
-    const breaks = differences.filter(
-      (line) => !Object.hasOwn(ACCEPTED, line) && !ASKS_FOR_LESS.test(line) && !MORE_PARTS.test(line),
-    );
+    const breaks = differences.filter((line) => !(BEFORE_03.includes(release) && isAccepted(line)));
     assert.deepEqual(breaks, [], `since ${release}`);
   }
 });
