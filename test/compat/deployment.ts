@@ -16,6 +16,7 @@ import { HostClient, MasterClient } from "../../shared/client/index.js";
 import { tempDir } from "../kit/temp.js";
 import { writeBankModule } from "./bank-app.js";
 import { exportUrl } from "./build.js";
+import { writeOfficeModule } from "./office-app.js";
 
 /** With this value hosts report twice a second, and a new leading master begins to plan after 3 seconds. */
 const DOWN_AFTER = "5s";
@@ -36,6 +37,8 @@ export function isHost(name: Name): boolean {
 export interface HostSetup {
   /** Hosts offer bank-app.ts. */
   readonly withBank?: boolean;
+  /** Hosts offer office-app.ts. */
+  readonly withOffice?: boolean;
   /** Paths of further modules, which a host reads at each start. */
   readonly modules?: readonly string[];
   readonly nodeFlags?: readonly string[];
@@ -212,11 +215,11 @@ export class MixedDeployment {
     const ports = String(this.#ports.get(name));
     const args = [program, verb, "--data", name, "--ports", ports, "--json"];
     if (!isHost(name)) return this.#spawn(name, args);
-    const { withBank = false, modules = [], nodeFlags = [] } = this.#setup;
-    if (withBank) {
-      const objectsUrl = exportUrl(join(program, "../../../.."), "drumline/objects");
-      args.push("--app-module", writeBankModule(join(this.#dir, `${name}-app`), objectsUrl, this.hasTill2));
-    }
+    const { withBank = false, withOffice = false, modules = [], nodeFlags = [] } = this.#setup;
+    const objectsUrl = (): string => exportUrl(join(program, "../../../.."), "drumline/objects");
+    const directory = join(this.#dir, `${name}-app`);
+    if (withBank) args.push("--app-module", writeBankModule(directory, objectsUrl(), this.hasTill2));
+    if (withOffice) args.push("--app-module", writeOfficeModule(directory, objectsUrl()));
     return this.#spawn(name, [...nodeFlags, ...args, ...modules.flatMap((path) => ["--app-module", path])]);
   }
 

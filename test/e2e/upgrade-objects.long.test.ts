@@ -1,7 +1,8 @@
 /**
  * A rolling upgrade of a deployment with objects, from each release that has them. Clients of the release and of the
  * present build pay from wallets to tills all the time, so that every payment is a command and a message between
- * shards. The feature level must wait for the last process, which here is a host.
+ * shards. From 0.3 on they also use rows, timers, effects and replies on disk. The feature level must wait for the last
+ * process, which here is a host.
  */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
@@ -11,6 +12,8 @@ import * as objectsOfToday from "../../nodehost/objects.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { BANK, type Bank, defineClerk, defineTill2, everyValue, FUNDS } from "../compat/bank-app.js";
 import { HOSTS, MixedDeployment, type Name } from "../compat/deployment.js";
+import { DeskWorker } from "../compat/desk-worker.js";
+import { OFFICE } from "../compat/office-app.js";
 import { oldBuild } from "../compat/old-build.js";
 import { readRecording, releases } from "../compat/pack.js";
 import { all } from "../kit/data-model.js";
@@ -81,7 +84,7 @@ async function shareValues(clients: readonly objectsOfToday.ObjectClient[], key:
 const Clerk = defineClerk(objectsOfToday);
 const CLERK_COMMANDS = ["start", "schedule", "expire"] as const;
 
-/** While h3 runs the release, a new host must not store what h3 would skip. */
+/** While h3 runs 0.2, a new host must not store what h3 would skip. */
 async function checkEffectsWait(t: TestContext, deployment: MixedDeployment, limit: Limit): Promise<void> {
   const client = await objectsOfToday.connect(deployment.hostAddresses, { keyspace: "main" });
   t.after(() => client.close());
@@ -138,14 +141,21 @@ for (const release of releases().filter((one) => readRecording(one).objects !== 
   test(`objects of ${release} are upgraded one process at a time, and back, while clients pay`, async (t) => {
     const limit = limitOf(t);
     const old = await oldBuild(release);
-    const deployment = await MixedDeployment.start(t, old.main, limit, { withBank: true });
+    const withOffice = readRecording(release).offices !== undefined;
+    const deployment = await MixedDeployment.start(t, old.main, limit, { withBank: true, withOffice });
     const json = async (program: string, words: string) => JSON.parse(await deployment.run(program, `${words} --json`));
     await limit.until("a keyspace", () => json(old.main, `keyspace create main --app ${BANK} --shards 4`));
+    if (withOffice) await json(old.main, `keyspace create ${OFFICE} --app ${OFFICE} --shards 2 --storage disk`);
     const clients: objectsOfToday.ObjectClient[] = [];
+    const workers: DeskWorker[] = [];
     for (const { connect } of [await old.objects(), objectsOfToday]) {
       const client = await connect(deployment.hostAddresses, PATIENT);
       t.after(() => client.close());
       clients.push(client);
+      if (!withOffice) continue;
+      const office = await connect(deployment.hostAddresses, { ...PATIENT, keyspace: OFFICE });
+      t.after(() => office.close());
+      workers.push(new DeskWorker(office, `desk-${workers.length}`, limit));
     }
     const payers = clients.flatMap((client, i) => ["a", "b"].map((name) => new Payer(client, `${name}-${i}`)));
     await shareValues(clients, "before");
@@ -153,6 +163,7 @@ for (const release of releases().filter((one) => readRecording(one).objects !== 
     const replace = async (name: Name, program: string): Promise<void> => {
       await deployment.replace(name, program);
       for (const payer of payers) await payer.awaitPayments(limit);
+      for (const worker of workers) await worker.awaitRound();
     };
 
     for (const name of ["h1", "h2", "m1", "m2", "m3"] as const) await replace(name, MAIN);
@@ -162,12 +173,13 @@ for (const release of releases().filter((one) => readRecording(one).objects !== 
     await shareValues(clients, "mixed");
     await replace("h1", MAIN);
     const { featureLevel, featureLevelNotes } = await json(MAIN, "status");
+    assert.equal(before, withOffice ? 3 : 2);
     assert.equal(featureLevel, before, "a host of the release is left");
     assert.deepEqual(
       featureLevelNotes.map((note: string) => note.split(": ")[0]),
       [deployment.raftAddress("h3")],
     );
-    await checkEffectsWait(t, deployment, limit);
+    if (!withOffice) await checkEffectsWait(t, deployment, limit);
     await replace("h3", MAIN);
     await limit.until("the level rises", async () => (await json(old.main, "status")).featureLevel === FEATURE_LEVEL);
     await limit.until("the hosts have stored it", () => deployment.storedLevel("h1") === FEATURE_LEVEL);
@@ -177,6 +189,7 @@ for (const release of releases().filter((one) => readRecording(one).objects !== 
     for (const payer of payers) await payer.awaitPayments(limit);
 
     for (const payer of payers) await payer.stop();
+    for (const worker of workers) await worker.finish();
     for (const client of clients) {
       await limit.until("all messages have run", async () => (await client.status()).every((s) => s.messages === 0));
       for (const till of TILLS) {
@@ -189,7 +202,7 @@ for (const release of releases().filter((one) => readRecording(one).objects !== 
       [old.main, MAIN].map((program) => deployment.run(program, "object export main")),
     );
     assert.equal(ofRelease, ofToday);
-    await gainData(t, deployment, limit);
+    if (!withOffice) await gainData(t, deployment, limit);
     t.diagnostic(`${payers.reduce((all, payer) => all + payer.payments, 0)} payments`);
   });
 }
