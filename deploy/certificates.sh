@@ -20,11 +20,20 @@ new_key() {
   openssl ecparam -name prime256v1 -genkey -noout -out "$1"
 }
 
+self_signed() { # key, subject, certificate
+  openssl req -x509 -new -key "$1" -days 3650 -subj "$2" -config "$work/ca.cnf" -out "$3"
+}
+
 new_ca() { # file name, subject
-  test ! -e "$1.key" || return 0
-  new_key "$1.key.new"
-  openssl req -x509 -new -key "$1.key.new" -days 3650 -subj "$2" -config "$work/ca.cnf" -out "$1.crt"
-  mv "$1.key.new" "$1.key"
+  if [ -e "$1.key" ]; then
+    # A certificate with the same key and subject is the same CA to everybody who has the lost one.
+    test -e "$1.crt" || self_signed "$1.key" "$2" "$1.crt"
+  elif [ "$1" = "$ca" ] || [ ! -e "$1.crt" ] || [ -e "$1.key.new" ]; then
+    # A CA that signs nothing now is kept without its key, because running processes trust it.
+    new_key "$1.key.new"
+    self_signed "$1.key.new" "$2" "$1.crt"
+    mv "$1.key.new" "$1.key"
+  fi
 }
 
 [ $# -ge 2 ] || usage

@@ -1,7 +1,8 @@
 /** Tests `drumline certificates`, and that `tlsDir` finds the right files in what it makes. */
 import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
 import { X509Certificate } from "node:crypto";
-import { cpSync, existsSync, readdirSync, readFileSync, statSync, writeFileSync } from "node:fs";
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
 import { loadConfig } from "../../shared/config/index.js";
@@ -45,6 +46,23 @@ test("a second call renews and adds with the same CA", async () => {
   assert.ok(certificateOf("a").verify(ca.publicKey));
   assert.equal(roleOf("ann"), "operate");
   await assert.rejects(runCertificates(output, join(certs, "a"), ["d"], {}), /has a CA without its ca\.key/);
+});
+
+test("the two keys are enough to make a certificate that the other machines trust", async () => {
+  const saved = join(base, "saved");
+  for (const name of ["ca.key", "nats-ca.key"]) cpSync(join(certs, name), join(saved, name));
+  await runCertificates(output, saved, ["d"], { client: [] });
+  const verify = (ca: string, own: string) => execFileSync("openssl", ["verify", "-CAfile", ca, own]);
+  verify(join(certs, "b", "ca.crt"), join(saved, "d", "tls.crt"));
+  verify(join(saved, "d", "ca.crt"), join(certs, "b", "tls.crt"));
+
+  const natsCa = readFileSync(join(saved, "nats-ca.crt"));
+  rmSync(join(saved, "nats-ca.key"));
+  await runCertificates(output, saved, ["e"], { client: [] });
+  assert.deepEqual(readFileSync(join(saved, "e", "nats-ca.crt")), natsCa, "a CA that signs nothing needs no key");
+
+  writeFileSync(join(saved, "ca.key"), "damaged");
+  await assert.rejects(runCertificates(output, saved, ["f"], {}), { message: /^the certificate of f was not made/ });
 });
 
 test("wrong names are refused before anything is made", async () => {

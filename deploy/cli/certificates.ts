@@ -36,6 +36,18 @@ interface Order {
   readonly more: readonly string[];
 }
 
+/** The standard text and advice of its code are about replicas. */
+class NotMade extends OpError {
+  constructor(what: string) {
+    super("DL_ERR_INVALID_OPERATION");
+    this.message = what;
+  }
+
+  override get hint(): string {
+    return "correct that, and run the same command again";
+  }
+}
+
 /** Rejects with DL_ERR_INVALID_ARGUMENT or DL_ERR_INVALID_OPERATION. */
 export async function runCertificates(
   output: Output,
@@ -52,7 +64,7 @@ export async function runCertificates(
   for (const { kind, name, more } of orders) {
     await promisify(execFile)("sh", [SCRIPT, kind, name, ...more], { cwd: directory }).catch((error: unknown) => {
       const why = String(Object(error).stderr ?? "").trim() || errorText(error);
-      throw new OpError("DL_ERR_INVALID_OPERATION", `the certificate of ${name} was not made: ${why}`);
+      throw new NotMade(`the certificate of ${name} was not made: ${why}`);
     });
     const path = join(directory, name);
     const about = kind === "host" ? { names: [name, ...more] } : { role: more[0] };
@@ -103,12 +115,12 @@ function checkNames(orders: readonly Order[]): void {
 async function prepare(directory: string): Promise<void> {
   await promisify(execFile)("openssl", ["version"]).catch((error: unknown) => {
     const why = systemCode(error) === "ENOENT" ? "it is not on the PATH" : errorText(error);
-    throw new OpError("DL_ERR_INVALID_OPERATION", `certificates are made by openssl, but ${why}: install it`);
+    throw new NotMade(`certificates are made by openssl, but ${why}: install it`);
   });
   // The script would make a new CA, whose certificates no running process trusts.
   if (existsSync(join(directory, "ca.crt")) && !existsSync(join(directory, "ca.key"))) {
     const what = `${directory} has a CA without its ca.key: run this where that is, or give a new directory for a new CA`;
-    throw new OpError("DL_ERR_INVALID_OPERATION", what);
+    throw new NotMade(what);
   }
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
