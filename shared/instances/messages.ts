@@ -22,17 +22,21 @@ export type FromInstance =
 interface Failure {
   readonly code: ErrorCode | "";
   readonly message: string;
+  /** The message of its cause, which tells a passing failure from a lasting one. */
+  readonly cause?: string;
 }
 
 export function packFailure(error: unknown): Failure {
-  return { code: isOpError(error) ? error.code : "", message: errorText(error) };
+  const cause = error instanceof Error && error.cause instanceof Error ? { cause: error.cause.message } : {};
+  return { code: isOpError(error) ? error.code : "", message: errorText(error), ...cause };
 }
 
-function unpackFailure(code: string, message: string): Error {
-  if (!isErrorCode(code)) return new Error(message);
+function unpackFailure(code: string, message: string, cause: unknown): Error {
+  const options = typeof cause === "string" ? { cause: new Error(cause) } : {};
+  if (!isErrorCode(code)) return new Error(message, options);
   // Strips the prefix, because the constructor of OpError adds it again.
   const prefix = `${ERROR_CODES[code].text}: `;
-  return new OpError(code, message.startsWith(prefix) ? message.slice(prefix.length) : message);
+  return new OpError(code, message.startsWith(prefix) ? message.slice(prefix.length) : message, options);
 }
 
 /** Undefined for messages of the program itself. */
@@ -44,7 +48,7 @@ export function parseFromInstance(
   if (fields.get("event") === "behind") return { isBehind: fields.get("isBehind") === true };
   if (fields.get("event") !== "failed") return undefined;
   const failure = fieldsOf(fields.get("failure"));
-  return { error: unpackFailure(String(failure.get("code")), String(failure.get("message"))) };
+  return { error: unpackFailure(String(failure.get("code")), String(failure.get("message")), failure.get("cause")) };
 }
 
 /** Undefined for messages of the program itself. */

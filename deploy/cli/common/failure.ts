@@ -71,10 +71,13 @@ function oneLine(text: string): string {
 
 /**
  * True if a name or network interface does not exist yet, for example while the machine boots. Another start may
- * succeed.
+ * succeed. grpc-js reports both only as text.
  */
 function isMissing(cause: unknown): boolean {
-  return cause instanceof Error && /\b(ENOTFOUND|EAI_AGAIN|EADDRNOTAVAIL)\b/.test(cause.message);
+  return (
+    cause instanceof Error &&
+    /\b(ENOTFOUND|EAI_AGAIN|EAI_FAIL|EADDRNOTAVAIL|Name resolution failed)\b/.test(cause.message)
+  );
 }
 
 function exitCodeOf(error: OpError): number {
