@@ -9,6 +9,11 @@ const ORDERS = {
   grow: "turn the directory of one stopped process into the first machine of several",
 } as const;
 
+async function confirm(question: string): Promise<boolean> {
+  const { ask } = await import("./ask.js");
+  return /^y(es)?$/i.test(await ask(question, "nothing"));
+}
+
 /** Adds the verbs of `cluster`. */
 export function addClusterVerbs(program: Command, run: Run): void {
   const cluster = program
@@ -25,7 +30,8 @@ export function addClusterVerbs(program: Command, run: Run): void {
       .action((flags: ClusterFlags) =>
         run(async ({ output, configPath }) => {
           const { giveOrder } = await import("./cluster/orders.js");
-          await giveOrder(output, kind, flags, configPath);
+          const isAttended = process.stdin.isTTY && process.stderr.isTTY && !output.json;
+          await giveOrder(output, kind, flags, { configPath, confirm: isAttended ? confirm : undefined });
         })(),
       );
   }

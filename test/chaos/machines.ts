@@ -17,14 +17,14 @@ export class Machine {
   readonly dir: string;
   /** What all commands on this machine have printed. */
   readonly #commands: OpenCommand[] = [];
-  readonly #prefix: readonly string[];
+  readonly #prefix: string[];
   #child: ChildProcess | undefined;
 
   constructor(cleanup: Cleanup, net: Namespaces, at: number, root: string) {
     this.at = at;
     this.address = net.address(at);
     this.dir = join(root, `machine ${at} ü`);
-    this.#prefix = net.prefix(at);
+    this.#prefix = [...net.prefix(at)];
     mkdirSync(this.dir);
     cleanup.add(() => this.#killAll());
   }
@@ -35,6 +35,11 @@ export class Machine {
 
   get log(): string {
     return this.#commands.map(({ output }) => output).join("--- next start\n");
+  }
+
+  /** Runs all later commands through this one, which must end with `exec`. What it mounts is seen by that command only. */
+  wrap(...words: readonly string[]): void {
+    this.#prefix.push(...words);
   }
 
   /** Starts `drumline <words>`, which keeps running. */

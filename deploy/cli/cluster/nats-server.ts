@@ -4,14 +4,15 @@
  */
 import { spawn, spawnSync } from "node:child_process";
 import { readFileSync, writeFileSync } from "node:fs";
-import { join, resolve } from "node:path";
+import { delimiter, join, resolve } from "node:path";
 import { createInterface } from "node:readline";
 import { hostPortText, parseHostPort, portAbove } from "../../../shared/codec/host-port.js";
 import type { Logger } from "../../../shared/env/env.js";
-import { OpError } from "../../../shared/errors.js";
+import { OpError, systemCode } from "../../../shared/errors.js";
 import type { Child, ChildListener, StartChild } from "../../../shared/instances/index.js";
 import type { MutualTls } from "../../../shared/tls/index.js";
 import { NATS_OFFSETS } from "./machines.js";
+import { checkPort } from "./ports.js";
 
 const PROGRAM = "nats-server";
 /** Ends the server when its standard input closes, so that it does not outlive this process even after SIGKILL. */
@@ -19,6 +20,8 @@ const TETHER = `exec 3<&0; (read _ <&3; kill -INT $$) >/dev/null 2>&1 & exec ${P
 /** As often as hosts read their certificates again. */
 const RENEWAL_MS = 10_000;
 const TLS_TIMEOUT_S = 5;
+/** Debian installs the program in /usr/sbin, which is on the PATH of root only. */
+const SYSTEM_FOLDERS = ["/usr/local/sbin", "/usr/sbin"];
 
 /** Where one server listens, and whom it joins. */
 export interface NatsServerOptions {
@@ -37,16 +40,29 @@ export function natsServersOf(masters: readonly string[]): string[] {
   return masters.map((address) => `nats://${portAbove(address, NATS_OFFSETS.clients)}`);
 }
 
-/** Throws DL_ERR_INVALID_CONFIG if the program is not installed. */
+function environment(): NodeJS.ProcessEnv {
+  const { PATH = "/usr/bin:/bin" } = process.env;
+  return { ...process.env, PATH: [PATH, ...SYSTEM_FOLDERS].join(delimiter) };
+}
+
+/** Throws DL_ERR_INVALID_CONFIG if the program is not installed, and DL_ERR_SYSTEM_BUSY if no process can start now. */
 export function checkNatsServer(): void {
-  const { error } = spawnSync(PROGRAM, ["--version"], { stdio: "ignore" });
+  const { error } = spawnSync(PROGRAM, ["--version"], { stdio: "ignore", env: environment() });
   if (error === undefined) return;
+  if (["EAGAIN", "ENOMEM", "EMFILE", "ENFILE"].includes(systemCode(error) ?? "")) {
+    throw new OpError("DL_ERR_SYSTEM_BUSY", `cannot run ${PROGRAM} (${error.message})`);
+  }
   const todo = "install it, for example with apt install nats-server, or name running servers in the setting nats";
   throw new OpError("DL_ERR_INVALID_CONFIG", `cannot run ${PROGRAM} (${error.message}): ${todo}`);
 }
 
-/** Writes the configuration, and returns the function with which a Supervisor starts the server. */
-export function natsServerStarter(options: NatsServerOptions): StartChild {
+/**
+ * Writes the configuration, and resolves to the function with which a Supervisor starts the server. Rejects with
+ * DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS, which the server itself would report only as text.
+ */
+export async function natsServerStarter(options: NatsServerOptions): Promise<StartChild> {
+  const masterPort = parseHostPort(options.own)?.port ?? 0;
+  for (const offset of Object.values(NATS_OFFSETS)) await checkPort(options.listenHost, masterPort + offset, PROGRAM);
   const path = join(options.directory, "nats.conf");
   writeFileSync(path, `${JSON.stringify(configOf(options), null, 2)}\n`);
   return (_instance, listener) => start(path, options, listener);
@@ -62,18 +78,31 @@ function configOf({ masters, own, listenHost, tls }: NatsServerOptions): object 
   const secured = files === undefined ? {} : { tls: { ...files, verify: true, timeout: TLS_TIMEOUT_S } };
   const others = masters.filter((address) => address !== own);
   const routes = others.map((address) => `nats://${portAbove(address, NATS_OFFSETS.routes)}`);
+  // Servers dial those that they learn of from others. Without this they would take an IP address, which certificates lack.
+  const advertise = portAbove(own, NATS_OFFSETS.routes);
   return {
     server_name: own,
     listen: listen(NATS_OFFSETS.clients),
     logtime: false,
     ...secured,
-    cluster: { name: "drumline", listen: listen(NATS_OFFSETS.routes), no_advertise: true, routes, ...secured },
+    cluster: {
+      name: "drumline",
+      listen: listen(NATS_OFFSETS.routes),
+      advertise,
+      no_advertise: true,
+      routes,
+      ...secured,
+    },
   };
 }
 
 function start(path: string, { tls, logger }: NatsServerOptions, listener: ChildListener): Child {
   // Detached, so that Ctrl-C does not end it before the hosts.
-  const child = spawn("/bin/sh", ["-c", TETHER, PROGRAM, path], { detached: true, stdio: ["pipe", "ignore", "pipe"] });
+  const child = spawn("/bin/sh", ["-c", TETHER, PROGRAM, path], {
+    detached: true,
+    env: environment(),
+    stdio: ["pipe", "ignore", "pipe"],
+  });
   child.stdin.on("error", () => {});
   createInterface({ input: child.stderr }).on("line", (line) => {
     const [, level = "FTL", text = line] = /^\[\d+\] \[(\w+)\] (.*)$/.exec(line) ?? [];

@@ -1,6 +1,8 @@
 /** Tests the orders to found and to grow on real directories, and what `serve` makes of a directory and its settings. */
 import assert from "node:assert/strict";
-import { existsSync, readFileSync, writeFileSync } from "node:fs";
+import { once } from "node:events";
+import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { createServer } from "node:net";
 import { join } from "node:path";
 import { test } from "node:test";
 import { shrinkToSurvivors } from "../../../nodehost/index.js";
@@ -8,21 +10,32 @@ import { loadConfig } from "../../../shared/config/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
 import { startSingle } from "../../server/single.js";
+import { runCertificates } from "../certificates.js";
 import { Output } from "../common/output.js";
+import { masterAddresses } from "../masters.js";
 import { type Growth, readGrowth, removeGrowth, writeGrowth } from "./growth-file.js";
 import { claimDirectory } from "./machine-directory.js";
 import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
 import { type ClusterFlags, giveOrder } from "./orders.js";
 
 class Silent extends Output {
+  readonly notes: string[] = [];
   override line(): void {}
+  override note(text: string): void {
+    this.notes.push(text);
+  }
 }
 
 async function project() {
   const dir = await tempDir();
   const [data, config] = [join(dir, "my däta"), join(dir, "drumline.yaml")];
   const order = (kind: Growth["kind"], flags: ClusterFlags = {}, path = config): Promise<void> =>
-    giveOrder(new Silent(false), kind, { data, masters: "a,b,c", nats: "nats://n:4222", ...flags }, path);
+    giveOrder(
+      new Silent(false),
+      kind,
+      { data, masters: "a,b,c", nats: "nats://n:4222", ...flags },
+      { configPath: path, resolve: async () => undefined },
+    );
   const claim = (host: string): Promise<void> => {
     const file = { path: config, text: readFileSync(config, "utf8") };
     return claimDirectory(data, machineSettingsOf(loadConfig("serve", { flags: { data, host }, env: {}, file })));
@@ -78,11 +91,58 @@ test("grow moves the master once, goes on after each interruption, and closes th
   await claim("a");
   for (const host of ["b", "d"]) await assert.rejects(claim(host), /directory of the master at a:7400/);
 
-  await order("grow", { masters: "::1,b:9400,c" });
-  assert.deepEqual(await masterOf(data), ["[::1]:7400", 2]);
-  assert.deepEqual(await readGrowth(data), { ...moving, master: "[::1]:7400", step: "order", lineage: 2 });
+  await order("grow", { masters: "2001:db8::1,b:9400,c" });
+  assert.deepEqual(await masterOf(data), ["[2001:db8::1]:7400", 2]);
+  assert.deepEqual(await readGrowth(data), { ...moving, master: "[2001:db8::1]:7400", step: "order", lineage: 2 });
   await removeGrowth(data);
   for (const kind of ["grow", "found"] as const) await assert.rejects(order(kind), /already/);
+});
+
+test("grow refuses what serve would refuse, and asks about names and ports, before it changes anything", async (t) => {
+  const { dir, data, config } = await project();
+  const options = { settings: { data }, apps: [], shards: 1, calls: {}, logger: undefined, onFatal: assert.ifError };
+  await (await startSingle(options)).close();
+  const busy = createServer().listen(0, "127.0.0.1");
+  t.after(() => busy.close());
+  await once(busy, "listening");
+  const masters = `a:${Object(busy.address()).port - 1},b,c`;
+  const output = new Silent(false);
+  const tlsDir = join(dir, "certs");
+  await runCertificates(output, tlsDir, ["a", "b"], { client: [] });
+  /** Resolves to the error and the warnings. */
+  const grow = async (settings: string, addresses: Readonly<Record<string, string>>, flags: ClusterFlags = {}) => {
+    writeFileSync(config, `ports: 0\n${settings}`);
+    output.notes.length = 0;
+    const context = {
+      configPath: config,
+      resolve: async (name: string) => addresses[name],
+      confirm: async () => false,
+    };
+    const all = { data, masters, nats: "nats://n:4222", ...flags };
+    const error = await giveOrder(output, "grow", all, context).then(() => assert.fail("it has grown"), String);
+    assert.equal((await readServeFile(data))?.mode, "single");
+    assert.equal(readFileSync(config, "utf8"), `ports: 0\n${settings}`);
+    return [error, ...output.notes].join("\n");
+  };
+
+  const doubts = await grow("", { a: "127.0.0.1", b: "192.0.2.2" });
+  assert.match(doubts, /is unchanged\n.*name c has no address.*\n.*a is the loopback address/);
+  assert.match(doubts, /127\.0\.0\.1:\d+ \(the master\).*EADDRINUSE/);
+  const elsewhere = await grow("", { a: "192.0.2.1", b: "192.0.2.2", c: "192.0.2.2" });
+  assert.match(elsewhere, /b and c are both 192.0.2.2.*\n.*a is 192.0.2.1, which this machine does not have/);
+  assert.match(await grow("", {}, { tlsDir: join(tlsDir, "b") }), /its certificate is not for a/);
+  cpSync(join(tlsDir, "b", "tls.key"), join(tlsDir, "a", "tls.key"));
+  assert.match(await grow("", {}, { tlsDir }), /^OpError.*tls.key does not belong to/);
+  assert.match(await grow("backupDir: /b\nbackupSchedule: nightly\n", {}), /^OpError.*backupSchedule/);
+  assert.match(await grow("", {}, { masters: "127.0.0.1,b,c" }), /^OpError.*cannot reach it/);
+});
+
+test("--master with the directory of one machine of several stands for the masters in its settings", async () => {
+  const { data, config, order } = await project();
+  await order("found");
+  assert.deepEqual(masterAddresses(data, config, assert.fail), ["a:7401", "b:7401", "c:7401"]);
+  writeFileSync(config, "deploymentId: 5\nmasters: x:7400\n");
+  assert.throws(() => masterAddresses(data, config, assert.fail), /is one machine of deployment \d+.*--config/);
 });
 
 test("found keeps its id when it is repeated, and refuses lists that cannot lose a machine", async () => {

@@ -1,6 +1,6 @@
 /**
  * `drumline cluster found` and `drumline cluster grow`: prepare the directory of the first machine, and write the
- * settings that all machines share. They contact nobody; `drumline serve` does the rest (growth.ts).
+ * settings that all machines share. They contact no other machine; `drumline serve` does the rest (growth.ts).
  *
  * Invariants: an order may be interrupted anywhere and repeated. A directory is closed to `open` before its master
  * moves. Only the first master of the list can hold an order, so one list never founds two deployments.
@@ -16,11 +16,12 @@ import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
 import { lockServeDirectory, readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
 import { configFileKeys, readConfigFile } from "../common/config-file.js";
-import { shellWord } from "../common/escape.js";
+import { escaped, shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
+import { type Resolve, resolveName } from "../process/own-name.js";
+import { checkGrowth } from "./growth-checks.js";
 import { type Growth, readGrowth, writeGrowth } from "./growth-file.js";
 import { checkMachines, machineOf, VOTERS } from "./machines.js";
-import { checkNatsServer } from "./nats-server.js";
 import { type SharedSettings, withSettingsFile } from "./settings-file.js";
 
 const MASTER_PORT = 7400;
@@ -34,22 +35,33 @@ export interface ClusterFlags {
   readonly tlsDir?: string;
 }
 
+/** The surroundings of an order. */
+export interface OrderContext {
+  readonly configPath: string | undefined;
+  /** Asks whether to go on in spite of doubts. Absent where nobody can answer. */
+  readonly confirm?: ((question: string) => Promise<boolean>) | undefined;
+  readonly resolve?: Resolve;
+}
+
 interface Order {
   readonly data: string;
   /** Raft address of the master in `data`. */
   readonly first: string;
   /** The id in the settings, if they have one. */
   readonly named: number | undefined;
+  /** The last chance to refuse a growth. It is called while nothing runs on `data`. */
+  readonly beforeMove: (deploymentId: number) => Promise<void>;
 }
 
-/** Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_DIRECTORY_LOCKED. */
+/** Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_DIRECTORY_LOCKED or DL_ERR_ABORTED. */
 export async function giveOrder(
   output: Output,
   kind: Growth["kind"],
   flags: ClusterFlags,
-  configPath: string | undefined,
+  { configPath, confirm, resolve = resolveName }: OrderContext,
 ): Promise<void> {
-  const { values, origins } = settingsOf(flags, configPath);
+  const config = settingsOf(flags, configPath);
+  const { values } = config;
   const { data, masters = [], deploymentId: named } = values;
   const [first] = masters;
   if (first === undefined || masters.length < VOTERS || masters.length > MASTERS_MAX) {
@@ -57,9 +69,14 @@ export async function giveOrder(
     throw new OpError("DL_ERR_INVALID_CONFIG", `masters names ${masters.length} machines, ${expected}`);
   }
   checkMachines(masters);
-  // Growth cannot be taken back, so this must not show only at the next start.
-  if (kind === "grow" && origins["nats"] === "default") checkNatsServer();
-  const order = { data, first, named };
+  const beforeMove = async (deploymentId: number): Promise<void> => {
+    const doubts = await checkGrowth({ ...config, values: { ...values, deploymentId } }, resolve);
+    for (const doubt of doubts) output.note(`warning: ${escaped(doubt)}`);
+    if (doubts.length === 0 || confirm === undefined) return;
+    if (await confirm(`After this, ${data} never runs as one process again. Go on? [y/N] `)) return;
+    throw new OpError("DL_ERR_ABORTED", `${data} is unchanged`);
+  };
+  const order = { data, first, named, beforeMove };
   const deploymentId = kind === "found" ? await idToFound(order) : await idToGrow(order);
   const shared: SharedSettings = {
     ...(named === undefined ? { deploymentId } : {}),
@@ -152,7 +169,7 @@ async function found({ data, first }: Order, deploymentId: number): Promise<void
   await writeGrowth(data, { version: 1, kind: "found", master: first, step: "order", lineageBefore: 0, lineage: 0 });
 }
 
-async function grow({ data, first }: Order, deploymentId: number): Promise<void> {
+async function grow({ data, first, beforeMove }: Order, deploymentId: number): Promise<void> {
   const lock = await lockServeDirectory(data).catch((error: unknown) => {
     if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED") throw error;
     error.message += ": stop it first";
@@ -166,6 +183,7 @@ async function grow({ data, first }: Order, deploymentId: number): Promise<void>
     const hasMoved = before.voters.get(replicaId) === first;
     if (hasMoved && earlier !== undefined && earlier.step !== "move") return;
     checkAlone(before, data);
+    await beforeMove(deploymentId);
     const lineageBefore = earlier?.lineageBefore ?? before.lineage;
     const growth = { version: 1, kind: "grow", master: first, lineageBefore } as const;
     await writeGrowth(data, { ...growth, step: "move", lineage: 0 });

@@ -16,6 +16,7 @@ import { asMain } from "../../server/names.js";
 import { securityOf } from "../common/access.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "../process/logger.js";
+import { withReachablePorts } from "../process/own-name.js";
 import { ProcessLife } from "../process/process-life.js";
 import { EXIT_MS, INSTANCE_PROGRAM, type InstanceInput } from "../process/run-instances.js";
 import { countInstances } from "../process/run-nodehost.js";
@@ -56,13 +57,14 @@ interface Children {
 
 /** Runs until the process is told to stop, and then ends it. */
 export async function runCluster(serving: ClusterServing): Promise<never> {
-  const { output, config } = serving;
-  const { data, logLevel, shutdownTimeout } = config.values;
+  const { output, config: given } = serving;
+  const { data, logLevel, shutdownTimeout } = given.values;
   const logger = loggerOf(output, logLevel);
-  for (const text of config.warnings) logger.warn({}, text);
+  for (const text of given.warnings) logger.warn({}, text);
+  const config = { ...given, values: await withReachablePorts(given.values, logger) };
   const settings = machineSettingsOf(config);
   const life = new ProcessLife(output.json);
-  const machine = { ...serving, settings, life, logger, stopMs: shutdownTimeout + EXIT_MS };
+  const machine = { ...serving, config, settings, life, logger, stopMs: shutdownTimeout + EXIT_MS };
   return await life.run(2 * machine.stopMs, async () => {
     const lock = await lockServeDirectory(data);
     life.defer(() => lock.release());
@@ -101,7 +103,7 @@ async function startNats(machine: Machine): Promise<void> {
   checkNatsServer();
   const { data, host, listenHost = host } = config.values;
   const tls = securityOf(master.values).mutualTls;
-  const starter = natsServerStarter({
+  const starter = await natsServerStarter({
     masters: withNats,
     own: master.raftAddress,
     listenHost,

@@ -32,14 +32,17 @@ import { type Flags, loadSettings } from "../common/settings.js";
 import { programVersion } from "../common/version.js";
 import { askMasters } from "./find-shard-zero.js";
 import { loggerOf } from "./logger.js";
+import { withReachablePorts } from "./own-name.js";
 import { PlannerProcess } from "./planner-process.js";
 import { ProcessLife } from "./process-life.js";
 import { busOf, listenOption, processEnv } from "./process-setup.js";
 
 export async function runMaster(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
   const { assumeNew, ...settings } = flags;
-  const { values, warnings } = loadSettings("master", settings, configPath);
-  for (const text of warnings) loggerOf(output, values.logLevel).warn({}, text);
+  const { values: given, warnings } = loadSettings("master", settings, configPath);
+  const logger = loggerOf(output, given.logLevel);
+  for (const text of warnings) logger.warn({}, text);
+  const values = await withReachablePorts(given, logger);
   checkSchedules(values);
   const members = masterMembers(values);
   const raftAddress = ownAddress(values, members);

@@ -9,14 +9,17 @@ import { instancePort, instancesForCores, lastInstance, refuseFewer } from "../.
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { loggerOf } from "./logger.js";
+import { withReachablePorts } from "./own-name.js";
 import { ProcessLife } from "./process-life.js";
 
 /** Highest value of `ports`: two more ports follow it. */
 const PORTS_MAX = 65_533;
 
 export async function runNodeHost(output: Output, flags: Flags, configPath: string | undefined): Promise<never> {
-  const { values, origins, warnings } = loadSettings("nodehost", flags, configPath);
-  for (const text of warnings) loggerOf(output, values.logLevel).warn({}, text);
+  const { values: given, origins, warnings } = loadSettings("nodehost", flags, configPath);
+  const logger = loggerOf(output, given.logLevel);
+  for (const text of warnings) logger.warn({}, text);
+  const values = await withReachablePorts(given, logger);
   const hasNats = origins["nats"] !== "default";
   const count = await countInstances(values);
   if (count > 1) {

@@ -1,11 +1,13 @@
 /** `drumline serve` on one machine: what `open` runs, as a process of its own with signals, a log and ports. */
 import { isObjectApp } from "../../../nodehost/objects.js";
+import { readServeFile } from "../../server/directory.js";
 import { asMain, MAIN } from "../../server/names.js";
-import { SINGLE_KEYS } from "../../server/settings.js";
+import { SINGLE_DEFAULTS, SINGLE_KEYS } from "../../server/settings.js";
 import { type Single, startSingle } from "../../server/single.js";
 import { shellWord } from "../common/escape.js";
 import { loadApps } from "../process/apps.js";
 import { loggerOf } from "../process/logger.js";
+import { hiddenLoopback, loopbackText } from "../process/own-name.js";
 import { ProcessLife } from "../process/process-life.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";
 import type { Serving } from "./serving.js";
@@ -22,6 +24,10 @@ export async function runSingle(serving: Serving): Promise<never> {
     const apps = await loadApps(module === undefined ? values.apps : [...values.apps, asMain(module)]);
     const hasMain = apps.some(({ name }) => name === MAIN);
     for (const text of warningsOf(serving, hasMain)) logger.warn({}, text);
+    const loopback = await hiddenLoopback(values);
+    if (loopback !== undefined) logger.warn({}, loopbackText(values.host, loopback));
+    const isNamed = values.host !== SINGLE_DEFAULTS.host;
+    if (isNamed && (await readServeFile(values.data)) === undefined) logger.warn({}, foundingText(values));
     const calls = {
       showErrors: process.env["NODE_ENV"] === "development",
       effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
@@ -35,6 +41,13 @@ export async function runSingle(serving: Serving): Promise<never> {
     life.becomeReady();
     tell(serving, single, hasMain);
   });
+}
+
+/** A machine of several that is started without its settings looks just like this, and would take writes of clients. */
+function foundingText({ data, host }: Serving["config"]["values"]): string {
+  const what = `FOUNDING A NEW DEPLOYMENT of one process on ${host}, because ${data} is empty and no setting names masters`;
+  const next = `stop it, remove ${data}, put drumline.yaml in place and start it again`;
+  return `${what}. It shares no data with any other machine. If ${host} is to be one machine of several, ${next}`;
 }
 
 function warningsOf({ config: { origins, warnings }, shards, storage }: Serving, hasMain: boolean): string[] {

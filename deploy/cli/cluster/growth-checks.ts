@@ -1,0 +1,85 @@
+/**
+ * What `drumline cluster grow` finds out on the first machine, before the step that has no way back. What `serve` would
+ * refuse on any day is refused. Names and ports may still change before the start, so their problems are doubts.
+ */
+import { checkSchedules } from "../../../master/loop/index.js";
+import { isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
+import type { LoadedConfig } from "../../../shared/config/index.js";
+import { silentLogger } from "../../../shared/env/env.js";
+import { createRealEnv } from "../../../shared/env/real-env.js";
+import { errorText, isOpError, systemCode } from "../../../shared/errors.js";
+import { openCertificates } from "../../../shared/tls/index.js";
+import { securityOf } from "../common/access.js";
+import { hiddenLoopback, loopbackText, type Resolve } from "../process/own-name.js";
+import { natsAccess } from "../process/process-setup.js";
+import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
+import { machineOf, NATS_OFFSETS } from "./machines.js";
+import { checkNatsServer } from "./nats-server.js";
+import { checkPort } from "./ports.js";
+
+/** Raft, commands or clients, and HTTP. */
+const PROCESS_OFFSETS = [0, 1, 2];
+
+/**
+ * `config`: the settings of the first machine, which runs nothing at the moment. Resolves to one sentence for each
+ * doubt. Rejects with DL_ERR_INVALID_CONFIG.
+ */
+export async function checkGrowth(config: LoadedConfig<"serve">, resolve: Resolve): Promise<string[]> {
+  const settings = machineSettingsOf(config);
+  checkSchedules(config.values);
+  if (settings.withNats.length > 0) checkNatsServer();
+  const ofCertificate = certificateDoubts(settings);
+  natsAccess(settings.host);
+  return [...ofCertificate, ...(await nameDoubts(settings, resolve)), ...(await portDoubts(settings, resolve))];
+}
+
+/** Reads the files as a host does. */
+function certificateDoubts({ host: values }: MachineSettings): string[] {
+  const { mutualTls } = securityOf(values);
+  if (mutualTls === undefined) return [];
+  const doubts: string[] = [];
+  const warn = (_fields: object, text: string): void => void doubts.push(`${mutualTls.certFile}: ${text}`);
+  const env = createRealEnv({ logger: { ...silentLogger, warn } });
+  openCertificates(mutualTls, "host", env, values.tlsCheckNames ? values.host : undefined);
+  return doubts;
+}
+
+async function nameDoubts({ masters, host: values }: MachineSettings, resolve: Resolve): Promise<string[]> {
+  const names = masters.map(machineOf);
+  const addresses = await Promise.all(names.map(resolve));
+  const doubts = names.flatMap((name, at) => {
+    const address = addresses[at];
+    if (address === undefined) return [`the name ${name} has no address on this machine`];
+    const twin = names[addresses.indexOf(address)];
+    return twin === name ? [] : [`${twin} and ${name} are both ${address}, so they are one machine`];
+  });
+  const loopback = values.tlsCert === undefined ? await hiddenLoopback(values, resolve) : undefined;
+  const isSpread = addresses.some((address) => address !== undefined && !isLoopback(address));
+  return loopback !== undefined && isSpread ? [...doubts, loopbackText(values.host, loopback)] : doubts;
+}
+
+async function portDoubts({ master, host: values, withNats }: MachineSettings, resolve: Resolve): Promise<string[]> {
+  const name = values.listenHost ?? values.host;
+  const address = await resolve(name);
+  if (address === undefined) return [];
+  const masterPort = parseHostPort(master?.raftAddress ?? "")?.port;
+  const users = [
+    ["the master", masterPort, PROCESS_OFFSETS],
+    ["nats-server", masterPort, withNats.length === 0 ? [] : Object.values(NATS_OFFSETS)],
+    ["the host", values.ports, PROCESS_OFFSETS],
+  ] as const;
+  const doubts: string[] = [];
+  for (const [user, first = 0, offsets] of users) {
+    for (const offset of first === 0 ? [] : offsets) {
+      try {
+        await checkPort(address, first + offset, user);
+      } catch (error) {
+        if (isOpError(error) && systemCode(error.cause) === "EADDRNOTAVAIL") {
+          return [`${name} is ${address}, which this machine does not have: put this machine first in --masters`];
+        }
+        doubts.push(errorText(error));
+      }
+    }
+  }
+  return doubts;
+}

@@ -1,0 +1,16 @@
+/** Finds out whether a port of this machine can be bound, before another program tries it. */
+import { createServer } from "node:net";
+import { hostPortText } from "../../../shared/codec/host-port.js";
+import { OpError, systemCode } from "../../../shared/errors.js";
+
+/** Rejects with DL_ERR_ADDRESS_IN_USE or DL_ERR_INVALID_ADDRESS, as the servers of this package do. */
+export function checkPort(host: string, port: number, user: string): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const server = createServer((socket) => socket.destroy());
+    server.once("error", (cause) => {
+      const code = systemCode(cause) === "EADDRINUSE" ? "DL_ERR_ADDRESS_IN_USE" : "DL_ERR_INVALID_ADDRESS";
+      reject(new OpError(code, `${hostPortText(host, port)} (${user}): ${cause.message}`, { cause }));
+    });
+    server.listen({ host, port }, () => server.close(() => resolve()));
+  });
+}

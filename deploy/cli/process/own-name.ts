@@ -1,0 +1,65 @@
+/**
+ * Debian and Ubuntu map the name of a machine to 127.0.1.1 in its own /etc/hosts. A process that binds this name is
+ * reached by no other machine. It cannot bind only the address that the others know either, because the processes and
+ * commands of its own machine look up the name too. So it binds all interfaces.
+ *
+ * Invariant: no port is opened to other machines unasked unless it demands a certificate.
+ */
+import { lookup } from "node:dns/promises";
+import { publicServer } from "../../../shared/bus/server-address.js";
+import { isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
+import { addressesOf, type MasterConfig, type NodeHostConfig } from "../../../shared/config/index.js";
+import type { Logger } from "../../../shared/env/env.js";
+
+/** Resolves to the address that a name has on this machine; undefined if it has none at the moment. */
+export type Resolve = (name: string) => Promise<string | undefined>;
+
+export const resolveName: Resolve = (name) =>
+  lookup(name).then(
+    ({ address }) => address,
+    () => undefined,
+  );
+
+type Named = Pick<NodeHostConfig, "host" | "listenHost">;
+
+/** The loopback address to which the ports would be bound, although `host` does not say so; otherwise undefined. */
+export async function hiddenLoopback({ host, listenHost }: Named, resolve = resolveName): Promise<string | undefined> {
+  if (listenHost !== undefined || isLoopback(host)) return undefined;
+  const address = await resolve(host);
+  return address !== undefined && isLoopback(address) ? address : undefined;
+}
+
+/** Says that only this machine reaches a process, and what to do about it. */
+export function loopbackText(host: string, address: string): string {
+  const cause = `${host} is the loopback address ${address} on this machine (see /etc/hosts), so no other machine reaches its ports`;
+  return `${cause}: give --listen-host 0.0.0.0, or map ${host} to the address that the others use`;
+}
+
+/** The settings with which other machines of the deployment reach this process. Logs if its name is in the way. */
+export async function withReachablePorts<Values extends MasterConfig | NodeHostConfig>(
+  values: Values,
+  logger: Pick<Logger, "warn" | "error">,
+  resolve = resolveName,
+): Promise<Values> {
+  const { host, tlsCert } = values;
+  const address = await hiddenLoopback(values, resolve);
+  if (address === undefined) return values;
+  const addresses = await Promise.all(peersOf(values).map(resolve));
+  // A name without an address is taken for another machine: the name service may come late at boot.
+  const remote = addresses.filter((one) => one === undefined || !isLoopback(one));
+  if (remote.length === 0 || tlsCert === undefined) {
+    logger[remote.length === 0 ? "warn" : "error"]({}, loopbackText(host, address));
+    return values;
+  }
+  const listenHost = remote.some((one) => one?.includes(":")) ? "::" : "0.0.0.0";
+  const cause = `${host} is the loopback address ${address} on this machine (see /etc/hosts)`;
+  const effect = "the ports that demand a certificate are bound to all interfaces";
+  logger.warn({ listenHost }, `${cause}, so ${effect}; for health and metrics too, give --listen-host`);
+  return { ...values, listenHost, httpAddress: addressesOf(values).httpAddress };
+}
+
+/** The machines of the masters and of the NATS servers. */
+function peersOf(values: MasterConfig | NodeHostConfig): string[] {
+  const servers = values.nats.flatMap((server) => publicServer(server)?.split("://")[1] ?? []);
+  return [...new Set([...(values.masters ?? []), ...servers].flatMap((address) => parseHostPort(address)?.host ?? []))];
+}
