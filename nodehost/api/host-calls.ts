@@ -81,6 +81,8 @@ export interface AttachedObjects extends ObjectCalls {
   metrics?(): readonly MetricFamily[];
   /** Begins no more effects, and resolves when those that run have ended. Undefined if none runs. */
   finishEffects?(timeoutMs: number): Promise<void> | undefined;
+  /** Lets a newer version of the objects take over where it waits only for this host. Undefined if none does. */
+  withdrawVersions?(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined;
 }
 
 /** Everything that a NodeHost can do between `open` and `close`. */

@@ -96,7 +96,9 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
   async #close(patienceMs: number): Promise<void> {
     const effects = this.objects?.finishEffects?.(patienceMs);
+    const withdrawal = this.objects?.withdrawVersions?.(patienceMs, effects);
     if (effects !== undefined) await effects;
+    if (withdrawal !== undefined) await withdrawal;
     this.parts.events.publish({ type: "hostShuttingDown" });
     try {
       await this.#services?.close();

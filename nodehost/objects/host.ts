@@ -34,6 +34,7 @@ import { ObjectReplica } from "./object-replica.js";
 import type { ObjectPeers, ReplicaPort } from "./replica-port.js";
 import { type MethodNames, Rollout, UnknownMethod } from "./rollout.js";
 import { Application } from "./run.js";
+import { WITHDRAW_MS } from "./runner-role.js";
 import { SlotCache } from "./table/slot-cache.js";
 import { TaskNote } from "./task-note.js";
 import { Watchdog } from "./watchdog.js";
@@ -216,6 +217,12 @@ class HostObjects implements ObjectCalls {
 
   finishEffects(timeoutMs: number): Promise<void> | undefined {
     return this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
+  }
+
+  withdrawVersions(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined {
+    if (Math.min(timeoutMs, this.#finishMs) < WITHDRAW_MS) return undefined;
+    const withdrawals = [...this.#replicas.values()].flatMap((replica) => replica.withdraw(effects) ?? []);
+    return withdrawals.length === 0 ? undefined : Promise.all(withdrawals);
   }
 
   reports(): readonly KeyspaceReport[] {

@@ -211,6 +211,11 @@ export class ObjectReplica {
     return new Map(all.map((definition) => [definition.name, new Set(publicNames(definition))]));
   }
 
+  /** See RunnerRole. */
+  withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
+    return this.#role.withdraw(effects);
+  }
+
   /** Stops all background work, and ends open calls with this code. */
   close(code: ErrorCode): void {
     this.#role.stop();

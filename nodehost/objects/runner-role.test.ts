@@ -71,3 +71,28 @@ test("the new version takes over from a last old host that is gone, and old code
   assert.equal(await call("count", 0, "untouched"), "old 2");
   await cluster.close();
 });
+
+test("a last old host that closes hands over to the new version without a pause", async () => {
+  const { cluster, world, call, install } = await open();
+  for (const number of [0, 1]) await install(number, New);
+  assert.equal(await call("count"), "old 1");
+  await world.until(cluster.host(2).close());
+  cluster.crash(2);
+  const sinceMs = world.nowMs;
+  assert.equal(await call("count"), "new 2");
+  assert.ok(world.nowMs - sinceMs < 500, `after ${world.nowMs - sinceMs} ms`);
+  await cluster.close();
+});
+
+test("when all hosts stop within a second, nothing is migrated, and the upgrade can be rolled back", async () => {
+  const { objects, cluster, world, call, install } = await open();
+  for (const number of [0, 1]) await install(number, New);
+  const closing = cluster.host(2).close();
+  await world.run(1000);
+  assert.equal(await call("count"), "old 1");
+  await world.until(Promise.all([closing, cluster.host(0).close(), cluster.host(1).close()]));
+  for (const number of [0, 1, 2]) cluster.crash(number);
+  for (const number of [0, 1, 2]) await world.until(objects.reopen(number, Old));
+  assert.equal(await call("count"), "old 2");
+  await cluster.close();
+});

@@ -5,10 +5,12 @@
  *
  * Replicas announce their versions in the log. One that stands in for the leader repeats that every second, and the
  * leader removes an announcement that is not repeated. Two runners at a time are safe: only one outcome fits.
+ * The last old replica withdraws its announcement when its host closes, so that commands need not wait for that.
  *
  * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
  */
-import { isOpError, OpError } from "../../shared/errors.js";
+import { pause } from "../../shared/env/env.js";
+import { errorText, isOpError, OpError } from "../../shared/errors.js";
 import type { CallOptions } from "../api/call-options.js";
 import { LEVEL_3, levelEntry, type Versions, versionsEntry } from "./entry.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
@@ -21,6 +23,13 @@ const ROUND_MS = 1_000;
  */
 const MISSED_ROUNDS_MAX = 5;
 const TIME_POLL_MS = 50;
+/**
+ * How long the last old replica goes on before it withdraws. If all hosts are being stopped, for example to roll back,
+ * the others are gone by then, and migrate nothing.
+ */
+const LINGER_MS = 2_000;
+/** The longest time that a withdrawal takes after the host's effects have ended. */
+export const WITHDRAW_MS = LINGER_MS + OWN_REQUEST.timeoutMs;
 
 export class RunnerRole {
   readonly #replica: ReplicaPort;
@@ -35,6 +44,7 @@ export class RunnerRole {
   /** Rounds without a new announcement, by log index of the last one. */
   #missed = new Map<number, number>();
   #nextRoundMs = 0;
+  #isClosing = false;
 
   /** `onChange` is called whenever this replica may have become the runner. */
   constructor(replica: ReplicaPort, onChange: () => void) {
@@ -48,7 +58,9 @@ export class RunnerRole {
   review(): void {
     const { announced, written, replicaId } = this.#replica.machine;
     const others = [...announced].filter(([id]) => id !== replicaId);
-    this.#preferred = others.filter(([, other]) => goesFirst(other.versions, this.#own, written)).map(([id]) => id);
+    const preferred = others.filter(([, other]) => goesFirst(other.versions, this.#own, written)).map(([id]) => id);
+    // A host that closes may be about to be rolled back, so it does not begin to migrate.
+    if (preferred.length > 0 || !this.#isClosing) this.#preferred = preferred;
     this.#standsInFor = others.filter(([, other]) => goesFirst(this.#own, other.versions, written)).map(([id]) => id);
     this.#replica.keepLevel(this.#replica.machine.level);
     this.#loop.wake();
@@ -89,6 +101,34 @@ export class RunnerRole {
 
   #canRaise(): boolean {
     return this.#replica.machine.level < LEVEL_3 && this.#replica.level() >= LEVEL_3;
+  }
+
+  /**
+   * Call it when the host begins to close. The last old replica then lets the new version take over, once `effects` have
+   * ended. Undefined for any other replica. Never rejects.
+   */
+  withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
+    this.#isClosing = true;
+    return this.#isLastOld() ? this.#withdraw(effects) : undefined;
+  }
+
+  #isLastOld(): boolean {
+    const { announced, replicaId } = this.#replica.machine;
+    const others = [...announced.keys()].filter((id) => id !== replicaId);
+    return others.length > 0 && others.every((id) => this.#standsInFor.includes(id));
+  }
+
+  async #withdraw(effects: Promise<void> | undefined): Promise<void> {
+    const { env, machine, shardId } = this.#replica;
+    await Promise.all([pause(env.timers, LINGER_MS), effects]);
+    if (!this.#isLastOld()) return;
+    this.#loop.stop();
+    try {
+      await commit(this.#replica, versionsEntry(machine.replicaId, new Map()));
+    } catch (error) {
+      // The leader drops the announcement by itself, later.
+      env.logger.debug({ shardId, error: errorText(error) }, "the versions of objects were not withdrawn");
+    }
   }
 
   stop(): void {
