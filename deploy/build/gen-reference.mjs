@@ -179,6 +179,7 @@ async function metrics() {
     {
       store: { leadership: () => ({ leading: false, term: 0 }), view: () => ({ featureLevel: 1 }) },
       loop: { view: () => undefined },
+      emptyMasters: { list: () => [] },
       backups: { endedAtMs: { complete: 0, failed: 0 } },
       options: { bus: { status: () => ({ connected: false }) } },
     },
