@@ -12,6 +12,7 @@ test("a host that its peers cannot reach counts as away, although the masters he
     store: { leadership: () => ({ leading: true, term: 1 }), view: () => world.view().db },
     loop: { view: () => world.view(), lastPlan: undefined },
     clock: { heldMs: -60_000 },
+    emptyMasters: { list: () => [] },
     backups: { endedAtMs: { complete: 2_000, failed: 0 } },
     options: { bus: { status: () => ({ connected: true }) } },
   } as unknown as Master;
