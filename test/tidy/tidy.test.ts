@@ -129,6 +129,7 @@ test("pure folders are synchronous and use no clock, randomness or console", () 
 /** Files that may use real time, with the reason. All other code gets time, timers and random numbers from its Env. */
 const REAL_TIME = new Map([
   ["shared/env/real-env.ts", "is the real environment"],
+  ["shared/access/channel-sockets.ts", "waits for real connections"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
   ["shared/client/attempts.ts", "runs in applications, over real connections"],
