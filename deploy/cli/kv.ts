@@ -50,6 +50,7 @@ export async function runKv(output: Output, admin: MasterClient, call: KvCall): 
   const client = new ShardClient(route, call.access);
   try {
     const shardId = await shardOf(admin, call);
+    if (api === undefined) client.expectDeployment((await admin.status()).deploymentId);
     if (call.verb !== "get") return await write(output, client, shardId, call);
     const hosts = call.flags.stale === true ? await route(shardId) : [];
     return await get(output, client, { shardId, call, near: hosts[0] });
@@ -84,6 +85,7 @@ export async function listKv(output: Output, admin: MasterClient, call: KvListCa
   );
   try {
     const shardId = await shardOf(admin, { shard, flags });
+    if (flags.api === undefined) client.expectDeployment((await admin.status()).deploymentId);
     const page = { prefix, first: flags.first ?? "", limit: Math.min(limit, PAGE_KEYS), timeoutMs };
     let left = limit;
     for await (const { key, value } of new KvClient(client, shardId).entries(page)) {

@@ -1,6 +1,6 @@
 /** The gRPC channel of this process to one host, and whether the host is heard on it. HostLinks can share one. */
 import { Client, connectivityState } from "@grpc/grpc-js";
-import type { Access } from "../access/index.js";
+import { type Access, ChannelSockets } from "../access/index.js";
 import { isOpError, OpError } from "../errors.js";
 import { CHANNEL_OPTIONS, callUnary, connectionProblem, NODE_HOST_SERVICE } from "../wire/index.js";
 import { Liveness } from "./liveness.js";
@@ -22,6 +22,7 @@ export class Connection {
   readonly liveness: Liveness;
   /** The caller has other hosts, so it does not wait for a silent one. */
   readonly leavesSilent: boolean;
+  readonly #sockets: ChannelSockets;
   readonly #closed = new AbortController();
   #silence: SilentHostError | undefined;
 
@@ -30,6 +31,7 @@ export class Connection {
     this.address = address;
     const { credentials, options } = access.channel(address);
     this.client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
+    this.#sockets = new ChannelSockets(this.client);
     this.liveness = new Liveness(() => this.#ping(), onSilent);
     this.leavesSilent = onSilent !== undefined;
   }
@@ -66,8 +68,12 @@ export class Connection {
   }
 
   close(): void {
+    if (this.isClosed) return;
     this.#closed.abort();
+    const isHeard = this.isConnected && !this.liveness.isSilent();
     this.client.close();
+    // An orderly end waits for the host.
+    if (!isHeard) this.#sockets.destroy();
   }
 
   /** A refusal is an answer, too. */

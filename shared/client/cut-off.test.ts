@@ -113,6 +113,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
       assert.equal(await eventually("an answer", () => ask(eve, { ...ME, caller: "ann" })), "eve");
       assert.equal(await ask(web, ofPage), "ann");
       await assert.rejects(ask(eve, ofPage), denied);
+      assert.equal(await ask(clientOf({ tls: mutualTls }), { ...ME, caller: "bob" }), "bob", "as the HTTP port calls");
     }
     await assert.rejects(answerOf(web, { ...ofPage, name: "add" }), /over HTTP without schemas/);
     await assert.rejects(answerOf(eve, operationCall(OBJECT_SHARD, "status", undefined)), denied);
@@ -159,7 +160,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
       await shards.host(address).callObject(ME, PATIENT);
     }
     for (const i of [0, 1]) world.front(i).cut("all");
-    // These calls keep the stream to the second host open.
+    // This call keeps the stream to the second host open.
     void shards
       .host(world.front(1).address)
       .callObject(ME, PATIENT)

@@ -81,7 +81,10 @@ export class ShardClient {
       this.#order.onAnswer(address, shardId);
       if (from === "leader") this.#stayWith(shardId, address);
     },
-    onUnreachable: (address) => this.#order.onUnreachable(address),
+    onUnreachable: (address) => {
+      this.#order.onUnreachable(address);
+      if (isRegistry(this.#route)) this.#route.hurry?.();
+    },
     onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
     forget: (shardId) => this.#addresses.delete(shardId),
   };
@@ -260,13 +263,18 @@ export class ShardClient {
     this.#disconnect();
   }
 
+  /** Makes hosts of other deployments refuse the calls. A registry does that by itself. @internal */
+  expectDeployment(deploymentId: number): void {
+    this.#metadata.set(DEPLOYMENT_KEY, String(deploymentId));
+  }
+
   #disconnect(): void {
     for (const client of this.#clients.values()) client.close();
     this.#clients.clear();
   }
 
   #onDeployment(deploymentId: number, isMove: boolean): void {
-    this.#metadata.set(DEPLOYMENT_KEY, String(deploymentId));
+    this.expectDeployment(deploymentId);
     if (!isMove) return;
     this.#epoch += 1;
     this.#order = new HostOrder();

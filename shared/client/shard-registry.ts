@@ -23,6 +23,8 @@ const DEFAULT_TIMEOUT_MS = 10_000;
 /** Pause between two rounds over all hosts if none can be followed. Doubles after each round. */
 const PAUSE_MS = 50;
 const PAUSE_MAX_MS = 5_000;
+/** The longest pause while calls fail, which may need the news. */
+const HURRIED_PAUSE_MS = 400;
 
 /** Selects shards. A shard must match all given fields. */
 export interface ShardFilter {
@@ -47,6 +49,8 @@ export class ShardRegistry {
   readonly #finder: HostFinder;
   readonly #listeners = new Set<DeploymentListener>();
   #followed: Connection | undefined;
+  /** Ends the pause between two rounds. */
+  #hurry: AbortController | undefined;
   readonly #table = new RegistryTable();
   readonly #stop = new AbortController();
   /** The hosts' wall clock minus the monotonic clock. Until a host has sent its time, the local wall clock is used. */
@@ -178,6 +182,11 @@ export class ShardRegistry {
     void this.#followed?.liveness.check();
   }
 
+  /** Looks for a host soon, if none is followed. @internal */
+  hurry(): void {
+    this.#hurry?.abort();
+  }
+
   /** Tells the deployment as soon as it is known, and each later one. Returns the function that ends this. @internal */
   followDeployment(listener: DeploymentListener): () => void {
     this.#listeners.add(listener);
@@ -188,6 +197,7 @@ export class ShardRegistry {
   /** Stops following. The last known state can still be read. */
   close(): void {
     this.#stop.abort();
+    this.hurry();
     this.#table.close();
   }
 
@@ -206,7 +216,9 @@ export class ShardRegistry {
       } catch (error) {
         onConflict(error);
       }
-      await pause(pauseMs, signal);
+      this.#hurry = new AbortController();
+      if (signal.aborted) return;
+      await Promise.all([pause(Math.min(pauseMs, HURRIED_PAUSE_MS), signal), pause(pauseMs, this.#hurry.signal)]);
     }
   }
 
@@ -219,12 +231,17 @@ export class ShardRegistry {
     const leave = (): void => left.abort();
     this.#stop.signal.addEventListener("abort", leave);
     let connection: Connection | undefined;
+    let hasAnswered = false;
     try {
-      connection = new Connection(address, this.access, leave);
+      connection = new Connection(address, this.access, () => {
+        // Connecting has a time limit of its own.
+        if (hasAnswered) leave();
+      });
       this.#followed = connection;
       for await (const sent of new HostLink(connection).follow(NODE_HOST_SERVICE.watchRegistry, {}, left.signal)) {
         const change = registryChangeFromWire(sent);
         if (!this.#finder.accepts(sent.deploymentId)) break;
+        hasAnswered = true;
         connection.liveness.onHeard();
         this.#table.apply(change);
         if (change.timeMs) {

@@ -1,0 +1,61 @@
+/**
+ * Opens the sockets of a gRPC channel. grpc-js never gives up one that gets no answer, not even when the channel is
+ * closed. So a vanished machine would keep a finished program alive for two minutes, and after a long outage the kernel
+ * would try to connect only once a minute.
+ *
+ * This file uses members of grpc-js that have no public type. `package.json` pins the version, and
+ * `channel-sockets.test.ts` fails if they change.
+ */
+import { connect, type NetConnectOpts, type Socket } from "node:net";
+import type { ChannelOptions, Client } from "@grpc/grpc-js";
+
+const CONNECT_MS = 10_000;
+
+interface Connector {
+  tcpConnect(address: NetConnectOpts, options: ChannelOptions): Promise<Socket>;
+}
+
+interface SubchannelPool {
+  getOrCreateSubchannel(...parts: unknown[]): { readonly connector: Connector };
+}
+
+export class ChannelSockets {
+  readonly #sockets = new Set<Socket>();
+  #isDestroyed = false;
+
+  /** `client` must have a pool of subchannels of its own, and must not have connected yet. */
+  constructor(client: Client) {
+    const channel = client.getChannel() as unknown as { internalChannel: { subchannelPool: SubchannelPool } };
+    const pool = channel.internalChannel.subchannelPool;
+    const create = pool.getOrCreateSubchannel.bind(pool);
+    pool.getOrCreateSubchannel = (...parts) => {
+      const subchannel = create(...parts);
+      const { connector } = subchannel;
+      const { tcpConnect } = Object.getPrototypeOf(connector) as Connector;
+      connector.tcpConnect = (address, options) =>
+        "grpc.http_connect_target" in options ? tcpConnect.call(connector, address, options) : this.#connect(address);
+      return subchannel;
+    };
+  }
+
+  /** Ends all sockets without waiting for the other side. */
+  destroy(): void {
+    this.#isDestroyed = true;
+    for (const socket of this.#sockets) socket.destroy();
+  }
+
+  #connect(address: NetConnectOpts): Promise<Socket> {
+    return new Promise((resolve, reject) => {
+      if (this.#isDestroyed) throw new Error("the channel is closed");
+      const socket = connect({ ...address, timeout: CONNECT_MS });
+      const giveUp = (): void => void socket.destroy(new Error(`no answer within ${CONNECT_MS} ms`));
+      this.#sockets.add(socket);
+      socket.once("timeout", giveUp).once("error", reject);
+      socket.once("connect", () => resolve(socket.setTimeout(0).off("timeout", giveUp)));
+      socket.once("close", () => {
+        this.#sockets.delete(socket);
+        reject(new Error("the socket was closed"));
+      });
+    });
+  }
+}
