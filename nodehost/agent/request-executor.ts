@@ -7,7 +7,7 @@ import * as path from "node:path";
 import type { Env } from "../../shared/env/env.js";
 import { type ErrorCode, errorText, isOpError, OpError } from "../../shared/errors.js";
 import { type Files, readWhole } from "../../shared/files/port.js";
-import type { HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/control.js";
+import type { ClusterInfo, HostAction, HostRequest, HostResult, ReplicaSettings } from "../../shared/types/control.js";
 import { isSafeUint, type ReplicaId, type ShardId, type Target } from "../../shared/types/ids.js";
 import type { HostCalls } from "../api/host-calls.js";
 import { uploadedPath } from "../api/uploads.js";
@@ -151,6 +151,7 @@ export class RequestExecutor {
       case "join":
         return this.#startOrRestart(shardId, action, new Map());
       case "restart":
+        if (this.#infoOf(shardId, replicaId)?.trouble?.canRestart === true) await host.stopReplica(shardId, replicaId);
         if (this.#runs(shardId, replicaId)) return;
         return host.restartReplica(shardId, replicaId, apps);
       case "addNonVoting":
@@ -251,7 +252,7 @@ export class RequestExecutor {
     return this.#infoOf(shardId, replicaId) !== undefined;
   }
 
-  #infoOf(shardId: ShardId, replicaId: ReplicaId): { readonly fault: string } | undefined {
+  #infoOf(shardId: ShardId, replicaId: ReplicaId): ClusterInfo | undefined {
     try {
       const info = this.#options.host.getShardInfo(shardId);
       return info.replicaId === replicaId ? info : undefined;

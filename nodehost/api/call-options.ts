@@ -3,6 +3,8 @@ export interface CallOptions {
   /** Time limit in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
   readonly signal?: AbortSignal;
+  /** The caller can turn to another host, so a stalled replica refuses the call. @internal */
+  readonly isRemote?: boolean;
 }
 
 /** Options of a read. */

@@ -353,6 +353,7 @@ export class Calls {
     const deadlineMs = this.#env.now() + timeoutOf(options);
     const request = new RequestState(kind, shardId, deadlineMs, count);
     request.notifyCommit = options?.notifyCommit ?? false;
+    request.isRemote = options?.isRemote === true;
     traceRequest(request, this.#env.now);
     if (options?.signal !== undefined) cancelWith(request, options.signal);
     return request;

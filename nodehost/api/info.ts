@@ -62,7 +62,7 @@ export function replicaInfo(replica: Replica, nowMs: TimeMs, options: ShardInfoO
   const pending = membership.configChangeIndex === 0;
   const isLeader = replica.working && status.role === "leader";
   const hash = options.skipStateHash === true ? undefined : replica.rsm.hash();
-  return {
+  const info: ClusterInfo = {
     shardId: replica.shardId,
     replicaId: replica.replicaId,
     app: replica.app,
@@ -83,6 +83,7 @@ export function replicaInfo(replica: Replica, nowMs: TimeMs, options: ShardInfoO
     waiting: replica.waiting,
     stateHash: hash === undefined ? "" : `${replica.rsm.applied}:${hash}`,
   };
+  return replica.working && replica.trouble !== undefined ? { ...info, trouble: replica.trouble } : info;
 }
 
 function progressOf({ snapshotter }: Replica, peer: PeerStatus, nowMs: TimeMs): MemberProgress {

@@ -58,14 +58,14 @@ export class Drain {
 
   /** Must be called for every replica that starts. */
   started(replica: Replica): void {
-    if (this.#on) replica.raft.avoidLeadership(true, this.#ports.now());
+    if (this.#on) replica.setDrained(true);
   }
 
   #avoidLeadership(on: boolean): void {
     if (this.#on === on) return;
     this.#on = on;
     for (const replica of this.#replicas.values()) {
-      replica.raft.avoidLeadership(on, this.#ports.now());
+      replica.setDrained(on);
       this.#ports.ready(replica);
     }
   }
@@ -122,9 +122,9 @@ async function moveOne(replica: Replica, { endMs, signal, given, cold, ports }: 
   return !leads(replica) && replica.raft.leaderId !== 0;
 }
 
-/** True for the only voter of a shard: there is no target for a transfer. */
+/** True for the only voter of a shard: a witness cannot lead, so stepping down would only stop the shard. */
 function isAlone({ raft: { membership } }: Replica): boolean {
-  return membership.voters.size + membership.witnesses.size === 1;
+  return membership.voters.size === 1;
 }
 
 function leads(replica: Replica): boolean {

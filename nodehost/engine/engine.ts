@@ -13,6 +13,8 @@ import type { ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
 import type { LogUpdate, ReplicaKey } from "../logdb/port.js";
 import type { Hello, SnapshotChunks, SnapshotHeader } from "../transport/port.js";
+import { AbandonedMachines } from "./abandoned-machines.js";
+import { ApplyWatch } from "./apply-watch.js";
 import { ClientDelay } from "./common/client-delay.js";
 import { LeaderlessShards } from "./common/leaderless.js";
 import { type DirectoryRefusal, refusedFault } from "./common/peer-memory.js";
@@ -22,8 +24,8 @@ import { latencyMeters } from "./common/request-latency.js";
 import { Sequences } from "./common/request-sequences.js";
 import { WalQueue } from "./common/wal-queue.js";
 import { FullDisk } from "./disk/full-disk.js";
-import { Handovers } from "./disk/hand-over.js";
 import { Drain } from "./drain.js";
+import { Handovers } from "./hand-over.js";
 import type { HostProbe } from "./identity/host-probes.js";
 import { JobQueue } from "./job-queue.js";
 import { LogPressure } from "./log-pressure.js";
@@ -65,6 +67,8 @@ export class Engine {
   readonly #pressure: LogPressure;
   readonly #fullDisk: FullDisk;
   readonly #slowDisk: SlowDisk;
+  readonly #applying: ApplyWatch;
+  readonly #abandoned: AbandonedMachines;
   readonly #receiveRate: RateLimit;
   readonly #turns: TurnLoop;
   readonly #peers: Peers;
@@ -132,7 +136,9 @@ export class Engine {
       membersChanged: (replica, added) => this.#peers.membersChanged(replica, added),
       snapshotJob: (job, cost) => this.#saves.run(job, cost),
     };
-    this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas });
+    this.#applying = new ApplyWatch(this.#ports, this.#replicas);
+    this.#abandoned = new AbandonedMachines(env);
+    this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
     this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs() });
     this.#fullDisk = new FullDisk({ wal: this.#wal, logger: env.logger, metrics: env.metrics });
     this.#pressure = new LogPressure({
@@ -186,6 +192,7 @@ export class Engine {
     if (this.#replicas.has(shardId) || this.#locks.has(shardId)) {
       throw new OpError("DL_ERR_SHARD_ALREADY_EXISTS", `shard ${shardId}`);
     }
+    this.#abandoned.checkClosed(spec.config);
     return this.#locks.run(shardId, async () => {
       try {
         const { replica, found, isFirst } = await startReplica(spec, this.#ports, this.#options.machines);
@@ -245,7 +252,7 @@ export class Engine {
       this.#ports.sequences.ended(replica, replica.requestCounts.nextSequence);
       this.hosts.track(replica);
       await this.#wal.whenIdle();
-      await replica.rsm.close();
+      await this.#abandoned.close(replica);
       this.#wal.discard(replica);
       this.#ports.events({ type: "replicaUnloaded", shardId, replicaId: replica.replicaId });
     });
@@ -287,6 +294,7 @@ export class Engine {
     await this.#options.snapshots.removeAll(shardId, replicaId);
     await this.#options.machines.remove(key);
     this.#ports.sequences.forget(key);
+    this.#abandoned.forget(key);
     this.#ports.events({ ...key, type: "replicaDeleted" });
   }
 
@@ -433,7 +441,8 @@ export class Engine {
     await this.#locks.whenAllFree();
     const replicas = [...this.#replicas.values()];
     this.#replicas.clear();
-    const closed = await Promise.allSettled(replicas.map((replica) => replica.rsm.close()));
+    const closed = await Promise.allSettled(replicas.map((replica) => this.#abandoned.close(replica)));
+    await this.#abandoned.whenClosed();
     for (const { shardId, replicaId } of replicas) this.#ports.events({ type: "replicaUnloaded", shardId, replicaId });
     for (const result of closed) if (result.status === "rejected") throw result.reason;
   }
@@ -467,6 +476,7 @@ export class Engine {
     this.#packing.tick(nowMs, this.#replicas.values(), this.#turns.counts.steps);
     expire(this.#watched, nowMs);
     this.#turns.tick(nowMs);
+    this.#applying.tick(nowMs, this.#turns.counts.steps);
     for (const replica of this.#slowDisk.check(this.#replicas.values(), nowMs)) this.#turns.add(replica);
   }
 }

@@ -10,6 +10,7 @@ import { membersOf } from "../../shared/types/membership.js";
 import type { RecoveredReplica } from "../logdb/port.js";
 import { uncompress } from "../rsm/index.js";
 import type { Hello, SnapshotHeader } from "../transport/port.js";
+import type { ApplyWatch } from "./apply-watch.js";
 import type { ReplicaPorts } from "./common/ports.js";
 import { DurabilityHeartbeat } from "./durability-heartbeat.js";
 import { HostProbes } from "./identity/host-probes.js";
@@ -20,6 +21,7 @@ import type { Replica } from "./replica.js";
 export interface PeersOptions {
   readonly ports: ReplicaPorts;
   readonly replicas: ReadonlyMap<ShardId, Replica>;
+  readonly applying: Pick<ApplyWatch, "onQuery" | "onAnswer">;
 }
 
 export class Peers {
@@ -77,8 +79,11 @@ export class Peers {
         this.probes.onAnswer(message);
       } else {
         const replica = this.#addressee(message);
-        if (replica === undefined || !this.#peerDataDirs.admits(from, message)) continue;
-        if (isReadable(message)) replica.deliver(message, from.hostId, nowMs);
+        if (replica === undefined) continue;
+        if (message.type === HostMessageType.ApplyQuery) this.#options.applying.onQuery(replica, from, message);
+        else if (message.type === HostMessageType.ApplyResp) this.#options.applying.onAnswer(replica, message);
+        else if (!this.#peerDataDirs.admits(from, message)) continue;
+        else if (isReadable(message)) replica.deliver(message, from.hostId, nowMs);
         else this.#options.ports.logger.warn({ from: from.hostId }, "a proposal that cannot be expanded is dropped");
       }
     }

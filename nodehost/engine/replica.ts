@@ -4,23 +4,25 @@
  * An error inside a replica fences that replica, and the host keeps running.
  */
 
-import type { TimerHandle } from "../../shared/env/env.js";
 import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { EntrySession, EntryType } from "../../shared/raft/block.js";
 import { type Message, MessageType, type SnapshotMeta } from "../../shared/raft/message.js";
+import { type ApplyTrouble, troubleText } from "../../shared/types/control.js";
 import type { Index, ReplicaId, RequestKey, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { type ConfigChange, type Membership, type Role, roleOf, targetOf } from "../../shared/types/membership.js";
 import type { SessionRefusal } from "../../shared/types/session.js";
 import type { Output, RaftCore, RaftStatus, RaftUpdate } from "../raft/types.js";
 import type { Result } from "../rsm/state-machine.js";
 import { MachineFailure, MachineLost, type ReplicaStateMachine, type RsmSink } from "../rsm/types.js";
+import { ApplyDelay } from "./applying/apply-delay.js";
+import { ApplyLoop, type ApplyOwner } from "./applying/apply-loop.js";
 import type { FullReplicaConfig } from "./common/config.js";
 import { type Timed, UNARMED } from "./common/deadlines.js";
 import type { ReplicaEvent } from "./common/events.js";
 import { refusedFault } from "./common/peer-memory.js";
 import type { ReplicaPorts } from "./common/ports.js";
-import type { Handovers } from "./disk/hand-over.js";
+import type { Handovers } from "./hand-over.js";
 import { FENCE_CODES, RemovalGrace } from "./identity/removal-grace.js";
 import { Watched, type WatchedReplica } from "./quiesce/host-table.js";
 import type { LeaderRequests } from "./requests/leader-requests.js";
@@ -81,6 +83,11 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   fault = "";
   /** Reason why this replica does not take part in its shard yet; empty if it does (see identity-check.ts). */
   hold = "";
+  /** Set while the replica does not keep up with its shard. Only apply-watch.ts changes it. */
+  trouble: ApplyTrouble | undefined;
+  /** Undefined until the first entry, and after `pack`. */
+  applyDelay: ApplyDelay | undefined;
+  #isDrained = false;
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
   /** Called when entries were applied, and when the replica ends. Undefined while nothing watches its state. */
   onStateChange: (() => void) | undefined;
@@ -162,16 +169,25 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   }
 
   /**
-   * What this replica waits for: permission to take part, votes, a leader, or space in the log. Empty if it waits for
-   * nothing.
+   * What this replica waits for: permission to take part, its state machine, votes, a leader, or space in the log.
+   * Empty if it waits for nothing.
    */
   get waiting(): string {
     if (!this.working) return "";
+    if (this.trouble !== undefined) return troubleText(this.trouble);
     return this.hold || this.#ports.leaderless.why(this) || (this.snapshotter.burden?.why ?? "");
   }
 
   get electionTimeoutMs(): number {
     return this.config.electionTicks * this.#ports.rttMs;
+  }
+
+  get isStalled(): boolean {
+    return this.trouble?.kind === "stalled";
+  }
+
+  get avoidsLeadership(): boolean {
+    return this.#isDrained || this.isStalled || this.trouble?.kind === "slow";
   }
 
   /** True while this replica refuses proposals because a disk is full. It should not lead then. */
@@ -210,10 +226,31 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** Reduces a quiesced replica without open requests to a row of numbers. The next input restores what it needs. */
   pack(): void {
-    if (this.scheduled || this.#requests?.idle === false || !this.raft.pack() || this.#requests === undefined) return;
+    if (this.scheduled || this.#requests?.idle === false || !this.raft.pack()) return;
+    if (this.trouble === undefined) this.applyDelay = undefined;
+    if (this.#requests === undefined) return;
     const { nextSequence, droppedProposals, droppedReads, freshMs } = this.#requests;
     this.#counts = { nextSequence, droppedProposals, droppedReads, freshMs };
     this.#requests = undefined;
+  }
+
+  /** The host is being drained of leaders, or not any more. */
+  setDrained(isDrained: boolean): void {
+    this.#isDrained = isDrained;
+    this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
+  }
+
+  /** A stall ends the open requests of remote callers, so that they turn to another replica. */
+  setTrouble(trouble: ApplyTrouble | undefined): void {
+    this.trouble = trouble;
+    this.raft.avoidLeadership(this.avoidsLeadership, this.#ports.env.now());
+    if (this.isStalled) this.#requests?.abandonRemote(`${this.#name} is ${this.waiting}`);
+    this.ready();
+  }
+
+  /** The error for callers who can turn to another replica, while this one is stalled. */
+  stalledError(): OpError {
+    return new OpError("DL_ERR_SHARD_NOT_READY", `${this.#name} is ${this.waiting}`);
   }
 
   // Inputs: they only queue, and request a turn.
@@ -240,6 +277,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     session?: EntrySession,
   ): OpError | undefined {
     if (!this.serving) return this.whyNotWorking();
+    if (request.isRemote && this.isStalled) return this.stalledError();
     const tracker = this.#tracker;
     const refusal =
       witnessRefusal(this.config, type) ??
@@ -257,6 +295,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   read(request: RequestState): OpError | undefined {
     const refusal = this.serving ? this.#tracker.readRefusal : this.whyNotWorking();
     if (refusal !== undefined) return refusal;
+    if (request.isRemote && this.isStalled) return this.stalledError();
     this.#tracker.reads.add(request);
     this.#asked = true;
     this.ready();
@@ -469,6 +508,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     if (out.committed.length > 0 && this.working) {
       this.#requests?.committed(out.committed);
       this.rsm.enqueue(out.committed);
+      this.applyDelay ??= new ApplyDelay();
+      if (!this.applyDelay.isTiming) this.applyDelay.begin(this.rsm.applied + this.rsm.backlog, this.#ports.env.now());
     }
     if (out.readStates.length > 0) {
       this.#requests?.confirm(out.readStates, this.rsm.applied);
@@ -506,6 +547,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   onRestored(meta: SnapshotMeta): void {
     if (!this.working) return;
     this.#reportedApplied = this.rsm.applied;
+    this.applyDelay?.cancel();
     this.#requests?.skipped();
     this.raft.restored(meta);
     this.#ports.membersChanged(this, undefined);
@@ -519,10 +561,15 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.ready();
   }
 
+  onSnapshotWait(fromMs: TimeMs): void {
+    this.applyDelay?.excuse(fromMs, this.#ports.env.now());
+  }
+
   onApplied(): void {
     const { applied } = this.rsm;
     if (!this.working || applied <= this.#reportedApplied || this.#restoring) return;
     this.#reportedApplied = applied;
+    this.applyDelay?.onApplied(applied, this.#ports.env.now);
     this.#requests?.applied(this.rsm.appliedTerm);
     this.raft.appliedTo(applied);
     this.#requests?.reads.release(applied);
@@ -561,69 +608,5 @@ class Routes {
       const target = moved ?? targetOf(membership, message.to) ?? this.#strangers?.get(message.to);
       if (target !== undefined) this.#send(target, message);
     }
-  }
-}
-
-interface ApplyOwner {
-  readonly shardId: ShardId;
-  readonly replicaId: ReplicaId;
-  /** Some entries may have been applied. */
-  onApplied(): void;
-  /** There may be more to apply. */
-  onMoreToApply(): void;
-  onFailed(error: unknown): void;
-}
-
-/**
- * Applies committed entries to the state machine: within a time budget per turn, and not while an asynchronous update
- * is in progress. Logs a warning if an update takes very long.
- */
-class ApplyLoop {
-  readonly #rsm: ReplicaStateMachine;
-  readonly #owner: ApplyOwner;
-  readonly #ports: Pick<ReplicaPorts, "env" | "logger">;
-  #busy = false;
-
-  constructor(rsm: ReplicaStateMachine, owner: ApplyOwner, ports: Pick<ReplicaPorts, "env" | "logger">) {
-    this.#rsm = rsm;
-    this.#owner = owner;
-    this.#ports = ports;
-  }
-
-  /** Applies entries for at most `budgetMs`. Returns true if more are waiting. */
-  run(budgetMs: number): boolean {
-    if (this.#busy) return false;
-    let state: "idle" | "more" | Promise<void>;
-    try {
-      state = this.#rsm.run(budgetMs);
-      this.#owner.onApplied();
-    } catch (error) {
-      this.#owner.onFailed(error);
-      return false;
-    }
-    if (typeof state === "string") return state === "more";
-    this.#busy = true;
-    const watch = this.#watch();
-    state
-      .finally(() => watch.cancel())
-      .then(() => {
-        this.#busy = false;
-        this.#owner.onApplied();
-        this.#owner.onMoreToApply();
-      })
-      .catch((error: unknown) => {
-        this.#busy = false;
-        this.#owner.onFailed(error);
-      });
-    return false;
-  }
-
-  #watch(): TimerHandle {
-    const { env, logger } = this.#ports;
-    const afterMs = LIMITS.slowMachineMs;
-    return env.timers.after(afterMs, () => {
-      const { shardId, replicaId } = this.#owner;
-      logger.warn({ shardId, replicaId, afterMs }, "the state machine is still busy with an update or a snapshot");
-    });
   }
 }

@@ -6,7 +6,7 @@ import type { Logger } from "../../shared/env/env.js";
 import type { ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { targetOf } from "../../shared/types/membership.js";
 import type { RaftCore } from "../raft/types.js";
-import { bestTarget } from "./requests/leader-transfer.js";
+import { bestTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
 
 /** An append counts as hanging when its age exceeds this multiple of `#patienceMs`. */
 const HANGS_PATIENCES = 20;
@@ -30,6 +30,9 @@ export interface LedReplica {
  * here when the append was half as old as tolerated. If all disks are equally slow, no host is known to be faster, and
  * the leaders stay: their heartbeats need no disk, and each transfer would only cost an election. If a transfer does
  * not succeed within an election timeout, the leader steps down.
+ *
+ * A leader also stays while the other members are no quorum, as with two voters. Every commit needs the slow disk then,
+ * and so does the vote for a successor: the shard would only lose its leader.
  */
 export class SlowDisk {
   readonly #ports: SlowDiskPorts;
@@ -86,8 +89,13 @@ export class SlowDisk {
     }
     const sinceMs = this.#since.get(shardId);
     if (sinceMs !== undefined && nowMs - sinceMs < electionTimeoutMs) return false;
+    const status = raft.status();
+    if (!hasQuorumOfPeers(status, status.durable)) {
+      this.#since.delete(shardId);
+      return false;
+    }
     const among = this.#faster ?? new Set();
-    const target = sinceMs === undefined ? bestTarget(raft.status(), { among }) : undefined;
+    const target = sinceMs === undefined ? bestTarget(status, { among }) : undefined;
     if (sinceMs === undefined && target === undefined) return false;
     const refusal = target === undefined ? "notLeader" : raft.transferLeadership(target, nowMs);
     if (refusal === undefined || refusal === "busy") {

@@ -200,8 +200,9 @@ export class DataCalls {
 }
 
 export function callOptions(timeoutMs: number | null | undefined, { signal }: Pick<CallLimit, "signal">): CallOptions {
-  if (signal === undefined) return timeoutMs ? { timeoutMs } : {};
-  return timeoutMs ? { timeoutMs, signal } : { signal };
+  const isRemote = true;
+  if (signal === undefined) return timeoutMs ? { timeoutMs, isRemote } : { isRemote };
+  return timeoutMs ? { timeoutMs, signal, isRemote } : { signal, isRemote };
 }
 
 export function completedOf(outcome: RequestResult): RequestResult {

@@ -285,6 +285,8 @@ class HostObjects implements ObjectCalls {
   #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
     const host = this.#host;
     const session = host.getNoOPSession(shardId);
+    // Every caller of an object can turn to another replica, also the gateway of this host.
+    const isRemote = true;
     const isThis = (running: ShardMachine): void => {
       if (running !== machine) throw new OpError("DL_ERR_SHARD_NOT_READY", "the replica was started again");
     };
@@ -299,8 +301,8 @@ class HostObjects implements ObjectCalls {
       knowsTime: () => host.clock.isSettled,
       checkReadable: () => void host.staleRead(shardId, isThis),
       leader: () => host.getLeaderId(shardId),
-      propose: (entry, timeoutMs, settled) => host.propose(session, entry, { timeoutMs }).onSettled(settled),
-      readPoint: async (options) => void (await host.syncRead(shardId, isThis, options)),
+      propose: (entry, timeoutMs, settled) => host.propose(session, entry, { timeoutMs, isRemote }).onSettled(settled),
+      readPoint: async (options) => void (await host.syncRead(shardId, isThis, { isRemote, ...options })),
       watch: (query, options) => host.watch(shardId, query, options),
     };
   }

@@ -47,6 +47,8 @@ export class Applier {
   #membership: Membership;
   #failure: MachineFailure | undefined;
   #updating: Promise<void> | undefined;
+  /** The last entry of the newest asynchronous batch. */
+  #batchEnd: Index = 0;
   #stopped = false;
   /** Estimated cost of one entry, to cut batches that would exceed the budget. */
   #entryCostMs = 0;
@@ -85,6 +87,11 @@ export class Applier {
   /** The update in flight of an asynchronous machine. Rejects with MachineFailure. */
   get updating(): Promise<void> | undefined {
     return this.#updating;
+  }
+
+  /** The last entry of the update in flight; 0 if there is none. */
+  get updatingTo(): Index {
+    return this.#updating === undefined ? 0 : this.#batchEnd;
   }
 
   enqueue(block: EntryBlock): void {
@@ -184,7 +191,10 @@ export class Applier {
     const first = firstIndexOf(entries);
     const started = now();
     const answer = this.disk === undefined ? this.#guard(first, () => update(entries)) : attempt(() => update(entries));
-    if (isThenable(answer)) return this.#later(first, answer, (results) => this.#finish(entries, results));
+    if (isThenable(answer)) {
+      this.#batchEnd = entries.at(-1)?.index ?? first;
+      return this.#later(first, answer, (results) => this.#finish(entries, results));
+    }
     const cost = (now() - started) / entries.length;
     this.#entryCostMs += (cost - this.#entryCostMs) * COST_WEIGHT;
     this.#finish(entries, answer);

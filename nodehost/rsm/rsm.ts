@@ -98,6 +98,19 @@ export class Rsm implements ReplicaStateMachine {
     return this.#restoreLacksRoom || this.#applier.lacksRoom;
   }
 
+  get updatingTo(): Index {
+    return this.#applier.updatingTo;
+  }
+
+  get isSnapshotting(): boolean {
+    if (this.#saving === undefined && this.#streaming === undefined && !this.#restoring) return false;
+    return this.#applier.updating === undefined || this.#jobs.held() === undefined;
+  }
+
+  get isReplaceable(): boolean {
+    return this.#applier.updating !== undefined && !this.onDisk && this.#options.machine.machine.lost === undefined;
+  }
+
   async start(found: FoundState, signal: AbortSignal): Promise<void> {
     try {
       await this.#disk?.open(found, signal);

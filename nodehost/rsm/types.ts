@@ -130,6 +130,15 @@ export interface ReplicaStateMachine {
   readonly backlog: number;
   /** True while nothing is applied because the machine found its disk full, in an update or in a restore. */
   readonly lacksRoom: boolean;
+  /** The last entry of the update in flight; 0 if there is none. */
+  readonly updatingTo?: Index;
+  /** True while a snapshot is saved, sent or restored; false while that still waits for the end of an update. */
+  readonly isSnapshotting?: boolean;
+  /**
+   * True while an update is in flight that cannot harm another instance of the machine. An on-disk machine would share
+   * its directory with that instance, and a machine in a worker perhaps its blocked thread.
+   */
+  readonly isReplaceable?: boolean;
   /** Totals since the replica was started: size of the enqueued entries, and queries. */
   readonly enqueuedBytes: number;
   readonly queries: number;

@@ -27,6 +27,8 @@
  *   CommitNews          index, entryTerm                          wire version 2
  *   IdentityQuery              nonce                                     wire version 2
  *   RecallResp          nonce; then u8 verdict                    wire version 2
+ *   ApplyQuery                                                    wire version 3
+ *   ApplyResp           applied, delayMs; flag 1: mayLead         wire version 3
  *
  * Blocks are sent unchanged and fully verified when they arrive. They are copied out of the frame, so that a long-lived
  * block does not keep a whole socket chunk in memory. The decoder throws only MalformedError.
@@ -50,8 +52,8 @@ const FLAG = 1;
 const BLOCKS_MAX = 65_536;
 
 /** Number of integers of each message type, and its valid flags. Type 0 does not exist. */
-const INTEGERS: readonly number[] = [..."0757588765885855568667006677"].map(Number);
-const FLAGS: readonly number[] = INTEGERS.map((_, type) => ([2, 3, 4, 6].includes(type) ? FLAG : 0));
+const INTEGERS: readonly number[] = [..."075758876588585556866700667757"].map(Number);
+const FLAGS: readonly number[] = INTEGERS.map((_, type) => ([2, 3, 4, 6, 29].includes(type) ? FLAG : 0));
 
 /** Places blocks into a frame without a copy. */
 export interface BlockSink {
@@ -151,6 +153,10 @@ export class MessageEncoder {
         this.#put(w, m.type, this.#extra(m.nonce, 0, 0));
         w.u8(RECALL_VERDICTS.indexOf(m.verdict));
         return;
+      case HostMessageType.ApplyResp:
+        this.#put(w, m.type, this.#extra(m.applied, m.delayMs, 0) | flag(m.mayLead));
+        return;
+      case HostMessageType.ApplyQuery:
       case MessageType.TimeoutNow:
       case MessageType.RemovedNotice:
       case MessageType.Superseded:
@@ -309,6 +315,9 @@ export class MessageDecoder {
         if (verdict === undefined) throw new MalformedError("unknown verdict of an identity query");
         return { type, shardId, from, to, term, lineage, nonce: a, verdict };
       }
+      case HostMessageType.ApplyResp:
+        return { type, shardId, from, to, term, lineage, applied: a, delayMs: b, mayLead: row.set };
+      case HostMessageType.ApplyQuery:
       case MessageType.TimeoutNow:
       case MessageType.RemovedNotice:
       case MessageType.Superseded:

@@ -20,6 +20,9 @@ import type {
   TimeMs,
 } from "../../shared/types/ids.js";
 
+/** The first wire version with ApplyQuery and ApplyResp. */
+export const WIRE_VERSION_APPLY_QUERY = 3;
+
 /** Identity of a host. The first frame on every connection. */
 export interface Hello {
   readonly wireVersionMin: number;

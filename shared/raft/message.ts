@@ -44,6 +44,8 @@ export type MessageType = (typeof MessageType)[keyof typeof MessageType];
 export const HostMessageType = {
   IdentityQuery: 24,
   RecallResp: 25,
+  ApplyQuery: 28,
+  ApplyResp: 29,
 } as const;
 export type HostMessageType = (typeof HostMessageType)[keyof typeof HostMessageType];
 
@@ -246,7 +248,17 @@ export interface RecallRespMessage extends Header<typeof HostMessageType.RecallR
   readonly verdict: RecallVerdict;
 }
 
-export type HostMessage = RecallMessage | RecallRespMessage;
+/** Asks a voter how its state machine keeps up. Sent by a replica whose own does not, from wire version 3. */
+export interface ApplyQueryMessage extends Header<typeof HostMessageType.ApplyQuery> {}
+export interface ApplyRespMessage extends Header<typeof HostMessageType.ApplyResp> {
+  readonly applied: Index;
+  /** How long committed entries have recently waited until they were applied. */
+  readonly delayMs: number;
+  /** False if the sender would be a bad leader, or does not want to lead. */
+  readonly mayLead: boolean;
+}
+
+export type HostMessage = RecallMessage | RecallRespMessage | ApplyQueryMessage | ApplyRespMessage;
 /** All messages on the message lane of a connection. */
 export type WireMessage = Message | HostMessage;
 

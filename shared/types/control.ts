@@ -47,6 +47,32 @@ export interface ClusterInfo {
    * them.
    */
   readonly load?: ShardLoad | undefined;
+  /** Set while the replica runs and does not keep up with its shard. Hosts before 0.4 do not report it. */
+  readonly trouble?: ApplyTrouble | undefined;
+}
+
+/** Why a replica that runs does not apply the entries of its shard in time. */
+export interface ApplyTrouble {
+  /**
+   * - stalled: for some seconds it has stood at an entry that another voter has applied.
+   * - slow: its entries keep waiting much longer than those of another voter.
+   * - stuck: for some seconds it has stood at an entry, and is not known to be at fault. The command may hang on all
+   *   replicas, or a snapshot may hold up the leader.
+   */
+  readonly kind: "stalled" | "slow" | "stuck";
+  /** The first and the last entry of the update at which the trouble began. They differ for a batch. */
+  readonly index: Index;
+  readonly lastIndex: Index;
+  /** Its host can start it again with a new state machine, without waiting for the old one. */
+  readonly canRestart: boolean;
+}
+
+/** Continues "the replica is …". */
+export function troubleText({ kind, index, lastIndex }: ApplyTrouble): string {
+  const entries = lastIndex > index ? `entries ${index} to ${lastIndex}` : `entry ${index}`;
+  if (kind === "stalled") return `stalled at ${entries}, which another voter has applied`;
+  if (kind === "slow") return "slow: it applies entries much later than another voter";
+  return `stuck at ${entries}: its state machine has been busy for seconds`;
 }
 
 /**
@@ -247,7 +273,7 @@ export type HostAction =
     }
   /** First start of a member that was added later. */
   | { readonly kind: "join"; readonly replicaId: ReplicaId; readonly app: string; readonly settings: ReplicaSettings }
-  /** Restarts a replica that has data on this host. */
+  /** Restarts a replica that has data on this host. One that runs is left alone, unless its update hangs. */
   | { readonly kind: "restart"; readonly replicaId: ReplicaId }
   /** First start of a witness. */
   | { readonly kind: "joinWitness"; readonly replicaId: ReplicaId; readonly settings: ReplicaSettings }

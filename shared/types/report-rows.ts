@@ -26,6 +26,7 @@ export function saysTheSame(was: ClusterInfo, row: ClusterInfo, heardMs: number)
     was.incomplete === row.incomplete &&
     was.fault === row.fault &&
     was.waiting === row.waiting &&
+    was.trouble?.kind === row.trouble?.kind &&
     was.app === row.app &&
     // Lineage and config change index identify the members, so only presence is compared.
     (was.membership === undefined) === (row.membership === undefined) &&

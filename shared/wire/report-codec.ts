@@ -6,6 +6,7 @@ import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
 import { LIMITS } from "../limits.js";
 import type {
+  ApplyTrouble,
   ClusterInfo,
   CopyProgress,
   HostDelta,
@@ -239,6 +240,7 @@ function clusterInfoToWire(c: ClusterInfo): drumline.v1.ClusterInfo.$Properties 
     lastIndex: c.logEnd?.index ?? 0,
     lastTerm: c.logEnd?.term ?? 0,
     load: c.load ?? null,
+    trouble: c.trouble ?? null,
   };
 }
 
@@ -270,6 +272,17 @@ function clusterInfoFromWire(m: drumline.v1.ClusterInfo.$Properties): ClusterInf
     waiting: text(m.waiting, "waiting"),
     logEnd: logEnd.index === 0 ? undefined : logEnd,
     ...(m.load ? { load: shardLoadFromWire(m.load) } : {}),
+    ...(m.trouble ? { trouble: troubleFromWire(m.trouble) } : {}),
+  };
+}
+
+/** A kind of a later version is read as "stuck", for which masters replace nothing. */
+function troubleFromWire(m: drumline.v1.ApplyTrouble.$Properties): ApplyTrouble {
+  return {
+    kind: m.kind === "stalled" || m.kind === "slow" ? m.kind : "stuck",
+    index: uint(m.index, "index"),
+    lastIndex: uint(m.lastIndex, "lastIndex"),
+    canRestart: m.canRestart ?? false,
   };
 }
 

@@ -1,11 +1,11 @@
 /** Command line of the seeded runs of whole hosts: `npm run sim -- hosts …`. */
 import { clusterMain } from "../kit/seeds/cluster-command.js";
 import type { ClusterRun, ClusterSpec } from "../kit/seeds/cluster-shrink.js";
-import { FAULTS, type Fault } from "./nemesis.js";
+import { FAULTS, type Fault, SICK_HOST } from "./nemesis.js";
 import { seededRun } from "./seeded-run.js";
 import { STORAGE_FAULTS } from "./storage-faults.js";
 
-const ALL: readonly Fault[] = [...FAULTS, ...STORAGE_FAULTS];
+const ALL: readonly Fault[] = [...FAULTS, ...STORAGE_FAULTS, SICK_HOST];
 
 async function run({ seed, steps, faults, sessions = 0 }: ClusterSpec): Promise<ClusterRun> {
   const chosen = faults === undefined ? {} : { faults: ALL.filter((fault) => faults.includes(fault)) };

@@ -1,12 +1,13 @@
 /**
  * Injects faults, drawn from the random stream of the world: power loss, frozen processes, partitions, bad links, slow,
- * full and broken disks, orderly restarts of hosts and replicas, snapshots, leaders that step down, and replaced
- * members. Each run draws which kinds it may see (swarm testing), so that frequent faults do not hide rare
+ * full and broken disks, orderly restarts of hosts and replicas, snapshots, leaders that step down, replaced
+ * members, and sick state machines. Each run draws which kinds it may see (swarm testing), so that frequent faults do not hide rare
  * combinations.
  */
 import { isOpError, type NodeHost } from "../../nodehost/index.js";
 import type { Clients } from "./clients.js";
 import { Members } from "./members.js";
+import { whyNotServed } from "./serves-again.js";
 import { SHARD, type SimCluster, type SimMachine } from "./sim-cluster.js";
 import { STORAGE_FAULTS, type StorageFault, StorageFaults } from "./storage-faults.js";
 
@@ -29,7 +30,9 @@ export const FAULTS = [
   "stepDown",
   "replaceMember",
 ] as const;
-export type Fault = (typeof FAULTS)[number] | StorageFault;
+/** The state machine of one host hangs or is slow. Drawn apart from `FAULTS`, so that their seeds keep their runs. */
+export const SICK_HOST = "sickHost";
+export type Fault = (typeof FAULTS)[number] | StorageFault | typeof SICK_HOST;
 
 export class Nemesis {
   readonly #cluster: SimCluster;
@@ -56,7 +59,10 @@ export class Nemesis {
     this.storage = new StorageFaults({
       cluster,
       members: this.#members,
-      calm: () => this.#calm(),
+      calm: () => {
+        this.#calm();
+        this.#cure();
+      },
       note: (what) => this.#note(what),
       hostDied: (host) => clients.hostDied(host),
     });
@@ -71,8 +77,28 @@ export class Nemesis {
     this.#running = false;
     this.#calm();
     this.#note("calm");
+    if (this.#cluster.machines.some(({ sickness }) => sickness.updateMs === Number.POSITIVE_INFINITY)) {
+      this.problems.push(...(await whyNotServed(this.#cluster)));
+    }
+    this.#cure();
     await this.#cluster.world.until(this.storage.finish(), 120_000);
     this.problems.push(...this.storage.problems);
+  }
+
+  #cure(): void {
+    for (const { sickness } of this.#cluster.machines) sickness.cure();
+  }
+
+  /** One host is sick at a time, mostly the leader's, until it is restarted or the faults end. */
+  #sicken(drawn: SimMachine): void {
+    const { machines, world } = this.#cluster;
+    if (machines.some(({ sickness }) => sickness.updateMs > 0)) return;
+    const leader = this.#cluster.leaderNow();
+    const { number, host, sickness } =
+      leader !== -1 && world.random.next() < 0.7 ? this.#cluster.machine(leader) : drawn;
+    if (host === undefined) return;
+    sickness.updateMs = world.random.next() < 0.7 ? Number.POSITIVE_INFINITY : 300;
+    this.#note(`updates on ${number} take ${sickness.updateMs} ms`);
   }
 
   #calm(): void {
@@ -178,6 +204,9 @@ export class Nemesis {
       case "stall":
         machine.stall(forMs);
         break;
+      case SICK_HOST:
+        this.#sicken(machine);
+        break;
       case "slowDisk":
         this.slowUntilMs[machine.number] = world.nowMs + forMs;
         break;
@@ -256,6 +285,7 @@ export class Nemesis {
   }
 
   #reopen(machine: SimMachine, host: NodeHost): void {
+    machine.sickness.cure();
     machine.host = undefined;
     const closing = host.close();
     machine.opening = closing.then(() => host);
@@ -275,6 +305,7 @@ export class Nemesis {
   #restartReplica(machine: SimMachine, host: NodeHost): void {
     const running = host.getNodeHostInfo().clusterInfo.find((info) => info.shardId === SHARD);
     if (running === undefined) return;
+    machine.sickness.cure();
     const { replicaId } = running;
     const app = this.#cluster.appOf(machine.number);
     host

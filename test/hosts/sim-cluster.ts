@@ -29,6 +29,7 @@ import type { SimTransport } from "../../nodehost/testkit/transport/sim-transpor
 import type { SimKnobs } from "../../nodehost/testkit/transport/sim-world.js";
 import { type Env, type Logger, silentLogger } from "../../shared/env/env.js";
 import { SimCheckpointDisk } from "../kit/logdb/sim-checkpoint.js";
+import { Sickness } from "./sickness.js";
 import { VirtualWorld } from "./virtual-world.js";
 
 export const SHARD = 1;
@@ -69,6 +70,8 @@ export class SimMachine {
   readonly address: string;
   readonly disk: SimDisk;
   readonly checkpoints: SimCheckpointDisk;
+  /** Affects the apps that were passed to its `infect`. */
+  readonly sickness: Sickness;
   readonly memory = new MemoryLogStore();
   /** Errors given to `onFatal`, over all starts. */
   readonly fatal: unknown[] = [];
@@ -84,7 +87,8 @@ export class SimMachine {
   /** Set while `open` is running. */
   opening: Promise<NodeHost> | undefined;
 
-  constructor(number: number, disk: SimDisk, checkpoints: SimCheckpointDisk) {
+  constructor(number: number, disk: SimDisk, checkpoints: SimCheckpointDisk, sickness: Sickness) {
+    this.sickness = sickness;
     this.number = number;
     this.address = `host-${number}.sim:7500`;
     this.disk = disk;
@@ -132,7 +136,12 @@ export class SimCluster {
     const makeMachine = (number: number): SimMachine => {
       const latencyMs = (operation: SimOperation): number => options.diskLatencyMs?.(number, operation) ?? quick();
       const disk = new SimDisk({ timers: env.timers, latencyMs });
-      return new SimMachine(number, disk, new SimCheckpointDisk({ timers: env.timers, latencyMs: quick }));
+      return new SimMachine(
+        number,
+        disk,
+        new SimCheckpointDisk({ timers: env.timers, latencyMs: quick }),
+        new Sickness(env.timers),
+      );
     };
     this.machines = Array.from({ length: options.hosts ?? 3 }, (_, number) => makeMachine(number));
     this.spare = makeMachine(this.machines.length);
@@ -235,6 +244,7 @@ export class SimCluster {
   crash(number: number): void {
     const machine = this.machine(number);
     machine.kill();
+    machine.sickness.processEnded();
     machine.transport?.close().catch(() => {});
     machine.disk.crash(() => this.world.random.next());
     machine.checkpoints.crash(() => this.world.random.next());

@@ -51,7 +51,9 @@ interface FakeRaft {
   stepDown(): void;
 }
 
-function fakeReplica(peers: readonly PeerStatus[], answer?: TransferRefusal): LedReplica & { raft: FakeRaft } {
+/** The voters that `given` lacks are in contact, and not ahead. */
+function fakeReplica(given: readonly PeerStatus[], answer?: TransferRefusal): LedReplica & { raft: FakeRaft } {
+  const peers = [2, 3, 4].map((id) => given.find(({ replicaId }) => replicaId === id) ?? peer(id));
   const calls: string[] = [];
   const raft: FakeRaft = {
     role: "leader",
@@ -118,6 +120,13 @@ test("a slow disk that recovers in between starts over; after a refused transfer
   const second = slowDisk([busy]);
   ageTo(second.disk, second.clock, [busy], (6 * T) / 10);
   assert.deepEqual(busy.raft.calls, ["transfer 2"], "one is under way: it gets its time");
+});
+
+test("a slow disk that the quorum needs keeps its leadership", () => {
+  const replica = fakeReplica([peer(2, { match: AHEAD }), peer(3, { active: false })]);
+  const { disk, clock } = slowDisk([replica]);
+  ageTo(disk, clock, [replica], 30 * T);
+  assert.deepEqual(replica.raft.calls, []);
 });
 
 test("all disks slow: no transfer, and no leader steps down", () => {

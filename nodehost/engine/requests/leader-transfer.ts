@@ -1,6 +1,7 @@
 /** The open leadership transfer of one replica (one at a time), and the choice of a target if the caller named none. */
 import { OpError } from "../../../shared/errors.js";
-import type { ReplicaId, TimeMs } from "../../../shared/types/ids.js";
+import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
+import { quorumSize } from "../../../shared/types/membership.js";
 import type { RaftCore, RaftStatus, TransferRefusal, TransferResult } from "../../raft/types.js";
 import type { RequestCode, RequestState } from "./requests.js";
 
@@ -110,4 +111,11 @@ export function bestTarget(status: RaftStatus, choice: TargetChoice = {}): Repli
   }
   candidates.sort((a, b) => a.lag - b.lag || a.cold - b.cold || a.given - b.given || a.replicaId - b.replicaId);
   return candidates[0]?.replicaId;
+}
+
+/** True if the other members can commit without this leader: a quorum of them is in contact and holds `index`. */
+export function hasQuorumOfPeers({ peers, membership }: RaftStatus, index: Index): boolean {
+  const votes = (id: ReplicaId): boolean => membership.voters.has(id) || membership.witnesses.has(id);
+  const able = peers.filter(({ replicaId, active, match }) => active && match >= index && votes(replicaId));
+  return able.length >= quorumSize(membership);
 }

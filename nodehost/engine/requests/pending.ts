@@ -126,6 +126,11 @@ export class PendingProposals {
     this.#advance();
   }
 
+  /** A batch appears once for each of its commands. */
+  open(): RequestState[] {
+    return this.#slots.filter((request) => request !== undefined);
+  }
+
   failAll(code: RequestCode, error: OpError): void {
     for (let i = this.#head; i < this.#slots.length; i++) this.#slots[i]?.fail(code, error);
     this.#slots = [];
@@ -295,6 +300,10 @@ export class PendingReads {
       .map((batch) => ({ ...batch, requests: this.#expireList(batch.requests, nowMs) }))
       .filter((batch) => batch.requests.length > 0);
     return this.#queue.length > 0;
+  }
+
+  open(): RequestState[] {
+    return [...this.#queue, ...[...this.#asked.values(), ...this.#waiting].flatMap(({ requests }) => requests)];
   }
 
   failAll(code: RequestCode, error: OpError): void {

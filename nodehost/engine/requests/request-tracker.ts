@@ -110,6 +110,14 @@ export class RequestTracker implements RequestCounts {
     this.leading.failAll("terminated", error);
   }
 
+  /** Ends the open requests of remote callers. Their slots are freed when they are applied or expire. */
+  abandonRemote(why: string): void {
+    const unknown = new OpError("DL_ERR_TIMEOUT", why);
+    const rejected = new OpError("DL_ERR_SHARD_NOT_READY", why);
+    for (const request of this.proposals.open()) if (request.isRemote) request.fail("timeout", unknown);
+    for (const request of this.reads.open()) if (request.isRemote) request.fail("rejected", rejected);
+  }
+
   key(sequence: number): RequestKey {
     return { replicaId: this.#owner.replicaId, incarnation: this.#ports.incarnation, sequence };
   }

@@ -58,6 +58,8 @@ export class RequestState {
   repeats = false;
   /** @internal `commit` must be called for its commands, also on a host without `notifyCommit`. */
   notifyCommit = false;
+  /** @internal The caller can turn to another host, so a stalled replica does not keep it waiting. */
+  isRemote = false;
   #outcome: RequestResult | undefined;
   /** A list only if there are several listeners, which is rare. */
   #waiting: Listener | Listener[] | undefined;

@@ -97,6 +97,8 @@ export function sampleMessages(): WireMessage[] {
     { ...head, type: MessageType.CommitNews, index: 90_000, entryTerm: 2 },
     { ...head, type: HostMessageType.IdentityQuery, nonce: 4_294_967_297 },
     { ...head, type: HostMessageType.RecallResp, nonce: 7, verdict: "known" },
+    { ...head, type: HostMessageType.ApplyQuery },
+    { ...head, type: HostMessageType.ApplyResp, applied: 12, delayMs: 300, mayLead: true },
   ];
 }
 

@@ -1,0 +1,67 @@
+/**
+ * Closes the state machines of stopped replicas. A machine is closed after its last update, and one that hangs would
+ * keep its replica from ever stopping. Such a machine is abandoned: the stop goes on without it, and it is closed if
+ * its update ever ends.
+ *
+ * Invariant: the directory of an abandoned on-disk machine is not opened again, because the update may still write.
+ */
+import type { Env, TimerHandle } from "../../shared/env/env.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import type { ReplicaKey } from "../logdb/port.js";
+import type { Replica } from "./replica.js";
+
+export class AbandonedMachines {
+  readonly #env: Pick<Env, "timers" | "logger">;
+  /** The abandoned on-disk machines. The promises never reject. */
+  readonly #onDisk = new Map<string, Promise<void>>();
+
+  constructor(env: Pick<Env, "timers" | "logger">) {
+    this.#env = env;
+  }
+
+  /**
+   * Resolves when the machine is closed or abandoned. Only a stalled machine is abandoned, or one that would hold up
+   * the requests of masters: an application that stops a replica itself may rely on a long update being finished.
+   */
+  async close(replica: Replica): Promise<void> {
+    const { shardId, replicaId, rsm, isStalled, config } = replica;
+    const { timers, logger } = this.#env;
+    const hangs = isStalled || (config.managed && rsm.backlog > 0);
+    const closed = rsm.close();
+    if (!hangs) return closed;
+    let timer: TimerHandle | undefined;
+    const isOverdue = new Promise<boolean>((resolve) => {
+      timer = timers.after(isStalled ? replica.electionTimeoutMs : LIMITS.slowMachineMs, () => resolve(true));
+    });
+    if (!(await Promise.race([closed.then(() => false), isOverdue]).finally(() => timer?.cancel()))) return;
+    logger.warn({ shardId, replicaId }, "the state machine does not end its update: the replica stops without it");
+    const ended = closed.catch((error: unknown) => {
+      logger.warn({ shardId, replicaId, error: errorText(error) }, "an abandoned state machine could not be closed");
+    });
+    if (!rsm.onDisk) return;
+    this.#onDisk.set(keyOf(replica), ended);
+    void ended.then(() => this.forget(replica));
+  }
+
+  /** Throws DL_ERR_SYSTEM_BUSY if an abandoned machine still uses the directory of this replica. */
+  checkClosed(key: ReplicaKey): void {
+    if (!this.#onDisk.has(keyOf(key))) return;
+    const what = `the state machine of shard ${key.shardId} has not ended its last update, and still uses its directory`;
+    throw new OpError("DL_ERR_SYSTEM_BUSY", `${what}: restart the process`);
+  }
+
+  /** The replica's directory is deleted, or its machine has closed. */
+  forget(key: ReplicaKey): void {
+    this.#onDisk.delete(keyOf(key));
+  }
+
+  /** Resolves when no abandoned machine uses a directory of the host. */
+  async whenClosed(): Promise<void> {
+    await Promise.all(this.#onDisk.values());
+  }
+}
+
+function keyOf({ shardId, replicaId }: ReplicaKey): string {
+  return `${shardId}.${replicaId}`;
+}

@@ -1,0 +1,168 @@
+/**
+ * Finds the replicas of this host that do not keep up with their shards, and moves their leaderships away. Raft does not
+ * notice them, because their cores go on sending heartbeats and acknowledging entries. Needs no master.
+ *
+ * A replica that stands at an entry, or is often late, asks the other voters how far they are (applying/diagnosis.ts compares).
+ * Healthy replicas send nothing, and the questions do not wake a quiesced shard.
+ */
+import { type ApplyQueryMessage, type ApplyRespMessage, HostMessageType } from "../../shared/raft/message.js";
+import type { ApplyTrouble } from "../../shared/types/control.js";
+import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+import { type Hello, WIRE_VERSION_APPLY_QUERY } from "../transport/port.js";
+import { Diagnosis, type Symptoms } from "./applying/diagnosis.js";
+import type { Replica, TurnPorts } from "./replica.js";
+
+const LOOK_MS = 500;
+/** Pause between two attempts to hand over, in election timeouts. The shard takes no proposal during an attempt. */
+const RETRY_TIMEOUTS = 10;
+/**
+ * A replica that gave up its leadership for being slow does not ask for it back for this long, and twice as long after
+ * each repetition. If it is the load of leading that makes a replica slow, the leadership would otherwise circle.
+ */
+const SHY_MS = 60_000;
+const SHY_MS_MAX = 3_600_000;
+
+interface Case {
+  readonly diagnosis: Diagnosis;
+  nextHandOverMs: TimeMs;
+}
+
+export class ApplyWatch {
+  readonly #ports: TurnPorts;
+  readonly #replicas: ReadonlyMap<ShardId, Replica>;
+  readonly #cases = new Map<Replica, Case>();
+  readonly #shy = new WeakMap<Replica, { readonly forMs: number; readonly untilMs: TimeMs }>();
+  #lookedMs: TimeMs = Number.NEGATIVE_INFINITY;
+  #steps = 0;
+
+  constructor(ports: TurnPorts, replicas: ReadonlyMap<ShardId, Replica>) {
+    this.#ports = ports;
+    this.#replicas = replicas;
+  }
+
+  /** Called on the host's tick. `steps` counts the turns of all replicas: an idle host need not look at them. */
+  tick(nowMs: TimeMs, steps: number): void {
+    if (nowMs - this.#lookedMs < LOOK_MS) return;
+    this.#lookedMs = nowMs;
+    if (steps !== this.#steps) {
+      this.#steps = steps;
+      for (const replica of this.#replicas.values()) {
+        if (!isSuspect(replica, nowMs) || this.#cases.has(replica)) continue;
+        this.#cases.set(replica, { diagnosis: new Diagnosis(), nextHandOverMs: 0 });
+      }
+    }
+    let hasAsked = false;
+    for (const [replica, open] of this.#cases) hasAsked = this.#look(replica, open, nowMs) || hasAsked;
+    if (hasAsked) this.#ports.transport.flush();
+  }
+
+  /** `replica` is the addressee. */
+  onQuery(replica: Replica, from: Hello, query: ApplyQueryMessage): void {
+    if (!replica.serving) return;
+    const { env, transport } = this.#ports;
+    const nowMs = env.now();
+    const isShy = nowMs < (this.#shy.get(replica)?.untilMs ?? 0);
+    const isFit = !replica.avoidsLeadership && !replica.lacksRoom && replica.rsm.isSnapshotting !== true;
+    transport.send(from.hostId, {
+      ...header(replica, query.from),
+      type: HostMessageType.ApplyResp,
+      applied: replica.rsm.applied,
+      delayMs: Math.round(replica.applyDelay?.delayMs(nowMs) ?? 0),
+      mayLead: isFit && !isShy,
+    });
+    transport.flush();
+  }
+
+  /** `replica` is the addressee. Indexes of another lineage belong to another log. */
+  onAnswer(replica: Replica, answer: ApplyRespMessage): void {
+    const { voters, lineage } = replica.raft.membership;
+    if (!voters.has(answer.from) || answer.lineage !== lineage) return;
+    this.#cases.get(replica)?.diagnosis.onAnswer(answer.from, answer, this.#runningMs(this.#ports.env.now()));
+  }
+
+  /** Returns true if it has sent questions. */
+  #look(replica: Replica, open: Case, nowMs: TimeMs): boolean {
+    const { diagnosis } = open;
+    if (!replica.serving) {
+      this.#cases.delete(replica);
+      return false;
+    }
+    const symptoms = symptomsOf(replica, nowMs);
+    diagnosis.update(symptoms, this.#runningMs(nowMs));
+    const { kind } = diagnosis;
+    if (kind !== replica.trouble?.kind) {
+      const { applied, lastIndex } = symptoms;
+      const canRestart = replica.rsm.isReplaceable === true;
+      this.#tell(replica, kind && { kind, index: applied + 1, lastIndex, canRestart });
+    }
+    if (kind !== undefined && symptoms.isLeader && nowMs >= open.nextHandOverMs)
+      this.#handOver(replica, open, symptoms);
+    if (diagnosis.needsEvidence) this.#ask(replica);
+    else if (!isSuspect(replica, nowMs)) this.#cases.delete(replica);
+    return diagnosis.needsEvidence;
+  }
+
+  #tell(replica: Replica, trouble: ApplyTrouble | undefined): void {
+    const { shardId, replicaId } = replica;
+    const { logger } = this.#ports;
+    replica.setTrouble(trouble);
+    if (trouble === undefined) logger.info({ shardId, replicaId }, "the replica keeps up with its shard again");
+    else logger.warn({ shardId, replicaId, waiting: replica.waiting }, "the replica does not keep up with its shard");
+  }
+
+  #handOver(replica: Replica, open: Case, symptoms: Symptoms): void {
+    const successors = open.diagnosis.successors(symptoms);
+    if (successors.length === 0) return;
+    const { kind } = open.diagnosis;
+    const nowMs = this.#ports.env.now();
+    open.nextHandOverMs = nowMs + RETRY_TIMEOUTS * replica.electionTimeoutMs;
+    if (kind === "slow") {
+      const last = this.#shy.get(replica);
+      const isRepeated = last !== undefined && nowMs < last.untilMs + SHY_MS_MAX;
+      const forMs = isRepeated ? Math.min(2 * last.forMs, SHY_MS_MAX) : SHY_MS;
+      this.#shy.set(replica, { forMs, untilMs: nowMs + forMs });
+    }
+    const lasts = (): boolean => replica.trouble !== undefined;
+    this.#ports.handovers.begin(replica, { lasts, successors, stepsDown: kind !== "slow" });
+  }
+
+  /** Hosts before 0.4 would close the connection on an unknown message, so they are not asked. */
+  #ask(replica: Replica): void {
+    const { transport } = this.#ports;
+    for (const [to, target] of replica.raft.membership.voters) {
+      if (to === replica.replicaId) continue;
+      const peer = transport.peerAt?.(target);
+      // Followers may have no connection with each other yet.
+      if (peer === undefined) transport.beat(target);
+      else if (peer.wireVersionMax >= WIRE_VERSION_APPLY_QUERY) {
+        transport.send(target, { ...header(replica, to), type: HostMessageType.ApplyQuery });
+      }
+    }
+  }
+
+  /** An update cannot end while the process stands still, so that time does not count against it. */
+  #runningMs(nowMs: TimeMs): TimeMs {
+    return nowMs - this.#ports.lostMs();
+  }
+}
+
+function isSuspect({ raft, rsm, applyDelay }: Replica, nowMs: TimeMs): boolean {
+  return raft.commit > rsm.applied || applyDelay?.isOftenLate(nowMs) === true;
+}
+
+function symptomsOf({ raft, rsm, applyDelay, lacksRoom }: Replica, nowMs: TimeMs): Symptoms {
+  return {
+    applied: rsm.applied,
+    lastIndex: Math.max(rsm.applied + 1, rsm.updatingTo ?? 0),
+    isBehind: raft.commit > rsm.applied && !lacksRoom,
+    isSnapshotting: rsm.isSnapshotting === true,
+    isLeader: raft.role === "leader",
+    delayMs: applyDelay?.delayMs(nowMs) ?? 0,
+    isOftenLate: applyDelay?.isOftenLate(nowMs) === true,
+    sinceLateMs: nowMs - (applyDelay?.lastLateMs ?? Number.NEGATIVE_INFINITY),
+  };
+}
+
+function header({ shardId, replicaId, raft }: Replica, to: number): Omit<ApplyQueryMessage, "type"> {
+  return { shardId, from: replicaId, to, term: raft.term, lineage: raft.membership.lineage };
+}

@@ -1,0 +1,72 @@
+/**
+ * Measures how long committed entries of one replica wait until its state machine has applied them. One entry is timed
+ * at a time, so a busy replica reads the clock twice per turn at most.
+ */
+import type { Index, TimeMs } from "../../../shared/types/ids.js";
+
+/** An entry that waits this long is late. */
+export const LATE_MS = 100;
+/** Weight of the newest entry in the moving average. */
+const NEWEST = 0.25;
+/**
+ * The delays of late entries add up in a leaky bucket, and the replica keeps falling behind when it holds `OFTEN_MS`.
+ * One entry adds at most a third of that, so that a single long command or a pause of the process is not enough.
+ */
+const OFTEN_MS = 3_000;
+const ENTRY_MS_MAX = 1_200;
+const BUCKET_MS_MAX = 4_000;
+const LEAK_PER_MS = 0.1;
+
+export class ApplyDelay {
+  /** Time at which the last late entry was applied. */
+  lastLateMs: TimeMs = Number.NEGATIVE_INFINITY;
+  /** The entry that is being timed; 0 if there is none. */
+  #index: Index = 0;
+  #sinceMs: TimeMs = 0;
+  #meanMs = 0;
+  #bucketMs = 0;
+
+  get isTiming(): boolean {
+    return this.#index !== 0;
+  }
+
+  /** Times the entry at `index`, which was just given to the state machine. Requires that none is being timed. */
+  begin(index: Index, nowMs: TimeMs): void {
+    this.#index = index;
+    this.#sinceMs = nowMs;
+  }
+
+  /** A snapshot has held up the state machine from `fromMs` to `toMs`. That time is not the machine's fault. */
+  excuse(fromMs: TimeMs, toMs: TimeMs): void {
+    this.#sinceMs += toMs - Math.max(fromMs, this.#sinceMs);
+  }
+
+  /** Forgets the entry that is being timed, because a snapshot has replaced it. */
+  cancel(): void {
+    this.#index = 0;
+  }
+
+  onApplied(applied: Index, now: () => TimeMs): void {
+    if (this.#index === 0 || applied < this.#index) return;
+    const nowMs = now();
+    const delayMs = nowMs - this.#sinceMs;
+    this.#index = 0;
+    this.#meanMs += NEWEST * (delayMs - this.#meanMs);
+    if (delayMs < LATE_MS) return;
+    this.#bucketMs = Math.min(BUCKET_MS_MAX, this.#levelMs(this.#sinceMs) + Math.min(delayMs, ENTRY_MS_MAX));
+    this.lastLateMs = nowMs;
+  }
+
+  /** The recent average, or the wait of the timed entry if that is longer already. */
+  delayMs(nowMs: TimeMs): number {
+    return Math.max(this.#meanMs, this.#index === 0 ? 0 : nowMs - this.#sinceMs);
+  }
+
+  isOftenLate(nowMs: TimeMs): boolean {
+    return this.#bucketMs >= OFTEN_MS && this.#levelMs(nowMs) >= OFTEN_MS;
+  }
+
+  #levelMs(nowMs: TimeMs): number {
+    return Math.max(0, this.#bucketMs - LEAK_PER_MS * Math.max(0, nowMs - this.lastLateMs));
+  }
+}

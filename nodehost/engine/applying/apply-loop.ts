@@ -1,0 +1,74 @@
+/**
+ * Applies committed entries to the state machine: within a time budget per turn, and not while an asynchronous update
+ * is in progress. Logs a warning if an update takes very long.
+ */
+import type { TimerHandle } from "../../../shared/env/env.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { ReplicaId, ShardId, TimeMs } from "../../../shared/types/ids.js";
+import type { ReplicaStateMachine } from "../../rsm/types.js";
+import type { ReplicaPorts } from "../common/ports.js";
+
+export interface ApplyOwner {
+  readonly shardId: ShardId;
+  readonly replicaId: ReplicaId;
+  /** Some entries may have been applied. */
+  onApplied(): void;
+  /** There may be more to apply. */
+  onMoreToApply(): void;
+  /** Entries have waited for a snapshot since `fromMs`. */
+  onSnapshotWait(fromMs: TimeMs): void;
+  onFailed(error: unknown): void;
+}
+
+export class ApplyLoop {
+  readonly #rsm: ReplicaStateMachine;
+  readonly #owner: ApplyOwner;
+  readonly #ports: Pick<ReplicaPorts, "env" | "logger">;
+  #busy = false;
+
+  constructor(rsm: ReplicaStateMachine, owner: ApplyOwner, ports: Pick<ReplicaPorts, "env" | "logger">) {
+    this.#rsm = rsm;
+    this.#owner = owner;
+    this.#ports = ports;
+  }
+
+  /** Applies entries for at most `budgetMs`. Returns true if more are waiting. */
+  run(budgetMs: number): boolean {
+    if (this.#busy) return false;
+    let state: "idle" | "more" | Promise<void>;
+    try {
+      state = this.#rsm.run(budgetMs);
+      this.#owner.onApplied();
+    } catch (error) {
+      this.#owner.onFailed(error);
+      return false;
+    }
+    if (typeof state === "string") return state === "more";
+    this.#busy = true;
+    const watch = this.#watch();
+    const isHeld = this.#rsm.isSnapshotting === true && !this.#rsm.updatingTo;
+    const heldSinceMs = isHeld ? this.#ports.env.now() : undefined;
+    state
+      .finally(() => watch.cancel())
+      .then(() => {
+        this.#busy = false;
+        if (heldSinceMs !== undefined) this.#owner.onSnapshotWait(heldSinceMs);
+        this.#owner.onApplied();
+        this.#owner.onMoreToApply();
+      })
+      .catch((error: unknown) => {
+        this.#busy = false;
+        this.#owner.onFailed(error);
+      });
+    return false;
+  }
+
+  #watch(): TimerHandle {
+    const { env, logger } = this.#ports;
+    const afterMs = LIMITS.slowMachineMs;
+    return env.timers.after(afterMs, () => {
+      const { shardId, replicaId } = this.#owner;
+      logger.warn({ shardId, replicaId, afterMs }, "the state machine is still busy with an update or a snapshot");
+    });
+  }
+}

@@ -1,0 +1,105 @@
+/**
+ * Decides what is wrong with a replica that has not applied its committed entries, by comparing it with the other
+ * voters. `ApplyTrouble` describes the three results.
+ *
+ * Invariants:
+ * - A replica is stalled or slow only on the evidence of a voter that does better. If all replicas hang at one entry,
+ *   or are equally slow, none is to blame.
+ * - Replicas cut their batches differently, so a voter counts as ahead only when it has applied the whole batch.
+ * - The time of a stall counts from the moment at which another voter was known to be ahead. A long command ends at
+ *   different moments on the replicas, and that alone is no stall.
+ */
+import type { ApplyTrouble } from "../../../shared/types/control.js";
+import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";
+import { LATE_MS } from "./apply-delay.js";
+
+/** A replica is stalled this long after another voter has applied the entry at which it stands. */
+export const STALLED_MS = 2_000;
+/** A replica that stands at an entry for this long without being stalled is stuck. */
+const STUCK_MS = 5_000;
+/** A replica is slow if its entries wait `SLOW_FACTOR` times as long as those of another voter, and well at half. */
+const SLOW_FACTOR = 4;
+/** A slow replica counts as well after this time without a late entry, because an idle one gives no evidence. */
+const SLOW_FORGET_MS = 10_000;
+const ANSWER_LIFE_MS = 3_000;
+
+/** What another voter said about itself. */
+export interface VoterProgress {
+  readonly applied: Index;
+  readonly delayMs: number;
+  readonly mayLead: boolean;
+}
+
+/** The state of the replica at one moment. */
+export interface Symptoms {
+  readonly applied: Index;
+  /** The last entry of the update in flight; without one, the next entry. */
+  readonly lastIndex: Index;
+  /** Committed entries wait, and not because of a full disk. */
+  readonly isBehind: boolean;
+  readonly isSnapshotting: boolean;
+  readonly isLeader: boolean;
+  readonly delayMs: number;
+  readonly isOftenLate: boolean;
+  /** Time since the last late entry was applied. */
+  readonly sinceLateMs: number;
+}
+
+/** All times are on a clock that stands still while the process does. */
+export class Diagnosis {
+  kind: ApplyTrouble["kind"] | undefined;
+  /** True if the other voters must be asked for their progress. */
+  needsEvidence = false;
+  #applied: Index = -1;
+  #lastIndex: Index = 0;
+  #standsSinceMs: TimeMs = 0;
+  #overtakenMs: TimeMs | undefined;
+  #isSlow = false;
+  #voters: Map<ReplicaId, VoterProgress & { readonly atMs: TimeMs }> | undefined;
+
+  onAnswer(from: ReplicaId, progress: VoterProgress, nowMs: TimeMs): void {
+    this.#voters ??= new Map();
+    this.#voters.set(from, { ...progress, atMs: nowMs });
+    if (progress.applied >= this.#lastIndex) this.#overtakenMs ??= nowMs;
+  }
+
+  update(symptoms: Symptoms, nowMs: TimeMs): void {
+    const { applied, isBehind, isSnapshotting, isLeader } = symptoms;
+    const stands = isBehind && applied === this.#applied && symptoms.lastIndex === this.#lastIndex;
+    if (!stands) this.#standsSinceMs = nowMs;
+    if (!stands || isSnapshotting) this.#overtakenMs = undefined;
+    this.#applied = applied;
+    this.#lastIndex = symptoms.lastIndex;
+    for (const [id, { atMs }] of this.#voters ?? []) if (nowMs - atMs > ANSWER_LIFE_MS) this.#voters?.delete(id);
+    this.#isSlow = this.#isSlow ? this.#staysSlow(symptoms) : this.#becomesSlow(symptoms);
+    const isStalled = this.#overtakenMs !== undefined && nowMs - this.#overtakenMs >= STALLED_MS;
+    // A follower that saves or restores a snapshot keeps no client waiting.
+    const isStuck = nowMs - this.#standsSinceMs >= STUCK_MS && (isLeader || !isSnapshotting);
+    this.kind = isStalled ? "stalled" : isStuck ? "stuck" : this.#isSlow ? "slow" : undefined;
+    this.needsEvidence = stands || this.#isSlow || symptoms.isOftenLate;
+  }
+
+  /** The voters that would serve clients better than this replica. Those that want to lead, if there are any. */
+  successors({ lastIndex, delayMs }: Symptoms): ReplicaId[] {
+    const isBetter = (voter: VoterProgress): boolean =>
+      this.kind === "slow" ? SLOW_FACTOR * voter.delayMs <= delayMs : voter.applied >= lastIndex;
+    const better = [...(this.#voters ?? [])].filter(([, voter]) => isBetter(voter));
+    const willing = better.filter(([, { mayLead }]) => mayLead);
+    return (willing.length > 0 || this.kind !== "stalled" ? willing : better).map(([id]) => id);
+  }
+
+  /** The delay of a follower costs clients nothing, so it only counts when it is as long as a stall. */
+  #becomesSlow({ isOftenLate, isLeader, isSnapshotting, delayMs }: Symptoms): boolean {
+    if (!isOftenLate || isSnapshotting || delayMs < (isLeader ? LATE_MS : STALLED_MS)) return false;
+    return this.#someVoter((voter) => SLOW_FACTOR * voter.delayMs <= delayMs && (voter.mayLead || !isLeader));
+  }
+
+  #staysSlow({ delayMs, sinceLateMs, isBehind }: Symptoms): boolean {
+    if (delayMs < LATE_MS / 2 || (sinceLateMs > SLOW_FORGET_MS && !isBehind)) return false;
+    return this.#someVoter((voter) => (SLOW_FACTOR / 2) * voter.delayMs <= delayMs);
+  }
+
+  #someVoter(test: (voter: VoterProgress) => boolean): boolean {
+    return [...(this.#voters?.values() ?? [])].some(test);
+  }
+}
