@@ -19,10 +19,17 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
-    output.object({ ...rest, ...counts, ...levels, ...pick(status, "unverifiedSenders", "keyspaces"), masters });
+    output.object({
+      ...rest,
+      ...counts,
+      ...levels,
+      ...pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas"),
+      masters,
+    });
     return;
   }
-  await output.learnNames(status.reason);
+  const { stalledReplicas = [] } = status;
+  await output.learnNames([status.reason, stalledReplicas]);
   const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
   const why = reason === "" ? "" : `: ${output.named(reason)}`;
   output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
@@ -40,6 +47,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   if (status.scrub !== "") output.line(`scrub      ${status.scrub}`);
   // Only the leader knows their state. If another master answers, no leader could be asked.
   output.line(`shards     ${shards}: ${mode === "following" ? "their state is known to a leader only" : known}`);
+  for (const line of stalledReplicas) output.line(`           ${output.paint("yellow", output.named(line))}`);
   for (const keyspace of status.keyspaces) showObjects(output, keyspace);
   output.line(`operations ${operationsOpen} open; a host is replaced after ${ageText(downAfterMs)} of silence`);
   output.line("");

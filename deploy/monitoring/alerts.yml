@@ -36,6 +36,13 @@ groups:
         annotations:
           summary: "{{ $value }} shards have been below strength for half an hour"
           runbook: "RUNBOOK.md#shards-stay-below-strength"
+      - alert: DrumlineReplicaStalled
+        expr: drumline_replicas_stalled > 0
+        for: 2m
+        labels: { severity: ticket }
+        annotations:
+          summary: "{{ $value }} replicas on {{ $labels.instance }} run, but do not keep up with their shards"
+          runbook: "RUNBOOK.md#a-replica-is-stalled"
       - alert: DrumlineHostAway
         expr: sum(drumline_master_hosts_away) > 0
         for: 10m

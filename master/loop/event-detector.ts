@@ -24,6 +24,7 @@ export class EventDetector {
   readonly #hosts = new Map<string, HostState>();
   readonly #shards = new Map<ShardId, ShardHealth>();
   readonly #longSilent = new Set<string>();
+  readonly #stalled = new Set<ShardId>();
   #mode: Mode | undefined;
 
   /** Must be called at the end of a leadership. The next one reports only its own changes. */
@@ -31,11 +32,18 @@ export class EventDetector {
     this.#hosts.clear();
     this.#shards.clear();
     this.#longSilent.clear();
+    this.#stalled.clear();
     this.#mode = undefined;
   }
 
   of(view: PlanView, plan: Plan): Command[] {
-    return [...this.#modeNews(view), ...this.#hostNews(view), ...this.#losses(view), ...this.#shardNews(view, plan)];
+    return [
+      ...this.#modeNews(view),
+      ...this.#hostNews(view),
+      ...this.#losses(view),
+      ...this.#shardNews(view, plan),
+      ...this.#stalls(view, plan),
+    ];
   }
 
   #modeNews({ detector, wallClockMs: atMs }: PlanView): Command[] {
@@ -80,6 +88,18 @@ export class EventDetector {
     }
     const reason = "silent for a long time, so a later outage does not wait for it";
     return hostIds.map((hostId) => ({ kind: "acknowledgeLoss", hostIds: [hostId], acknowledged: true, reason, atMs }));
+  }
+
+  /** One event when a shard gets a replica that does not keep up. Its replacement has events of its own. */
+  #stalls({ wallClockMs: atMs }: PlanView, { shards }: Plan): Command[] {
+    const stalled = shards.filter(({ troubles = [] }) => troubles.length > 0);
+    const news = stalled.filter(({ shardId }) => !this.#stalled.has(shardId)).slice(0, SHARDS_MAX);
+    this.#stalled.clear();
+    for (const { shardId } of stalled) this.#stalled.add(shardId);
+    return news.map(({ shardId, troubles = [] }): Command => {
+      const about = { event: "shard.stalled", subject: `shard:${shardId}`, text: troubles.join("; ") };
+      return { kind: "appendEvent", severity: "warning", ...about, atMs };
+    });
   }
 
   #shardNews({ detector, wallClockMs: atMs }: PlanView, { shards }: Plan): Command[] {

@@ -11,6 +11,8 @@ import type { PlanMemory, PlanView } from "./types.js";
 
 /** Prefix of the keys that `noteCool` writes. */
 const COOL = "cool.";
+/** Prefix of the keys that `noteSick` writes. */
+const SICK = "sick.";
 /** From this size on, copying a shard takes longer than the membership changes of its repair. */
 const LARGE_BYTES = 4 * 1024 * 1024;
 
@@ -48,6 +50,7 @@ export class PlanContext {
     for (const operation of view.db.operations.values()) this.#count(operation);
     for (const [key, atMs] of view.memory) {
       if (key.startsWith(COOL) && nowMs - atMs < view.config.coolMs) this.#remembered.set(key, atMs);
+      if (key.startsWith(SICK) && nowMs - atMs < view.config.timing.failCoolMaxMs) this.#remembered.set(key, atMs);
     }
     this.slow = slowHosts(this);
   }
@@ -84,6 +87,23 @@ export class PlanContext {
   cooling(key: string, forMs: number): boolean {
     const at = this.#remembered.get(`${COOL}${key}`);
     return at !== undefined && this.nowMs - at < forMs;
+  }
+
+  /** A replica on the host has been stalled or slow for so long that it must leave. */
+  noteSick(hostId: HostId): void {
+    this.#remembered.set(this.#sickKey(hostId), this.nowMs);
+  }
+
+  /**
+   * True for `failCoolMaxMs` after `noteSick`, or until the host's process starts again. The host is the last choice
+   * for a repair, and balancing would otherwise bring back the replicas that have just left it.
+   */
+  isSick(hostId: HostId): boolean {
+    return this.#remembered.has(this.#sickKey(hostId));
+  }
+
+  #sickKey(hostId: HostId): string {
+    return `${SICK}${hostId}.${this.host(hostId)?.incarnation?.counter}`;
   }
 
   /**

@@ -29,6 +29,7 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
         m.live ? "live" : "not live",
         m.lost ? "lost" : "",
         m.leaving ? "leaving" : "",
+        m.trouble?.kind ?? "",
         m.fault,
       ];
       lines.push(`  replica ${m.replicaId} on ${m.hostId}, ${m.role}: ${words.filter((w) => w !== "").join(", ")}`);

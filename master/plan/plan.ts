@@ -291,7 +291,7 @@ function openWanted(
       health: built.temporary ? status.health : "unplaceable",
       waiting: `${wantedOperation.reason}; ${built.reason}`,
     });
-    return [];
+    return built.instead === undefined ? [] : [built.instead];
   }
   ctx.repairsOpen += 1;
   const joins = built.steps.find((s) => s.kind === "join")?.targets[0];

@@ -33,7 +33,17 @@ function quietWorld(hosts: number): World {
 }
 
 function member(replicaId: ReplicaId, role: MemberFacts["role"], live: boolean): MemberFacts {
-  const base = { replicaId, hostId: `h${replicaId}`, role, live, lost: !live, leaving: false, match: 1 };
+  const base = {
+    replicaId,
+    hostId: `h${replicaId}`,
+    role,
+    live,
+    lost: !live,
+    leaving: false,
+    match: 1,
+    applied: 1,
+    trouble: undefined,
+  };
   return { ...base, fault: "", waiting: "", restoring: false, condition: live ? "running" : "down" };
 }
 

@@ -17,6 +17,7 @@ import { decide, leftOver } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
 import { continueCreate } from "./repair/shard-creation.js";
 import { continueRecover } from "./repair/shard-recovery.js";
+import { isLeaderStill, troubleLines } from "./repair/stalled.js";
 import { type ShardFacts, shardFacts } from "./shard-status.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
 import { isQuorumKnownLost, unheardLeader } from "./unheard.js";
@@ -70,15 +71,18 @@ export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const isCreate = ctx.view.db.operations.get(shard.operationId)?.kind === "create";
   const rest = [restarting, clearing, handing, stopping];
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
-  const waits = [step.waiting, ...rest.flatMap((r) => r.waiting), troubles(facts), unkept(ctx, facts)];
+  const stalls = troubleLines(facts);
+  const waits = [...stalls, step.waiting, ...rest.flatMap((r) => r.waiting), troubles(facts), unkept(ctx, facts)];
   const health = healthOf(ctx, facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,
     health,
-    unavailable: isUnavailable(health, facts !== undefined && isLed(ctx, facts)),
+    unavailable:
+      isUnavailable(health, facts !== undefined && isLed(ctx, facts)) || (facts !== undefined && isLeaderStill(facts)),
     margin: facts?.margin ?? 0,
     doing: doing.join("; "),
     waiting: waits.filter((t) => t !== "").join("; "),
+    troubles: stalls,
   };
   return {
     shard,
@@ -164,6 +168,7 @@ function stepOf(ctx: PlanContext, shard: ShardRecord, facts: ShardFacts | undefi
   if (facts === undefined && isRestoring(shard)) return AWAITS_RESTORE;
   if (facts === undefined) return { ...IDLE, waiting: "no leader has reported its membership yet" };
   if (facts.inconsistent !== "") return { ...IDLE, waiting: facts.inconsistent };
+  if (isLeaderStill(facts)) return { ...IDLE, waiting: "nothing is changed while the leader applies no entries" };
   if (operation !== undefined) return { wantedOperation: undefined, ...continueOperation(ctx, facts, operation) };
   if (facts.leader === undefined) return { ...IDLE, waiting: noLeaderText(ctx, facts) };
   const decision = decide(ctx, facts);
@@ -210,6 +215,7 @@ function healthOf(ctx: PlanContext, facts: ShardFacts | undefined, step: Step): 
   if (facts.inconsistent !== "") return "inconsistent";
   if (isQuorumKnownLost(ctx, facts)) return "quorumLost";
   if (facts.leader === undefined) return isLed(ctx, facts) ? "degraded" : "noLeader";
+  if (facts.members.some((m) => m.trouble !== undefined)) return "degraded";
   const { spec } = facts.shard;
   const witnessed = facts.witnesses.length >= spec.witnesses;
   const { wanted, missing } = facts.readers;
@@ -256,7 +262,7 @@ const UNHEARD = "is running, but no leader can reach it";
 function troubles(facts: ShardFacts | undefined): string {
   const texts: string[] = [];
   for (const m of facts?.members ?? []) {
-    if (m.live || (m.lost && m.role !== "witness")) continue;
+    if (m.live || m.trouble !== undefined || (m.lost && m.role !== "witness")) continue;
     // Until a change of the members is recorded, no leader confirms any of them.
     if (m.condition === "unconfirmed" && facts?.toConfirm !== undefined) continue;
     const text =

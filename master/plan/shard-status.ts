@@ -6,7 +6,7 @@
  * repair: only members that will certainly not come back with their data are replaced. Most members with a problem are
  * neither live nor lost, and the planner waits.
  */
-import type { MemberProgress } from "../../shared/types/control.js";
+import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize, type Role } from "../../shared/types/membership.js";
 import { compareMembership, type Operation, type ShardRecord } from "../db/index.js";
@@ -51,9 +51,13 @@ export interface MemberFacts {
   readonly restoring: boolean;
   /** The member will not come back with its data. */
   readonly lost: boolean;
-  /** Its host is draining or removed, so the member must leave it. */
+  /** Its host is draining or removed, or it has had its `trouble` for too long: the member must leave. */
   readonly leaving: boolean;
   readonly match: number;
+  /** As of its last report. Healthy replicas report their position only now and then. */
+  readonly applied: number;
+  /** Set while it runs and does not keep up with the shard (repair/stalled.ts). */
+  readonly trouble: ApplyTrouble | undefined;
   readonly fault: string;
   /** Why it makes no progress: its host is isolated, or the reason that the replica reports. */
   readonly waiting: string;
@@ -166,19 +170,49 @@ function memberFacts(around: Around, member: Member): MemberFacts {
   // large shards wait for this: a small one is restored before its host reports again.
   const restoring = member.role === "nonVoting" && caughtUp && info?.pending === true && ctx.isLarge(shard.shardId);
   const apart = ctx.whyIsolated(hostId);
+  const runs = condition === "running" || condition === "unconfirmed";
+  const trouble = runs ? troubleOf(info, leader) : undefined;
+  const overdue = info !== undefined && trouble !== undefined && isOverdue(ctx, hostId, info, trouble);
+  // A voter that stands still goes on acknowledging entries. A non-voting member must not be promoted in that state.
+  const isUnfit = restoring || (member.role === "nonVoting" && standsStill({ trouble }));
   return {
     replicaId,
     hostId,
     role: member.role,
     condition,
-    live: condition === "running" && caughtUp && !restoring,
+    live: condition === "running" && caughtUp && !isUnfit,
     restoring,
     lost: isLost(ctx, shard, member, condition),
-    leaving: record?.draining === true || record?.removed === true,
+    leaving: record?.draining === true || record?.removed === true || overdue,
     match: leads ? (leader?.info.commit ?? 0) : (progress?.match ?? 0),
+    applied: info?.applied ?? 0,
+    trouble,
     fault: info?.fault ?? "",
     waiting: apart === "" ? (info?.waiting ?? "") : apart,
   };
+}
+
+/** A replica that cannot ask the other voters, as during an upgrade, is compared with its leader's report. */
+function troubleOf(info: ClusterInfo | undefined, leader: LeaderClaim | undefined): ApplyTrouble | undefined {
+  const trouble = info?.trouble;
+  const isOvertaken = trouble?.kind === "stuck" && leader !== undefined && leader.info.applied >= trouble.lastIndex;
+  return isOvertaken ? { ...trouble, kind: "stalled" } : trouble;
+}
+
+/**
+ * True if the replica has been at fault for `downAfter`. The time as leader does not count for a slow one: if the load
+ * of leading makes it slow, its successor would be slow next.
+ */
+function isOverdue(ctx: PlanContext, hostId: HostId, info: ClusterInfo, { kind }: ApplyTrouble): boolean {
+  if (kind === "stuck" || (kind === "slow" && (info.isLeader || info.role !== "voter"))) return false;
+  if (!ctx.held(`stalled.${info.shardId}.${info.replicaId}`, ctx.view.config.timing.downMs)) return false;
+  ctx.noteSick(hostId);
+  return true;
+}
+
+/** True if the member applies nothing at the moment. A slow one does. */
+export function standsStill({ trouble }: Pick<MemberFacts, "trouble">): boolean {
+  return trouble !== undefined && trouble.kind !== "slow";
 }
 
 /** True if the member is within `catchUpEntries` of the leader's commit index. */

@@ -139,7 +139,7 @@ export type ShardHealth =
 export interface ShardStatus {
   readonly shardId: ShardId;
   readonly health: ShardHealth;
-  /** The shard serves no requests: it has no leader or no quorum. */
+  /** The shard serves no requests: it has no leader or no quorum, or its leader applies nothing. */
   readonly unavailable: boolean;
   /** Number of live, caught-up voters and witnesses minus the quorum. */
   readonly margin: number;
@@ -147,6 +147,8 @@ export interface ShardStatus {
   readonly doing: string;
   /** Steps that are not taken although they may be wanted, with the reason; empty = none. */
   readonly waiting: string;
+  /** One line for each replica that is stalled, slow or stuck. They are part of `waiting`, too. */
+  readonly troubles?: readonly string[];
 }
 
 /** An action that is not taken, with the reason. `shardId` 0: concerns the whole deployment. */

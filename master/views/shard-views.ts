@@ -1,6 +1,7 @@
 /** Converts the state of shards into the messages of the admin API: state, reason, and places of the replicas. */
 import { OpError } from "../../shared/errors.js";
-import type { ShardLoad } from "../../shared/types/control.js";
+import { NONE } from "../../shared/lazy-list.js";
+import { type ShardLoad, troubleText } from "../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { type Role, roleOf } from "../../shared/types/membership.js";
 import { membersOfShard, type ShardRecord } from "../db/index.js";
@@ -107,6 +108,21 @@ export function* shardCounts(view: PlanView, plan: Plan): Sliced<ShardCounts> {
   return counts;
 }
 
+const STALLS_NAMED_MAX = 10;
+
+/** Names the first replicas that are stalled, slow or stuck, and says how many more there are. */
+export function stallLines({ shards }: Plan): string[] {
+  const lines: string[] = [];
+  let more = 0;
+  for (const { shardId, troubles } of shards) {
+    for (const line of troubles ?? NONE) {
+      if (lines.length < STALLS_NAMED_MAX) lines.push(`shard ${shardId}: ${line}`);
+      else more += 1;
+    }
+  }
+  return more === 0 ? lines : [...lines, `and ${more} more; see drumline shard list --unhealthy`];
+}
+
 interface StateText {
   readonly state: ShardState;
   readonly reason: string;
@@ -160,7 +176,8 @@ export function shardOf(view: PlanView, shard: ShardRecord, { state, reason }: S
     const info = view.image.replicaOn(hostId, shardId, replicaId);
     const running = info !== undefined && info.fault === "" && fresh(hostId);
     const isLeader = claim?.hostId === hostId && claim.info.replicaId === replicaId;
-    const fault = running ? "" : faultOf(view, hostId, info?.fault);
+    const trouble = info?.trouble === undefined ? "" : troubleText(info.trouble);
+    const fault = running ? trouble : faultOf(view, hostId, info?.fault);
     const version = view.image.report(hostId)?.version ?? "";
     const copy = claim?.info.progress.find((member) => member.replicaId === replicaId)?.copy;
     const applied = info?.applied ?? 0;

@@ -17,7 +17,7 @@ import {
   successorsOf,
 } from "../plan/index.js";
 import type { Leading } from "./leading.js";
-import type { ShardCounts } from "./shard-views.js";
+import { type ShardCounts, stallLines } from "./shard-views.js";
 
 const EVENTS_MAX = 1_000;
 
@@ -58,6 +58,7 @@ export function statusOf(master: Master, version: string, { leading, counts, why
     shards: db.shards.size - db.tombstones,
     shardsDegraded: counts === undefined ? 0 : counts.degraded + counts.creating,
     shardsUnavailable: counts?.unavailable ?? 0,
+    stalledReplicas: leading === undefined ? [] : stallLines(leading.plan),
     operationsOpen: db.operations.size,
     featureLevel: db.featureLevel,
     featureLevelNotes: leading === undefined ? [] : levelLines(leading.view),

@@ -50,6 +50,7 @@ export class DetailedMasterCalls {
       ...pick(s, "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen", "featureLevel", "downAfterMs"),
       ...pick(s, "featureLevelNotes", "scrub", "controlSignatures", "lineage", "configChangeIndex", "replacement"),
       unverifiedSenders: s.unverifiedSenders.map((sender) => pick(sender, "sender", "reason")),
+      stalledReplicas: s.stalledReplicas,
       keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),
       spares: s.spares.map((spare) => pick(spare, "raftAddress", "state")),
       masters: s.masters.map((m) => ({

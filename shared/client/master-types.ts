@@ -182,6 +182,8 @@ export interface DetailedStatus extends MastersStatus {
   readonly featureLevelNotes: readonly string[];
   /** Progress of the last comparison of states. */
   readonly scrub: string;
+  /** Lines that name the replicas that run, but are stalled, slow or stuck. At most ten are named. */
+  readonly stalledReplicas?: readonly string[];
   /** "accept" or "require"; empty without a certificate. */
   readonly controlSignatures: string;
   /** Senders of control messages without a valid signature in the last minute. */

@@ -50,6 +50,7 @@ function whyShardNotWhole(
     const stats = ledger.stats(hostId, shardId, replicaId);
     if (stats === undefined) return `replica ${replicaId} does not run on ${hostId}`;
     if (stats.lastIndex < ledger.commitBefore(shardId, 0)) return `replica ${replicaId} lags`;
+    if (stats.waiting !== "") return `replica ${replicaId} is ${stats.waiting}`;
     if (stats.state === "leader") leaders += 1;
   }
   if (leaders !== 1) return `${leaders} leaders`;
@@ -88,9 +89,9 @@ export function openOperations({ system }: CalmSight): string {
 
 /**
  * Number of voters of each shard that need a replacement from now on: lost or missing ones, ones being added, and ones
- * on a host that is draining, because masters may act before they learn that the drain was canceled.
+ * on a host that was draining or sick (`leaving`), because masters may act before they learn that this has ended.
  */
-export function needed(sight: CalmSight, drained: number | undefined): ReadonlyMap<ShardId, Need> {
+export function needed(sight: CalmSight, leaving: ReadonlySet<number | undefined>): ReadonlyMap<ShardId, Need> {
   const { ledger, system } = sight;
   const hosts = system.leader()?.master.store.view().hosts;
   const needs = new Map<ShardId, Need>();
@@ -99,7 +100,7 @@ export function needed(sight: CalmSight, drained: number | undefined): ReadonlyM
     if (m === undefined || tombstone) continue;
     const troubled = [...m.voters].filter(([id, hostId]) => {
       const number = system.numberOf(hostId);
-      if (number === drained || hosts?.get(hostId)?.draining === true || system.deadSince.has(number)) return true;
+      if (leaving.has(number) || hosts?.get(hostId)?.draining === true || system.deadSince.has(number)) return true;
       return ledger.stats(hostId, shardId, id) === undefined;
     });
     needs.set(shardId, { before: new Set(m.voters.keys()), count: troubled.length + (operationId === 0 ? 0 : 1) });

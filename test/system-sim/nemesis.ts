@@ -31,6 +31,8 @@ export class Nemesis {
   readonly counts = new Map<Fault, number>();
   /** The machine that stays dead until the end of the run. */
   gone: number | undefined;
+  /** The hosts that have been sick. */
+  readonly sick = new Set<number>();
   #running = true;
   #generation = 0;
   #killAt: LoopStep | undefined;
@@ -72,6 +74,7 @@ export class Nemesis {
       this.#relink(number);
       system.isolatedSince.delete(number);
       system.slowUntilMs.delete(number);
+      system.cluster.machine(number).sickness.cure();
       if (number !== this.gone) system.start(number);
     }
     await this.#orders.calm();
@@ -127,6 +130,8 @@ export class Nemesis {
         return this.#badLinks(forMs);
       case "lostDisk":
         return this.#loseDisk(host);
+      case "sickHost":
+        return this.#sicken(host);
       case "slowDisk":
         system.slowUntilMs.set(host, world.nowMs + forMs);
         return true;
@@ -217,6 +222,17 @@ export class Nemesis {
     this.#always(forMs, () => {
       if (system.deadSince.get(number) === sinceMs && system.isUp(number)) system.deadSince.delete(number);
     });
+    return true;
+  }
+
+  /** Lasts until the process ends, or for up to six times `downMs`. */
+  #sicken(number: number): boolean {
+    const { cluster, world, timing } = this.#system;
+    const { sickness, host } = cluster.machine(number);
+    if (host === undefined || sickness.updateMs > 0) return false;
+    sickness.updateMs = world.random.next() < 0.8 ? Number.POSITIVE_INFINITY : 800;
+    this.sick.add(number);
+    this.#after(6 * timing.downMs * world.random.next(), () => sickness.cure());
     return true;
   }
 

@@ -37,6 +37,8 @@ export const FAULTS = [
   "changeMany",
   "settings",
   "planner",
+  // The state machines of one host hang or are slow.
+  "sickHost",
 ] as const;
 export type Fault = (typeof FAULTS)[number];
 
@@ -68,11 +70,14 @@ export interface SystemOptions {
 }
 
 const STREAM = 0x513a7e;
+const SICK_STREAM = 0x51c4;
 
 export function drawOptions(seed: number, given: Partial<SystemOptions> = {}): SystemOptions {
   const random = seededRandom(seed ^ STREAM);
   const hosts = 4 + random.int(4);
-  const faults = FAULTS.filter(() => random.next() < 0.5);
+  // Sickness has a random stream of its own, so that the other draws of a seed do not depend on it.
+  const isSick = seededRandom(seed ^ SICK_STREAM).next() < 0.3;
+  const faults = FAULTS.filter((fault) => (fault === "sickHost" ? isSick : random.next() < 0.5));
   const rttMs = 150 + 50 * random.int(3);
   return {
     seed,

@@ -183,7 +183,7 @@ export class SystemRun {
   async calm(): Promise<void> {
     const { system, clients } = this;
     const { world, timing } = system;
-    const needs = needed(this, this.nemesis.drained);
+    const needs = needed(this, new Set([this.nemesis.drained, ...this.nemesis.sick]));
     await this.nemesis.stop();
     const limitMs = 30 * timing.downMs;
     // Masters can see the leftovers of a missing host only after it has returned.

@@ -208,7 +208,7 @@ export class SimSystem {
       hostId: this.hostIdOf(number),
       deploymentId: DEPLOYMENT,
       labels: zone === "" ? {} : { zone },
-      apps: [kvApp()],
+      apps: [machine.sickness.infect(kvApp())],
       master: { nats: this.#connect(machine, "host"), reportIntervalMs, peerSilenceMs: peerEvidenceMs },
       listeners: this.#listeners.hostListeners(machine),
       onFatal: (error: unknown) => this.#listeners.failed(machine, error),

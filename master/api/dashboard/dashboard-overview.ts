@@ -5,7 +5,7 @@ import type { MasterMember } from "../../loop/index.js";
 import type { PlanView, ShardStatus } from "../../plan/index.js";
 import { keyspaceFigures, summaryOf } from "../../views/keyspace-views.js";
 import type { Leading } from "../../views/leading.js";
-import { shardCounts, stateOf } from "../../views/shard-views.js";
+import { shardCounts, stallLines, stateOf } from "../../views/shard-views.js";
 import type { Sliced } from "../../views/time-slices.js";
 import { eventList, hostCounts, modeOf } from "../../views/views.js";
 import { hostCells } from "./dashboard-hosts.js";
@@ -54,6 +54,7 @@ export function* overview(looking: Looking): Sliced<object> {
   yield;
   return {
     troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
+    stalledReplicas: stallLines(plan),
     shardCounts: counts,
     hostCounts: hostCounts(view),
     notes: [...new Set(notes)].slice(0, NOTES_MAX),

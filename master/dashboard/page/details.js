@@ -94,7 +94,7 @@ function why({ shard, planned, names }) {
 }
 
 function replicaCard({ replicaId, hostId, role, isLeader, applied, running, fault, copy }, { names }) {
-  const level = running ? "ok" : "bad";
+  const level = running ? (fault === "" ? "ok" : "warn") : "bad";
   return h(
     "article",
     { class: `replica ${level}${isLeader ? " leader" : ""}`, "data-key": `r${replicaId}` },

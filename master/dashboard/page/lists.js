@@ -89,7 +89,7 @@ export function shardTable({ shards, found, before, names }, params, name) {
 
 function member({ hostId, replicaId, isLeader, running, fault }, names) {
   const label = `replica ${replicaId} on ${names[hostId] ?? hostId}${isLeader ? ", leads" : ""}${fault && `: ${fault}`}`;
-  const kind = `${running ? "ok" : "bad"}${isLeader ? " leader" : ""}`;
+  const kind = `${running ? (fault === "" ? "ok" : "warn") : "bad"}${isLeader ? " leader" : ""}`;
   return h("span", { class: `dot ${kind}`, role: "img", title: label, "aria-label": label });
 }
 

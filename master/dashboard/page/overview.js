@@ -37,7 +37,8 @@ export const overviewPage = {
         h("div", {}, h("h1", {}, text), more),
       ),
       objectProblems(answer.troubledKeyspaces ?? [], names),
-      notes.length > 0 && whyNot(notes, names),
+      noteList("Replicas that do not keep up", answer.stalledReplicas ?? [], names),
+      noteList("What is blocked, and why", notes, names),
       h("section", {}, h("h2", {}, "Hosts"), hostSummary(answer), hostMap(answer)),
       h("section", {}, h("h2", {}, "Shards"), shardSummary(answer), shardMap(answer)),
       h(
@@ -97,9 +98,10 @@ function idleText({ shardCounts: { creating, degraded, unavailable } }) {
   return isWell ? "Nothing: every shard is healthy." : "Nothing at the moment. Open an unhealthy shard to see why.";
 }
 
-function whyNot(notes, names) {
+function noteList(title, notes, names) {
+  if (notes.length === 0) return false;
   const lines = notes.map((note) => h("li", {}, linked(note, names)));
-  return h("section", { class: "notes" }, h("h2", {}, "What is blocked, and why"), h("ul", {}, lines));
+  return h("section", { class: "notes" }, h("h2", {}, title), h("ul", {}, lines));
 }
 
 function hostSummary({ hostCounts }) {

@@ -71,7 +71,7 @@ function inUse(ctx: PlanContext): HostRecord[] {
   for (const host of ctx.view.db.hosts.values()) {
     const state = ctx.host(host.hostId)?.state;
     if (!host.admitted || state === "Isolated" || state === "Failing" || isTooOld(ctx.view, host.hostId)) continue;
-    if (ctx.steadyDataSet(host.hostId) !== undefined) hosts.push(host);
+    if (ctx.steadyDataSet(host.hostId) !== undefined && !ctx.isSick(host.hostId)) hosts.push(host);
   }
   return hosts;
 }
@@ -124,7 +124,8 @@ function settled(ctx: PlanContext, shard: ShardRecord): ShardFacts | undefined {
   const facts = shardFacts(ctx, shard, shard.confirmed);
   const { leader, members, voters, inconsistent, toConfirm } = facts;
   const quiet = leader !== undefined && inconsistent === "" && toConfirm === undefined;
-  const whole = voters.length === shard.spec.voters && members.every((m) => m.live && !m.leaving);
+  const whole =
+    voters.length === shard.spec.voters && members.every((m) => m.live && !m.leaving && m.trouble === undefined);
   return quiet && whole && guardStep(facts, { kind: "addNonVoting" }) === undefined ? facts : undefined;
 }
 
@@ -180,7 +181,8 @@ function betterPlace(ctx: PlanContext, facts: ShardFacts): PlannedAction | undef
     const placement = placeReplica(ctx, { ...about, shardId, taken, avoid: "", limited: true });
     if (!("place" in placement)) continue;
     const to = placement.place.hostId;
-    if (compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to)) continue;
+    if (ctx.isSick(to) || compareRanks(spreadCost(ctx, about, to), cost) >= 0 || !ctx.mayMove(victim.hostId, to))
+      continue;
     return move(ctx, facts, { victim, to, reason: `better spread or fit with the placement rules on ${to}` });
   }
   return undefined;

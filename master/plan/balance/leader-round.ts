@@ -8,6 +8,7 @@ import type { ShardRecord } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import { repeated } from "../housekeeping.js";
 import { fits, type HostFilter } from "../placement/placement-rules.js";
+import { isLeaderStill } from "../repair/stalled.js";
 import { type ShardFacts, shardFacts } from "../shard-status.js";
 import type { PlannedAction } from "../types.js";
 
@@ -57,14 +58,14 @@ export function steady(ctx: PlanContext, shard: ShardRecord): ShardFacts | undef
   if (shard.confirmed === undefined || shard.operationId !== 0 || ctx.heldBack(shard) !== "") return undefined;
   if (ctx.cooling(`lead.${shard.shardId}`, ctx.view.config.coolMs)) return undefined;
   const facts = shardFacts(ctx, shard, shard.confirmed);
-  return facts.leader === undefined ? undefined : facts;
+  return facts.leader === undefined || isLeaderStill(facts) ? undefined : facts;
 }
 
 export type Candidate = ShardFacts["voters"][number];
 
 export function candidates({ ctx, counts }: Round, facts: ShardFacts): Candidate[] {
   return facts.voters.filter((m) => {
-    if (ctx.isCold(m.hostId)) return false;
+    if (ctx.isCold(m.hostId) || m.trouble !== undefined) return false;
     return m.live && m.hostId !== facts.leader?.hostId && counts.has(m.hostId) && ctx.host(m.hostId)?.state === "Up";
   });
 }

@@ -75,7 +75,7 @@ function successor(ctx: PlanContext, facts: ShardFacts, fits: (hostId: HostId) =
   for (const m of facts.voters) {
     if (!m.live || !fits(m.hostId) || ctx.whySheds(m.hostId) !== undefined || ctx.isFull(m.hostId)) continue;
     const state = ctx.host(m.hostId)?.state;
-    if (state !== "Up" && state !== "Restarted") continue;
+    if ((state !== "Up" && state !== "Restarted") || m.trouble !== undefined) continue;
     if (ctx.remembers(choiceKey(facts, m))) return m;
     // A cold host is a bad choice and a slow one the last, but both are better than a host that is taken out of use.
     const handicap = (ctx.slow.hosts.has(m.hostId) ? SLOW_WEIGHT : 0) + (ctx.isCold(m.hostId) ? COLD_WEIGHT : 0);

@@ -6,6 +6,7 @@
  * slow, and fits the shard's rule for leaders.
  */
 import { OpError } from "../../../shared/errors.js";
+import { troubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId, ShardId } from "../../../shared/types/ids.js";
 import { PlanContext } from "../context.js";
 import { repeated } from "../housekeeping.js";
@@ -50,6 +51,7 @@ export function whyNotLead(ctx: PlanContext, { shard, voters }: LedShard, target
   const { hostId } = target;
   if (!target.live)
     return target.condition === "running" ? `it lags at index ${target.match}` : `it is ${target.condition}`;
+  if (target.trouble !== undefined) return `it is ${troubleText(target.trouble)}`;
   const shedding = ctx.whySheds(hostId);
   if (shedding !== undefined) return `the host is ${shedding}`;
   const state = ctx.host(hostId)?.state ?? "Unknown";
@@ -62,7 +64,12 @@ export function whyNotLead(ctx: PlanContext, { shard, voters }: LedShard, target
     const host = ctx.view.db.hosts.get(at);
     return rule === undefined || (host !== undefined && fits(host, rule));
   };
-  if (rule === undefined || isPreferred(target) || !voters.some((m) => m.live && isPreferred(m))) return "";
+  if (
+    rule === undefined ||
+    isPreferred(target) ||
+    !voters.some((m) => m.live && m.trouble === undefined && isPreferred(m))
+  )
+    return "";
   return `the shard has the rule leader=${filterText(rule)}`;
 }
 

@@ -174,7 +174,7 @@ function choose(ctx: PlanContext, request: PlacementRequest, candidates: readonl
   for (const host of candidates) {
     const spread = spreadCost(ctx, request, host.hostId);
     const rank = [
-      host.hostId === request.avoid ? 1 : 0,
+      host.hostId === request.avoid || ctx.isSick(host.hostId) ? 1 : 0,
       matesOf(ctx, host, request.staying),
       // Avoids a host that has just joined, until it is known that its peers reach it.
       Number(ctx.host(host.hostId)?.reached === false),

@@ -26,7 +26,16 @@ export interface WantedOperation {
   readonly kind: OperationKind;
   readonly reason: string;
   /** Called when the operation is opened, because the choice of a host depends on earlier decisions. */
-  readonly build: () => Built | { readonly reason: string; readonly temporary: boolean; readonly busy?: boolean };
+  readonly build: () => Built | NotBuilt;
+}
+
+/** No host can take the new replica; see `Placement`. */
+export interface NotBuilt {
+  readonly reason: string;
+  readonly temporary: boolean;
+  readonly busy?: boolean;
+  /** What is done in place of the operation. */
+  readonly instead?: PlannedAction | undefined;
 }
 
 export interface Built {

@@ -5,7 +5,7 @@
  */
 
 import { copyLeftMs, copyText } from "../../../shared/codec/size-text.js";
-import type { HostAction } from "../../../shared/types/control.js";
+import { type HostAction, troubleText } from "../../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import { roleOf } from "../../../shared/types/membership.js";
 import { type Operation, type OperationStep, type ReplicaPlace, targetOf } from "../../db/index.js";
@@ -195,6 +195,9 @@ function newcomerUnfit(going: Going, newcomer: ReplicaPlace): End | undefined {
   const unusable = host?.draining === true ? "the new host is draining" : whyHostLost(ctx, newcomer);
   if (unusable !== undefined) return { state: "canceled", note: unusable };
   if (member?.condition === "faulty") return { state: "failed", note: `the new replica failed: ${member.fault}` };
+  if (member?.trouble !== undefined && member.leaving) {
+    return { state: "failed", note: `the new replica is ${troubleText(member.trouble)}` };
+  }
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
   return fellBehind(going, member);
 }

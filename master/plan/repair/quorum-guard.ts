@@ -1,11 +1,11 @@
 /**
  * The last check before every membership change (M1, D11). It refuses a step if the live, caught-up voters and
  * witnesses are fewer than the quorum, now or in the resulting configuration. It also refuses to remove the last live
- * voter, because witnesses hold no data. It uses only the facts and the change, so it does not depend on any other
+ * voter that applies entries, because witnesses hold no data. It uses only the facts and the change, so it does not depend on any other
  * decision.
  */
 import type { ReplicaId } from "../../../shared/types/ids.js";
-import type { ShardFacts } from "../shard-status.js";
+import { type ShardFacts, standsStill } from "../shard-status.js";
 
 export type MembershipStep =
   | { readonly kind: "addNonVoting" }
@@ -34,7 +34,8 @@ export function guardStep(facts: ShardFacts, step: MembershipStep): string | und
       voters -= 1;
       if (member.live) live -= 1;
     }
-    if (!facts.voters.some((m) => m.live && m.replicaId !== step.replicaId)) return "no live voter would be left";
+    if (!facts.voters.some((m) => m.live && !standsStill(m) && m.replicaId !== step.replicaId))
+      return "no live voter would be left";
   }
   const quorum = Math.floor(voters / 2) + 1;
   if (voters < 1) return "the last voter cannot be removed";

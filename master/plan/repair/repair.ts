@@ -18,6 +18,7 @@ import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
 import { lostVoting, promotionRaisesQuorum } from "./replacement.js";
+import { restartInPlace } from "./stalled.js";
 import { standIn } from "./stand-in.js";
 
 export type Decision =
@@ -42,7 +43,7 @@ export function decide(ctx: PlanContext, facts: ShardFacts): Decision {
   if (voters.length < spec.voters) {
     return adding(ctx, facts, { kind: "makeUp", reason: `${voters.length} of ${spec.voters} voters` });
   }
-  const leaving = voters.find((m) => m.leaving);
+  const leaving = voters.find((m) => m.leaving && m.trouble !== undefined) ?? voters.find((m) => m.leaving);
   if (leaving !== undefined && voters.length > spec.voters)
     return removing(facts, leaving, `leaving ${describe(leaving)}`);
   if (leaving !== undefined)
@@ -106,19 +107,27 @@ function witnessNeed({ witnesses, shard }: ShardFacts): WitnessNeed | undefined 
 }
 
 function describe(m: MemberFacts): string {
-  const why = m.leaving && !m.lost ? "its host is draining" : m.condition + (m.fault === "" ? "" : `: ${m.fault}`);
+  const leaves = m.trouble?.kind ?? "its host is draining";
+  const why = m.leaving && !m.lost ? leaves : m.condition + (m.fault === "" ? "" : `: ${m.fault}`);
   return `replica ${m.replicaId} on ${m.hostId} (${why})`;
 }
 
 /**
- * The best extra voter to remove: not live, then not the leader, then the one whose removal improves the spread most,
+ * The best extra voter to remove: not live, then stalled or slow, then not the leader, then the one whose removal improves the spread most,
  * then the one on the host with the most replicas, then the oldest.
  */
 function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefined {
   const rank = (m: MemberFacts): readonly number[] => {
     const others = facts.voters.filter((o) => o !== m).map((o) => o.hostId);
     const leads = facts.leader?.info.replicaId === m.replicaId ? 1 : 0;
-    return [m.live ? 1 : 0, leads, -crowdingOf(ctx, m.hostId, others), -ctx.load(m.hostId), m.replicaId];
+    return [
+      m.live ? 1 : 0,
+      m.trouble ? 0 : 1,
+      leads,
+      -crowdingOf(ctx, m.hostId, others),
+      -ctx.load(m.hostId),
+      m.replicaId,
+    ];
   };
   const ranked = facts.voters.map((m) => ({ m, rank: rank(m) }));
   ranked.sort((a, b) => {
@@ -167,6 +176,10 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
     const request = { role, shardId: facts.shard.shardId, spec: facts.shard.spec, taken, staying: stay, limited: true };
     const placement = placeFirst(ctx, facts, { ...request, avoid: failure?.hostId ?? "" });
     if ("place" in placement) return { kind, steps: stepsFor(kind, placement.place, old, removesFirst) };
+    if (!placement.temporary && victim?.trouble !== undefined) {
+      const { action, text } = restartInPlace(ctx, facts, victim);
+      return { ...placement, reason: `${placement.reason}; ${text}`, instead: action };
+    }
     if (placement.temporary || old === undefined || !makesRoom(facts, victim)) return placement;
     return { kind: "remove", steps: [step("remove", old)] };
   };

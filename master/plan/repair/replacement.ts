@@ -14,6 +14,7 @@ import { OpError } from "../../../shared/errors.js";
 import { type MasterView, type Operation, type OperationStep, type StepKind, targetOf } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts, ShardFacts } from "../shard-status.js";
+import { whyNoSuccessor } from "./stalled.js";
 
 /** True if one more voter raises the quorum. */
 export function promotionRaisesQuorum({ voters, witnesses }: ShardFacts): boolean {
@@ -37,6 +38,8 @@ export function stepToTake(
   if (!newcomer.live && (promotion !== undefined || old.live)) {
     return { waiting: `the new replica ${newcomer.replicaId} is down or has not caught up` };
   }
+  const early = whyNoSuccessor(newcomer, old);
+  if (early !== undefined) return { waiting: early };
   if (promotion === undefined) return current;
   if (!promotionRaisesQuorum(facts)) return promotion;
   const gone = isGone(ctx, facts, old);

@@ -12,7 +12,7 @@ export interface ManagedReplica {
   /** Applied log index in the last report. */
   readonly applied: number;
   readonly running: boolean;
-  /** Fault of the replica; empty if it has none. */
+  /** Why the replica does not run or, if it runs, why it does not keep up with its shard. Empty if all is well. */
   readonly fault: string;
   /** Version of its host; "" if the answering master does not know it. */
   readonly version: string;
