@@ -176,7 +176,7 @@ async function perform(program: Command, action: Action): Promise<number | undef
 function addRunVerbs(program: Command, run: Run, addSettings: AddSettings): void {
   program
     .command("demo")
-    .description("run a deployment on this machine that loses a host and repairs itself")
+    .description("run a deployment on this machine that repairs itself when a host dies, and when one hangs")
     .option("--hosts <number>", "NodeHosts", "5")
     .option("--shards <number>", "shards", "16")
     .option("--voters <number>", "voters per shard", "3")

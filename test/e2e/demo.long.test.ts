@@ -71,7 +71,7 @@ function isAlive(pid: number): boolean {
   }
 }
 
-test("demo --once --json: killed host and master leader, all repaired, no acknowledged write lost", async (t) => {
+test("demo --once --json: killed host and master leader, hanging host, all repaired, no acknowledged write lost", async (t) => {
   const dir = await tempDir();
   const demo = new Demo(t, dir, ["--once", "--json", "--hosts", "5", "--shards", "16"]);
   const limit = limitOf(t);
@@ -83,7 +83,7 @@ test("demo --once --json: killed host and master leader, all repaired, no acknow
   for (const [key, value] of Object.entries(expected)) assert.equal(report.get(key), value, key);
   assert.deepEqual(report.get("killed"), ["host", "master"]);
   const measured = ["detectedMs", "repairedMs", "masterFailoverMs", "maxWriteGapMs", "electionTimeoutMs", "cleanedMs"];
-  for (const key of [...measured, "ackedWrites", "unknownWrites"]) {
+  for (const key of [...measured, "hangRepairedMs", "hangWriteGapMs", "ackedWrites", "unknownWrites"]) {
     const value = report.get(key);
     assert.ok(typeof value === "number" && value >= 0, `${key} is ${String(value)}\n${demo.stderr}`);
   }

@@ -61,6 +61,8 @@ const GOOD: DemoReport = {
   shards: 16,
   voters: 3,
   killed: ["host", "master"],
+  hangRepairedMs: 9_000,
+  hangWriteGapMs: 3_000,
   detectedMs: 1,
   repairedMs: 1,
   masterFailoverMs: 1,

@@ -15,7 +15,11 @@ export interface DemoReport {
   readonly operationsContinued: number;
   /** From the restart of the killed host until its old replicas are removed. */
   readonly cleanedMs: number;
-  /** Largest time without an acknowledged write, over all shards. The goal is at most 3 election timeouts. */
+  /** From the moment at which the state machines of a host hang until none of its replicas is a member any more. */
+  readonly hangRepairedMs: number;
+  /** Largest time without an acknowledged write from then on. */
+  readonly hangWriteGapMs: number;
+  /** Largest time without an acknowledged write before then, over all shards. The goal is at most 3 election timeouts. */
   readonly maxWriteGapMs: number;
   /** The phase in which this gap ended: "start", "host kill", "master kill", "repair" or "return". */
   readonly maxWriteGapDuring: string;

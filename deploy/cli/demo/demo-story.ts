@@ -1,7 +1,8 @@
 /**
  * The steps of the demo: start everything, write, kill a NodeHost, kill the leading master while operations are open,
- * wait for the repair, restart the killed processes, and check every write. Each step is one method. A step that may
- * time out without failing the demo is shown as failed and measured as -1.
+ * wait for the repair, restart the killed processes, let the state machines of a host hang, wait for that repair, and
+ * check every write. Each step is one method. A step that may time out without failing the demo is shown as failed and
+ * measured as -1.
  */
 
 import { errorText } from "../../../shared/errors.js";
@@ -80,8 +81,10 @@ export class DemoStory {
     const repairedMs = await this.#awaitRepair(kill);
     const operationsContinued = await this.#awaitOperations(failover);
     const cleanedMs = await this.#bringBack(kill, failover);
+    const { maxGapMs, maxGapEndedMs } = this.#load.totals();
+    const hangRepairedMs = await this.#hangHost();
     const proof = await this.#verify();
-    const { acked, unknown, maxGapMs, maxGapEndedMs } = this.#load.totals();
+    const { acked, unknown, maxGapMs: hangWriteGapMs } = this.#load.totals();
     const { hosts, shards, voters, downAfterMs } = this.#options;
     return {
       hosts,
@@ -94,6 +97,8 @@ export class DemoStory {
       operationsAtFailover: failover.operations.length,
       operationsContinued,
       cleanedMs,
+      hangRepairedMs,
+      hangWriteGapMs,
       maxWriteGapMs: maxGapMs,
       maxWriteGapDuring: this.#marks.findLast((mark) => mark.atMs <= maxGapEndedMs)?.name ?? "",
       electionTimeoutMs: ELECTION_TIMEOUT_MS,
@@ -167,13 +172,17 @@ export class DemoStory {
     this.#view.done("clients write to every shard, at least one write in flight per shard");
   }
 
-  /** Kills the host that leads the most shards. */
-  async #killHost(): Promise<HostKill> {
+  async #busiestHost(): Promise<{ readonly victim: Member; readonly leaders: number }> {
     const infos = await this.#views.infos(this.#hostAddresses());
     const [most] = infos.sort((a, b) => b.load.leaders - a.load.leaders);
     const victim = this.#cluster.host(most?.hostId ?? "");
     if (most === undefined || victim === undefined) throw new DemoFailure("no host leads a shard");
-    this.#view.phase(`SIGKILL ${victim.name}, which leads ${most.load.leaders} shards`);
+    return { victim, leaders: most.load.leaders };
+  }
+
+  async #killHost(): Promise<HostKill> {
+    const { victim, leaders } = await this.#busiestHost();
+    this.#view.phase(`SIGKILL ${victim.name}, which leads ${leaders} shards`);
     const atMs = this.#mark("host kill");
     await victim.process.kill();
     this.#load.setHosts(this.#hostAddresses());
@@ -248,6 +257,37 @@ export class DemoStory {
     const took = await this.#soft("old replicas are gone", isClean, { sinceMs, limitMs: 40_000 });
     if (took === NOT_MEASURED) this.#view.note(`still there: shards ${left.join(", ")}`);
     else this.#view.done(`the old replicas of ${victim.name} are stopped and their data removed`);
+    return took;
+  }
+
+  /**
+   * The host goes on reporting and voting, but applies nothing (demo-app.ts). Resolves to the time until its replicas
+   * were replaced. A restart then cures it.
+   */
+  async #hangHost(): Promise<number> {
+    const { victim, leaders } = await this.#busiestHost();
+    this.#view.phase(`the state machines of ${victim.name} hang; it leads ${leaders} shards, and its process lives`);
+    for (const ledger of this.#load.ledgers) ledger.forgetGaps();
+    const sinceMs = performance.now();
+    victim.process.signal("SIGUSR2");
+    const isNamed = async (): Promise<boolean> =>
+      (await this.#cluster.control.shards()).some(({ replicas }) => replicas.some((r) => r.running && r.fault !== ""));
+    await this.#limit.until("the masters name a stalled replica", isNamed, { limitMs: START_LIMIT_MS, everyMs: 100 });
+    this.#view.done(`the state machines of ${victim.name} hang: its leaders hand over, and the masters see it stalled`);
+    this.#view.phase(`repairing: the stalled replicas of ${victim.name} are replaced`);
+    const isReplaced = async (): Promise<boolean> => {
+      for (const state of await this.#strength()) {
+        if (typeof state === "string") throw new Error(state);
+        if (state.some(({ hostId }) => hostId === victim.hostId)) return false;
+      }
+      return true;
+    };
+    const took = await this.#soft("the stalled replicas are replaced", isReplaced, { sinceMs, limitMs: 90_000 });
+    if (took !== NOT_MEASURED) this.#view.done(`all shards at strength again, none on ${victim.name}`);
+    this.#view.phase(`restarting ${victim.name}, which cures it`);
+    await victim.process.stop();
+    await this.#cluster.restartHost(victim);
+    this.#load.setHosts(this.#hostAddresses());
     return took;
   }
 

@@ -168,6 +168,7 @@ function reportLines(r: DemoReport): string[] {
     `  all shards at strength after ${seconds(r.repairedMs)}`,
     `  master failover              ${seconds(r.masterFailoverMs)}, ${finished}`,
     `  largest gap between writes   ${r.maxWriteGapMs} ms, at the ${r.maxWriteGapDuring} (${goal})`,
+    `  hanging host replaced after  ${seconds(r.hangRepairedMs)}, largest gap between writes ${r.hangWriteGapMs} ms`,
     `  writes                       ${writes}, ${r.doubleWrites} double`,
     `  shards at strength           ${strength}`,
     "",

@@ -66,6 +66,11 @@ export class ShardLedger {
     this.#lastAckMs = nowMs;
   }
 
+  /** Begins a new measurement of the largest gap. */
+  forgetGaps(): void {
+    this.maxGapMs = 0;
+  }
+
   /** Ends the measurement: no more writes follow, so later silence does not count as a gap. */
   end(nowMs: number): void {
     this.#measure(nowMs);

@@ -6,6 +6,7 @@
  * Invariant: the exit code depends only on lost, double and acknowledged writes, on complete shards, and on equal
  * replicas.
  */
+import { fileURLToPath } from "node:url";
 import { durationText } from "../../../shared/codec/duration.js";
 import { DOWN_AFTER_MIN_MS } from "../../../shared/config/index.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -26,7 +27,7 @@ export interface DemoOptions extends StoryOptions {
 }
 
 /** Time limit for everything up to the report. */
-const TOTAL_LIMIT_MS = 170_000;
+const TOTAL_LIMIT_MS = 240_000;
 /** With a longer time the detection alone would exceed the total limit. */
 const DOWN_AFTER_DEMO_MAX_MS = 30_000;
 
@@ -35,7 +36,8 @@ export async function runDemo(options: DemoOptions): Promise<number> {
   check(options);
   const view = createDemoView(options);
   const { downAfterMs, keep } = options;
-  return await withCluster({ name: "demo", downAfterMs, keep }, view, (cluster, stop) =>
+  const hostFlags = (): string[] => ["--apps", `${fileURLToPath(new URL("./demo-app.js", import.meta.url))},kv-disk`];
+  return await withCluster({ name: "demo", downAfterMs, keep, hostFlags }, view, (cluster, stop) =>
     runIn(cluster, options, { view, stop }),
   );
 }
