@@ -4,9 +4,10 @@ import { test } from "node:test";
 import { HANG_MS } from "../../test/kit/wait.js";
 import { OpError } from "../errors.js";
 import { Attempts, type Hosts } from "./attempts.js";
-import { BacklogError } from "./call-stream.js";
+import { BacklogError, SilenceError } from "./call-stream.js";
 import type { HostClient } from "./host-client.js";
 import { isElsewhere } from "./retry.js";
+import { SilentHosts } from "./silent-hosts.js";
 
 const HOSTS: Hosts = {
   isClosed: () => false,
@@ -57,4 +58,33 @@ test("a host that is not reached gets the call through the others in turn, until
   const known = { ...HOSTS, of: () => hosts, forwarders: () => hosts };
   assert.equal(await new Attempts(known, 2, undefined, { call, forward, again: isElsewhere }).run(HANG_MS), "done");
   assert.deepEqual(tried, ["old to a", "new to a"]);
+});
+
+test("after one silent host, a command goes only to a host that has answered a ping", async () => {
+  const pinged: string[] = [];
+  const hosts = ["a", "b", "c"].map((address) => {
+    const liveness = { check: async () => void pinged.push(address) };
+    return { address, connection: { liveness } } as unknown as HostClient;
+  });
+  const silenceOf = ({ address }: HostClient) =>
+    address === "b" && pinged.includes("b")
+      ? new OpError("DL_ERR_UNREACHABLE", "b", { outcome: "rejected" })
+      : undefined;
+  const silent = new SilentHosts();
+  const sent: string[] = [];
+  await new Attempts({ ...HOSTS, of: () => hosts, silenceOf }, 1, undefined, {
+    call: async ({ address }) => {
+      if (sent.push(address) === 1) throw new SilenceError({ isAnswered: false });
+    },
+    onError: (address, error) => silent.note(address, error),
+    needsCheck: (address) => silent.needsCheck(address),
+    again: () => true,
+  }).run(HANG_MS);
+  assert.deepEqual(
+    [pinged, sent],
+    [
+      ["b", "c"],
+      ["a", "c"],
+    ],
+  );
 });

@@ -153,18 +153,18 @@ describe("a client that is cut off", { concurrency: true }, () => {
   it("does not count a host that was silent before it got the command", async (t) => {
     const world = await CutHosts.open(t);
     const done = { value: Buffer.from("done"), index: 1 };
-    const objects = { call: async () => done, list: async () => [], watch: () => assert.fail("not watched") };
+    const call = async ({ name }: ObjectCall) => (name === "never" ? await new Promise<never>(() => {}) : done);
     const shards = closing(t, new ShardClient(await world.registry()));
     for (const [i, { address }] of world.fronts.entries()) {
-      world.hosts.host(i).attachObjects(objects);
+      world.hosts.host(i).attachObjects({ call, list: async () => [], watch: () => assert.fail("not watched") });
+      // This call keeps the stream open, so that later ones are sent at once.
+      shards
+        .host(address)
+        .callObject({ ...ME, name: "never" }, PATIENT)
+        .catch(() => {});
       await shards.host(address).callObject(ME, PATIENT);
     }
     for (const i of [0, 1]) world.front(i).cut("all");
-    // This call keeps the stream to the second host open.
-    void shards
-      .host(world.front(1).address)
-      .callObject(ME, PATIENT)
-      .catch(() => {});
     assert.deepEqual(await shards.callObject(ME, PATIENT), done);
   });
 
