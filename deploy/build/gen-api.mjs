@@ -130,7 +130,11 @@ class Report {
     const open = signatures.filter(({ declaration }) => {
       return declaration === undefined || (ts.getCombinedModifierFlags(declaration) & ts.ModifierFlags.Private) === 0;
     });
-    return open.map((signature) => `  ${this.signatureText(signature, ts.SignatureKind.Construct)}`);
+    const isInternal = ({ declaration }) =>
+      declaration !== undefined && ts.getJSDocTags(declaration).some((tag) => tag.tagName.text === "internal");
+    // An internal overload beside a public one is no part of the interface.
+    const shown = open.every(isInternal) ? open : open.filter((signature) => !isInternal(signature));
+    return shown.map((signature) => `  ${this.signatureText(signature, ts.SignatureKind.Construct)}`);
   }
 
   linesOf(name, symbol) {
