@@ -144,11 +144,14 @@ test("a damaged page of a table is an error after a crash, and does not end the 
   const file = join(directory, "data.mdb");
   const sound = readFileSync(file);
   await walkLmdb(directory);
-  // A page with records: its flags say leaf.
+  const db = openLmdb<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary", readOnly: true });
+  const keys = [...db.getKeys()];
+  await db.close();
+  // A page in the middle, with its older copies: a check that reads no record still passes the first or the last one.
+  const middle = keys[keys.length >> 1] ?? assert.fail();
   const pages = Array.from({ length: sound.length / 4096 }, (_, page) => page * 4096);
-  const leaves = pages.filter(
-    (at) => sound.readUInt16LE(at + 18) === 2 && sound.subarray(at, at + 4096).includes("k1"),
-  );
+  const isLeaf = (at: number): boolean => sound.readUInt16LE(at + 18) === 2;
+  const leaves = pages.filter((at) => isLeaf(at) && sound.subarray(at, at + 4096).includes(middle));
   for (const byte of [0, 0xff]) {
     const damaged = Buffer.from(sound);
     for (const at of leaves) damaged.fill(byte, at, at + 4096);
