@@ -200,6 +200,8 @@ the same ones in milliseconds (\`…_ms\`) serve older dashboards.
 ${table(head, rows(ofHosts))}
 
 \`drumline_directory_refused\` appears, with value 1, on a host whose data directory peers or masters refuse.
+\`drumline_certificate_expiry_timestamp_seconds\` appears on hosts and masters with TLS, and says when the process's
+certificate (\`certificate="own"\`) and its CA (\`certificate="ca"\`) expire.
 \`drumline_object_stray_errors_total\` counts the rejections and exceptions that objects left unhandled.
 
 ## Objects
@@ -218,7 +220,8 @@ ${table(head, rows(ofReplicas))}
 
 ## Masters
 
-What only the leading master knows is 0 at the others, so the sum over all masters is right.
+What only the leading master knows is 0 at the others, so the sum over all masters is right. All masters have the
+times of backups; take the highest.
 
 ${table(head, rows(recorder.rows.map((row) => ({ ...row, kind: "gauge" }))))}
 `;

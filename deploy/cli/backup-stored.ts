@@ -1,5 +1,5 @@
 /**
- * Reads a stored backup: from this machine, or else through the leading master.
+ * Reads a stored backup: from this machine, or else through the leading master from any master.
  *
  * Invariant: whatever is wrong with a backup is DL_ERR_BACKUP_DAMAGED, and the message names the file.
  */
@@ -55,13 +55,15 @@ export class StoredBackup {
     this.manifest = manifest;
   }
 
-  /** `word` is a directory here or on the leading master, or an id of `backup list`. */
+  /** `word` is a directory here or on a master, or an id of `backup list`. */
   static async open(call: Call, word: string): Promise<StoredBackup> {
     if (word.trim() === "") throw invalid("the name of the backup is empty");
     if (existsSync(word)) return await StoredBackup.local(word);
     const notHere = `backup ${word} is not found on this machine`;
+    const gaps: string[] = [];
     try {
-      const listed = await call.admin.backups.list(path.isAbsolute(word) ? word : "");
+      const { backups: listed, unanswered } = await call.admin.backups.listWithGaps(path.isAbsolute(word) ? word : "");
+      gaps.push(...unanswered);
       const found = listed.find(({ id, directory }) => word === id || path.resolve(word) === directory);
       if (found?.directory) return await StoredBackup.#at(found.directory, readerOfMaster(call));
       if (path.isAbsolute(word) && listed.length > 0) throw severalIn(word, listed);
@@ -69,7 +71,7 @@ export class StoredBackup {
       if (!isOpError(error) || error.code === "DL_ERR_BACKUP_DAMAGED") throw error;
       throw invalid(`${notHere}; ${error.code === "DL_ERR_INVALID_ARGUMENT" ? detailOf(error) : error.message}`);
     }
-    throw invalid(`${notHere}, nor by the masters: see drumline backup list`);
+    throw invalid([`${notHere}, nor by the masters: see drumline backup list`, ...gaps].join("; "));
   }
 
   static async local(word: string): Promise<StoredBackup> {

@@ -67,20 +67,29 @@ export async function listBackups(call: Call, directory: string | undefined): Pr
   const backups = await backupsIn(call, directory);
   if (output.json) output.object({ backups });
   else {
+    const isSpread = backups.some(({ masterId }) => masterId !== undefined);
     output.table(
-      ["BACKUP", "STATE", "SHARDS", "DIRECTORY"],
-      backups.map(({ id, state, mastersOnly, saved, shards, directory: where }) => {
-        return [id, stateCell(state), mastersOnly ? "only 0" : `${saved} of ${shards || "?"}`, where || "(download)"];
+      ["BACKUP", "STATE", "SHARDS", "DIRECTORY", ...(isSpread ? ["MASTER"] : [])],
+      backups.map(({ id, state, mastersOnly, saved, shards, directory: where, masterId }) => {
+        const size = mastersOnly ? "only 0" : `${saved} of ${shards || "?"}`;
+        const master = isSpread ? [masterId ?? (where === "" ? "" : "all")] : [];
+        return [id, stateCell(state), size, where || "(download)", ...master];
       }),
     );
   }
 }
 
+async function backupsOfMasters({ admin, output }: Call, directory = ""): Promise<readonly ListedBackup[]> {
+  const { backups, unanswered } = await admin.backups.listWithGaps(directory);
+  for (const text of unanswered) output.note(`warning: ${escaped(text)}`);
+  return backups;
+}
+
 /** A directory of this machine needs no masters. */
 async function backupsIn(call: Call, directory: string | undefined): Promise<readonly ListedBackup[]> {
-  if (directory === undefined) return await call.admin.backups.list();
+  if (directory === undefined) return await backupsOfMasters(call);
   if (!existsSync(directory)) {
-    if (path.isAbsolute(directory)) return await call.admin.backups.list(directory);
+    if (path.isAbsolute(directory)) return await backupsOfMasters(call, directory);
     throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory ${JSON.stringify(directory)} is not found`);
   }
   const { listRuns } = await import("../../master/loop/index.js");

@@ -38,13 +38,20 @@ export async function restore(call: Call, words: readonly string[], flags: Resto
   return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
 }
 
-/** A backup of this machine is sent to the hosts. Any other one they read themselves. */
+/** True if some masters lack the backup, so that its directory is not a shared one. */
+async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolean> {
+  // The order itself says what is wrong with a directory that the masters cannot list.
+  const listed = await admin.backups.list(directory).catch(() => []);
+  return listed.some(({ masterId }) => masterId !== undefined);
+}
+
+/** Hosts read a backup in a shared directory themselves. Any other one is sent to them. */
 async function orderLost(call: Call, words: readonly string[], flags: RestoreFlags) {
   const { admin, output } = call;
   const options = { dryRun: isDryRun(flags), ...audit(flags) };
   const { featureLevel, deploymentId } = await admin.status();
   const isNamedByPath = flags.from.startsWith("/") && !existsSync(flags.from);
-  if (isNamedByPath || featureLevel < FEATURES.createCopy) {
+  if (featureLevel < FEATURES.createCopy || (isNamedByPath && !(await isOnOneMaster(call, flags.from)))) {
     return await admin.detailed.restoreShards({
       from: flags.from,
       ...(words.length > 0 && { shards: words }),

@@ -7,6 +7,7 @@ import type { Call } from "./call.js";
 import { escaped } from "./common/escape.js";
 import { EXIT } from "./common/failure.js";
 import { ageText, type Output, stateCell, UNTIL_DONE } from "./common/output.js";
+import { showProtection } from "./common/protection.js";
 import { hostNames, namesOf } from "./host-names.js";
 import { askVersions } from "./host-versions.js";
 import { byMachine, MACHINE_COLUMNS, machineRows } from "./machines.js";
@@ -19,13 +20,8 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
     const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
     const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
     const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
-    output.object({
-      ...rest,
-      ...counts,
-      ...levels,
-      ...pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas"),
-      masters,
-    });
+    const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
+    output.object({ ...rest, ...counts, ...levels, ...details, masters });
     return;
   }
   const { stalledReplicas = [] } = status;
@@ -50,6 +46,7 @@ export async function showStatus(output: Output, admin: MasterClient): Promise<v
   for (const line of stalledReplicas) output.line(`           ${output.paint("yellow", output.named(line))}`);
   for (const keyspace of status.keyspaces) showObjects(output, keyspace);
   output.line(`operations ${operationsOpen} open; a host is replaced after ${ageText(downAfterMs)} of silence`);
+  await showProtection(output, status);
   output.line("");
   output.table(
     ["MASTER", "RAFT", "API", "ROLE", "REACHABLE", "VERSION"],

@@ -13,7 +13,8 @@ test("a host that its peers cannot reach counts as away, although the masters he
     loop: { view: () => world.view(), lastPlan: undefined },
     clock: { heldMs: -60_000 },
     emptyMasters: { list: () => [] },
-    backups: { endedAtMs: { complete: 2_000, failed: 0 } },
+    backups: { endedAtMs: { complete: 2_000, failed: 0 }, schedule: { dueAtMs: 9_000 } },
+    members: () => [{ reachable: true }, { reachable: false }],
     options: { bus: { status: () => ({ connected: true }) } },
   } as unknown as Master;
   const values = new Map<string, number>();
@@ -25,6 +26,8 @@ test("a host that its peers cannot reach counts as away, although the masters he
   assert.deepEqual(hosts(), [5, 0]);
   assert.equal(values.get("drumline_master_clock_step_seconds"), -60);
   assert.equal(values.get("drumline_master_backup_complete_timestamp_seconds"), 2);
+  assert.equal(values.get("drumline_master_backup_due_timestamp_seconds"), 9);
+  assert.equal(values.get("drumline_master_masters_away"), 1);
   world.host(1).isolatedMs = world.nowMs;
   world.run(2 * TIMING.reachMs);
   assert.deepEqual(hosts(), [4, 1]);

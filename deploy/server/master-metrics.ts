@@ -40,8 +40,13 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   const heldMs = view === undefined ? 0 : master.clock.heldMs;
   set("clock_step_seconds", "Step of the hosts' clocks that the time of objects has not followed yet", heldMs / 1000);
   const { complete, failed } = master.backups.endedAtMs;
-  set("backup_complete_timestamp_seconds", "When this process last completed a backup; 0 if never", complete / 1000);
-  set("backup_failed_timestamp_seconds", "When a backup of this process last failed; 0 if never", failed / 1000);
+  set("backup_complete_timestamp_seconds", "When a master last completed a backup; 0 if never", complete / 1000);
+  set("backup_failed_timestamp_seconds", "When a backup last failed; 0 if never", failed / 1000);
+  const dueAtMs = master.backups.schedule?.dueAtMs ?? 0;
+  const due = "The first scheduled time whose backup has not ended; 0 if this master has no schedule";
+  set("backup_due_timestamp_seconds", due, Number.isFinite(dueAtMs) ? dueAtMs / 1000 : 0);
+  const silent = view === undefined ? [] : master.members().filter(({ reachable }) => !reachable);
+  set("masters_away", "Masters that the leader does not hear", silent.length);
   set("masters_empty", "Masters that have lost their data and wait to be replaced", master.emptyMasters.list().length);
   set("hosts_up", "Hosts that are reporting", up);
   set("hosts_away", "Hosts that are long silent, unreachable for their peers, or on a wrong directory", away);

@@ -15,12 +15,14 @@ import type { Master } from "../loop/index.js";
 import { keyspaceFigures, summaryOf } from "../views/keyspace-views.js";
 import type { Leading } from "../views/leading.js";
 import { planShown } from "../views/plan-view.js";
+import { protectionOf } from "../views/protection.js";
 import { shardCounts, shardDetails, shardList } from "../views/shard-views.js";
 import { inSlices } from "../views/time-slices.js";
 import { eventList, hostList, operationList, statusOf } from "../views/views.js";
 import { checkForce, MASTER_ROLES } from "./admin-permissions.js";
 import { adoptShard } from "./adopt-shard.js";
-import { downloadBackup, getBackup, listBackups, readBackup, runBackup } from "./backup-calls.js";
+import { downloadBackup, getBackup, ownCalls, runBackup } from "./backup-calls.js";
+import { listBackups, readBackup } from "./backup-files.js";
 import { restoreCopy, resumeCopy } from "./copies.js";
 import { createShards } from "./create-shards.js";
 import type { Looking } from "./dashboard/dashboard-overview.js";
@@ -151,6 +153,7 @@ function handlers(options: AdminServiceOptions, forwarder: Forwarder): Handlers<
     }),
     ...orders(options, forwarder, leading),
     ...backupCalls(options, forwarder, leading),
+    ...ownCalls(master, options.backupDir),
   };
 }
 
@@ -249,10 +252,8 @@ function backupCalls(
   return {
     runBackup: forwarder.atLeader(service.runBackup, leading, (r, own) => runBackup(at(own), backupDir, r)),
     getBackup: forwarder.atLeader(service.getBackup, leading, (r, own) => getBackup(at(own), r)),
-    listBackups: forwarder.atLeader(service.listBackups, leading, (r, own) =>
-      listBackups(at(own), backupDir, r.directory),
-    ),
-    readBackup: forwarder.atLeader(service.readBackup, leading, readBackup),
+    listBackups: forwarder.atLeader(service.listBackups, leading, (r) => listBackups(master, backupDir, r.directory)),
+    readBackup: forwarder.atLeader(service.readBackup, leading, (r) => readBackup(master, r)),
     downloadBackup(request, context) {
       const own = leading();
       if (own === undefined) return forwarder.forwardStream(service.downloadBackup, request, context);
@@ -278,5 +279,5 @@ function leadingOf(master: Master): Leading | undefined {
 function lookingAt({ timers }: Env, master: Master, leading: Leading): Looking {
   const { deploymentId, timing } = master.options;
   const about = { deploymentId, masterId: master.replicaId, masters: master.members(), downAfterMs: timing.downMs };
-  return { ...leading, timers, about };
+  return { ...leading, timers, about, protection: () => protectionOf(master, leading.view) };
 }

@@ -1,21 +1,19 @@
-/** Calls that make, follow, list and read backups. The leading master answers them. */
+/** Calls that make and follow backups, which the leading master answers, and those with which it asks the others. */
 import * as path from "node:path";
-import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
-import { errorText, OpError } from "../../shared/errors.js";
-import { createRealFiles } from "../../shared/files/real-files.js";
-import { LIMITS } from "../../shared/limits.js";
+import { OpError } from "../../shared/errors.js";
 import { pulled } from "../../shared/pulled.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
+import type { Handlers, MASTER_SERVICE } from "../../shared/wire/index.js";
 import { supports } from "../db/index.js";
 import {
   type BackupOperation,
   type BackupResult,
   type DownloadPart,
   downloadTarget,
-  listRuns,
-  MANIFEST,
+  type Master,
 } from "../loop/index.js";
 import { invalid } from "./audit.js";
+import { listOwnBackups, readOwnBackup, removeOwnBackup } from "./backup-files.js";
 import type { OrderContext } from "./host-orders.js";
 
 interface RunRequest {
@@ -31,7 +29,9 @@ export async function runBackup({ master }: OrderContext, backupDir: string | un
   const directory = request.directory || backupDir;
   if (directory === undefined)
     invalid("directory is missing, and the masters have no backupDir: give one, or download");
-  const operation = master.beginBackup({ directory, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly });
+  const isBackupDir = backupDir !== undefined && path.relative(backupDir, directory) === "";
+  const options = { directory, isBackupDir, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly };
+  const operation = master.beginBackup(options);
   if (!request.detach) await operation.ended;
   return replyOf(operation);
 }
@@ -66,48 +66,23 @@ export async function* downloadBackup(context: OrderContext, mastersOnly: boolea
   for await (const part of parts) yield { ...part, id: operation?.id ?? "", ...operation?.progress };
 }
 
-/** The backups in the directory, and those that this master has made since its start. Oldest first. */
-export async function listBackups({ master }: OrderContext, backupDir: string | undefined, given: string) {
-  const directory = given || (backupDir ?? "");
-  if (given !== "" && !path.isAbsolute(given)) invalid(`directory is ${given}, expected an absolute path`);
-  const files = createRealFiles();
-  if (given !== "" && !(await files.exists(given))) invalid(`${given} is not found on the leading master`);
-  const stored = directory === "" ? [] : await listRuns(files, directory).catch(unreadable(directory));
-  const byId = new Map(stored.map((run) => [run.id, run]));
-  for (const { id, directory: own, mastersOnly, progress, outcome } of master.backups.recent) {
-    if (given !== "" && !byId.has(id)) continue;
-    const known = { id, directory: own, mastersOnly, shards: progress.total, saved: progress.done };
-    if (outcome === undefined) byId.set(id, { ...known, state: "running" });
-    else if ("error" in outcome) byId.set(id, { ...known, state: "interrupted" });
-    else if (own === "") {
-      const { failed } = outcome.result;
-      byId.set(id, { ...known, saved: known.shards - failed, state: failed === 0 ? "downloaded" : "failed" });
-    } else if (await files.exists(own)) for (const run of await listRuns(files, own)) byId.set(id, run);
-  }
-  return { backups: [...byId.values()].sort((a, b) => (a.id < b.id ? -1 : 1)) };
+/** What the leading master cannot know of this one from shard 0. */
+function describeMaster({ backups, certificates }: Master) {
+  const { expiresAtMs = 0, caExpiresAtMs = 0 } = certificates.own ?? {};
+  return { certificateExpiresAtMs: expiresAtMs, caExpiresAtMs, runningBackupId: backups.running?.id ?? "" };
 }
 
-interface ReadRequest {
-  readonly path: string;
-  readonly offset: number;
-}
-
-/** Reads a piece of one of the three kinds of files that a backup has. */
-export async function readBackup({ path: file, offset }: ReadRequest) {
-  if (!path.isAbsolute(file) || ![MANIFEST, EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT].includes(path.basename(file))) {
-    invalid(`path is ${JSON.stringify(file.slice(0, 300))}, expected the absolute path of a file of a backup`);
-  }
-  const read = async () => {
-    const files = createRealFiles();
-    if (!(await files.exists(file))) return { found: false };
-    const handle = await files.open(file, { readOnly: true });
-    const data = new Uint8Array(LIMITS.backupPieceBytes);
-    const count = await handle.read(data, offset).finally(() => handle.close());
-    return { found: true, data: data.subarray(0, count) };
+/** The calls about the machine of this master, which it answers whether it leads or not. */
+export function ownCalls(
+  master: Master,
+  backupDir: string | undefined,
+): Pick<Handlers<typeof MASTER_SERVICE>, OwnCalls> {
+  return {
+    listOwnBackups: ({ directory }) => listOwnBackups(master, backupDir, directory),
+    readOwnBackup: (request) => readOwnBackup(master, request),
+    removeOwnBackup: ({ id }) => removeOwnBackup(master, backupDir, id),
+    describeMaster: async () => describeMaster(master),
   };
-  return await read().catch(unreadable(file));
 }
 
-function unreadable(name: string): (error: unknown) => never {
-  return (error) => invalid(`the leading master cannot read ${name}: ${errorText(error)}`);
-}
+type OwnCalls = "listOwnBackups" | "readOwnBackup" | "removeOwnBackup" | "describeMaster";

@@ -110,6 +110,14 @@ test("a keyspace of an app without objects needs no hold, also on a host that se
   assert.deepEqual([failed, warnings, entries.length], [0, [], 3]);
 });
 
+test("a backup waits for the only replica of a shard while it saves another snapshot", async (t) => {
+  const { host, backUp } = await open(t, { ...kvApp(), name: "own" });
+  t.mock.method(host, "streamExport").mock.mockImplementationOnce(() => {
+    throw new OpError("DL_ERR_SYSTEM_BUSY", "a snapshot is being saved");
+  });
+  assert.equal((await backUp()).failed, 0);
+});
+
 test("a pin ends with its call, and with the next pin of its shard", async (t) => {
   const { d, host } = await open(t);
   const client = new HostClient(host.apiAddress);

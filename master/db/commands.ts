@@ -10,6 +10,7 @@ import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes
 import { readMembership, writeMembership } from "../../shared/raft/membership-codec.js";
 import type { HostId, Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
+import { BACKUP_READERS, type BackupCommand, isBackupCommand, writeBackupCommand } from "./backups.js";
 import { COPY_READERS, type CopyCommand, isCopyCommand, writeCopyCommand } from "./copies.js";
 import { isKeyspaceCommand, KEYSPACE_READERS, type KeyspaceCommand, writeKeyspaceCommand } from "./keyspaces.js";
 import { isLifeCommand, LIFE_READERS, type LifeCommand, writeLifeCommand } from "./life-commands.js";
@@ -144,6 +145,7 @@ export type Command =
   | { readonly kind: "setShardDefaults"; readonly defaults: ShardDefaults }
   | { readonly kind: "setSnapshotRate"; readonly bytesPerSecond: number }
   | { readonly kind: "setMasterReplacement"; readonly replacement: MasterReplacement | undefined }
+  | BackupCommand
   | CopyCommand
   | KeyspaceCommand
   | LifeCommand
@@ -199,6 +201,8 @@ const KINDS: readonly Kind[] = [
   "finishCopy",
   "promoteCopy",
   "setMasterReplacement",
+  "recordBackup",
+  "setBackupSchedule",
 ];
 
 export function encodeCommand(command: Command): Uint8Array {
@@ -207,6 +211,7 @@ export function encodeCommand(command: Command): Uint8Array {
   const w = new ByteWriter(256).u8(version).u8(KINDS.indexOf(command.kind));
   if (isKeyspaceCommand(command)) writeKeyspaceCommand(w, command);
   else if (isCopyCommand(command)) writeCopyCommand(w, command);
+  else if (isBackupCommand(command)) writeBackupCommand(w, command);
   else if (isLifeCommand(command)) writeLifeCommand(w, command);
   else if (isOperatorCommand(command)) writeOperatorCommand(w, command);
   else if (isRecoveryCommand(command)) writeRecoveryCommand(w, command);
@@ -217,7 +222,7 @@ export function encodeCommand(command: Command): Uint8Array {
 
 type OwnCommand = Exclude<
   Command,
-  CopyCommand | KeyspaceCommand | LifeCommand | OperatorCommand | RecoveryCommand | ScrubCommand
+  BackupCommand | CopyCommand | KeyspaceCommand | LifeCommand | OperatorCommand | RecoveryCommand | ScrubCommand
 >;
 
 function writeBody(w: ByteWriter, c: OwnCommand, version: RecordVersion): void {
@@ -399,6 +404,7 @@ const READERS: { readonly [K in Kind]: (r: ByteReader, version: RecordVersion) =
     kind: "setMasterReplacement",
     replacement: r.bool() ? readReplacement(r) : undefined,
   }),
+  ...BACKUP_READERS,
   ...COPY_READERS,
   ...KEYSPACE_READERS,
   ...LIFE_READERS,

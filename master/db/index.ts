@@ -1,4 +1,11 @@
 /** Public interface of master/db: the replicated state of the master (shard 0), its commands, and its state machine. */
+export {
+  applyBackupCommand,
+  type BackupHistory,
+  type BackupRecord,
+  type BackupScheduleRecord,
+  NO_BACKUPS,
+} from "./backups.js";
 export { isReplicaId, specProblem } from "./check.js";
 export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPLICA } from "./commands.js";
 export { copyStateOf, isRestoring, restoringKey } from "./copies.js";

@@ -127,6 +127,16 @@ const command: fc.Arbitrary<Command> = fc.oneof(
     reason: text,
     atMs: small,
   }),
+  fc.record({
+    kind: fc.constant("recordBackup" as const),
+    backup: fc
+      .record({ id: text, masterId: small, directory: text, startedAtMs: small, endedAtMs: small, error: text })
+      .map((fields) => ({ ...fields })),
+  }),
+  fc.record({
+    kind: fc.constant("setBackupSchedule" as const),
+    schedule: fc.record({ doneUntilMs: small, isBegun: fc.boolean() }).map((fields) => ({ ...fields })),
+  }),
   fc.record({ kind: fc.constant("forgetShards" as const), shardIds: fc.array(small, { maxLength: 3 }) }),
   fc.record({
     kind: fc.constant("createKeyspace" as const),

@@ -11,6 +11,7 @@ import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes
 import { hex32 } from "../../shared/codec/mix.js";
 import { OpError } from "../../shared/errors.js";
 import { FEATURE_LEVEL, newerNeeded } from "../../shared/types/features.js";
+import { NO_BACKUPS, readBackupHistory, writeBackupHistory } from "./backups.js";
 import { readKeyspace, writeKeyspace } from "./keyspaces.js";
 import { readReplacement, writeReplacement } from "./master-replacement.js";
 import {
@@ -54,6 +55,7 @@ const SECTION = {
   snapshotRate: 12,
   copy: 13,
   masterReplacement: 14,
+  backups: 15,
 } as const;
 
 /** Encodes a view. The caller may keep the chunks. */
@@ -102,6 +104,7 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   if (view.snapshotRate !== 0) yield [SECTION.snapshotRate, [(w) => void w.u64(view.snapshotRate)]];
   const { masterReplacement } = view;
   if (masterReplacement !== undefined) yield [SECTION.masterReplacement, each([masterReplacement], writeReplacement)];
+  if (view.backups !== NO_BACKUPS) yield [SECTION.backups, each([view.backups], writeBackupHistory)];
 }
 
 /** Removes complete chunks from the buffer. The rest stays there, unless `all` is set. */
@@ -226,6 +229,9 @@ export class SnapshotDecoder {
         break;
       case SECTION.masterReplacement:
         state.masterReplacement = readReplacement(r);
+        break;
+      case SECTION.backups:
+        state.backups = readBackupHistory(r);
         break;
       case SECTION.end:
         if (r.u64() !== this.#records) throw new MalformedError("snapshot misses records");

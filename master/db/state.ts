@@ -9,6 +9,7 @@
 import { LIMITS } from "../../shared/limits.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
+import { type BackupHistory, NO_BACKUPS } from "./backups.js";
 import type { KeyspaceRecord } from "./keyspaces.js";
 import type { MasterReplacement } from "./master-replacement.js";
 import { Sharing } from "./sharing.js";
@@ -51,6 +52,7 @@ export interface MasterView {
   /** The last one that began; it may be over. */
   readonly masterReplacement: MasterReplacement | undefined;
   readonly scheduler: Scheduler;
+  readonly backups: BackupHistory;
   readonly hosts: ReadonlyTable<HostId, HostRecord>;
   readonly shards: ReadonlyTable<ShardId, ShardRecord>;
   /** Number of deleted shards in `shards`. */
@@ -85,6 +87,7 @@ export class MasterState {
   shardDefaults: ShardDefaults | undefined;
   masterReplacement: MasterReplacement | undefined;
   scheduler: Scheduler = { paused: false, reason: "", changedAtMs: 0 };
+  backups: BackupHistory = NO_BACKUPS;
   history: readonly Operation[] = [];
   events: readonly EventRecord[] = [];
   readonly hosts = new Table<HostId, HostRecord>();
@@ -186,6 +189,7 @@ export class MasterState {
       shardDefaults: this.shardDefaults,
       masterReplacement: this.masterReplacement,
       scheduler: this.scheduler,
+      backups: this.backups,
       hosts: this.hosts.freeze(),
       shards: this.#shards.freeze(),
       tombstones: this.#tombstones,

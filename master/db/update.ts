@@ -5,6 +5,7 @@
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
 import { LIMITS } from "../../shared/limits.js";
+import { applyBackupCommand } from "./backups.js";
 import { clip, isReplicaId } from "./check.js";
 import { type Command, CommandVersionError, decodeCommand } from "./commands.js";
 import { isCopyCommand } from "./copies.js";
@@ -91,6 +92,10 @@ function dispatch(state: MasterState, command: Command): CommandResult {
       return ok();
     case "setShardDefaults":
       state.shardDefaults = command.defaults;
+      return ok();
+    case "recordBackup":
+    case "setBackupSchedule":
+      state.backups = applyBackupCommand(state.backups, command);
       return ok();
     case "setSnapshotRate":
       state.snapshotRate = command.bytesPerSecond;

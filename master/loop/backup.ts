@@ -10,11 +10,11 @@
  * Invariant: the exports of a keyspace that counts as consistent all come from one cut.
  */
 import type { ClientAccess } from "../../shared/client/index.js";
-import type { Env } from "../../shared/env/env.js";
-import { errorText } from "../../shared/errors.js";
+import { type Env, pause } from "../../shared/env/env.js";
+import { errorText, isOpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
-import { MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
+import { type Index, MASTER_SHARD, type ShardId } from "../../shared/types/ids.js";
 import { isRestoring } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
 import { BackupHosts, type PinnedSource, type Source } from "./backup-hosts.js";
@@ -27,6 +27,8 @@ import type { Store } from "./store.js";
 export interface BackupOptions {
   /** An absolute path. */
   readonly directory: string;
+  /** True if it is the setting `backupDir`. The backups in that of the other masters then count among those to keep. */
+  readonly isBackupDir?: boolean;
   /** Number of complete runs of this kind to keep, including this one. */
   readonly keep: number;
   /** Back up shard 0 only. */
@@ -59,6 +61,8 @@ export interface BackupJob {
   readonly target: BackupTarget;
   /** The backup updates it. */
   readonly progress: { done: number; total: number };
+  /** Called when shard 0 is exported. What it commits is not in the backup. */
+  readonly onMastersSaved: () => void;
 }
 
 interface Run extends BackupContext, BackupJob {
@@ -70,6 +74,9 @@ interface Run extends BackupContext, BackupJob {
 
 /** Attempts for a shard, and cuts of a keyspace, whose host fails while it writes. */
 const ATTEMPTS = 3;
+/** How long an attempt waits for a replica that is saving another snapshot, and how often it asks. */
+const BUSY_MS = 60_000;
+const BUSY_POLL_MS = 250;
 
 /** The failure of one shard is recorded in its entry. Rejects if the target fails, or the backup is interrupted. */
 export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
@@ -85,6 +92,7 @@ export async function runBackup(context: BackupContext, job: BackupJob): Promise
     warnings.push(`${shards.length - single.size} shards of unfinished restores are left out`);
   await target.begin({ shards: progress.total, mastersOnly });
   const entries = [await exportShard(run, MASTER_SHARD, () => mastersSource(run))];
+  job.onMastersSaved();
   try {
     for (const keyspace of linkedKeyspaces(db)) {
       if (!keyspace.shardIds.every((shardId) => single.has(shardId))) continue;
@@ -134,7 +142,7 @@ async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Pr
   let source: Source | undefined;
   try {
     source = choose();
-    const index = await run.target.save(shardId, source);
+    const index = await saveWhenFree(run, shardId, source);
     return { shardId, hostId: source.hostId, index, checked: true, error: "" };
   } catch (error) {
     run.signal.throwIfAborted();
@@ -142,6 +150,21 @@ async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Pr
     return { shardId, hostId: source?.hostId ?? "", index: 0, checked: false, error: errorText(error) };
   } finally {
     run.progress.done = run.tried.add(shardId).size;
+  }
+}
+
+/** A replica makes one snapshot at a time, and it may be the only one of its shard. */
+async function saveWhenFree({ env, target, signal }: Run, shardId: ShardId, source: Source): Promise<Index> {
+  const untilMs = env.now() + BUSY_MS;
+  for (;;) {
+    try {
+      return await target.save(shardId, source);
+    } catch (error) {
+      if (!isOpError(error) || error.code !== "DL_ERR_SYSTEM_BUSY" || env.now() >= untilMs) throw error;
+    }
+    await pause(env.timers, BUSY_POLL_MS, signal);
+    signal.throwIfAborted();
+    target.checkWanted();
   }
 }
 

@@ -4,6 +4,7 @@ export type { BackupOperation } from "./backup-operations.js";
 export {
   type BackupEntry,
   exportName,
+  isRunName,
   listRuns,
   MANIFEST,
   parseManifest,
@@ -28,6 +29,7 @@ export {
   planRemove,
   removeMaster,
 } from "./master-members.js";
+export type { PeerAnswer } from "./master-peers.js";
 export { checkExport } from "./restore-test.js";
 export { checkSchedules, type ScheduleOptions, Schedules } from "./schedules.js";
 export type { ScrubProgress } from "./scrub.js";

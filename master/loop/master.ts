@@ -2,7 +2,6 @@
  * One master process: opens shard 0 and connects it with the bus, the failure detector and the leader loop. This file
  * only composes parts; it makes no decisions.
  */
-import * as path from "node:path";
 import type { NodeHostOptions } from "../../nodehost/index.js";
 import type { Bus, BusMessage, BusSubscription, ControlSignatures } from "../../shared/bus/port.js";
 import { signedBus } from "../../shared/bus/signed-bus.js";
@@ -23,7 +22,6 @@ import {
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
 import type { BackupOptions, BackupResult } from "./backup.js";
 import { type BackupOperation, BackupOperations } from "./backup-operations.js";
-import { directoryTarget } from "./backup-targets.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 import { reportClockStep } from "./clock-events.js";
 import { EmptyMasters } from "./empty-masters.js";
@@ -32,7 +30,9 @@ import { SelfWatch } from "./hearing-watch.js";
 import type { KnownMasters, MasterMember } from "./identify.js";
 import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
+import { MasterCertificates } from "./master-certificates.js";
 import { type MasterState, mastersOf } from "./master-members.js";
+import { MasterPeers } from "./master-peers.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 import { Dispatcher } from "./request-dispatch.js";
 import { Scrubber, type StateSource } from "./scrub.js";
@@ -106,6 +106,8 @@ export class Master {
   readonly loop: LeaderLoop;
   readonly scrubber: Scrubber;
   readonly backups: BackupOperations;
+  readonly peers: MasterPeers;
+  readonly certificates: MasterCertificates;
   readonly spares: SpareMasters;
   readonly emptyMasters: EmptyMasters;
   readonly unverified: UnverifiedSenders;
@@ -183,7 +185,9 @@ export class Master {
     this.loop = new LeaderLoop({ ...parts, ...ofMasters, config, deploymentId, cycleMs, onCycle, onStep });
     const commit = (command: Command): Promise<number> => store.commit(command);
     const access = { tls: options.mutualTls };
-    this.backups = new BackupOperations({ env, store, access, view: () => this.loop.view() });
+    this.peers = new MasterPeers(() => this.members().filter((member) => member.replicaId !== replicaId), access);
+    this.certificates = new MasterCertificates(env, mutualTls, this.peers);
+    this.backups = new BackupOperations({ env, store, access, peers: this.peers, view: () => this.loop.view() });
     const source = options.states ?? hostStates(access);
     this.scrubber = new Scrubber({ env, view: () => this.loop.view(), commit, source });
     const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
@@ -230,13 +234,8 @@ export class Master {
   }
 
   /** Like `backup`, but returns at once. */
-  beginBackup({ directory, keep, mastersOnly }: BackupOptions): BackupOperation {
-    if (!path.isAbsolute(directory)) {
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory is ${directory}, expected an absolute path`);
-    }
-    const { env, deploymentId } = this.options;
-    const base = path.join(directory, String(deploymentId));
-    return this.backups.begin(mastersOnly, (id) => directoryTarget(env, base, { id, keep }));
+  beginBackup(backupOptions: BackupOptions): BackupOperation {
+    return this.backups.beginInDirectory(backupOptions);
   }
 
   /** Balancing is allowed until this wall-clock time. Without a call it is always allowed. */
@@ -261,6 +260,8 @@ export class Master {
     this.#watch.stop();
     this.#ingest.stop();
     this.backups.close();
+    this.certificates.close();
+    this.peers.close();
     await this.scrubber.stop();
     await this.loop.stop();
     await this.store.stepDown();
@@ -299,6 +300,8 @@ export class Master {
 
   #afterCycle(): void {
     this.#publishNews();
+    this.backups.settle();
+    void this.certificates.refresh();
     this.#versionLog.write(this.loop.view());
   }
 

@@ -1,28 +1,27 @@
 /**
  * Scheduled tasks of the leading master: backups, state comparisons, and windows for balancing. All masters have the
- * same schedule, but only the leader acts. The expressions are evaluated by node-cron, in local time.
+ * same schedule, but only the leader acts. The wall clock is polled, because a timer notices neither a step of the
+ * clock nor the time in which a machine is suspended.
  */
-import cron, { type ScheduledTask } from "node-cron";
-import type { Env } from "../../shared/env/env.js";
-import { errorText, OpError } from "../../shared/errors.js";
-import type { BackupOptions } from "./backup.js";
+import type { Env, TimerHandle } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import { BackupSchedule, type ScheduledBackup } from "./backup-schedule.js";
+import { checkExpression, nextTime } from "./cron.js";
 import type { Master } from "./master.js";
 
 export interface ScheduleOptions {
   /** Undefined: no scheduled backups. */
-  readonly backup: (BackupOptions & { readonly expression: string }) | undefined;
+  readonly backup: ScheduledBackup | undefined;
   /** Undefined: balancing is always allowed. */
   readonly balance: { readonly expression: string; readonly lengthMs: number } | undefined;
   /** Schedule of state comparisons; undefined: only on request. */
   readonly scrub: string | undefined;
 }
 
-/**
- * Maximum delay of a run: a process that was busy or suspended at the scheduled time still makes its nightly backup.
- */
+/** Half of the shortest period that an expression can have. */
+const POLL_MS = 500;
+/** Maximum delay of a comparison or a window. Later ones would add their load at a time that nobody has chosen. */
 const LATE_MS_MAX = 3_600_000;
-/** Two expressions may fire at the same time. Runs within this interval count as one. */
-const SAME_RUN_MS = 500;
 
 /** Checks the settings that contain schedules. Throws DL_ERR_INVALID_CONFIG. */
 export function checkSchedules(settings: Readonly<Record<string, unknown>>): void {
@@ -32,85 +31,52 @@ export function checkSchedules(settings: Readonly<Record<string, unknown>>): voi
   }
 }
 
-/**
- * In cron(5), if both day of month and day of week are given, one match is enough. node-cron requires both, so such an
- * expression is split into two.
- */
-export function expressionsOf(expression: string): readonly string[] {
-  const fields = expression.trim().split(/\s+/);
-  const dayOfMonth = fields.length - 3;
-  const dayOfWeek = fields.length - 1;
-  const isGiven = (at: number): boolean => !/^[*?]/.test(fields[at] ?? "*");
-  if (fields.length < 5 || !isGiven(dayOfMonth) || !isGiven(dayOfWeek)) return [expression];
-  const without = (at: number): string => fields.map((field, i) => (i === at ? "*" : field)).join(" ");
-  return [without(dayOfWeek), without(dayOfMonth)];
-}
-
-/** Throws DL_ERR_INVALID_CONFIG. */
-export function checkExpression(name: string, expression: string): void {
-  if (cron.validate(expression)) return;
-  const what = `${name} is ${JSON.stringify(expression)}, expected a cron expression such as "0 3 * * *"`;
-  throw new OpError("DL_ERR_INVALID_CONFIG", what);
-}
-
 export class Schedules {
-  readonly #env: Env;
-  readonly #tasks: ScheduledTask[] = [];
-  #running: Promise<unknown> = Promise.resolve();
+  readonly #backups: BackupSchedule | undefined;
+  readonly #timer: TimerHandle | undefined;
 
   constructor(env: Env, master: Master, { backup, balance, scrub }: ScheduleOptions) {
-    this.#env = env;
+    checkSchedules({ backupSchedule: backup?.expression, balanceWindow: balance?.expression, scrubSchedule: scrub });
+    const polls: (() => void)[] = [];
     if (backup !== undefined) {
-      checkExpression("backupSchedule", backup.expression);
-      const task = (): Promise<void> => {
-        const run = this.#backup(env, master, backup);
-        this.#running = run;
-        return run;
-      };
-      this.#schedule("backup", backup.expression, task);
+      const backups = new BackupSchedule(env, master, backup);
+      this.#backups = backups;
+      master.backups.schedule = backups;
+      polls.push(() => void backups.poll());
     }
     if (balance !== undefined) {
-      checkExpression("balanceWindow", balance.expression);
       // No balancing until the first window starts.
       master.setBalanceWindow(0);
       const open = (): void => master.setBalanceWindow(env.wallClockMs() + balance.lengthMs);
-      this.#schedule("balance", balance.expression, open);
+      polls.push(pollerOf(env, "balanceWindow", balance.expression, open));
     }
-    if (scrub !== undefined) {
-      checkExpression("scrubSchedule", scrub);
-      this.#schedule("scrub", scrub, () => beginScrub(env, master));
-    }
-  }
-
-  #schedule(name: string, expression: string, task: () => unknown): void {
-    let lastMs = Number.NEGATIVE_INFINITY;
-    const once = async (): Promise<void> => {
-      const nowMs = this.#env.now();
-      if (nowMs - lastMs < SAME_RUN_MS) return;
-      lastMs = nowMs;
-      await task();
-    };
-    const options = { name, noOverlap: true, missedExecutionTolerance: LATE_MS_MAX };
-    for (const one of expressionsOf(expression)) this.#tasks.push(cron.schedule(one, once, options));
+    if (scrub !== undefined) polls.push(pollerOf(env, "scrubSchedule", scrub, () => beginScrub(env, master)));
+    if (polls.length === 0) return;
+    this.#timer = env.timers.every(POLL_MS, () => {
+      for (const poll of polls) poll();
+    });
   }
 
   /** Waits for a running backup. */
   async close(): Promise<void> {
-    await Promise.all(this.#tasks.map((task) => task.destroy()));
-    await this.#running;
+    this.#timer?.cancel();
+    await this.#backups?.ended();
   }
+}
 
-  async #backup(env: Env, master: Master, backupOptions: BackupOptions): Promise<void> {
-    if (master.loop.fence === undefined) return;
-    try {
-      const { failed, directory, warnings } = await master.backup(backupOptions);
-      const level = failed === 0 ? "info" : "error";
-      env.logger[level]({ directory, failed }, failed === 0 ? "backup made" : "backup has gaps: see its backup.json");
-      for (const warning of warnings) env.logger.warn({ directory, warning }, "a backup may not be consistent");
-    } catch (error) {
-      env.logger.error({ error: errorText(error) }, "no backup was made");
-    }
-  }
+/** Returns a function that runs the task once if any of its times has come since the last call. */
+function pollerOf(env: Env, schedule: string, expression: string, task: () => void): () => void {
+  let fromMs = env.wallClockMs();
+  let dueAtMs = nextTime(expression, fromMs);
+  return () => {
+    const nowMs = env.wallClockMs();
+    const isSetBack = nowMs < fromMs - LATE_MS_MAX;
+    if (nowMs < dueAtMs && !isSetBack) return;
+    if (nextTime(expression, Math.max(fromMs, nowMs - LATE_MS_MAX)) <= nowMs) task();
+    else if (!isSetBack) env.logger.warn({ schedule, dueAtMs }, "a scheduled time is skipped: it is over an hour ago");
+    fromMs = nowMs;
+    dueAtMs = nextTime(expression, nowMs);
+  };
 }
 
 function beginScrub(env: Env, master: Master): void {

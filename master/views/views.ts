@@ -17,6 +17,7 @@ import {
   successorsOf,
 } from "../plan/index.js";
 import type { Leading } from "./leading.js";
+import { protectionOf } from "./protection.js";
 import { type ShardCounts, stallLines } from "./shard-views.js";
 
 const EVENTS_MAX = 1_000;
@@ -66,6 +67,7 @@ export function statusOf(master: Master, version: string, { leading, counts, why
     scrub: leading === undefined ? "" : scrubText(master.scrubber.progress),
     controlSignatures: mutualTls === undefined ? "" : controlSignatures,
     unverifiedSenders: master.unverified.list(),
+    ...protectionOf(master, leading?.view),
   };
 }
 

@@ -8,6 +8,7 @@ import type { Env } from "../../shared/env/env.js";
 import type { TextMetrics } from "../../shared/env/text-metrics.js";
 import { errorText } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
+import { ExpiryWatch } from "../../shared/tls/index.js";
 import type { NodeHostInfo } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { appWith, CREATE_ON_DISK } from "../../shared/types/storage.js";
@@ -85,6 +86,8 @@ export async function startServices(context: ServicesContext): Promise<Services>
     for (const result of results) if (result.status === "rejected") throw result.reason;
   };
   try {
+    const expiry = options.mutualTls && new ExpiryWatch(options.mutualTls, env);
+    undo.push(async () => expiry?.close());
     let apiAddress = "";
     if (options.apiAddress !== undefined) {
       const { mutualTls, tokenFile } = options;
@@ -100,7 +103,7 @@ export async function startServices(context: ServicesContext): Promise<Services>
     const { master } = options;
     const reporter: Reporter = { agent: undefined };
     if (master !== undefined) {
-      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter };
+      const parts = { apps, apiAddress, openedMs, meter, loads, disk, registry, reporter, expiry };
       undo.push(await runAgent(context, () => startAgent(context, master, parts)));
     }
     return { apiAddress, startFailures, report: () => reporter.agent?.poke(), close };
@@ -226,6 +229,7 @@ interface AgentContext {
   readonly meter: LoadMeter;
   readonly loads: ShardLoads;
   readonly disk: FullestDisk;
+  readonly expiry: ExpiryWatch | undefined;
   readonly registry: RegistryFeed;
 }
 
@@ -278,7 +282,14 @@ async function startAgent(context: ServicesContext, link: MasterLink, rest: Agen
       const report = await hostReport(host, { env, disk, meter, loads, openedMs, apiAddress, apps, ...state });
       const clock = { clockMs: host.clock.machineMs, timeMs: host.clock.learnedMs };
       const keyspaces = host.objects?.reports?.() ?? [];
-      return { ...report, ...clock, contacts: contacts.look(), ...(keyspaces.length > 0 && { keyspaces }) };
+      const certificate = rest.expiry && { certificate: rest.expiry.current };
+      return {
+        ...report,
+        ...clock,
+        ...certificate,
+        contacts: contacts.look(),
+        ...(keyspaces.length > 0 && { keyspaces }),
+      };
     },
   });
   late.agent = agent;

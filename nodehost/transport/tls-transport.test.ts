@@ -29,7 +29,7 @@ transportSuite("tcp with TLS", () => new TcpHarness(env, TLS));
 function unchecked({ caFile, certFile, keyFile }: CertificateFiles, checkHostName = true): TransportTls {
   const [ca, cert, key] = [readFileSync(caFile), readFileSync(certFile), readFileSync(keyFile)];
   const pem = { ca, cert, key, minVersion: "TLSv1.2" as const };
-  const current = { pem, context: createSecureContext(pem), expiresAtMs: 0 };
+  const current = { pem, context: createSecureContext(pem), expiresAtMs: 0, caExpiresAtMs: 0 };
   return { certificates: { current, follow: () => () => {} }, checkHostName };
 }
 

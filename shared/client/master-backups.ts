@@ -29,6 +29,8 @@ export interface ListedBackup {
   /** Number of shards that it has, and that it should have (0 if it does not say). Shard 0 counts. */
   readonly saved: number;
   readonly shards: number;
+  /** Replica id of a master that has it, if others do not. */
+  readonly masterId?: number;
 }
 
 /** A copy to make; see RestoreCopyRequest in proto/backups.proto. @internal */
@@ -109,12 +111,24 @@ export class BackupCalls {
   }
 
   /**
-   * Lists the backups in a directory of the leading master, oldest first. Without one: those in its `backupDir`, and
-   * those that it has made or is making.
+   * Lists the backups in a directory of the masters, oldest first. Without one: those in the `backupDir` of each, and
+   * those that it has made or is making. The backups of a master that does not answer are left out.
    */
   async list(directory = "", options?: ClientCallOptions): Promise<readonly ListedBackup[]> {
-    const { backups } = await this.#link.ask(options)(MASTER_SERVICE.listBackups, { directory });
-    return backups.map((backup) => pick(backup, "id", "directory", "state", "mastersOnly", "saved", "shards"));
+    return (await this.listWithGaps(directory, options)).backups;
+  }
+
+  /** Like `list`. `unanswered` has a sentence for each master that is left out. @internal */
+  async listWithGaps(
+    directory = "",
+    options?: ClientCallOptions,
+  ): Promise<{ readonly backups: readonly ListedBackup[]; readonly unanswered: readonly string[] }> {
+    const reply = await this.#link.ask(options)(MASTER_SERVICE.listBackups, { directory });
+    const backups = reply.backups.map((backup) => ({
+      ...pick(backup, "id", "directory", "state", "mastersOnly", "saved", "shards"),
+      ...(backup.masterId ? { masterId: backup.masterId } : {}),
+    }));
+    return { backups, unanswered: reply.unanswered };
   }
 
   /** Lets the paused alarms and messages of a copy run. Resolves to a description of the effect. */
@@ -138,7 +152,7 @@ export class BackupCalls {
     return this.#link.calls.stream(MASTER_SERVICE.downloadBackup, { mastersOnly }, this.#link.timeoutMs);
   }
 
-  /** A piece of a file on the leading master: empty at its end, undefined if there is no such file. @internal */
+  /** A piece of a file on a master: empty at its end, undefined if there is no such file. @internal */
   async read(path: string, offset: number): Promise<Uint8Array | undefined> {
     const { found, data } = await this.#link.ask(undefined)(MASTER_SERVICE.readBackup, { path, offset });
     return found ? data : undefined;

@@ -8,9 +8,13 @@ import type { ClientCallOptions } from "./host-client.js";
 import { idOfShard, idsOfShards, type MasterLink, orderOf, pollOf } from "./master-link.js";
 import { checkCount, invalid, NAMES } from "./master-options.js";
 import type {
+  BackupStatus,
+  CertificateEnd,
+  CertificateStatus,
   CreateKeyspaceOptions,
   CreateShardOptions,
   DetailedStatus,
+  EndedBackup,
   MoveReplicaOptions,
   OrderOptions,
   ReplicaMove,
@@ -49,6 +53,8 @@ export class DetailedMasterCalls {
       ...pick(s, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode", "reason", "hosts"),
       ...pick(s, "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen", "featureLevel", "downAfterMs"),
       ...pick(s, "featureLevelNotes", "scrub", "controlSignatures", "lineage", "configChangeIndex", "replacement"),
+      ...(s.backup && { backup: backupFromWire(s.backup) }),
+      ...(s.certificates && { certificates: certificatesFromWire(s.certificates) }),
       unverifiedSenders: s.unverifiedSenders.map((sender) => pick(sender, "sender", "reason")),
       stalledReplicas: s.stalledReplicas,
       keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),
@@ -173,4 +179,22 @@ export class DetailedMasterCalls {
     const request = { name, deleteShards: options?.deleteShards === true, ...orderOf(options) };
     return pick(await ask(MASTER_SERVICE.deleteKeyspace, request), "deleted", "plan");
   }
+}
+
+type Status = ReturnType<typeof MASTER_SERVICE.status.responseDeserialize>;
+type WireBackups = NonNullable<Status["backup"]>;
+type WireCertificates = NonNullable<Status["certificates"]>;
+
+function backupFromWire(status: WireBackups): BackupStatus {
+  const ended = (backup: WireBackups["last"]): EndedBackup | undefined =>
+    backup ? pick(backup, "id", "masterId", "directory", "startedAtMs", "endedAtMs", "ageMs", "error") : undefined;
+  const fields = pick(status, "text", "needsAttention", "schedule", "dueAtMs", "runningId");
+  return { ...fields, last: ended(status.last), lastComplete: ended(status.lastComplete) };
+}
+
+function certificatesFromWire(status: WireCertificates): CertificateStatus {
+  const end = (one: WireCertificates["ca"]): CertificateEnd =>
+    one ? pick(one, "holder", "expiresAtMs", "daysLeft") : { holder: "", expiresAtMs: 0, daysLeft: 0 };
+  const ends = { certificates: (status.certificates ?? []).map(end), ca: end(status.ca) };
+  return { ...pick(status, "text", "needsAttention", "unknown"), ...ends };
 }

@@ -166,6 +166,60 @@ export interface DrainProgress {
   readonly remainingMs: number;
 }
 
+/** A backup of all shards that has ended. Times are in milliseconds since 1970. */
+export interface EndedBackup {
+  readonly id: string;
+  /** Replica id of the master that made it. */
+  readonly masterId: number;
+  /** "" for a download. */
+  readonly directory: string;
+  readonly startedAtMs: number;
+  readonly endedAtMs: number;
+  /** Time since its end, by the clock of the master. */
+  readonly ageMs: number;
+  /** Why it is not complete; "" if it is. */
+  readonly error: string;
+}
+
+/** The result of the last backup of all shards, and when the next one is due. */
+export interface BackupStatus {
+  /** All of the fields below, for people. */
+  readonly text: string;
+  /** The last backup has failed, or a scheduled one is more than six hours late. */
+  readonly needsAttention: boolean;
+  /** The setting `backupSchedule`; "" if no backups are scheduled. */
+  readonly schedule: string;
+  /** The first scheduled time whose backup has not ended; 0 if there is none. */
+  readonly dueAtMs: number;
+  /** "" if no backup runs. */
+  readonly runningId: string;
+  readonly last: EndedBackup | undefined;
+  readonly lastComplete: EndedBackup | undefined;
+}
+
+/** When one certificate expires. */
+export interface CertificateEnd {
+  /** "master" with its replica id, "host" with its id, or "CA". */
+  readonly holder: string;
+  readonly expiresAtMs: number;
+  /** Whole days; below 0 if it has expired. */
+  readonly daysLeft: number;
+}
+
+/** When the certificates of masters and hosts expire, and their CA. */
+export interface CertificateStatus {
+  /** All of the fields below, for people. */
+  readonly text: string;
+  /** A certificate or the CA has less than 21 days left. */
+  readonly needsAttention: boolean;
+  /** The first to expire comes first. */
+  readonly certificates: readonly CertificateEnd[];
+  /** The first to expire of the CAs that have signed them. */
+  readonly ca: CertificateEnd;
+  /** Holders that have not reported: they are silent, or older than version 0.4. */
+  readonly unknown: readonly string[];
+}
+
 /** The status with all that the answering master knows. Values that its version does not report are 0 or empty. */
 export interface DetailedStatus extends MastersStatus {
   /** Version and replica id of the answering master, and whether it is connected to NATS. */
@@ -192,6 +246,10 @@ export interface DetailedStatus extends MastersStatus {
   readonly spares: readonly { readonly raftAddress: string; readonly state: string }[];
   /** What the replacement of a master by a spare waits for. */
   readonly replacement: string;
+  /** Absent before version 0.4. */
+  readonly backup?: BackupStatus | undefined;
+  /** Absent without certificates, and before version 0.4. */
+  readonly certificates?: CertificateStatus | undefined;
   /** The objects of each keyspace. The figures cover `shardsReported` shards: hosts of version 0.2 report none. */
   readonly keyspaces: readonly {
     readonly name: string;

@@ -1,6 +1,7 @@
 /** Exports of this folder: certificates and tokens of a process, and the identities of callers. */
 export { type Certificates, openCertificates } from "./certificates.js";
 export { CertificateEnds, hasExpired } from "./ends.js";
+export { ExpiryWatch } from "./expiry.js";
 export { type Caller, callerOf, covers, isHostCertificate, isRole, ROLES, type Role } from "./identity.js";
 export {
   type CertificateFiles,

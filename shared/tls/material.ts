@@ -46,6 +46,8 @@ export interface Material {
   readonly context: SecureContext;
   /** Expiry of the certificate, in milliseconds since 1970; infinite without a certificate. */
   readonly expiresAtMs: number;
+  /** The earliest expiry of the CAs on which the certificate depends; infinite without a certificate. */
+  readonly caExpiresAtMs: number;
 }
 
 /** `host`: presented to servers and clients. `client`: only presented to servers. */
@@ -79,10 +81,29 @@ export function materialOf(contents: Pem, options: CheckOptions): Material {
   const pem: PemOptions = { ca: pemOf(authorities), minVersion: TLS_MIN, ...checked };
   try {
     const expiresAtMs = validTo === undefined ? Number.POSITIVE_INFINITY : Date.parse(validTo);
-    return { pem, context: createSecureContext(pem), expiresAtMs };
+    const caExpiresAtMs = own === undefined ? Number.POSITIVE_INFINITY : issuersExpiry(own.chain, authorities);
+    return { pem, context: createSecureContext(pem), expiresAtMs, caExpiresAtMs };
   } catch (error) {
     return bad("certFile", certFile, `cannot be used (${errorText(error)})`, "a certificate and a key for TLS");
   }
+}
+
+/**
+ * Follows the issuers of the first certificate up to the root. A CA that has signed none of them does not count, such
+ * as the old one during a change of CAs. Of a CA that was issued again with the same key, the later expiry counts.
+ */
+function issuersExpiry(chain: readonly X509Certificate[], authorities: readonly X509Certificate[]): number {
+  const endOf = ({ validTo }: X509Certificate): number => Math.max(0, Date.parse(validTo));
+  const candidates = [...authorities, ...chain.slice(1)].sort((a, b) => endOf(b) - endOf(a));
+  const issuers: X509Certificate[] = [];
+  for (let one = chain[0]; one !== undefined && issuers.length < CHAIN_MAX; ) {
+    const current: X509Certificate = one;
+    one = candidates.find((candidate) => isIssuedBy(current, candidate));
+    if (one === undefined || issuers.includes(one)) break;
+    issuers.push(one);
+  }
+  // A certificate that is itself in the CA file needs no issuer.
+  return Math.min(...(issuers.length > 0 ? issuers : chain.slice(0, 1)).map(endOf));
 }
 
 /** True if `after` lacks a CA of `before`. */

@@ -188,6 +188,14 @@ export interface NodeHostInfo {
   readonly load: HostLoad;
   /** The keyspaces that have a replica on the host. Absent if there are none, and for version 0.2. */
   readonly keyspaces?: readonly KeyspaceReport[];
+  /** Absent without certificates, and before version 0.4. */
+  readonly certificate?: CertificateExpiry;
+}
+
+/** When the certificate of a process expires, and the first of the CAs above it, in milliseconds since 1970. */
+export interface CertificateExpiry {
+  readonly expiresAtMs: number;
+  readonly caExpiresAtMs: number;
 }
 
 /**

@@ -146,6 +146,13 @@ export const MASTER_SERVICE = {
   listBackups: unary("Master/ListBackups", { request: v1.ListBackupsRequest, reply: v1.ListBackupsReply }),
   downloadBackup: streaming("Master/DownloadBackup", { request: v1.DownloadBackupRequest, reply: v1.BackupPart }),
   readBackup: unary("Master/ReadBackup", { request: v1.ReadBackupRequest, reply: v1.ReadBackupReply }),
+  listOwnBackups: unary("Master/ListOwnBackups", { request: v1.ListBackupsRequest, reply: v1.ListOwnBackupsReply }),
+  readOwnBackup: unary("Master/ReadOwnBackup", { request: v1.ReadBackupRequest, reply: v1.ReadBackupReply }),
+  removeOwnBackup: unary("Master/RemoveOwnBackup", {
+    request: v1.RemoveOwnBackupRequest,
+    reply: v1.RemoveOwnBackupReply,
+  }),
+  describeMaster: unary("Master/DescribeMaster", { request: v1.DescribeMasterRequest, reply: v1.DescribeMasterReply }),
   restoreCopy: unary("Master/RestoreCopy", { request: v1.RestoreCopyRequest, reply: v1.RestoreCopyReply }),
   resumeCopy: unary("Master/ResumeCopy", { request: v1.ResumeCopyRequest, reply: v1.ResumeCopyReply }),
   scrub: unary("Master/Scrub", { request: v1.ScrubRequest, reply: v1.ScrubReply }),

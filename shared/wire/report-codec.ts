@@ -103,6 +103,10 @@ export function nodeHostInfoToWire(info: NodeHostInfo): drumline.v1.NodeHostInfo
     uptimeMs: info.uptimeMs ?? 0,
     load: { ...info.load, writeMicros: info.load.writeMicros ?? 0 },
     keyspaces: (info.keyspaces ?? []).map(keyspaceReportToWire),
+    ...(info.certificate && {
+      certificateExpiresAtMs: info.certificate.expiresAtMs,
+      caExpiresAtMs: info.certificate.caExpiresAtMs,
+    }),
   };
 }
 
@@ -149,6 +153,12 @@ export function nodeHostInfoFromWire(m: drumline.v1.NodeHostInfo): NodeHostInfo 
     load: loadFromWire(m.load ?? {}),
     ...(m.keyspaces.length > 0 && {
       keyspaces: list(m.keyspaces, LIMITS.wireListMax, "keyspaces").map(keyspaceReportFromWire),
+    }),
+    ...(m.certificateExpiresAtMs > 0 && {
+      certificate: {
+        expiresAtMs: uint(m.certificateExpiresAtMs, "certificateExpiresAtMs"),
+        caExpiresAtMs: uint(m.caExpiresAtMs, "caExpiresAtMs"),
+      },
     }),
   };
 }

@@ -72,11 +72,11 @@ export class BackedUp {
   /** With `shards`, it has the keyspace "main", with a voter on each host unless `voters` says otherwise. */
   static async open(
     t: TestContext,
-    { hosts = 1, shards = 0, voters = hosts, app = ACCOUNTS }: Sizes,
+    { hosts = 1, shards = 0, voters = hosts, app = ACCOUNTS, hasBackupDirs = false }: Sizes,
   ): Promise<BackedUp> {
     const made: BackedUp[] = [];
     t.after(() => made[0]?.closeClients());
-    const d = await Deployment.open(t, hosts, () => app);
+    const d = await Deployment.open(t, hosts, () => app, hasBackupDirs);
     const deployment = new BackedUp(d, app);
     made.push(deployment);
     for (const host of d.hosts.values()) objectCalls(host, { commandLimitMs: 0 });
@@ -134,6 +134,7 @@ interface Sizes {
   readonly shards?: number;
   readonly voters?: number;
   readonly app?: App;
+  readonly hasBackupDirs?: boolean;
 }
 
 export function account(client: ObjectClient, key: string) {

@@ -50,6 +50,8 @@ export class Deployment {
   readonly shards: ShardClient;
   /** Raft addresses of spare masters. */
   spares: readonly string[] = [];
+  /** Gives each master a `backupDir` of its own, such as m1-backups. */
+  hasBackupDirs = false;
 
   constructor(dir: string, members: readonly MasterMember[]) {
     this.#dir = dir;
@@ -67,8 +69,14 @@ export class Deployment {
   }
 
   /** `app` returns the app that each host runs as kv. */
-  static async open(t: TestContext, hosts: number, app: (i: number) => App = () => kvApp()): Promise<Deployment> {
+  static async open(
+    t: TestContext,
+    hosts: number,
+    app: (i: number) => App = () => kvApp(),
+    hasBackupDirs = false,
+  ): Promise<Deployment> {
     const deployment = await Deployment.make(t);
+    deployment.hasBackupDirs = hasBackupDirs;
     const { members } = deployment;
     await Promise.all(members.map(({ replicaId }) => deployment.openMaster(replicaId)));
     await Promise.all(Array.from({ length: hosts }, (_, i) => deployment.openHost(i, app(i))));
@@ -116,7 +124,9 @@ export class Deployment {
     const base = { spares, env: this.#env, bus, deploymentId: DEPLOYMENT, raftAddress, known, dataDir, ...options };
     const master = await Master.open({ ...base, timing: TIMING, rttMs: RTT_MS });
     const address = portAbove(raftAddress, 1);
-    const api = await startAdminService({ env: this.#env, master, address, version: "test", settings: SETTINGS });
+    const backupDir = this.hasBackupDirs ? `${dataDir}-backups` : undefined;
+    const service = { env: this.#env, master, address, backupDir };
+    const api = await startAdminService({ ...service, version: "test", settings: SETTINGS });
     this.masters.set(master.replicaId, { master, api });
     return master;
   }

@@ -130,6 +130,7 @@ test("pure folders are synchronous and use no clock, randomness or console", () 
 const REAL_TIME = new Map([
   ["shared/env/real-env.ts", "is the real environment"],
   ["shared/access/channel-sockets.ts", "waits for real connections"],
+  ["master/loop/cron.ts", "converts given times to the local time zone"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
   ["shared/client/attempts.ts", "runs in applications, over real connections"],

@@ -1,10 +1,11 @@
 /** `drumline cluster status`: says whether the deployment survives the loss of any one machine. */
 import { setTimeout as pause } from "node:timers/promises";
-import type { MasterClient } from "../../../shared/client/index.js";
+import type { DetailedStatus, MasterClient } from "../../../shared/client/index.js";
 import { isOpError } from "../../../shared/errors.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import type { Output } from "../common/output.js";
+import { showProtection } from "../common/protection.js";
 import { askFacts, type Progress, progressOf, progressText } from "./progress.js";
 
 const POLL_MS = 500;
@@ -25,7 +26,7 @@ export async function showCluster(output: Output, { admin, listed, wait }: Statu
     try {
       const progress = progressOf(listed, await askFacts(admin));
       const news = `${progressText(progress)} ${progress.waiting[0]?.split(":")[0]}`;
-      if (news !== shown) await show(output, progress);
+      if (news !== shown) await show(output, progress, await admin.detailed.status(), progress.complete || !wait);
       shown = news;
       if (progress.complete || !wait) return progress.complete ? EXIT.ok : EXIT.failed;
     } catch (error) {
@@ -37,12 +38,13 @@ export async function showCluster(output: Output, { admin, listed, wait }: Statu
   }
 }
 
-async function show(output: Output, progress: Progress): Promise<void> {
+async function show(output: Output, progress: Progress, status: DetailedStatus, isLast: boolean): Promise<void> {
   if (output.json) {
-    output.object(progress);
+    output.object({ ...progress, backup: status.backup, certificates: status.certificates });
     return;
   }
   await output.learnNames(progress.waiting);
   output.line(progressText(progress));
   for (const line of progress.waiting) output.line(`  ${escaped(output.named(line))}`);
+  if (isLast) await showProtection(output, status);
 }

@@ -1,4 +1,5 @@
 /** The overview page of the dashboard, and the header of every page. */
+import { pick } from "../../../shared/codec/pick.js";
 import type { Env } from "../../../shared/env/env.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { MasterMember } from "../../loop/index.js";
@@ -25,10 +26,16 @@ export interface About {
   readonly downAfterMs: number;
 }
 
+interface Summary {
+  readonly text: string;
+  readonly needsAttention: boolean;
+}
+
 /** Data from which a dashboard query is answered. */
 export interface Looking extends Leading {
   readonly timers: Env["timers"];
   readonly about: About;
+  readonly protection?: () => Partial<Record<"backup" | "certificates", Summary>>;
 }
 
 export function headOf({ view, plan, about }: Looking) {
@@ -52,7 +59,10 @@ export function* overview(looking: Looking): Sliced<object> {
   const shards = known <= SHARDS_MAX ? allShards(looking) : worstShards(looking);
   const troubled = (yield* keyspaceFigures(view)).filter(({ problems }) => problems.length > 0);
   yield;
+  const { backup, certificates } = looking.protection?.() ?? {};
   return {
+    backup: backup && pick(backup, "text", "needsAttention"),
+    certificates: certificates && pick(certificates, "text", "needsAttention"),
     troubledKeyspaces: troubled.slice(0, NOTES_MAX).map(summaryOf),
     stalledReplicas: stallLines(plan),
     shardCounts: counts,

@@ -39,6 +39,7 @@ export const overviewPage = {
       objectProblems(answer.troubledKeyspaces ?? [], names),
       noteList("Replicas that do not keep up", answer.stalledReplicas ?? [], names),
       noteList("What is blocked, and why", notes, names),
+      ...protection(answer, true),
       h("section", {}, h("h2", {}, "Hosts"), hostSummary(answer), hostMap(answer)),
       h("section", {}, h("h2", {}, "Shards"), shardSummary(answer), shardMap(answer)),
       h(
@@ -53,6 +54,7 @@ export const overviewPage = {
         ),
         open > operations.length && h("p", {}, h("a", { href: "#/operations" }, `All ${number(open)} operations`)),
       ),
+      ...protection(answer, false),
       h("section", {}, h("h2", {}, "Recent events"), events(answer.events, answer)),
     ];
   },
@@ -102,6 +104,16 @@ function noteList(title, notes, names) {
   if (notes.length === 0) return false;
   const lines = notes.map((note) => h("li", {}, linked(note, names)));
   return h("section", { class: "notes" }, h("h2", {}, title), h("ul", {}, lines));
+}
+
+/** The lines about backups and certificates that need attention, or the others. Masters of 0.3 send none. */
+function protection({ backup, certificates, names }, needsAttention) {
+  const shown = Object.entries({ Backups: backup, Certificates: certificates }).filter(
+    ([, summary]) => summary?.needsAttention === needsAttention,
+  );
+  return shown.map(([title, { text }]) =>
+    h("section", { class: needsAttention && "notes warn" }, h("h2", {}, title), h("p", {}, linked(text, names))),
+  );
 }
 
 function hostSummary({ hostCounts }) {

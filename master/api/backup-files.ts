@@ -1,0 +1,131 @@
+/**
+ * Calls that list, read and remove stored backups. A backup is on the master that led when it was made. So the leading
+ * master answers for all of them, and asks the others with the calls named "own", which no master forwards.
+ *
+ * Invariant: a file counts as missing only if the master that has its backup says so, or all masters do.
+ */
+import * as path from "node:path";
+import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
+import { LIMITS } from "../../shared/limits.js";
+import { MASTER_SERVICE } from "../../shared/wire/index.js";
+import { isRunName, listRuns, MANIFEST, type Master, type PeerAnswer, STARTED } from "../loop/index.js";
+import { invalid } from "./audit.js";
+
+/** Masters that share a directory may say different things of one backup. The earlier state is the better informed. */
+const STATES = ["running", "complete", "downloaded", "failed", "interrupted"];
+
+/** The backups of all masters that answer, oldest first. `given` is a directory; "" = the `backupDir` of each. */
+export async function listBackups(master: Master, backupDir: string | undefined, given: string) {
+  const own = await listOwnBackups(master, backupDir, given);
+  const answers = await Promise.all(master.peers.askEach(MASTER_SERVICE.listOwnBackups, { directory: given }));
+  const lists = [
+    { masterId: master.replicaId, ...own },
+    ...answers.flatMap(({ master: { replicaId }, reply }) => (reply ? { masterId: replicaId, ...reply } : [])),
+  ];
+  const unanswered = answers.filter(({ reply }) => reply === undefined).map(silenceText);
+  if (given !== "" && !lists.some(({ found }) => found)) {
+    const where = lists.length === 1 ? "the leading master" : "the masters";
+    invalid([`${given} is not found on ${where}`, ...unanswered].join("; "));
+  }
+  type Listed = (typeof lists)[number]["backups"][number] & { readonly masterId: number };
+  const byId = new Map<string, Listed[]>();
+  for (const { masterId, backups } of lists) {
+    for (const one of backups) byId.set(one.id ?? "", [...(byId.get(one.id ?? "") ?? []), { ...one, masterId }]);
+  }
+  const rank = ({ state }: Listed): number => STATES.indexOf(state ?? "");
+  const backups = [...byId.keys()].sort().flatMap((id) => {
+    const same = (byId.get(id) ?? []).sort((a, b) => rank(a) - rank(b));
+    const isShared = same.length === lists.length && same.every(({ state }) => state === same[0]?.state);
+    const isKnownShared = isShared && (lists.length > 1 || unanswered.length === 0);
+    return same.slice(0, 1).map((best) => (isKnownShared || best.directory === "" ? { ...best, masterId: 0 } : best));
+  });
+  return { backups, unanswered };
+}
+
+function silenceText({ master, error }: PeerAnswer<unknown>): string {
+  return `the backups of master ${master.replicaId} are not known: ${errorText(error)}`;
+}
+
+/** The backups in the directory, and those that this master has made since its start. */
+export async function listOwnBackups(master: Master, backupDir: string | undefined, given: string) {
+  const directory = given || (backupDir ?? "");
+  if (given !== "" && !path.isAbsolute(given)) invalid(`directory is ${given}, expected an absolute path`);
+  const files = createRealFiles();
+  const found = directory !== "" && (await files.exists(directory));
+  const stored = found ? await listRuns(files, directory).catch(unreadable(master, directory)) : [];
+  const byId = new Map(stored.map((run) => [run.id, run]));
+  for (const { id, directory: own, mastersOnly, progress, outcome } of master.backups.recent) {
+    if (given !== "" && !byId.has(id)) continue;
+    const known = { id, directory: own, mastersOnly, shards: progress.total, saved: progress.done };
+    if (outcome === undefined) byId.set(id, { ...known, state: "running" });
+    else if (own !== "" && (await files.exists(own))) for (const run of await listRuns(files, own)) byId.set(id, run);
+    else if ("error" in outcome) byId.set(id, { ...known, state: "interrupted" });
+    else if (own === "") {
+      const { failed } = outcome.result;
+      byId.set(id, { ...known, saved: known.shards - failed, state: failed === 0 ? "downloaded" : "failed" });
+    }
+  }
+  return { backups: [...byId.values()], found, base: backupDir === undefined ? "" : baseOf(master, backupDir) };
+}
+
+function baseOf(master: Master, backupDir: string): string {
+  return path.join(backupDir, String(master.options.deploymentId));
+}
+
+/** Removes one backup of this deployment from `backupDir`, for the retention of the leading master. */
+export async function removeOwnBackup(master: Master, backupDir: string | undefined, id: string) {
+  if (backupDir === undefined) invalid(`master ${master.replicaId} has no backupDir`);
+  if (!isRunName(id)) invalid(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
+  const directory = path.join(baseOf(master, backupDir), id);
+  await createRealFiles()
+    .remove(directory)
+    .catch((error: unknown) => invalid(`master ${master.replicaId} cannot remove ${directory}: ${errorText(error)}`));
+  return {};
+}
+
+interface ReadRequest {
+  readonly path: string;
+  readonly offset: number;
+}
+
+/** Reads a piece of a file from the first master that has it. */
+export async function readBackup(master: Master, request: ReadRequest) {
+  const own = await readOwnBackup(master, request);
+  if (own.found || own.hasBackup) return own;
+  const asked = master.peers.askEach(MASTER_SERVICE.readOwnBackup, request);
+  const found = asked.map(async (answer) => {
+    const { reply } = await answer;
+    return reply?.found || reply?.hasBackup ? reply : Promise.reject();
+  });
+  return await Promise.any(found).catch(async () => {
+    const silent = (await Promise.all(asked)).filter(({ reply }) => reply === undefined);
+    if (silent.length === 0) return own;
+    throw new OpError("DL_ERR_REJECTED", `${request.path} cannot be read: ${silent.map(silenceText).join("; ")}`);
+  });
+}
+
+/** Reads a piece of one of the three kinds of files that a backup has. */
+export async function readOwnBackup(master: Master, { path: file, offset }: ReadRequest) {
+  if (!path.isAbsolute(file) || ![MANIFEST, EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT].includes(path.basename(file))) {
+    invalid(`path is ${JSON.stringify(file.slice(0, 300))}, expected the absolute path of a file of a backup`);
+  }
+  const read = async () => {
+    const files = createRealFiles();
+    if (!(await files.exists(file))) {
+      const run = path.resolve(file, path.basename(file) === MANIFEST ? ".." : "../..");
+      const names = await files.list(run);
+      return { found: false, hasBackup: names.includes(MANIFEST) || names.includes(STARTED) };
+    }
+    const handle = await files.open(file, { readOnly: true });
+    const data = new Uint8Array(LIMITS.backupPieceBytes);
+    const count = await handle.read(data, offset).finally(() => handle.close());
+    return { found: true, hasBackup: true, data: data.subarray(0, count) };
+  };
+  return await read().catch(unreadable(master, file));
+}
+
+function unreadable(master: Master, name: string): (error: unknown) => never {
+  return (error) => invalid(`master ${master.replicaId} cannot read ${name}: ${errorText(error)}`);
+}

@@ -1,0 +1,142 @@
+/**
+ * Begins the scheduled backups on the leading master. Shard 0 records up to which time the schedule is done, so a time
+ * at which no master led is made up by the next leader. Below feature level 4 a master only knows its own term.
+ *
+ * Invariants: however many times were missed, one backup makes up for them. A backup whose master ends is begun once
+ * more, not again and again, because the backup may be what ends the masters.
+ */
+import type { Env } from "../../shared/env/env.js";
+import { errorText } from "../../shared/errors.js";
+import { type BackupScheduleRecord, supports } from "../db/index.js";
+import type { PlanView } from "../plan/index.js";
+import type { BackupOptions } from "./backup.js";
+import { nextTime } from "./cron.js";
+import type { Master } from "./master.js";
+
+/** How long a new leader waits for all shards before it makes up a backup without some. Hosts may start later. */
+const SHARDS_WAIT_MS = 600_000;
+/** A schedule that is done further into the future than this was recorded by a wrong clock. */
+const CLOCKS_DIFFER_MS = 300_000;
+
+export type ScheduledBackup = BackupOptions & { readonly expression: string };
+
+export class BackupSchedule {
+  readonly #env: Env;
+  readonly #master: Master;
+  readonly #options: ScheduledBackup;
+  /** The last time at which this master did not lead. */
+  #followedAtMs: number;
+  /** What this master has done in its term, even if shard 0 has not taken it. */
+  #doneUntilMs = 0;
+  #next = { afterMs: -1, atMs: 0 };
+  #working: Promise<void> | undefined;
+
+  constructor(env: Env, master: Master, options: ScheduledBackup) {
+    this.#env = env;
+    this.#master = master;
+    this.#options = options;
+    this.#followedAtMs = this.#nowMs();
+  }
+
+  get expression(): string {
+    return this.#options.expression;
+  }
+
+  /** The first scheduled time whose backup has not ended. It is in the past while that one runs, or is missed. */
+  get dueAtMs(): number {
+    const afterMs = this.#record().doneUntilMs;
+    if (afterMs !== this.#next.afterMs) this.#next = { afterMs, atMs: nextTime(this.expression, afterMs) };
+    return this.#next.atMs;
+  }
+
+  /** Begins the backup if one is due. Resolves when that has ended, and never rejects. */
+  poll(): Promise<void> {
+    if (this.#master.loop.fence === undefined) {
+      this.#followedAtMs = this.#nowMs();
+      this.#doneUntilMs = 0;
+      return this.ended();
+    }
+    this.#working ??= this.#work()
+      .catch((error: unknown) => {
+        this.#env.logger.warn({ error: errorText(error) }, "the schedule of backups is not recorded; retrying");
+      })
+      .finally(() => {
+        this.#working = undefined;
+      });
+    return this.#working;
+  }
+
+  /** Resolves when no scheduled backup runs. */
+  async ended(): Promise<void> {
+    await this.#working;
+  }
+
+  #nowMs(): number {
+    return Math.floor(this.#env.wallClockMs());
+  }
+
+  #record(): BackupScheduleRecord {
+    const { schedule } = this.#master.store.view().backups;
+    const own = this.#doneUntilMs || (schedule.doneUntilMs === 0 ? this.#followedAtMs : 0);
+    return own > schedule.doneUntilMs ? { doneUntilMs: own, isBegun: false } : schedule;
+  }
+
+  async #save(schedule: BackupScheduleRecord): Promise<void> {
+    const { store } = this.#master;
+    if (supports(store, "setBackupSchedule")) await store.commit({ kind: "setBackupSchedule", schedule });
+  }
+
+  #finish(doneUntilMs: number): Promise<void> {
+    this.#doneUntilMs = doneUntilMs;
+    return this.#save({ doneUntilMs, isBegun: false });
+  }
+
+  async #work(): Promise<void> {
+    const { backups, loop, store } = this.#master;
+    const nowMs = this.#nowMs();
+    this.#followedAtMs = Math.min(this.#followedAtMs, nowMs);
+    const view = loop.view();
+    if (view === undefined || view.db.deploymentId === 0) return;
+    const { doneUntilMs, isBegun } = this.#record();
+    if (doneUntilMs > nowMs + CLOCKS_DIFFER_MS) return await this.#finish(nowMs);
+    if (doneUntilMs !== store.view().backups.schedule.doneUntilMs) await this.#finish(doneUntilMs);
+    const { dueAtMs } = this;
+    if (nowMs < dueAtMs || backups.isBusy) return;
+    // A former leader has completed it after all.
+    if (isBegun && (backups.history.lastComplete?.startedAtMs ?? 0) >= dueAtMs) return await this.#finish(nowMs);
+    const isMissed = nextTime(this.expression, Math.max(doneUntilMs, this.#followedAtMs)) > nowMs;
+    if (isMissed && !this.#canMakeUp(view, nowMs)) return;
+    await this.#save(isBegun ? { doneUntilMs: nowMs, isBegun: false } : { doneUntilMs, isBegun: true });
+    if (isMissed) this.#env.logger.info({ dueAtMs }, "a scheduled backup was missed, and is made now");
+    // A backup of an operator has begun meanwhile. The next poll waits for it.
+    if (backups.isBusy) return await this.#save({ doneUntilMs, isBegun });
+    await this.#backUp();
+    const endMs = this.#nowMs();
+    if (nextTime(this.expression, nowMs) <= endMs) {
+      this.#env.logger.warn({ tookMs: endMs - nowMs }, "a scheduled backup is skipped, because the last one still ran");
+    }
+    // What this master has seen fail after it lost the leadership is left to the next leader.
+    if (loop.fence !== undefined) await this.#finish(endMs);
+  }
+
+  /** Rebuilt masters may lack shards, and their backup could push out the one that is being restored. */
+  #canMakeUp({ db, image, detector, masterLineage }: PlanView, nowMs: number): boolean {
+    if (masterLineage > db.confirmedLineage) return false;
+    const isLed = (shardId: number): boolean =>
+      image.replicasOf(shardId).some(({ hostId, info }) => info?.isLeader && detector.hosts.get(hostId)?.fresh);
+    const isWhole = [...db.shards.values()].every(({ shardId, tombstone }) => tombstone || isLed(shardId));
+    return isWhole || nowMs - this.#followedAtMs >= SHARDS_WAIT_MS;
+  }
+
+  async #backUp(): Promise<void> {
+    const { logger } = this.#env;
+    try {
+      const { failed, directory, warnings } = await this.#master.backup({ ...this.#options, isBackupDir: true });
+      const level = failed === 0 ? "info" : "error";
+      logger[level]({ directory, failed }, failed === 0 ? "backup made" : "backup has gaps: see its backup.json");
+      for (const warning of warnings) logger.warn({ directory, warning }, "a backup may not be consistent");
+    } catch (error) {
+      logger.error({ error: errorText(error) }, "no backup was made");
+    }
+  }
+}

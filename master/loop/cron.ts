@@ -1,0 +1,81 @@
+/**
+ * The times of a cron expression, in the local time zone. node-cron parses the expression and matches its days. Its
+ * scheduler is not used, because it skips times that daylight saving removes, and knows nothing of earlier processes.
+ *
+ * Daylight saving works as in cron(8). A time that the change removes is due at the change. A time that occurs twice is
+ * due the first time, unless the expression matches every hour.
+ */
+import cron from "node-cron";
+import { OpError } from "../../shared/errors.js";
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
+/** The rarest days, such as the fifth Friday of a February, come every 28 years, and every 40 around the year 2100. */
+const SEARCH_MS = 41 * 366 * DAY_MS;
+
+/** Throws DL_ERR_INVALID_CONFIG. */
+export function checkExpression(name: string, expression: string): void {
+  if (cron.validate(expression)) return;
+  const what = `${name} is ${JSON.stringify(expression)}, expected a cron expression such as "0 3 * * *"`;
+  throw new OpError("DL_ERR_INVALID_CONFIG", what);
+}
+
+/**
+ * In cron(5), if both day of month and day of week are given, one match is enough. node-cron requires both, so such an
+ * expression is split into two.
+ */
+export function expressionsOf(expression: string): readonly string[] {
+  const fields = expression.trim().split(/\s+/);
+  const dayOfMonth = fields.length - 3;
+  const dayOfWeek = fields.length - 1;
+  const isGiven = (at: number): boolean => !/^[*?]/.test(fields[at] ?? "*");
+  if (fields.length < 5 || !isGiven(dayOfMonth) || !isGiven(dayOfWeek)) return [expression];
+  const without = (at: number): string => fields.map((field, i) => (i === at ? "*" : field)).join(" ");
+  return [without(dayOfWeek), without(dayOfMonth)];
+}
+
+/** The first time after `afterMs`, in milliseconds since 1970; infinite if the expression never matches. */
+export function nextTime(expression: string, afterMs: number): number {
+  return Math.min(...expressionsOf(expression).map((one) => nextOf(one, afterMs)));
+}
+
+/** A reading of the local clock is written as the time at which a clock in UTC shows the same. */
+function readingAt(ms: number): number {
+  return ms - new Date(ms).getTimezoneOffset() * MINUTE_MS;
+}
+
+function nextOf(expression: string, afterMs: number): number {
+  const { second, minute, hour } = cron.parse(expression);
+  const timeOfDayMs = (hour[0] ?? 0) * HOUR_MS + (minute[0] ?? 0) * MINUTE_MS + (second[0] ?? 0) * 1_000;
+  const task = cron.createTask(expression, () => {}, { timezone: "UTC" });
+  try {
+    // A time that was removed at the end of a day is due on the next one, so the search begins a day earlier.
+    const firstDay = Math.floor(readingAt(afterMs) / DAY_MS) * DAY_MS - DAY_MS;
+    for (let day = firstDay; day < firstDay + SEARCH_MS; day += DAY_MS) {
+      if (!task.match(new Date(day + timeOfDayMs))) continue;
+      const readings = hour.flatMap((h) => minute.map((m) => day + h * HOUR_MS + m * MINUTE_MS));
+      const starts = readings.flatMap((reading) => timesOf(reading, new Set(hour).size === 24));
+      const near = starts.filter((startMs) => startMs + MINUTE_MS > afterMs).sort((a, b) => a - b);
+      const times = [...new Set(near)].slice(0, 2).flatMap((startMs) => second.map((s) => startMs + s * 1_000));
+      const next = Math.min(...times.filter((ms) => ms > afterMs));
+      if (Number.isFinite(next)) return next;
+    }
+    return Number.POSITIVE_INFINITY;
+  } finally {
+    // node-cron keeps every task in a list, which an application that uses it can see.
+    void task.destroy();
+  }
+}
+
+/** When a minute of the local clock begins. */
+function timesOf(reading: number, isRepeated: boolean): number[] {
+  const byOffsetAt = (ms: number): number => reading - (readingAt(ms) - ms);
+  const [before, after] = [byOffsetAt(reading - DAY_MS), byOffsetAt(reading + DAY_MS)];
+  if (before === after) return [before];
+  const real = [before, after].filter((ms) => readingAt(ms) === reading);
+  if (real.length > 0) return isRepeated ? real : real.slice(0, 1);
+  let changeMs = after;
+  while (readingAt(changeMs) < reading) changeMs += MINUTE_MS;
+  return [changeMs];
+}

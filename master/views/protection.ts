@@ -1,0 +1,129 @@
+/**
+ * What protects the data, and lapses with time: backups and certificates (proto/protection.proto). `status`, `cluster
+ * status` and the dashboard show the same texts, which go by the clock of the master.
+ */
+import { LIMITS } from "../../shared/limits.js";
+import type { CertificateExpiry } from "../../shared/types/control.js";
+import type { BackupHistory, BackupRecord } from "../db/index.js";
+import type { Master } from "../loop/index.js";
+import type { PlanView } from "../plan/index.js";
+
+const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
+const DAY_MS = 24 * HOUR_MS;
+/** The alerts of deploy/monitoring/alerts.yml have the same two limits. */
+const OVERDUE_MS = 6 * HOUR_MS;
+const EXPIRING_DAYS = 21;
+const NAMED_MAX = 3;
+
+/** `view` is undefined on a master that does not lead. It knows the backups, but only its own certificate. */
+export function protectionOf(master: Master, view: PlanView | undefined) {
+  const { backups, certificates, options, replicaId } = master;
+  const nowMs = options.env.wallClockMs();
+  const { own } = certificates;
+  const backup = backupStatus(backups.history, backups.schedule, nowMs);
+  if (own === undefined) return { backup };
+  const masters = master.members().map((member) => ({
+    holder: `master ${member.replicaId}`,
+    expiry: member.replicaId === replicaId ? own : certificates.of(member.replicaId),
+  }));
+  const hosts = [...master.store.view().hosts.values()].filter(({ removed }) => !removed);
+  const holders = hosts.map(({ hostId }) => ({
+    holder: `host ${hostId}`,
+    expiry: view?.image.report(hostId)?.certificate,
+  }));
+  return { backup, certificates: certificateStatus([...masters, ...holders], nowMs) };
+}
+
+interface Schedule {
+  readonly expression: string;
+  readonly dueAtMs: number;
+}
+
+export function backupStatus(history: BackupHistory, schedule: Schedule | undefined, nowMs: number) {
+  const { running, last, lastComplete } = history;
+  const hasFailed = last !== undefined && last.error !== "";
+  const dueAtMs = schedule !== undefined && Number.isFinite(schedule.dueAtMs) ? schedule.dueAtMs : 0;
+  const ago = ({ endedAtMs }: BackupRecord): string => `${spanText(nowMs - endedAtMs)} ago`;
+  const complete = lastComplete && `${hasFailed ? "the last complete one" : "complete"} ${ago(lastComplete)}`;
+  const parts = [
+    hasFailed && `failed ${ago(last)} (${last.error})`,
+    complete ? `${complete} (${placeText(lastComplete)})` : hasFailed ? "no complete one" : "none is recorded",
+    running && `one has been running for ${spanText(nowMs - running.startedAtMs)}`,
+    schedule === undefined
+      ? "none is scheduled: set backupDir"
+      : running === undefined && dueText(schedule.expression, dueAtMs, nowMs),
+  ];
+  const shown = (backup: BackupRecord) => ({ ...backup, ageMs: Math.max(0, Math.round(nowMs - backup.endedAtMs)) });
+  return {
+    text: parts.filter(Boolean).join("; "),
+    needsAttention: hasFailed || (schedule !== undefined && nowMs - dueAtMs > OVERDUE_MS),
+    schedule: schedule?.expression ?? "",
+    dueAtMs,
+    runningId: running?.id ?? "",
+    ...(last && { last: shown(last) }),
+    ...(lastComplete && { lastComplete: shown(lastComplete) }),
+  };
+}
+
+function placeText({ id, directory, masterId }: BackupRecord): string {
+  return directory === "" ? "downloaded" : `${id} on master ${masterId}`;
+}
+
+function dueText(expression: string, dueAtMs: number, nowMs: number): string {
+  if (dueAtMs === 0) return `the schedule ${expression} never matches`;
+  return dueAtMs > nowMs ? `next in ${spanText(dueAtMs - nowMs)}` : `the next was due ${spanText(nowMs - dueAtMs)} ago`;
+}
+
+function spanText(ms: number): string {
+  if (ms < MINUTE_MS) return `${Math.max(0, Math.floor(ms / 1_000))} s`;
+  if (ms < 2 * HOUR_MS) return `${Math.floor(ms / MINUTE_MS)} min`;
+  return ms < 2 * DAY_MS ? `${Math.floor(ms / HOUR_MS)} h` : `${Math.floor(ms / DAY_MS)} days`;
+}
+
+interface Holder {
+  readonly holder: string;
+  /** Undefined if it has not said. */
+  readonly expiry: CertificateExpiry | undefined;
+}
+
+/** At least one of the holders has an expiry. Each has its own copy of the CA, and the one that ends first counts. */
+export function certificateStatus(holders: readonly Holder[], nowMs: number) {
+  const entry = (holder: string, expiresAtMs: number) => ({
+    holder,
+    expiresAtMs,
+    // An expired one has less than 0.
+    daysLeft: Math.floor((expiresAtMs - nowMs) / DAY_MS),
+  });
+  const all = holders.flatMap(({ holder, expiry }) => (expiry ? entry(holder, expiry.expiresAtMs) : []));
+  all.sort((a, b) => a.expiresAtMs - b.expiresAtMs);
+  const caEndMs = holders.reduce(
+    (ms, { expiry }) => Math.min(ms, expiry?.caExpiresAtMs ?? ms),
+    Number.MAX_SAFE_INTEGER,
+  );
+  const ca = entry("CA", caEndMs);
+  const unknown = holders.filter(({ expiry }) => expiry === undefined).map(({ holder }) => holder);
+  const expiring = all.filter(({ daysLeft }) => daysLeft < EXPIRING_DAYS);
+  const left = ({ daysLeft }: typeof ca): string =>
+    daysLeft < 0 ? "expired" : `${daysLeft} ${daysLeft === 1 ? "day" : "days"} left`;
+  const first = all[0] ?? ca;
+  const parts = [
+    expiring.length === 0
+      ? `${left(first)} (${all.length === 1 ? first.holder : `the first of ${all.length} to expire`})`
+      : someOf(expiring.map((one) => `${one.holder}: ${left(one)}`)),
+    `CA: ${left(ca)}`,
+    unknown.length > 0 && `not reported by ${someOf(unknown)}`,
+  ];
+  return {
+    text: parts.filter(Boolean).join("; "),
+    needsAttention: expiring.length > 0 || ca.daysLeft < EXPIRING_DAYS,
+    certificates: all.slice(0, LIMITS.wireListMax),
+    ca,
+    unknown: unknown.slice(0, LIMITS.wireListMax),
+  };
+}
+
+function someOf(texts: readonly string[]): string {
+  const more = texts.length > NAMED_MAX ? ` and ${texts.length - NAMED_MAX} more` : "";
+  return `${texts.slice(0, NAMED_MAX).join(", ")}${more}`;
+}

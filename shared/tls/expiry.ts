@@ -1,0 +1,32 @@
+/** Follows when the certificate of this process and its CA expire, for reports and for a metric. */
+import { type Env, silentLogger } from "../env/env.js";
+import type { CertificateExpiry } from "../types/control.js";
+import { type Certificates, openCertificates } from "./certificates.js";
+import type { CertificateFiles } from "./material.js";
+import type { WatchEnv } from "./watched.js";
+
+const METRIC = "drumline_certificate_expiry_timestamp_seconds";
+const HELP = 'When the certificate of this process (certificate="own") or its CA (certificate="ca") expires';
+
+export class ExpiryWatch {
+  readonly #certificates: Certificates;
+  readonly close: () => void;
+
+  /** Throws DL_ERR_INVALID_CONFIG. */
+  constructor(files: CertificateFiles, env: WatchEnv & Pick<Env, "metrics">) {
+    // The transport has the same files, and logs their problems.
+    this.#certificates = openCertificates(files, "host", { ...env, logger: silentLogger });
+    const publish = (): void => {
+      const { expiresAtMs, caExpiresAtMs } = this.current;
+      env.metrics.gauge(METRIC, HELP, { certificate: "own" }).set(expiresAtMs / 1000);
+      env.metrics.gauge(METRIC, HELP, { certificate: "ca" }).set(caExpiresAtMs / 1000);
+    };
+    publish();
+    this.close = this.#certificates.follow(publish);
+  }
+
+  get current(): CertificateExpiry {
+    const { expiresAtMs, caExpiresAtMs } = this.#certificates.current;
+    return { expiresAtMs, caExpiresAtMs };
+  }
+}
