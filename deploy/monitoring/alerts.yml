@@ -1,3 +1,4 @@
+# No rule depends on the name of a job.
 groups:
   - name: drumline
     rules:
@@ -15,12 +16,15 @@ groups:
         annotations:
           summary: "The masters have no leader: shards keep serving, but are not repaired"
           runbook: "RUNBOOK.md#no-master-leads"
+      # A target is a master if it has had a master's metrics. The leader also misses one that is no target any more.
       - alert: DrumlineMasterDown
-        expr: up{job="drumline-master"} == 0
+        expr: >-
+          (up == 0 and on (job, instance) last_over_time(drumline_master_term[1d]))
+          or on () sum(drumline_master_masters_away) > 0
         for: 5m
         labels: { severity: ticket }
         annotations:
-          summary: "Master {{ $labels.instance }} does not answer"
+          summary: "{{ with $labels.instance }}Master {{ . }}{{ else }}A master{{ end }} does not answer"
           runbook: "RUNBOOK.md#a-master-is-gone"
       - alert: DrumlineNothingIsRepaired
         expr: sum(drumline_master_planning) < 1 and sum(drumline_master_leading) >= 1
@@ -63,13 +67,45 @@ groups:
         annotations:
           summary: "The clocks of the hosts stepped by {{ $value }} s, and objects will follow"
           runbook: "RUNBOOK.md#the-clocks-stepped"
+      # Every master has the times of backups from shard 0. max_over_time bridges a restart of all masters.
       - alert: DrumlineBackupFailed
-        expr: max(drumline_master_backup_failed_timestamp_seconds) > max(drumline_master_backup_complete_timestamp_seconds)
+        expr: >-
+          max(max_over_time(drumline_master_backup_failed_timestamp_seconds[10m]))
+          > max(max_over_time(drumline_master_backup_complete_timestamp_seconds[10m]))
         for: 10m
         labels: { severity: ticket }
         annotations:
           summary: "The last backup has failed"
           runbook: "RUNBOOK.md#a-backup-has-failed"
+      - alert: DrumlineBackupOverdue
+        expr: time() - max(max_over_time(drumline_master_backup_due_timestamp_seconds[10m]) > 0) > 6 * 3600
+        for: 30m
+        labels: { severity: ticket }
+        annotations:
+          summary: "The backup that was due {{ $value | humanizeDuration }} ago has not ended"
+          runbook: "RUNBOOK.md#backups-are-not-made"
+      - alert: DrumlineNoBackups
+        expr: >-
+          max(max_over_time(drumline_master_backup_due_timestamp_seconds[10m])) == 0
+          and time() - max(max_over_time(drumline_master_backup_complete_timestamp_seconds[10m])) > 8 * 86400
+        for: 1h
+        labels: { severity: ticket }
+        annotations:
+          summary: "No backup is scheduled, and none was made in the last eight days"
+          runbook: "RUNBOOK.md#backups-are-not-made"
+      # Each process exports its own certificate, so these two need no master.
+      - alert: DrumlineCertificateExpiring
+        expr: last_over_time(drumline_certificate_expiry_timestamp_seconds{certificate="own"}[10m]) - time() < 21 * 86400
+        labels: { severity: ticket }
+        annotations:
+          summary: "The certificate of {{ $labels.instance }} expires in {{ $value | humanizeDuration }}"
+          runbook: "RUNBOOK.md#a-certificate-expires"
+      - alert: DrumlineCaExpiring
+        expr: min(last_over_time(drumline_certificate_expiry_timestamp_seconds{certificate="ca"}[10m])) - time() < 21 * 86400
+        labels: { severity: ticket }
+        annotations:
+          summary: "The CA expires in {{ $value | humanizeDuration }}"
+          runbook: "RUNBOOK.md#a-certificate-expires"
       - alert: DrumlineReplicasFaulty
         expr: drumline_replicas_faulty > 0
         for: 10m

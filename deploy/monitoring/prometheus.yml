@@ -1,4 +1,5 @@
-# For compose.yaml; elsewhere put your own machines in place of the targets, and keep the rules.
+# For compose.yaml; elsewhere put your own machines in place of the targets, and keep the rules. The names of
+# the jobs are free.
 global:
   scrape_interval: 15s
   evaluation_interval: 15s

@@ -17,8 +17,8 @@ import { MAIN, ROOT, tempDir } from "./kit.js";
 
 const run = promisify(execFile);
 
-/** Metrics that are exported only after a certain event, or by other processes. */
-const LATE = ["drumline_directory_refused"];
+/** Metrics that are exported only after a certain event, with certificates, or by other processes. */
+const LATE = ["drumline_directory_refused", "drumline_certificate_expiry_timestamp_seconds"];
 
 function metricsAskedFor(): Set<string> {
   const texts = ["grafana.json", "alerts.yml"].map((name) =>

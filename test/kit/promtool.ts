@@ -19,7 +19,7 @@ export function promtool(args: readonly string[], input = ""): void {
 }
 
 export interface AlertCase {
-  /** Values in the notation of promtool, one every 15 seconds, by series. */
+  /** Values in the notation of promtool, one every 15 seconds or `interval`, by series. */
   readonly series: Readonly<Record<string, string>>;
   readonly at: string;
   /** The labels of all alerts that fire then, in the notation of a series, without `alertstate`. */
@@ -27,14 +27,18 @@ export interface AlertCase {
 }
 
 /** Checks which alerts fire, of those whose names match. */
-export async function checkAlerts(cases: readonly AlertCase[], names = "DrumlineObject.*"): Promise<void> {
+export async function checkAlerts(
+  cases: readonly AlertCase[],
+  names = "DrumlineObject.*",
+  interval = "15s",
+): Promise<void> {
   const expr = `sum without (alertstate) (ALERTS{alertstate="firing", alertname=~"${names}"})`;
   const tests = cases.map(({ series, at, firing }) => ({
-    interval: "15s",
+    interval,
     input_series: Object.entries(series).map(([name, values]) => ({ series: name, values })),
     promql_expr_test: [{ expr, eval_time: at, exp_samples: firing.map((labels) => ({ labels, value: 1 })) }],
   }));
   const file = join(await tempDir(), "alerts.json");
-  writeFileSync(file, JSON.stringify({ rule_files: [ALERT_RULES], evaluation_interval: "15s", tests }));
+  writeFileSync(file, JSON.stringify({ rule_files: [ALERT_RULES], evaluation_interval: interval, tests }));
   promtool(["test", "rules", file]);
 }

@@ -1,4 +1,5 @@
 /** The alert rules and the queries of Grafana in deploy/monitoring, as Prometheus evaluates them. */
+import assert from "node:assert/strict";
 import { writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
@@ -8,6 +9,8 @@ import { read } from "./scan.js";
 
 const skip = skipWithoutPromtool();
 const PAY = 'keyspace="main",type="order",method="pay"';
+const ticket = (name: string, ...labels: string[]): string =>
+  `{${[`alertname="${name}"`, 'severity="ticket"', ...labels].join(",")}}`;
 
 test("Prometheus accepts every rule, and every query of Grafana", { skip }, async () => {
   const { panels }: { panels: { targets: { expr: string }[] }[] } = JSON.parse(read("deploy/monitoring/grafana.json"));
@@ -58,6 +61,71 @@ test("the alert about a failed backup lasts until any master completes one", { s
   const cases = [
     { at: "11m", series: series("0x60"), firing: ['{alertname="DrumlineBackupFailed",severity="ticket"}'] },
     { at: "11m", series: series("0x42 300x17"), firing: [] },
+    // The only master restarts, and reads its log again.
+    {
+      at: "12m",
+      series: {
+        drumline_master_backup_failed_timestamp_seconds: "200x30 stale _x8 0 200x9",
+        drumline_master_backup_complete_timestamp_seconds: "100x30 stale _x8 0 100x9",
+      },
+      firing: [ticket("DrumlineBackupFailed")],
+    },
   ];
-  return checkAlerts(cases, "DrumlineBackup.*");
+  return checkAlerts(cases, "DrumlineBackupFailed");
+});
+
+test("alerts say that a backup is overdue, or that nobody makes any", { skip }, () => {
+  const series = (due: string, complete: string) => ({
+    drumline_master_backup_due_timestamp_seconds: due,
+    drumline_master_backup_complete_timestamp_seconds: complete,
+  });
+  // The clock of promtool begins in 1970, so a time long ago is negative.
+  const longAgo = `${-8 * 86_400}x99`;
+  const cases = [
+    { at: "7h", series: series("3600x99", "1x99"), firing: [] },
+    { at: "8h", series: series("3600x99", longAgo), firing: [ticket("DrumlineBackupOverdue")] },
+    { at: "8h", series: series("3600x90 90000x9", "1x99"), firing: [] },
+    { at: "8h", series: series("0x99", "1x99"), firing: [] },
+    { at: "2h", series: series("0x99", longAgo), firing: [ticket("DrumlineNoBackups")] },
+  ];
+  return checkAlerts(cases, "Drumline(BackupOverdue|NoBackups)", "5m");
+});
+
+test("alerts about certificates begin 21 days ahead, last through a restart, and end with the renewal", {
+  skip,
+}, () => {
+  const of = (labels: string): string => `drumline_certificate_expiry_timestamp_seconds{${labels}}`;
+  const own = 'certificate="own",instance="a"';
+  const endS = 21 * 86_400 + 60;
+  const firing = [ticket("DrumlineCertificateExpiring", own)];
+  const cas = { [of('certificate="ca",instance="a"')]: `${endS}x20`, [of('certificate="ca",instance="b"')]: "9e9x20" };
+  const cases = [
+    { at: "1m", series: { [of(own)]: `${endS}x20`, ...cas }, firing: [] },
+    { at: "2m", series: { [of(own)]: `${endS}x20` }, firing },
+    { at: "5m", series: { [of(own)]: `${endS}x8 stale` }, firing },
+    { at: "5m", series: { [of(own)]: `${endS}x18 9e9x2` }, firing: [] },
+    { at: "2m", series: cas, firing: [ticket("DrumlineCaExpiring")] },
+  ];
+  return checkAlerts(cases, "Drumline(Certificate|Ca)Expiring");
+});
+
+test("a master that is down is noticed under any job name, also if it is no target any more", { skip }, () => {
+  const pod = (name: string): string => `job="kubernetes-pods",instance="${name}"`;
+  const away = { [`drumline_master_masters_away{${pod("leader")}}`]: "0x4 1x40" };
+  const down = {
+    [`up{${pod("master")}}`]: "1x4 0x40",
+    [`drumline_master_term{${pod("master")}}`]: "3x4 stale",
+    [`up{${pod("another program")}}`]: "1x4 0x40",
+  };
+  const cases = [
+    { at: "8m", series: down, firing: [ticket("DrumlineMasterDown", pod("master"))] },
+    { at: "8m", series: { ...down, ...away }, firing: [ticket("DrumlineMasterDown", pod("master"))] },
+    { at: "8m", series: away, firing: [ticket("DrumlineMasterDown")] },
+    { at: "4m", series: { ...down, ...away }, firing: [] },
+  ];
+  return checkAlerts(cases, "DrumlineMasterDown");
+});
+
+test("no rule and no panel selects a job by its name", () => {
+  for (const name of ["alerts.yml", "grafana.json"]) assert.doesNotMatch(read(`deploy/monitoring/${name}`), /job[=!]/);
 });
