@@ -158,9 +158,13 @@ export async function acknowledge(
   const hostIds = await hostIdsOf(admin, narrowed, flags.machine);
   const undo = flags.undo === true;
   await admin.acknowledgeLoss(hostIds, { undo, ...audit(flags) });
-  const plan = hostIds.map(
-    (hostId) => `${hostId} ${undo ? "counts again" : "is taken for lost until it is heard again"}`,
-  );
+  // The reason says whether the host still answers on its API port.
+  const reasons = new Map((undo ? [] : await admin.hosts()).map(({ hostId, reason }) => [hostId, reason]));
+  const plan = hostIds.map((hostId) => {
+    return undo
+      ? `${hostId} counts again`
+      : `${hostId} is taken for lost until it is heard again: ${reasons.get(hostId)}`;
+  });
   await tell(output, { hostIds, undo, dryRun: false, plan });
 }
 

@@ -105,6 +105,7 @@ function addRecoverVerb(program: Command, run: Run): void {
   explained(program.command("recover [shard...]"))
     .description("recover shards after a permanent loss of quorum, each from one survivor (default: all such shards)")
     .option("--survivor <replica>", "survivor of a single shard; no other one may have more entries")
+    .option("--give-up <hosts>", "hosts, separated by commas, whose replicas count as lost even though they run")
     .option("--dry-run", "show the survivors and the losses, and do nothing")
     .option("--out <file>", "write the plan to a file, and do nothing else")
     .option("--plan <file>", "execute the plan of this file")

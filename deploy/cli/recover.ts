@@ -19,6 +19,7 @@ import { count } from "./words.js";
 
 export interface RecoverShardFlags extends Omit<OrderFlags, "yes"> {
   readonly survivor?: string;
+  readonly giveUp?: string;
   readonly out?: string;
   readonly plan?: string;
   /** The hash of the plan. */
@@ -36,7 +37,9 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   const { output, admin } = call;
   const file = flags.plan === undefined ? undefined : await readPlan(flags.plan, words);
   const asked = file?.shards ?? choicesOf(words, flags);
+  const giveUp = flags.giveUp?.split(",") ?? [];
   const looked = await admin.recoverShards({
+    giveUp,
     ...(asked.length > 0 && { shards: asked }),
     dryRun: true,
     ...audit(flags),
@@ -55,7 +58,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   else if (flags.yes !== planHash) invalid(`--yes is ${flags.yes}, the plan file has ${planHash}`);
   // Names exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
   const shards = looked.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
-  const reply = await admin.recoverShards({ shards, planHash, ...audit(flags) });
+  const reply = await admin.recoverShards({ shards, giveUp, planHash, ...audit(flags) });
   const operations = new Map(reply.shards.map((s) => [s.operationId, s.shardId]));
   await untilEnded(call, operations);
   if (flags.wait === true) await untilWhole(call, new Set(operations.values()));

@@ -48,6 +48,8 @@ export function updateMasterMetrics(master: Master, metrics: Metrics): void {
   const silent = view === undefined ? [] : master.members().filter(({ reachable }) => !reachable);
   set("masters_away", "Masters that the leader does not hear", silent.length);
   set("masters_empty", "Masters that have lost their data and wait to be replaced", master.emptyMasters.list().length);
+  const answering = [...(view?.detector.hosts.values() ?? [])].filter(({ inquiry }) => inquiry?.kind === "answered");
+  set("hosts_unheard", "Hosts that are silent on NATS, but answer on their API port", answering.length);
   set("hosts_up", "Hosts that are reporting", up);
   set("hosts_away", "Hosts that are long silent, unreachable for their peers, or on a wrong directory", away);
 }

@@ -173,7 +173,8 @@ function* removal({ env, view }: OrderContext, request: HostStateRequest, hosts:
   const against: string[] = [];
   for (const { hostId } of hosts) {
     const members = view.db.placedCounts.get(hostId) ?? 0;
-    const heard = view.detector.hosts.get(hostId)?.fresh === true;
+    const seen = view.detector.hosts.get(hostId);
+    const heard = seen?.fresh === true || seen?.inquiry?.kind === "answered";
     plan.push(`${hostId} is removed permanently${members === 0 ? "" : `; ${members} members on it count as lost`}`);
     if (members === 0) continue;
     against.push(`${members} members are on ${hostId}${heard ? ", which is running: drain it first" : ""}`);

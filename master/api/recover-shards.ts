@@ -2,13 +2,23 @@
  * RecoverShards: continues each shard that has permanently lost its quorum with one survivor. A dry run returns the
  * plan, the losses, and a hash of everything on which the plan depends. The actual call must contain this hash, and is
  * executed only if the plan has not changed. It creates an operation per shard in shard 0, which completes without the
- * caller, and also under another master (master/plan/repair/shard-recovery.ts).
+ * caller, and also under another master (master/plan/repair/shard-recovery.ts). Both calls first ask the silent hosts.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
-import { holdsMore, type NoLoss, type Plan, type PlanView, type Survivor, shardLoss } from "../plan/index.js";
+import {
+  holdsMore,
+  type NoLoss,
+  type Plan,
+  type PlanView,
+  type ShardStatus,
+  type Survivor,
+  shardLoss,
+  silentMemberHosts,
+} from "../plan/index.js";
 import { ROLES } from "../views/shard-views.js";
+import { askSilentMembers } from "./ask-silent.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 import { messageLines } from "./message-lines.js";
@@ -16,6 +26,7 @@ import { type Recovery, recoveryText } from "./recovery-text.js";
 
 /** Maximum number of shards per plan. Further ones are listed, and recovered by the next plan. */
 const SHARDS_MAX = 1_000;
+const OVERRIDE = "to lose what it has, name its host with --give-up";
 
 interface Choice {
   readonly shardId?: ShardId | null;
@@ -24,6 +35,7 @@ interface Choice {
 
 interface RecoverRequest extends Audit {
   readonly shards: readonly Choice[];
+  readonly giveUp: readonly HostId[];
   readonly planHash: string;
   readonly dryRun: boolean;
 }
@@ -37,12 +49,18 @@ interface NotNow {
  * Rejects with DL_ERR_CHANGED_MEANWHILE if the hash does not match the current plan, and with DL_ERR_HOLDS_LESS if
  * another survivor has more entries. For explicitly named shards also with DL_ERR_SHARD_NOT_FOUND,
  * DL_ERR_SHARD_NOT_READY (it is not yet clear which members are lost), DL_ERR_REJECTED (the shard has a quorum, or no
- * data is left) or DL_ERR_OPERATION_OPEN.
+ * data is left), DL_ERR_UNSAFE (a silent member runs) or DL_ERR_OPERATION_OPEN. With DL_ERR_HOST_NOT_FOUND for `giveUp`.
  */
 export async function recoverShards(context: OrderContext, plan: Plan, request: RecoverRequest) {
-  const { env, master, view } = context;
+  const { env, master } = context;
+  const unknown = request.giveUp.find((hostId) => !context.view.db.hosts.has(hostId));
+  if (unknown !== undefined) throw new OpError("DL_ERR_HOST_NOT_FOUND", unknown.slice(0, 128));
+  const givenUp = new Set(request.giveUp);
+  const named = namedChoices(request.shards);
+  const suspects = named.size > 0 ? [] : plan.shards.filter((status) => mayBeLost(context.view, status));
+  const view = await askSilentMembers(context, [...named.keys(), ...suspects.map(({ shardId }) => shardId)]);
   const notNow: NotNow[] = [];
-  const recoveries = request.shards.length > 0 ? chosen(view, request.shards) : allLost(view, plan, notNow);
+  const recoveries = named.size > 0 ? chosen(view, named, givenUp) : allLost(view, suspects, givenUp, notNow);
   const planHash = hashOf(view, recoveries);
   const hosts = silentHosts(view, recoveries);
   const losing = recoveries.filter(({ loss }) => loss.mayLose || loss.knownLost > 0).map(({ loss }) => loss.shardId);
@@ -64,6 +82,7 @@ export async function recoverShards(context: OrderContext, plan: Plan, request: 
     const { lineage, configChangeIndex: cci } = loss.membership;
     return { shardId: loss.shardId, survivor: { replicaId, hostId, dataSetId }, lineage, cci };
   });
+  for (const { shardId } of entries) master.loop.giveUp(shardId, givenUp);
   await master.store.commit({ kind: "recoverShards", entries, lostHosts: hosts, reason, atMs });
   master.loop.poke();
   const { shards } = master.store.view();
@@ -71,12 +90,22 @@ export async function recoverShards(context: OrderContext, plan: Plan, request: 
   return { ...summary, shards: begun, begun: true };
 }
 
-function chosen(view: PlanView, choices: readonly Choice[]): Recovery[] {
+function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaId> {
   if (choices.length > SHARDS_MAX) invalid(`${choices.length} shards are named, expected at most ${SHARDS_MAX}`);
   const named = new Map(choices.map((c) => [c.shardId ?? 0, c.replicaId ?? 0]));
   if (named.size !== choices.length) invalid("a shard is named twice");
+  return named;
+}
+
+/** A shard whose silent members answer has not lost its quorum, but the operator is to learn why it is not offered. */
+function mayBeLost(view: PlanView, { shardId, health }: ShardStatus): boolean {
+  if (health === "quorumLost") return true;
+  return (health === "noLeader" || health === "degraded") && silentMemberHosts(view, shardId).length > 0;
+}
+
+function chosen(view: PlanView, named: ReadonlyMap<ShardId, ReplicaId>, givenUp: ReadonlySet<HostId>): Recovery[] {
   return [...named].map(([shardId, replicaId]) => {
-    const found = recoveryOf(view, shardId);
+    const found = recoveryOf(view, shardId, givenUp);
     if ("code" in found) throw new OpError(found.code, found.text);
     return replicaId === 0 ? found : { ...found, survivor: survivorOf(found, replicaId) };
   });
@@ -94,26 +123,32 @@ function survivorOf({ loss, survivor: best }: Recovery, replicaId: ReplicaId): S
   throw new OpError("DL_ERR_HOLDS_LESS", what);
 }
 
-function allLost(view: PlanView, plan: Plan, notNow: NotNow[]): Recovery[] {
+function allLost(
+  view: PlanView,
+  suspects: readonly ShardStatus[],
+  givenUp: ReadonlySet<HostId>,
+  notNow: NotNow[],
+): Recovery[] {
   const recoveries: Recovery[] = [];
-  for (const { shardId, health } of plan.shards) {
-    if (health !== "quorumLost") continue;
-    const found = recoveryOf(view, shardId);
-    if ("code" in found) notNow.push({ shardId, text: found.text });
-    else if (recoveries.length < SHARDS_MAX) recoveries.push(found);
+  for (const { shardId, health } of suspects) {
+    const found = recoveryOf(view, shardId, givenUp);
+    if ("code" in found) {
+      const isTold = health === "quorumLost" || found.code === "DL_ERR_UNSAFE" || !found.over;
+      if (isTold) notNow.push({ shardId, text: found.text });
+    } else if (recoveries.length < SHARDS_MAX) recoveries.push(found);
     else notNow.push({ shardId, text: `in the next plan: one has at most ${SHARDS_MAX} shards` });
   }
   return recoveries;
 }
 
-function recoveryOf(view: PlanView, shardId: ShardId): Recovery | NoLoss {
+function recoveryOf(view: PlanView, shardId: ShardId, givenUp: ReadonlySet<HostId>): Recovery | NoLoss {
   const open = view.db.operations.get(view.db.shards.get(shardId)?.operationId ?? 0);
   if (open?.kind === "recover") {
     const text = `operation ${open.operationId} is already recovering shard ${shardId}`;
     return { code: "DL_ERR_OPERATION_OPEN", text, over: false };
   }
-  const loss = shardLoss(view, shardId);
-  if ("code" in loss) return loss;
+  const loss = shardLoss(view, shardId, givenUp);
+  if ("code" in loss) return loss.code === "DL_ERR_UNSAFE" ? { ...loss, text: `${loss.text}; ${OVERRIDE}` } : loss;
   const [survivor] = loss.survivors;
   if (survivor === undefined) throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has a loss without survivors`);
   return { loss, survivor };
@@ -133,7 +168,7 @@ function hashOf(view: PlanView, recoveries: readonly Recovery[]): string {
     loss.membership.configChangeIndex,
     [survivor.replicaId, survivor.hostId, survivor.dataSetId],
     loss.survivors.map((s) => [s.replicaId, s.logEnd.term, s.logEnd.index]),
-    loss.lost.map((m) => m.replicaId),
+    loss.lost.map((m) => (m.runs ? [m.replicaId, "runs"] : m.replicaId)),
   ]);
   const text = JSON.stringify([view.db.deploymentId, facts]);
   return createHash("sha256").update(text).digest("hex").slice(0, 16);

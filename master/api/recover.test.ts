@@ -56,7 +56,8 @@ describe("recovery of lost quorums", () => {
     const file = d.pathOf("plan.json");
     const command = (...args: string[]) =>
       runCli(["--master", d.members.map((m) => m.apiAddress).join(","), "--timeout", "60s", "recover", ...args]);
-    assert.equal(await command("--out", file), 0);
+    assert.notEqual(await command("--dry-run", "--give-up", "host-0,nobody"), 0);
+    assert.equal(await command("--give-up", "host-0,host-1", "--out", file), 0);
     const { planHash } = plan;
     assert.equal(JSON.parse(await readFile(file, "utf8")).planHash, planHash);
     assert.notEqual(await command("--plan", file, "--yes", "0123456789abcdef"), 0);

@@ -42,7 +42,9 @@ function shardLines({ loss, survivor }: Recovery): string[] {
     ...others.map(
       (s) => `  excluded, though available: replica ${s.replicaId} on ${s.hostId}, up to ${s.logEnd.index}`,
     ),
-    ...lost.map((m) => `  excluded: replica ${m.replicaId} on ${m.hostId}: ${m.why}`),
+    ...lost.map(
+      (m) => `  ${m.runs ? "GIVEN UP, THOUGH IT RUNS" : "excluded"}: replica ${m.replicaId} on ${m.hostId}: ${m.why}`,
+    ),
   ];
   if (knownLost > 0) lines.push(`  LOST: at least ${knownLost} entries that were committed after ${logEnd.index}`);
   else if (mayLose) lines.push("  MAY BE LOST: writes that only lost members had acknowledged");

@@ -11,6 +11,7 @@ import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkSupported } from "../db/index.js";
 import { readManifest } from "../loop/index.js";
 import { orderRestore, type Plan, type RestoreOrder, SOURCE } from "../plan/index.js";
+import { askSilentMembers } from "./ask-silent.js";
 import { type Audit, auditText, invalid } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 import { messageLines } from "./message-lines.js";
@@ -43,15 +44,17 @@ interface Exported {
  * Rejects with DL_ERR_INVALID_ARGUMENT if the directory cannot be used. For explicitly named shards also with the
  * errors of `orderRestore`, and with those of reading an export.
  */
-export async function restoreShards({ env, master, view }: OrderContext, plan: Plan, request: RestoreRequest) {
+export async function restoreShards(context: OrderContext, plan: Plan, request: RestoreRequest) {
+  const { env, master } = context;
   const { directory, shardIds, dryRun } = request;
   const isUploaded = directory === "";
-  if (isUploaded) checkSupported(view.db, "createCopy");
+  if (isUploaded) checkSupported(context.view.db, "createCopy");
   else if (!SOURCE.test(path.join(directory, "shard-1"))) {
     invalid(`directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without blanks`);
   }
   const why = auditText(request);
   const lost = plan.shards.filter(({ health }) => health === "quorumLost").map(({ shardId }) => shardId);
+  const view = await askSilentMembers(context, shardIds.length > 0 ? shardIds : lost);
   const restored: Restored[] = [];
   const notNow: { readonly shardId: ShardId; readonly text: string }[] = [];
   for (const shardId of shardIds.length > 0 ? new Set(shardIds) : lost) {

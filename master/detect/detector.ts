@@ -18,13 +18,16 @@ import { type Attempt, type Contacts, judgeContacts } from "./isolation.js";
 import { MachineTally } from "./machines.js";
 import { OutageGuard } from "./outage.js";
 import type { DetectTiming } from "./timing.js";
-import type { DetectorView, HostState, HostView, Liveness, Mode, RegisteredHost } from "./types.js";
+import type { DetectorView, HostState, HostView, Inquiry, Liveness, Mode, RegisteredHost } from "./types.js";
 import { ZoneGuard } from "./zones.js";
 
 const KNOWN_PART = 0.9;
 const BRAKE_FRACTION = 0.1;
 /** Maximum number of hosts that a reason names. */
 const NAMED_MAX = 8;
+const PENDING: Inquiry = { kind: "pending" };
+const ANSWERS = "answers on its API port: check its connection to NATS";
+const NO_MACHINE = { machine: "", baseMs: Number.NEGATIVE_INFINITY };
 const NO_COVERAGE = { led: 0, shards: 0, knowsHosts: false };
 
 export class FailureDetector {
@@ -50,6 +53,8 @@ export class FailureDetector {
   /** The silent hosts that count in an outage. */
   #awaited: readonly HostId[] = [];
   #downs = 0;
+  /** The inquiry of a silent host that has no result yet. */
+  #unasked: Inquiry | undefined;
   /** See Contacts. Updated at each tick. */
   #unreached: Contacts["unreached"] = new Set();
   /** Hosts that leaders on live hosts miss. Computed on demand, once per evaluation of all hosts. */
@@ -114,6 +119,40 @@ export class FailureDetector {
     return { code, detail: `the masters do not trust this directory: ${this.#hosts.get(hostId)?.stranger ?? ""}` };
   }
 
+  /** From now on a silent host counts as being asked until `onInquiry` gives the result. */
+  expectInquiries(): void {
+    this.#unasked = PENDING;
+  }
+
+  /** Returns false if the result is outdated, because the host has reported meanwhile. */
+  onInquiry(hostId: HostId, inquiry: Inquiry): boolean {
+    const host = this.#hosts.get(hostId);
+    if (host === undefined || this.#fresh(host)) return false;
+    host.inquiry = inquiry;
+    return true;
+  }
+
+  get reportIntervalMs(): number {
+    return this.#timing.reportIntervalMs;
+  }
+
+  /**
+   * Time for which this master has heard the hosts of at most one machine, or none if there is only one. Hosts that
+   * nobody expects to report do not count.
+   */
+  aloneMs(): number {
+    let [latest, second] = [NO_MACHINE, NO_MACHINE];
+    for (const { hostId, registered, machine: reported, baseMs, stopping } of this.#hosts.values()) {
+      if (stopping || registered?.removed || registered?.acknowledged || registered?.maintenance) continue;
+      const machine = registered?.machine || reported || hostId;
+      if (baseMs > latest.baseMs)
+        [latest, second] = [{ machine, baseMs }, machine === latest.machine ? second : latest];
+      else if (baseMs > second.baseMs && machine !== latest.machine) second = { machine, baseMs };
+    }
+    if (latest === NO_MACHINE) return 0;
+    return this.#clock.nowMs - (second === NO_MACHINE ? latest : second).baseMs;
+  }
+
   /** True if the registry says that the host was removed. */
   isRemoved(hostId: HostId): boolean {
     return this.#hosts.get(hostId)?.registered?.removed === true;
@@ -163,6 +202,7 @@ export class FailureDetector {
       this.#reported.clear();
       this.#outage.end();
       this.#zones.reset();
+      for (const host of this.#hosts.values()) host.inquiry = undefined;
       // D4: an age that includes an interruption is not reliable.
       for (const host of this.#hosts.values()) {
         if (!host.heard || host.gaps !== this.#clock.gaps) this.#restartTtl(host);
@@ -403,10 +443,12 @@ export class FailureDetector {
     const ageMs = this.#clock.nowMs - host.baseMs;
     const missedByPeers = liveness === "down" || (liveness === "disconnected" && this.#missedByPeers(host));
     const { hostId, state, sinceMs, incarnation, dataSetId } = host;
-    const reason = this.#reason(host, liveness, missedByPeers);
     const fresh = this.#fresh(host);
+    const inquiry = fresh || host.registered === undefined ? undefined : (host.inquiry ?? this.#unasked);
+    const own = this.#reason(host, liveness, missedByPeers);
+    const reason = inquiry?.kind !== "answered" ? own : `${own === "" ? "silent" : own}; it ${ANSWERS}`;
     const reached = !this.#unreached.has(hostId);
-    const evidence = { missedByPeers, reached, reason };
+    const evidence = { missedByPeers, reached, reason, inquiry };
     // While its zone is held, the host is still expected back.
     const longSilent = host.longSilent && !this.#zones.holds(host.registered?.zone ?? "", this.#clock.nowMs);
     const unheard = !fresh && this.#isReporting(host);
@@ -448,19 +490,29 @@ export class FailureDetector {
     if (this.#clock.nowMs < this.#quietUntilMs)
       return { mode: "observer", reasons: ["just reconnected to the message bus"] };
     if (!this.#warm) return { mode: "warming", reasons: ["new leader, waiting for reports"] };
-    if (this.#outageLevel === "observe") return { mode: "observer", reasons: [outageText(this.#awaited)] };
+    if (this.#outageLevel === "observe") return { mode: "observer", reasons: [this.#outageText()] };
     const zones = this.#zones.reasons(this.#clock.nowMs);
     if (this.#outageLevel === "brake")
       return { mode: "braked", reasons: ["many hosts silent: repairs slowed down", ...zones] };
     return { mode: "normal", reasons: zones };
   }
+
+  #outageText(): string {
+    const awaited = this.#awaited;
+    if (awaited.length === 0) return "large outage: the hosts are back, and repairs resume if they keep reporting";
+    const answers = (hostId: HostId): boolean => this.#hosts.get(hostId)?.inquiry?.kind === "answered";
+    const [running, gone] = [awaited.filter(answers), awaited.filter((hostId) => !answers(hostId))];
+    const texts = [
+      gone.length === 0 ? "" : `acknowledge or bring them back; waiting for ${namesOf(gone)}`,
+      running.length === 0 ? "" : `check NATS, because these answer on their API port: ${namesOf(running)}`,
+    ];
+    return ["large outage: too many hosts silent at once", ...texts.filter((text) => text !== "")].join("; ");
+  }
 }
 
-function outageText(awaited: readonly HostId[]): string {
-  if (awaited.length === 0) return "large outage: the hosts are back, and repairs resume if they keep reporting";
-  const more = awaited.length > NAMED_MAX ? ` and ${awaited.length - NAMED_MAX} more` : "";
-  const hosts = `${awaited.slice(0, NAMED_MAX).join(", ")}${more}`;
-  return `large outage: too many hosts silent at once; acknowledge or bring them back; waiting for ${hosts}`;
+function namesOf(hostIds: readonly HostId[]): string {
+  const more = hostIds.length > NAMED_MAX ? ` and ${hostIds.length - NAMED_MAX} more` : "";
+  return `${hostIds.slice(0, NAMED_MAX).join(", ")}${more}`;
 }
 
 /** Hosts without a zone are not counted. */

@@ -5,7 +5,7 @@
 import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
 import type { DetectTiming } from "./timing.js";
-import type { HostState, Liveness, RegisteredHost } from "./types.js";
+import type { HostState, Inquiry, Liveness, RegisteredHost } from "./types.js";
 
 /**
  * stale: the report is from an older start, an older copy of the directory, or a replaced data set. cloned: it is from
@@ -53,6 +53,10 @@ export class TrackedHost {
   reporting = false;
   /** See HostView. Only a report resets it, a restarted timeout does not. */
   longSilent = false;
+  /** The last result of asking it since its last report. */
+  inquiry: Inquiry | undefined;
+  /** Value of the label `machine` in its last report; empty = none. */
+  machine = "";
   coolUntilMs = -1;
   restartedUntilMs = -1;
   /**
@@ -158,6 +162,8 @@ export class TrackedHost {
     this.silentSinceMs = undefined;
     this.longSilent = false;
     this.reporting = true;
+    this.inquiry = undefined;
+    this.machine = info.labels["machine"] ?? "";
     this.stopping = info.stopping;
     this.missing = missingOf(info, timing.peerEvidenceMs);
     this.contacts = info.contacts ?? [];

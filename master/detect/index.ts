@@ -16,6 +16,7 @@ export {
   type DetectorView,
   type HostState,
   type HostView,
+  type Inquiry,
   type Liveness,
   type Mode,
   type RegisteredHost,

@@ -1,5 +1,6 @@
 /** The read-only results of failure detection. */
-import type { DataSetId, HostId, Incarnation } from "../../shared/types/ids.js";
+import type { RunningReplica } from "../../shared/types/host-answer.js";
+import type { DataSetId, HostId, Incarnation, ShardId } from "../../shared/types/ids.js";
 import type { MasterView } from "../db/index.js";
 
 /**
@@ -30,6 +31,16 @@ export type HostState =
 /** Depends only on the age of the last report and on evidence from peers, not on settings by operators or the host. */
 export type Liveness = "unknown" | "up" | "suspect" | "disconnected" | "down";
 
+/** The result of asking a silent host on its API port, directly and through other hosts. */
+export type Inquiry =
+  | { readonly kind: "pending" }
+  | { readonly kind: "unanswered"; readonly why: string }
+  | {
+      readonly kind: "answered";
+      readonly dataSetId: DataSetId;
+      readonly replicas: ReadonlyMap<ShardId, RunningReplica>;
+    };
+
 export interface HostView {
   readonly hostId: HostId;
   readonly state: HostState;
@@ -45,6 +56,8 @@ export interface HostView {
    * It was silent for longer than the window of an outage, before any large outage began, and has not reported since.
    */
   readonly longSilent: boolean;
+  /** Undefined while the host is fresh, and if it is not registered. */
+  readonly inquiry?: Inquiry | undefined;
   readonly ageMs: number;
   /** Effective time at which `state` was entered. */
   readonly sinceMs: number;

@@ -15,7 +15,15 @@ test("a host that becomes Down is reported at the next tick, and once", async ()
     status: () => ({ connected: true, connects: 1, lost: 0 }),
     onStatus: () => () => {},
   };
-  const detector = { downs: 0, onProbe: () => {}, onLink: () => {}, onStall: () => {}, tick: () => {} };
+  const detector = {
+    downs: 0,
+    onProbe: () => {},
+    onLink: () => {},
+    onStall: () => {},
+    tick: () => {},
+    aloneMs: () => 0,
+    reportIntervalMs: 1_000,
+  };
   const reportedMs: number[] = [];
   const times = { tickMs: 250, loopLagMs: 1_000 };
   const onDown = () => reportedMs.push(world.nowMs);

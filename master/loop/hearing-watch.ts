@@ -1,9 +1,10 @@
 /**
  * Detects when this master itself cannot hear: the bus is down, a probe sent to itself is lost, or the event loop
  * stalled. It informs the detector, so that silent hosts are not blamed, and reports when the detector declares a host
- * Down.
+ * Down. A master that does not hear itself, or hears only one machine, moves to another NATS server.
  */
 import type { Bus } from "../../shared/bus/port.js";
+import { ServerSearch } from "../../shared/bus/server-search.js";
 import { probeSubject } from "../../shared/bus/subjects.js";
 import type { Env, TimerHandle } from "../../shared/env/env.js";
 import { isOpError } from "../../shared/errors.js";
@@ -11,8 +12,11 @@ import type { FailureDetector } from "../detect/index.js";
 
 export interface WatchOptions {
   readonly env: Env;
-  readonly bus: Pick<Bus, "publish" | "subscribe" | "status" | "onStatus">;
-  readonly detector: Pick<FailureDetector, "onProbe" | "onLink" | "onStall" | "tick" | "downs">;
+  readonly bus: Pick<Bus, "publish" | "subscribe" | "status" | "onStatus" | "move">;
+  readonly detector: Pick<
+    FailureDetector,
+    "onProbe" | "onLink" | "onStall" | "tick" | "downs" | "aloneMs" | "reportIntervalMs"
+  >;
   readonly deploymentId: number;
   /** Part of the subject of this master's probes. */
   readonly masterId: string;
@@ -24,6 +28,11 @@ export interface WatchOptions {
 
 const PROBE = new Uint8Array(0);
 const PROBE_INTERVAL_MS = 500;
+/** Below the detector's `probeTimeoutMs`, so that a move which succeeds does not interrupt this master. */
+const MOVE_AFTER_PROBES = 3;
+/** Long enough for the hosts to try the other servers first: then they find this master where it is. */
+const MOVE_AFTER_INTERVALS = 6;
+const MOVE_AFTER_MS_MIN = 6_000;
 
 export class SelfWatch {
   readonly #options: WatchOptions;
@@ -32,15 +41,26 @@ export class SelfWatch {
   #lastTickMs: number;
   #lastProbeMs = Number.NEGATIVE_INFINITY;
   #downs = 0;
+  /** Probes that were sent since the last one returned. */
+  #probesOut = 0;
+  readonly #searches: { readonly self: ServerSearch; readonly hosts: ServerSearch };
 
   constructor(options: WatchOptions) {
     this.#options = options;
     this.#lastTickMs = options.env.now();
+    const { bus, env } = options;
+    this.#searches = {
+      self: new ServerSearch(bus, env, "this master itself"),
+      hosts: new ServerSearch(bus, env, "the hosts of other machines"),
+    };
   }
 
   start(): void {
     const { bus, env, detector, deploymentId, masterId, tickMs } = this.#options;
-    const probe = bus.subscribe(probeSubject(deploymentId, masterId), () => detector.onProbe(env.now()));
+    const probe = bus.subscribe(probeSubject(deploymentId, masterId), () => {
+      this.#probesOut = 0;
+      detector.onProbe(env.now());
+    });
     detector.onLink(bus.status().connected, env.now());
     this.#release.push(
       () => probe.close(),
@@ -54,6 +74,13 @@ export class SelfWatch {
     for (const release of this.#release) release();
   }
 
+  #search(): void {
+    const { detector } = this.#options;
+    const { self, hosts } = this.#searches;
+    self.look(this.#probesOut * PROBE_INTERVAL_MS, MOVE_AFTER_PROBES * PROBE_INTERVAL_MS);
+    hosts.look(detector.aloneMs(), Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * detector.reportIntervalMs));
+  }
+
   #tick(): void {
     const { env, bus, detector, deploymentId, masterId, tickMs, loopLagMs, onDown } = this.#options;
     const nowMs = env.now();
@@ -62,9 +89,12 @@ export class SelfWatch {
     if (lateMs > loopLagMs) detector.onStall(lateMs, nowMs);
     if (nowMs - this.#lastProbeMs >= PROBE_INTERVAL_MS) {
       this.#lastProbeMs = nowMs;
+      this.#search();
       try {
         bus.publish(probeSubject(deploymentId, masterId), PROBE);
+        this.#probesOut += 1;
       } catch (error) {
+        this.#probesOut = 0;
         // Not connected. The bus status reports that already.
         if (!isOpError(error)) throw error;
       }

@@ -95,6 +95,7 @@ export class LeaderLoop {
   readonly #dirtyShards = new DirtyShards();
   readonly #intake = new ReportIntake();
   readonly #leaderOrders: LeaderOrders;
+  readonly #givenUp = new Map<ShardId, ReadonlySet<HostId>>();
   #planner: PlannerAnswer | undefined;
   #planMs = 0;
   /** The next plan starts after `GATHER_MS`, because the last one committed commands. Never twice in a row. */
@@ -136,6 +137,12 @@ export class LeaderLoop {
   orderLeader(shardId: ShardId, replicaId: ReplicaId): void {
     this.#leaderOrders.add(shardId, replicaId);
     this.poke();
+  }
+
+  /** Sets PlanView.givenUp for the next recovery of the shard. */
+  giveUp(shardId: ShardId, hostIds: ReadonlySet<HostId>): void {
+    if (hostIds.size === 0) this.#givenUp.delete(shardId);
+    else this.#givenUp.set(shardId, hostIds);
   }
 
   /** Sets PlanView.planner from the next cycle on, until this leadership ends. */
@@ -260,6 +267,7 @@ export class LeaderLoop {
       balanceUntilMs: this.#balanceUntilMs,
       refusals: dispatcher.refusals,
       leaderOrders: this.#leaderOrders.open(image),
+      givenUp: this.#givenUp,
       planner: this.#planner,
       wallClockMs: env.wallClockMs(),
     };
@@ -279,6 +287,7 @@ export class LeaderLoop {
     this.#dirtyShards.clear();
     this.#intake.clear();
     this.#leaderOrders.clear();
+    this.#givenUp.clear();
     this.#planner = undefined;
     this.#eventDetector.clear();
     this.#leaderEvents.clear();

@@ -37,6 +37,7 @@ import { Registry, type RegistrySource, registryPage } from "./registry-source.j
 import { Dispatcher } from "./request-dispatch.js";
 import { Scrubber, type StateSource } from "./scrub.js";
 import { hostStates } from "./scrub-source.js";
+import { type AskHost, askOverApi, SilentHosts } from "./silent-hosts.js";
 import { SpareMasters } from "./spare-masters.js";
 import { Store } from "./store.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
@@ -89,6 +90,8 @@ export interface MasterOptions {
   readonly host?: Pick<NodeHostOptions, "files" | "factories" | "metrics">;
   /** For tests: replaces the gRPC calls that read state hashes. */
   readonly states?: StateSource;
+  /** For tests: replaces the gRPC calls that ask silent hosts. */
+  readonly askHost?: AskHost;
   /** For tests: called at the end of each step of the leader loop. */
   readonly onStep?: (step: LoopStep) => void;
 }
@@ -108,6 +111,7 @@ export class Master {
   readonly backups: BackupOperations;
   readonly peers: MasterPeers;
   readonly certificates: MasterCertificates;
+  readonly silentHosts: SilentHosts;
   readonly spares: SpareMasters;
   readonly emptyMasters: EmptyMasters;
   readonly unverified: UnverifiedSenders;
@@ -188,6 +192,8 @@ export class Master {
     this.peers = new MasterPeers(() => this.members().filter((member) => member.replicaId !== replicaId), access);
     this.certificates = new MasterCertificates(env, mutualTls, this.peers);
     this.backups = new BackupOperations({ env, store, access, peers: this.peers, view: () => this.loop.view() });
+    const ask = options.askHost ?? askOverApi(access);
+    this.silentHosts = new SilentHosts({ env, detector, ask, onChange: () => this.loop.poke() });
     const source = options.states ?? hostStates(access);
     this.scrubber = new Scrubber({ env, view: () => this.loop.view(), commit, source });
     const tickMs = Math.max(20, Math.min(250, timing.reportIntervalMs / 4));
@@ -262,6 +268,7 @@ export class Master {
     this.backups.close();
     this.certificates.close();
     this.peers.close();
+    this.silentHosts.close();
     await this.scrubber.stop();
     await this.loop.stop();
     await this.store.stepDown();
@@ -302,7 +309,9 @@ export class Master {
     this.#publishNews();
     this.backups.settle();
     void this.certificates.refresh();
-    this.#versionLog.write(this.loop.view());
+    const view = this.loop.view();
+    this.#versionLog.write(view);
+    this.silentHosts.look(view);
   }
 
   #publishNews(): void {

@@ -28,6 +28,7 @@ export {
   type ShardLoss,
   type Survivor,
   shardLoss,
+  silentMemberHosts,
 } from "./repair/survivors.js";
 export { successorsOf } from "./successors.js";
 export {

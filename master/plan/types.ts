@@ -101,6 +101,11 @@ export interface PlanView {
   readonly refusals: ReadonlyMap<string, HostResult>;
   /** Replicas to which operators ordered the leadership of their shards. Default: none. */
   readonly leaderOrders?: ReadonlyMap<ShardId, ReplicaId> | undefined;
+  /**
+   * For each shard, the hosts whose replicas an operator gives up in its recovery although they run. Only the master that
+   * took the order knows them: its successor cancels such a recovery. Default: none.
+   */
+  readonly givenUp?: ReadonlyMap<ShardId, ReadonlySet<HostId>> | undefined;
   readonly planner?: PlannerAnswer | undefined;
   /** Used for timestamps that people read, and for the end of maintenance. */
   readonly wallClockMs: number;

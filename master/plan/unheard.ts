@@ -1,15 +1,53 @@
 /**
  * Tells a gap in the reports from a failure, for the status of a shard. When a NATS server ends, hosts and masters
- * reconnect at different moments, and for a few seconds reports are missing while every shard serves.
+ * reconnect at different moments, and for a few seconds reports are missing while every shard serves. A cut link can
+ * keep reports away for long. Then the hosts that masters ask, and the members that report, show what still runs.
  *
- * Invariant: this only keeps a shard from being shown as failed. No action relies on a host that is not heard.
+ * Invariant: this only keeps a shard from being shown as failed, and a replica from being given up. No action relies on a host that is not heard.
  */
-import type { HostId, ShardId } from "../../shared/types/ids.js";
-import type { PlanContext } from "./context.js";
-import { mayVote, type ShardFacts } from "./shard-status.js";
 
-/** The host of the shard's leader, if it is unheard and no member that reports has given that leader up. */
+import type { RunningReplica } from "../../shared/types/host-answer.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
+import type { ShardRecord } from "../db/index.js";
+import type { PlanContext } from "./context.js";
+import { type MemberFacts, mayVote, type ShardFacts } from "./shard-status.js";
+
+type Member = Pick<MemberFacts, "replicaId" | "hostId">;
+
+/** The member as its silent host has described it, if the host has the member's data and runs it. */
+export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Member): RunningReplica | undefined {
+  const { replicaId, hostId } = member;
+  const inquiry = ctx.host(hostId)?.inquiry;
+  if (inquiry?.kind !== "answered") return undefined;
+  const dataSetId = shard.dataSets.get(replicaId) ?? ctx.view.db.hosts.get(hostId)?.dataSetId;
+  const replica = inquiry.replicas.get(shard.shardId);
+  return inquiry.dataSetId === dataSetId && replica?.replicaId === replicaId ? replica : undefined;
+}
+
+/**
+ * True if the host of this member is silent, and a voter that reports follows it as its leader. A voter gives a leader up
+ * after an election timeout, so this also shows a host that cannot be asked.
+ */
+export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replicaId, hostId }: Member): boolean {
+  if (ctx.host(hostId)?.inquiry === undefined) return false;
+  return ctx.view.image.replicasOf(shardId).some(({ hostId: follower, info }) => {
+    return info?.leaderId === replicaId && info.role === "voter" && info.fault === "" && ctx.fresh(follower);
+  });
+}
+
+/** The host of the shard's leader, if that host does not report although the leader is known to run. */
 export function unheardLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
+  const shard = ctx.view.db.shards.get(shardId);
+  if (shard === undefined) return undefined;
+  for (const [replicaId, hostId] of shard.confirmed?.voters ?? []) {
+    const member = { replicaId, hostId };
+    if (answeredReplica(ctx, shard, member)?.isLeader === true || isFollowed(ctx, shard, member)) return hostId;
+  }
+  return lastLeader(ctx, shardId);
+}
+
+/** The host of the last reported leader, if it is unheard and no member that reports has given that leader up. */
+function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   const { image } = ctx.view;
   const claim = image.leaderOf(shardId, (hostId) => ctx.fresh(hostId) || ctx.host(hostId)?.unheard === true);
   if (claim === undefined || ctx.fresh(claim.hostId)) return undefined;
@@ -21,15 +59,21 @@ export function unheardLeader(ctx: PlanContext, shardId: ShardId): HostId | unde
   return isGivenUp ? undefined : claim.hostId;
 }
 
-/** True if the members that may still vote are no quorum, counting those whose reports are merely missing. */
+/**
+ * True if the members that may still vote are no quorum, counting those whose reports are merely missing, and those
+ * whose hosts are being asked or have answered.
+ */
 export function isQuorumKnownLost(ctx: PlanContext, facts: ShardFacts): boolean {
   const { leader, shard, voters, witnesses, quorum } = facts;
   const voting = [...voters, ...witnesses];
   if (voting.filter(mayVote).length >= quorum) return false;
+  if (voters.some((member) => isFollowed(ctx, shard, member))) return false;
   const isLed = leader !== undefined || unheardLeader(ctx, shard.shardId) !== undefined;
   const counted = voting.filter((member) => {
     if (mayVote(member)) return true;
     if (member.condition !== "silent" && member.condition !== "maintenance") return false;
+    if (ctx.host(member.hostId)?.inquiry?.kind === "pending") return true;
+    if (answeredReplica(ctx, shard, member) !== undefined) return true;
     const progress = leader?.info.progress.find(({ replicaId }) => replicaId === member.replicaId);
     if (progress !== undefined) return progress.silentMs <= ctx.view.config.memberSilentMs;
     // An overdue report and a missing leader together are evidence. An interruption of this master's link is none.

@@ -4,6 +4,7 @@
  * once, so a lost one costs one report interval.
  */
 import type { Bus, BusMessage, BusStatus, BusSubscription } from "../../shared/bus/port.js";
+import { ServerSearch } from "../../shared/bus/server-search.js";
 import {
   DISCOVER_SUBJECT,
   deltaSubject,
@@ -54,6 +55,14 @@ export interface NatsMasterClientOptions {
  */
 const ASK_AFTER_FAILURES = 4;
 
+/**
+ * A host moves to another NATS server when it has heard no master for this many report intervals. Masters wait several
+ * times as long (master/loop/hearing-watch.ts), so that the hosts find them first.
+ */
+const MOVE_AFTER_INTERVALS = 1.5;
+const MOVE_AFTER_MS_MIN = 1_000;
+const SILENCE_TICK_MS = 250;
+
 export class NatsMasterClient implements IMasterClient {
   readonly name = "drumline-nats";
   readonly #options: NatsMasterClientOptions;
@@ -71,12 +80,18 @@ export class NatsMasterClient implements IMasterClient {
   #levelStored: Promise<void> | undefined;
   /** Ends the wait for the reply to the last report. */
   #waiting = new AbortController();
+  /** Time since the last message of a master. It is counted in ticks, so that a stall of this process adds little. */
+  #silentMs = 0;
+  /** The time limit of the last report, which is the report interval in force. */
+  #intervalMs: number;
 
   constructor(options: NatsMasterClientOptions) {
     this.#options = options;
     this.#deltas = new DeltaMaker(options.reportIntervalMs, leftToLeader);
     const { bus, env, deploymentId, host } = options;
+    this.#intervalMs = options.reportIntervalMs;
     const onPush = (message: BusMessage): void => {
+      this.#silentMs = 0;
       this.#enqueue(decodeHostRequest(message.payload));
       options.onPushed();
     };
@@ -93,6 +108,7 @@ export class NatsMasterClient implements IMasterClient {
     };
     this.#subscriptions = [
       { close: bus.onStatus(onStatus) },
+      ...(bus.move === undefined ? [] : [this.#watchSilence()]),
       bus.subscribe(rollCallSubject(deploymentId), onRollCall),
       bus.subscribe(hostSubject(deploymentId, host.hostId), guarded(env, onPush)),
       bus.subscribe(
@@ -100,6 +116,16 @@ export class NatsMasterClient implements IMasterClient {
         guarded(env, (message) => this.#learn(message.payload)),
       ),
     ];
+  }
+
+  #watchSilence(): BusSubscription {
+    const { bus, env } = this.#options;
+    const search = new ServerSearch(bus, env, "the masters");
+    const timer = env.timers.every(SILENCE_TICK_MS, () => {
+      this.#silentMs = bus.status().connected ? this.#silentMs + SILENCE_TICK_MS : 0;
+      search.look(this.#silentMs, Math.max(MOVE_AFTER_MS_MIN, MOVE_AFTER_INTERVALS * this.#intervalMs));
+    });
+    return { close: () => timer.cancel() };
   }
 
   stop(): Promise<void> {
@@ -118,6 +144,7 @@ export class NatsMasterClient implements IMasterClient {
    */
   async sendNodeHostInfo(_url: string, info: NodeHostInfo, options?: CallOptions): Promise<void> {
     const timeoutMs = timeoutOf(options);
+    this.#intervalMs = timeoutMs;
     const reply = await this.#first(info, timeoutMs);
     if (!reply.pullAll && reply.pullBuckets.length === 0) return;
     this.#deltas.ask(reply.pullBuckets);
@@ -152,6 +179,7 @@ export class NatsMasterClient implements IMasterClient {
     this.#failures += 1;
     const reply = decodeReportReply(await sent);
     this.#failures = 0;
+    this.#silentMs = 0;
     if (reply.timeMs) host.learnTime?.(reply.timeMs, askedMs);
     if (reply.downAfterMs) host.learnDownAfter?.(reply.downAfterMs);
     host.setSnapshotRate?.(reply.snapshotBytesPerSecond ?? 0);
@@ -205,6 +233,7 @@ export class NatsMasterClient implements IMasterClient {
   #learn(payload: Uint8Array): void {
     const { host } = this.#options;
     const view = decodeRegistryView(payload);
+    this.#silentMs = 0;
     for (const { hostId, raftAddress, incarnation } of view.hosts) {
       if (hostId !== host.hostId) host.learnAddress(hostId, raftAddress, incarnation);
     }

@@ -8,7 +8,7 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { type KnownLeader, RegistryTable } from "../../shared/registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryView } from "../../shared/types/control.js";
-import type { ShardId } from "../../shared/types/ids.js";
+import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { LeaderUpdate } from "../engine/index.js";
 
 /** Requests the page of the registry with the shards after `afterShardId` from the masters. */
@@ -71,6 +71,11 @@ export class RegistryFeed {
   /** API addresses of all hosts that this one has heard of. */
   apiAddresses(): string[] {
     return [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []);
+  }
+
+  /** Undefined if this host has not heard of that one, or it was removed. */
+  apiAddressOf(hostId: HostId): string | undefined {
+    return this.#table.hosts.get(hostId)?.apiAddress;
   }
 
   /** The keyspace of a shard; "" if it has none. Undefined if the shard is unknown: then the masters are asked. */

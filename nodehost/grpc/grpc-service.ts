@@ -23,6 +23,7 @@ import type { HostCalls } from "../api/host-calls.js";
 import { checkAddress } from "../api/options.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
 import type { App } from "../rsm/index.js";
+import { askHandlers } from "./ask-calls.js";
 import { CallStreams } from "./call-streams.js";
 import { callOptions, completedOf, DataCalls } from "./data-calls.js";
 import { deploymentOf, refuseOtherDeployments } from "./deployment-check.js";
@@ -141,6 +142,7 @@ function handlers(
   return {
     ...dataHandlers(host, options.calls),
     ...membershipHandlers(host),
+    ...askHandlers(host, registry),
     ...pinHandlers(host),
     ...uploadHandlers(host, apps),
     async getNodeHostInfo(request) {

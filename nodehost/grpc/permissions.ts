@@ -20,6 +20,8 @@ export const NODE_HOST_ROLES: RoleTable<typeof NODE_HOST_SERVICE & { calls: type
   closeSession: "data",
   queryRaftLog: "data",
   getStateHash: "read",
+  // Makes the host call another one.
+  askHost: "operate",
   markState: "operate",
   requestLeaderTransfer: "operate",
   // Writes to any path on the host's machine that the caller chooses.

@@ -39,6 +39,8 @@ export interface BusCoreOptions {
   readonly env: Pick<Env, "now" | "timers" | "random" | "crc32" | "logger">;
   /** Closes the link permanently. Called once, after all waiting requests were rejected. */
   readonly onClose: () => Promise<void>;
+  /** Implements Bus.move. Default: there is no other server. */
+  readonly onMove?: () => boolean;
   /** Prefix of the subjects for answers. Default `_INBOX`. */
   readonly inboxPrefix?: string | undefined;
 }
@@ -54,6 +56,7 @@ const LONGEST_TIMEOUT_MS = 2 ** 31 - 1;
 export class BusCore implements Bus {
   readonly #env: BusCoreOptions["env"];
   readonly #onClose: () => Promise<void>;
+  readonly #onMove: BusCoreOptions["onMove"];
   readonly #inbox: string;
   readonly #ids: MessageIds;
   readonly #reassembler: Reassembler;
@@ -72,6 +75,7 @@ export class BusCore implements Bus {
   constructor(options: BusCoreOptions) {
     this.#env = options.env;
     this.#onClose = options.onClose;
+    this.#onMove = options.onMove;
     this.#inbox = `${options.inboxPrefix ?? "_INBOX"}.${options.env.random.hex(12)}`;
     this.#ids = new MessageIds(options.env.random.int(2 ** 32));
     this.#reassembler = new Reassembler({ crc32: options.env.crc32, onLost: (count) => this.countLost(count) });
@@ -81,9 +85,13 @@ export class BusCore implements Bus {
 
   // Called by the owner of the link.
 
-  /** Must be called after connecting. Restores the subscriptions before anyone is notified. */
+  /**
+   * Must be called after connecting. Restores the subscriptions before anyone is notified. The link may replace another
+   * one: the bus then stays connected, but the answers to requests in flight are lost.
+   */
   linkUp(link: BusLink): void {
     if (this.#closing !== undefined) return;
+    this.#dropLink("the bus has moved to another server");
     this.#link = link;
     this.#connects += 1;
     link.subscribe(INBOX_SID, `${this.#inbox}.*`);
@@ -98,11 +106,16 @@ export class BusCore implements Bus {
    */
   linkDown(reason: string): void {
     if (this.#link === undefined) return;
+    this.#dropLink(reason);
+    this.#notify();
+  }
+
+  #dropLink(reason: string): void {
+    if (this.#link === undefined) return;
     this.#link = undefined;
     this.#lost += 1;
     this.#reassembler.clear();
     this.#lost += this.#requests.failAll(() => new OpError("DL_ERR_BUS_LOST", reason));
-    this.#notify();
   }
 
   receive(delivery: Delivery): void {
@@ -191,6 +204,10 @@ export class BusCore implements Bus {
     const key = String(this.#nextWait);
     this.#nextWait += 1;
     await this.#readiness.start(key, "no connection to the message bus", options);
+  }
+
+  move(): boolean {
+    return this.#link !== undefined && (this.#onMove?.() ?? false);
   }
 
   close(): Promise<void> {

@@ -5,7 +5,8 @@
  * them in a stale burst, cannot be closed before the first connection, and stops permanently if a server refuses the
  * credentials.
  *
- * Invariants: there is one attempt or connection at a time. Attempts continue until `close`, with a random delay of 0.2
+ * Invariants: there is one attempt or connection at a time, except that `move` makes the next connection before it ends
+ * the last. Attempts continue until `close`, with a random delay of 0.2
  * to 2 s. `close` leaves no socket or timer behind, even if the broker hangs. Bytes waiting for the broker are limited
  * by LIMITS.sendBufferBytesMax. Losing the broker logs one warning, and reconnecting logs one message.
  */
@@ -65,10 +66,17 @@ export function createNatsBus(options: NatsBusOptions): Bus {
 
 const PINGS_OUT_MAX = 2;
 const CLOSE_FLUSH_MS = 1000;
+/** A move skips a server that has not greeted within this time, because the link to it may be the one that is cut. */
+const MOVE_GREETING_MS = 1000;
 const REFUSED =
   "the message bus refuses the credentials; retrying. Set natsUser and natsPassword, natsToken, natsCreds or natsNkey";
 const NO_TLS = "the NATS server does not offer TLS, which natsCa or an address with tls:// requires";
 const LATER_TLS = "the NATS server does not begin with TLS: natsTlsFirst is for servers with handshake_first";
+
+interface Connected {
+  readonly connection: NatsConnection;
+  readonly server: ServerAddress;
+}
 
 class Connector {
   readonly core: BusCore;
@@ -82,6 +90,9 @@ class Connector {
   #warned = false;
   #current: NatsConnection | undefined;
   #running: Promise<void> = Promise.resolve();
+  #moving: Promise<void> | undefined;
+  /** The connection that a move has made. It takes over when the current one has closed. */
+  #successor: Connected | undefined;
 
   constructor(options: NatsBusOptions, servers: readonly ServerAddress[]) {
     this.#options = options;
@@ -90,7 +101,7 @@ class Connector {
     // A random first server, so that the processes of a deployment spread over the cluster.
     this.#nextServer = options.env.random.int(servers.length);
     const { env, inboxPrefix } = options;
-    this.core = new BusCore({ env, inboxPrefix, onClose: () => this.#stop() });
+    this.core = new BusCore({ env, inboxPrefix, onClose: () => this.#stop(), onMove: () => this.#move() });
   }
 
   start(): void {
@@ -104,13 +115,42 @@ class Connector {
       this.#nextServer += 1;
       if (server === undefined) return;
       try {
-        await this.#serve(await this.#dial(server), server);
+        let next: Connected | undefined = { connection: await this.#dial(server), server };
+        while (next !== undefined) next = await this.#serve(next);
       } catch (error) {
         this.#failures += 1;
         this.#sayDown(server, errorText(error));
         if (this.#failures >= this.#servers.length) void this.#findServers();
       }
       await this.#pause();
+    }
+  }
+
+  #move(): boolean {
+    const from = this.#current;
+    if (from === undefined || this.#moving !== undefined || this.#servers.length < 2) return false;
+    this.#moving = this.#moveFrom(from).finally(() => {
+      this.#moving = undefined;
+    });
+    return true;
+  }
+
+  /** Never rejects. If no other server answers, the connection stays. */
+  async #moveFrom(from: NatsConnection): Promise<void> {
+    const [servers, first] = [this.#servers, this.#nextServer];
+    const isWanted = (): boolean => this.#current === from && !this.#abort.signal.aborted;
+    for (let at = first; at < first + servers.length - 1 && isWanted(); at++) {
+      const server = servers[at % servers.length];
+      if (server === undefined) return;
+      try {
+        const connection = await this.#dial(server, MOVE_GREETING_MS);
+        if (!isWanted()) return await closeHard(connection);
+        this.#nextServer = at + 1;
+        this.#successor = { connection, server };
+        return await closeHard(from);
+      } catch (error) {
+        this.#env.logger.debug({ server: serverText(server), error: errorText(error) }, "cannot move to this server");
+      }
     }
   }
 
@@ -129,11 +169,11 @@ class Connector {
     }
   }
 
-  async #dial(server: ServerAddress): Promise<NatsConnection> {
+  async #dial(server: ServerAddress, greetingMs?: number): Promise<NatsConnection> {
     const timeoutMs = this.#options.connectTimeoutMs ?? 5000;
     const { address, offersTls } = await probeServer(server, {
       timers: this.#env.timers,
-      timeoutMs,
+      timeoutMs: greetingMs ?? timeoutMs,
       signal: this.#abort.signal,
       greeting: this.#options.tls?.handshakeFirst !== true,
     });
@@ -150,12 +190,12 @@ class Connector {
     }
   }
 
-  /** Returns when the connection is lost. */
-  async #serve(connection: NatsConnection, server: ServerAddress): Promise<void> {
+  /** Returns when the connection is lost, with its successor if a move has ended it. */
+  async #serve({ connection, server }: Connected): Promise<Connected | undefined> {
     const lost = connection.closed();
     if (this.#abort.signal.aborted) {
       await closeHard(connection);
-      return;
+      return undefined;
     }
     this.#current = connection;
     this.#failures = 0;
@@ -165,9 +205,12 @@ class Connector {
     this.core.linkUp(new NatsLink(connection, this.core, this.#env));
     const reason = await lost;
     this.#current = undefined;
-    if (this.#abort.signal.aborted) return;
+    const successor = this.#successor;
+    this.#successor = undefined;
+    if (successor !== undefined || this.#abort.signal.aborted) return successor;
     this.#sayDown(server, reason instanceof Error ? reason.message : "the connection was closed");
     this.core.linkDown(`the connection to ${serverText(server)} was lost`);
+    return undefined;
   }
 
   /** Logs errors that the broker reports. Returns when the connection ends. */
@@ -217,6 +260,7 @@ class Connector {
       await this.#flush(connection);
       await closeHard(connection);
     }
+    await this.#moving;
     await this.#running;
   }
 

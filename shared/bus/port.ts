@@ -59,6 +59,11 @@ export interface Bus {
   request(subject: string, payload: Uint8Array, options: RequestOptions): Promise<Uint8Array>;
   /** Resolves when the bus is connected. Rejects with DL_ERR_TIMEOUT or DL_ERR_CLOSED. */
   ready(options: RequestOptions): Promise<void>;
+  /**
+   * Begins to change to the next server that answers, and stays connected meanwhile. Open requests reject with
+   * DL_ERR_BUS_LOST at the change. False if there is no connection, no other server, or a move in progress.
+   */
+  move?(): boolean;
   /** Closes the bus. Idempotent. Open requests reject with DL_ERR_CLOSED. */
   close(): Promise<void>;
 }

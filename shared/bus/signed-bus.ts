@@ -104,6 +104,10 @@ class SignedBus implements Bus {
     return this.#bus.ready(options);
   }
 
+  move(): boolean {
+    return this.#bus.move?.() ?? false;
+  }
+
   async close(): Promise<void> {
     for (const subscription of [...this.#subscriptions]) subscription.close();
     await this.#bus.close();

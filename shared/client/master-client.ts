@@ -318,6 +318,7 @@ export class MasterClient {
     for (const { replicaId } of shards) checkCount("survivor", replicaId, 0);
     const reply = await ask(MASTER_SERVICE.recoverShards, {
       shards,
+      giveUp: options.giveUp?.length ? await hostIdsOf(ask, options.giveUp) : [],
       planHash: options.planHash ?? "",
       ...orderOf(options),
     });

@@ -38,7 +38,7 @@ export const NAMES = {
   changeShard: { ...FORCED, ...MEMBERS, name: true, revision: true } satisfies Names<Client.ChangeShardOptions>,
   moveReplica: { ...FORCED, from: true, to: true } satisfies Names<Client.MoveReplicaOptions>,
   restore: { ...ORDER, from: true, shards: true } satisfies Names<Client.RestoreShardsOptions>,
-  recover: { ...ORDER, shards: true, planHash: true } satisfies Names<Client.RecoverShardsOptions>,
+  recover: { ...ORDER, shards: true, giveUp: true, planHash: true } satisfies Names<Client.RecoverShardsOptions>,
   confirm: { ...ORDER, deploymentId: true, lineage: true } satisfies Names<Client.ConfirmRecoveryOptions>,
   backup: { ...CALL_OPTIONS, to: true, keep: true, mastersOnly: true } satisfies Names<Client.BackupOptions>,
   scrub: { ...AUDIT, ...WAIT, shards: true } satisfies Names<Client.ScrubOptions>,

@@ -331,6 +331,11 @@ export interface ScrubResult {
 export interface RecoverShardsOptions extends OrderOptions {
   /** Default: all shards that have lost their quorum. The default `survivor` is the replica with the longest log. */
   readonly shards?: readonly { readonly shard: ShardRef; readonly survivor?: number }[];
+  /**
+   * Hosts, by id or name, whose replicas count as lost even though they are known to run. Without it, a shard with such
+   * a replica is refused.
+   */
+  readonly giveUp?: readonly string[];
   /** From a dry run. Nothing is done if the plan has changed since. */
   readonly planHash?: string;
 }

@@ -250,4 +250,20 @@ export const MASTERS: readonly Mutant[] = [
     invariant: "a replica is blamed for a command that hangs on all",
     tests: ["test/hosts/sick-host.test.ts"],
   },
+  {
+    id: "recover-gives-up-running-member",
+    file: "master/plan/repair/survivors.ts",
+    find: "m.runs && !givenUp.has(m.hostId)",
+    replace: "m.runs && givenUp.has(m.hostId)",
+    invariant: "recover gives up a member that is silent on the bus, but answers (M11)",
+    tests: ["test/system-sim/silent-hosts.test.ts"],
+  },
+  {
+    id: "silent-host-asked-only-directly",
+    file: "master/loop/silent-hosts.ts",
+    find: "const RELAYS_MAX = 3;",
+    replace: "const RELAYS_MAX = 0;",
+    invariant: "one cut link makes masters call a quorum lost (M11)",
+    tests: ["test/system-sim/silent-hosts.test.ts"],
+  },
 ];

@@ -14,6 +14,7 @@ import type { Bus } from "../../shared/bus/port.js";
 import type { HostId } from "../../shared/types/ids.js";
 import { SimCluster, type SimMachine } from "../hosts/sim-cluster.js";
 import type { VirtualWorld } from "../hosts/virtual-world.js";
+import { askHostFrom } from "./asking.js";
 import type { SystemOptions } from "./options.js";
 import { type BusTap, ProcessBus } from "./process-bus.js";
 
@@ -240,6 +241,7 @@ export class SimSystem {
       tuning: this.#tuning(),
       rttMs,
       host: { files, factories },
+      askHost: askHostFrom(this, number, env),
       onFatal: (error) => this.#listeners.failed(machine, error),
       onStep: (step) => this.#listeners.masterStep(number, step),
     });

@@ -49,7 +49,7 @@ export interface RestoreInput {
 
 /**
  * Throws DL_ERR_SHARD_NOT_FOUND, DL_ERR_OPERATION_OPEN, DL_ERR_REJECTED if a member with data exists,
- * DL_ERR_SHARD_NOT_READY if that is not known yet, and DL_ERR_NOT_PLACEABLE.
+ * DL_ERR_UNSAFE if a silent one runs, DL_ERR_SHARD_NOT_READY if that is not known yet, and DL_ERR_NOT_PLACEABLE.
  */
 export function orderRestore(view: PlanView, { shardId, from, why, hostId }: RestoreInput): RestoreOrder {
   const ctx = new PlanContext(view, view.detector.effectiveMs, 0);

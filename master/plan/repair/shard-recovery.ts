@@ -2,7 +2,8 @@
  * Executes the recovery that an operator confirmed after a loss of quorum: asks the survivor's host to continue alone,
  * until the survivor leads in the next lineage. After that, normal repair adds the missing members.
  *
- * Invariants: no request is sent while a quorum exists or another survivor has a more complete log. A pause, a hold or
+ * Invariants: no request is sent while a quorum exists, another survivor has a more complete log, or a lost member is
+ * known to run. A pause, a hold or
  * a large outage does not stop a recovery, as it is meant for just these cases. Only reports complete it, so a new
  * master can continue it.
  */
@@ -29,7 +30,7 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ctx.restraints.join("; "));
   const info = ctx.fresh(hostId) ? ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId) : undefined;
   if (info?.fault === "" && info.lineage > step.expectedLineage) return waiting(doing, "until it leads");
-  const loss = lossOf(ctx, facts.shard);
+  const loss = lossOf(ctx, facts.shard, ctx.view.givenUp?.get(facts.shard.shardId));
   if ("code" in loss) {
     return loss.over ? acting(finish(ctx, operation, "canceled", loss.text), doing) : waiting(doing, loss.text);
   }

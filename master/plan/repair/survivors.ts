@@ -6,15 +6,19 @@
  * The survivor whose last entry has the highest (term, index) holds every committed entry that any survivor holds, as
  * in a Raft election. The applied index is no criterion: a follower may have acknowledged a write without knowing that
  * it was committed.
+ *
+ * Invariant: no member counts as lost before its silent host was asked, nor while it is known to run, unless the operator
+ * gives up its host by name. It may have writes that no survivor has, and acknowledge more.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { LogEnd } from "../../../shared/types/control.js";
 import type { DataSetId, HostId, Index, ReplicaId, ShardId } from "../../../shared/types/ids.js";
-import type { Membership, Role } from "../../../shared/types/membership.js";
+import { type Membership, membersOf, type Role } from "../../../shared/types/membership.js";
 import { compareMembership, type ShardRecord } from "../../db/index.js";
 import { PlanContext } from "../context.js";
 import { type MemberFacts, type ShardFacts, shardFacts } from "../shard-status.js";
 import type { PlanView } from "../types.js";
+import { answeredReplica, isFollowed } from "../unheard.js";
 
 /** A member whose data is available. */
 export interface Survivor {
@@ -34,6 +38,8 @@ export interface LostMember {
   readonly why: string;
   /** Its host is silent. The replica may still run without being visible to the masters. */
   readonly silent: boolean;
+  /** It is known to run with its data. */
+  readonly runs: boolean;
 }
 
 export interface ShardLoss {
@@ -59,16 +65,27 @@ export interface NoLoss {
   readonly allLost?: readonly LostMember[];
 }
 
+const NOBODY: ReadonlySet<HostId> = new Set();
+
+/** The hosts to ask before the loss of a shard is judged: those of its members that do not report. */
+export function silentMemberHosts({ db, detector, image }: PlanView, shardId: ShardId): HostId[] {
+  const fresh = (hostId: HostId): boolean => detector.hosts.get(hostId)?.fresh === true;
+  if (image.leaderOf(shardId, fresh) !== undefined) return [];
+  const memberships = [db.shards.get(shardId)?.confirmed, ...image.replicasOf(shardId).map((r) => r.info?.membership)];
+  const hostIds = memberships.flatMap((m) => (m === undefined ? [] : [...membersOf(m)].map(([, hostId]) => hostId)));
+  return [...new Set(hostIds)].filter((hostId) => !fresh(hostId));
+}
+
 /** The loss of one shard, as shown to an operator. */
-export function shardLoss(view: PlanView, shardId: ShardId): ShardLoss | NoLoss {
+export function shardLoss(view: PlanView, shardId: ShardId, givenUp = NOBODY): ShardLoss | NoLoss {
   const shard = view.db.shards.get(shardId);
   if (shard === undefined || shard.tombstone) {
     return { code: "DL_ERR_SHARD_NOT_FOUND", text: `shard ${shardId} is not known, or deleted`, over: true };
   }
-  return lossOf(new PlanContext(view, view.detector.effectiveMs, 0), shard);
+  return lossOf(new PlanContext(view, view.detector.effectiveMs, 0), shard, givenUp);
 }
 
-export function lossOf(ctx: PlanContext, shard: ShardRecord): ShardLoss | NoLoss {
+export function lossOf(ctx: PlanContext, shard: ShardRecord, givenUp = NOBODY): ShardLoss | NoLoss {
   const { shardId, spec } = shard;
   const membership = newestMembership(ctx, shard);
   const no = (text: string, over = false): NoLoss => {
@@ -77,16 +94,22 @@ export function lossOf(ctx: PlanContext, shard: ShardRecord): ShardLoss | NoLoss
   if (membership === undefined) return no("it never had a leader: delete it and create it again", true);
   const facts = shardFacts(ctx, shard, membership);
   if (facts.leader !== undefined || facts.toConfirm !== undefined) return no("it has a leader", true);
-  const standings = facts.members.map((member) => standingOf(ctx, facts, member));
+  const standings = facts.members.map((member) => asked(ctx, shard, standingOf(ctx, facts, member)));
   const voting = standings.filter((s) => s.member.role !== "nonVoting");
   if (voting.filter((s) => s.state === "here").length >= facts.quorum) {
     return no(`${facts.quorum} of ${voting.length} voting members are available, which is a quorum`, true);
+  }
+  const lost = standings.flatMap((s) => s.lost ?? []);
+  const running = lost.filter((m) => m.runs && !givenUp.has(m.hostId));
+  if (running.length > 0) {
+    const texts = running.map((m) => `replica ${m.replicaId} on ${m.hostId} is not lost: ${m.why}`);
+    const todo = "restore the connection to NATS, or switch the host off";
+    return { code: "DL_ERR_UNSAFE", text: `shard ${shardId}: ${texts.join("; ")}; ${todo}`, over: true };
   }
   const unsure = standings.filter((s) => s.state === "unsure").map((s) => s.why);
   if (unsure.length > 0) return no(unsure.join("; "));
   const survivors = standings.flatMap((s) => s.survivor ?? []).sort(compareSurvivors);
   const [best] = survivors;
-  const lost = standings.flatMap((s) => s.lost ?? []);
   if (best === undefined) {
     return { ...no("no member with data is left: drumline restore brings it back from a backup", true), allLost: lost };
   }
@@ -146,7 +169,7 @@ function standingOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): L
   const name = `replica ${replicaId} on ${hostId}`;
   const unsure = (why: string): LeadershipProof => ({ member, state: "unsure", why: `${name} ${why}` });
   const lost = (why: string, silent = false): LeadershipProof => {
-    return { member, state: "lost", why, lost: { replicaId, hostId, role, why, silent } };
+    return { member, state: "lost", why, lost: { replicaId, hostId, role, why, silent, runs: false } };
   };
   switch (condition) {
     case "running":
@@ -174,6 +197,31 @@ function standingOf(ctx: PlanContext, facts: ShardFacts, member: MemberFacts): L
     case "down":
       return silence(ctx, hostId, { lost, unsure });
   }
+}
+
+/** Adds to the standing of a lost member what its host has answered, and what the other members know. */
+function asked(ctx: PlanContext, shard: ShardRecord, standing: LeadershipProof): LeadershipProof {
+  const { member, lost } = standing;
+  const inquiry = ctx.host(member.hostId)?.inquiry;
+  if (lost === undefined || inquiry === undefined) return standing;
+  const found = (text: string, runs: boolean): LeadershipProof => {
+    return { ...standing, lost: { ...lost, why: `${lost.why}, ${text}`, runs } };
+  };
+  if (answeredReplica(ctx, shard, member) !== undefined) return found("but it answers, and runs the replica", true);
+  if (isFollowed(ctx, shard, member)) return found("but the replica leads a member that reports", true);
+  if (inquiry.kind === "answered") return found("and answers that it does not run the replica with its data", false);
+  if (inquiry.kind === "unanswered")
+    return found(`and does not answer (${inquiry.why})${contactText(ctx, member)}`, false);
+  return { member, state: "unsure", why: `the host of replica ${member.replicaId}, ${member.hostId}, is being asked` };
+}
+
+/** Hosts before version 0.4 pass no question on, but they report whom they reach. */
+function contactText(ctx: PlanContext, { hostId }: MemberFacts): string {
+  for (const { hostId: peer, contacts } of ctx.view.image.reports()) {
+    const isReached = ctx.fresh(peer) && contacts?.some((contact) => contact.hostId === hostId && contact.connected);
+    if (isReached === true) return `; IT MAY STILL RUN: host ${peer} has a connection to it`;
+  }
+  return "";
 }
 
 function here(ctx: PlanContext, { shard }: ShardFacts, member: MemberFacts): LeadershipProof | undefined {

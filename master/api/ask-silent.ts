@@ -1,0 +1,19 @@
+/** The step before every order that gives up replicas because their hosts are silent: it asks these hosts. */
+import { OpError } from "../../shared/errors.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import { type PlanView, silentMemberHosts } from "../plan/index.js";
+import type { OrderContext } from "./host-orders.js";
+
+/** Resolves to a view that has the answers. Rejects with DL_ERR_NOT_LEADER. */
+export async function askSilentMembers(
+  { master, view }: OrderContext,
+  shardIds: readonly ShardId[],
+): Promise<PlanView> {
+  await master.silentHosts.askNow(
+    view,
+    shardIds.flatMap((shardId) => silentMemberHosts(view, shardId)),
+  );
+  const current = master.loop.view();
+  if (current !== undefined) return current;
+  throw new OpError("DL_ERR_NOT_LEADER", "this master lost its leadership while it asked the silent hosts");
+}

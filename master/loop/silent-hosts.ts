@@ -1,0 +1,188 @@
+/**
+ * Asks the hosts that are silent on NATS which replicas they run: on their API port, and through other hosts, because
+ * the link from this master may be the one that is cut. The detector gets the results.
+ *
+ * Invariants: an answer counts only if it has the id of the host and of the deployment. It is not a report: it keeps
+ * masters from calling a quorum lost and from giving up a replica, and no action relies on it.
+ */
+import { Access, type ClientAccess } from "../../shared/access/index.js";
+import { ASK_MS, askHost, RELAY_MS } from "../../shared/client/port.js";
+import type { Env } from "../../shared/env/env.js";
+import { detailOf, errorText, isOpError, OpError } from "../../shared/errors.js";
+import type { HostAnswer } from "../../shared/types/host-answer.js";
+import type { HostId } from "../../shared/types/ids.js";
+import type { HostRecord } from "../db/index.js";
+import type { FailureDetector, Inquiry } from "../detect/index.js";
+import type { PlanView } from "../plan/index.js";
+
+/** Asks `host`, through `via` if that is given. Must settle within ASK_MS + RELAY_MS, and when `signal` aborts. */
+export type AskHost = (host: HostRecord, via: HostRecord | undefined, signal: AbortSignal) => Promise<HostAnswer>;
+
+export interface SilentHostsOptions {
+  readonly env: Pick<Env, "now" | "timers" | "logger">;
+  readonly detector: Pick<FailureDetector, "expectInquiries" | "onInquiry">;
+  readonly ask: AskHost;
+  /** Called when a host begins or ceases to answer. */
+  readonly onChange: () => void;
+}
+
+const RELAYS_MAX = 3;
+const OPEN_MAX = 32;
+/** An order of an operator waits this long for new answers. With very many silent hosts, earlier ones must do then. */
+const ORDER_WAIT_MS = ASK_MS + RELAY_MS + 1_000;
+
+interface Question {
+  readonly host: HostRecord;
+  readonly view: PlanView;
+  readonly ended: PromiseWithEnd;
+}
+
+interface PromiseWithEnd {
+  readonly promise: Promise<void>;
+  readonly end: () => void;
+}
+
+export class SilentHosts {
+  readonly #options: SilentHostsOptions;
+  /** Questions that wait for their turn, the next one first. */
+  #waiting = new Map<HostId, Question>();
+  readonly #open = new Map<HostId, Question & { readonly abort: AbortController }>();
+  readonly #last = new Map<HostId, { readonly atMs: number; readonly hasAnswered: boolean }>();
+  #rounds = 0;
+  #isClosed = false;
+
+  constructor(options: SilentHostsOptions) {
+    this.#options = options;
+    options.detector.expectInquiries();
+  }
+
+  /** Asks the silent hosts with members whose turn it is. Must be called in each cycle of a leader. */
+  look(view: PlanView | undefined): void {
+    if (view === undefined) return;
+    const { reportIntervalMs, suspectMs } = view.config.timing;
+    const nowMs = this.#options.env.now();
+    for (const { hostId, fresh, ageMs } of view.detector.hosts.values()) {
+      if (fresh) this.#last.delete(hostId);
+      // A master that has just begun to listen first waits for the regular report.
+      if (fresh || ageMs <= reportIntervalMs || !view.db.placedCounts.get(hostId)) continue;
+      const last = this.#last.get(hostId);
+      if (last === undefined || nowMs - last.atMs >= (last.hasAnswered ? reportIntervalMs : suspectMs)) {
+        this.#enqueue(view, hostId);
+      }
+    }
+    this.#advance();
+  }
+
+  /** Asks these hosts before all others. Resolves when the detector has the results. */
+  async askNow(view: PlanView, hostIds: Iterable<HostId>): Promise<void> {
+    const others = this.#waiting;
+    const questions = [...new Set(hostIds)].flatMap((hostId) => this.#enqueue(view, hostId) ?? []);
+    if (questions.length === 0) return;
+    const first = questions.filter(({ host }) => others.has(host.hostId));
+    this.#waiting = new Map([...first.map((question) => [question.host.hostId, question] as const), ...others]);
+    this.#advance();
+    const late = promiseWithEnd();
+    const timer = this.#options.env.timers.after(ORDER_WAIT_MS, late.end);
+    await Promise.race([late.promise, Promise.all(questions.map(({ ended }) => ended.promise))]);
+    timer.cancel();
+  }
+
+  close(): void {
+    this.#isClosed = true;
+    for (const { ended } of this.#waiting.values()) ended.end();
+    this.#waiting.clear();
+    for (const { abort } of this.#open.values()) abort.abort();
+  }
+
+  #enqueue(view: PlanView, hostId: HostId): Question | undefined {
+    const host = view.db.hosts.get(hostId);
+    const known = this.#open.get(hostId) ?? this.#waiting.get(hostId);
+    if (known !== undefined || host === undefined || this.#isClosed) return known;
+    const question = { host, view, ended: promiseWithEnd() };
+    this.#waiting.set(hostId, question);
+    return question;
+  }
+
+  #advance(): void {
+    for (const [hostId, question] of this.#waiting) {
+      if (this.#open.size >= OPEN_MAX) return;
+      const abort = new AbortController();
+      this.#waiting.delete(hostId);
+      this.#open.set(hostId, { ...question, abort });
+      void this.#ask(question, abort.signal).then((inquiry) => {
+        // Ends the ways that have not answered yet.
+        abort.abort();
+        this.#open.delete(hostId);
+        if (!this.#isClosed) this.#note(hostId, inquiry);
+        question.ended.end();
+        this.#advance();
+      });
+    }
+  }
+
+  /** Never rejects. */
+  async #ask({ host, view }: Question, signal: AbortSignal): Promise<Inquiry> {
+    const through = async (via: HostRecord | undefined): Promise<Inquiry> => {
+      const { hostId, deploymentId, dataSetId, replicas } = await this.#options.ask(host, via, signal);
+      if (hostId !== host.hostId || deploymentId !== view.db.deploymentId) {
+        throw new OpError("DL_ERR_UNREACHABLE", `another host has its address ${host.apiAddress}`);
+      }
+      return { kind: "answered", dataSetId, replicas: new Map(replicas.map((replica) => [replica.shardId, replica])) };
+    };
+    this.#rounds += 1;
+    try {
+      return await Promise.any([undefined, ...relaysFor(view, host, this.#rounds)].map(through));
+    } catch (error) {
+      const direct: unknown = error instanceof AggregateError ? error.errors[0] : error;
+      return { kind: "unanswered", why: (isOpError(direct) && detailOf(direct)) || errorText(direct) };
+    }
+  }
+
+  #note(hostId: HostId, inquiry: Inquiry): void {
+    const { env, detector, onChange } = this.#options;
+    const hasAnswered = inquiry.kind === "answered";
+    const before = this.#last.get(hostId)?.hasAnswered;
+    if (!detector.onInquiry(hostId, inquiry)) return;
+    this.#last.set(hostId, { atMs: env.now(), hasAnswered });
+    if (hasAnswered === before) return;
+    if (hasAnswered) env.logger.warn({ hostId }, "a host is silent on NATS, but answers on its API port; check NATS");
+    onChange();
+  }
+}
+
+/**
+ * Hosts on different machines, other than that of `target` if possible, and first those that are known to run. `round`
+ * varies the choice among equals.
+ */
+function relaysFor({ db, detector }: PlanView, target: HostRecord, round: number): HostRecord[] {
+  const machineOf = ({ labels, hostId }: HostRecord): string => labels["machine"] ?? hostId;
+  const runs = ({ hostId }: HostRecord): boolean => {
+    const host = detector.hosts.get(hostId);
+    return host?.fresh === true || host?.inquiry?.kind === "answered";
+  };
+  const all = [...db.hosts.values()].filter((host) => host.hostId !== target.hostId && !host.removed);
+  const from = round % Math.max(1, all.length);
+  const turned = [...all.slice(from), ...all.slice(0, from)];
+  const ranked = [...turned.filter(runs), ...turned.filter((host) => !runs(host))];
+  const machines = new Set([machineOf(target)]);
+  const apart = ranked.filter((host) => !machines.has(machineOf(host)) && machines.add(machineOf(host)));
+  return [...new Set([...apart.slice(0, RELAYS_MAX), ...ranked.slice(0, RELAYS_MAX)])].slice(0, RELAYS_MAX);
+}
+
+/** Asks over gRPC. The certificates are read at the first question. */
+export function askOverApi(options: ClientAccess): AskHost {
+  let access: Access | undefined;
+  return async ({ hostId, apiAddress }, via, signal) => {
+    access ??= new Access(options);
+    const question = via === undefined ? { apiAddress } : { apiAddress: via.apiAddress, about: hostId };
+    return await askHost(access, { ...question, signal });
+  };
+}
+
+function promiseWithEnd(): PromiseWithEnd {
+  let end = (): void => {};
+  const promise = new Promise<void>((resolve) => {
+    end = resolve;
+  });
+  return { promise, end };
+}

@@ -1,0 +1,56 @@
+/** Questions about silent hosts over real API ports: directly, through another host, and to a host before version 0.4. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { Server } from "@grpc/grpc-js";
+import { Access } from "../../shared/access/index.js";
+import { askHost } from "../../shared/client/port.js";
+import { MASTER_SERVICE, NODE_HOST_SERVICE, nodeHostInfoToWire, serve } from "../../shared/wire/index.js";
+import { Deployment } from "../../test/kit/deployment.js";
+import { info } from "../../test/kit/detect/detect-fixtures.js";
+import { eventually } from "../../test/kit/wait.js";
+import { bindServer, closeServer } from "./grpc-service.js";
+
+const ACCESS = new Access({});
+
+test("a host answers for itself and for members of its deployment, and masters ask those that are silent", async (t) => {
+  const d = await Deployment.open(t, 3);
+  await d.call(MASTER_SERVICE.createShard, { app: "kv", voters: 3, key: "k" });
+  await d.allHealthy();
+  const [relay, target] = [0, 1].map((i) => d.hosts.get(i));
+  assert.ok(relay !== undefined && target !== undefined);
+  const { apiAddress } = relay;
+  assert.equal((await askHost(ACCESS, { apiAddress })).hostId, relay.hostId);
+  const answer = await eventually("it is passed on", () => askHost(ACCESS, { apiAddress, about: target.hostId }));
+  assert.deepEqual([answer.hostId, answer.dataSetId], [target.hostId, target.identity.dataSetId]);
+  assert.equal(answer.replicas[0]?.replicaId, target.getShardInfo(1).replicaId);
+  await assert.rejects(askHost(ACCESS, { apiAddress, about: target.apiAddress }), { code: "DL_ERR_HOST_NOT_FOUND" });
+
+  for (const i of [0, 1, 2]) d.broker.cut(`host-${i}`);
+  await eventually("the masters know that the hosts run", async () => {
+    const { hosts } = await d.call(MASTER_SERVICE.listHosts, {});
+    return hosts.every(({ state, reason }) => state === "disconnected" && /answers on its API port/.test(reason ?? ""));
+  });
+  await eventually(
+    "the shard is available",
+    async () => (await d.call(MASTER_SERVICE.getShard, { shardId: 1 })).state === "degraded",
+  );
+  const { shards, notNow } = await d.call(MASTER_SERVICE.recoverShards, { dryRun: true });
+  assert.deepEqual(shards, []);
+  assert.match(notNow[0]?.text ?? "", /is not lost/);
+});
+
+test("a host without the call is asked for its report, and passes nothing on", async (t) => {
+  const [hostId, dataSetId] = [crypto.randomUUID(), crypto.randomUUID()];
+  const report = info(hostId, 1, { dataSetId, incarnation: { counter: 1, nonce: "0011223344556677" } });
+  const service = { getNodeHostInfo: NODE_HOST_SERVICE.getNodeHostInfo };
+  const server = new Server();
+  server.addService(
+    service,
+    serve(service, { getNodeHostInfo: async () => nodeHostInfoToWire(report) }, () => {}),
+  );
+  const apiAddress = await bindServer(server, "127.0.0.1:0");
+  t.after(() => closeServer(server));
+  const { deploymentId } = report;
+  assert.deepEqual(await askHost(ACCESS, { apiAddress }), { deploymentId, hostId, dataSetId, replicas: [] });
+  await assert.rejects(askHost(ACCESS, { apiAddress, about: hostId }), { code: "DL_ERR_NOT_IMPLEMENTED" });
+});

@@ -1,0 +1,48 @@
+/**
+ * AskHost: says which replicas this host runs, or asks another host on behalf of a master that cannot reach it.
+ *
+ * Invariants: the caller names a host, never an address; only hosts that the masters have published are asked. A question
+ * is passed on once. At most one question to each host is open, however many callers wait for it.
+ */
+import { Access } from "../../shared/access/index.js";
+import { askHost } from "../../shared/client/port.js";
+import { OpError } from "../../shared/errors.js";
+import { type HostAnswer, hostAnswerOf } from "../../shared/types/host-answer.js";
+import type { HostId } from "../../shared/types/ids.js";
+import type { Handlers, NODE_HOST_SERVICE } from "../../shared/wire/index.js";
+import type { HostCalls } from "../api/host-calls.js";
+import type { RegistryFeed } from "../api/registry-feed.js";
+
+const SHOWN_CHARS = 128;
+
+export function askHandlers(
+  host: HostCalls,
+  registry: RegistryFeed,
+): Pick<Handlers<typeof NODE_HOST_SERVICE>, "askHost"> {
+  const open = new Map<HostId, Promise<HostAnswer>>();
+  let access: Access | undefined;
+  const ownAnswer = (): HostAnswer => {
+    const { identity, clusterInfo, directoryFault } = host.getNodeHostInfo({ skipLogInfo: true, skipStateHash: true });
+    return hostAnswerOf({ ...identity, clusterInfo, directoryFault });
+  };
+  const askPeer = async (hostId: HostId): Promise<HostAnswer> => {
+    const apiAddress = registry.apiAddressOf(hostId);
+    if (apiAddress === undefined)
+      throw new OpError("DL_ERR_HOST_NOT_FOUND", JSON.stringify(hostId.slice(0, SHOWN_CHARS)));
+    access ??= new Access({ tls: host.options.mutualTls });
+    const answer = await askHost(access, { apiAddress });
+    if (answer.hostId === hostId && answer.deploymentId === host.identity.deploymentId) return answer;
+    throw new OpError("DL_ERR_UNREACHABLE", `another host has the address of ${hostId}`);
+  };
+  const peerAnswer = (hostId: HostId): Promise<HostAnswer> => {
+    const asking = open.get(hostId) ?? askPeer(hostId).finally(() => open.delete(hostId));
+    open.set(hostId, asking);
+    return asking;
+  };
+  return {
+    async askHost({ hostId }) {
+      const answer = hostId === "" ? ownAnswer() : await peerAnswer(hostId);
+      return { ...answer, replicas: [...answer.replicas] };
+    },
+  };
+}

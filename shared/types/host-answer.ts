@@ -1,0 +1,20 @@
+/** What a host says about itself on its API port, when masters ask because it is silent on NATS. */
+import type { ClusterInfo, NodeHostInfo } from "./control.js";
+
+export type RunningReplica = Pick<ClusterInfo, "shardId" | "replicaId" | "isLeader">;
+
+export interface HostAnswer extends Pick<NodeHostInfo, "deploymentId" | "hostId" | "dataSetId"> {
+  readonly replicas: readonly RunningReplica[];
+}
+
+interface HostFacts extends Omit<HostAnswer, "replicas"> {
+  readonly directoryFault: string;
+  readonly clusterInfo: readonly ClusterInfo[];
+}
+
+/** A replica that has a fault does not run, and neither does one in a directory that is refused. */
+export function hostAnswerOf({ deploymentId, hostId, dataSetId, directoryFault, clusterInfo }: HostFacts): HostAnswer {
+  const running = directoryFault === "" ? clusterInfo.filter(({ fault }) => fault === "") : [];
+  const replicas = running.map(({ shardId, replicaId, isLeader }) => ({ shardId, replicaId, isLeader }));
+  return { deploymentId, hostId, dataSetId, replicas };
+}
