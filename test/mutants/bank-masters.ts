@@ -141,8 +141,8 @@ export const MASTERS: readonly Mutant[] = [
   {
     id: "second-bootstrap",
     file: "master/loop/bootstrap-guard.ts",
-    find: "    if (heard !== undefined) {\n",
-    replace: "    if (heard !== undefined && heard.fence.lineage > 0) {\n",
+    find: '    if (heard === undefined) return "";\n',
+    replace: '    if (heard === undefined || heard.fence.lineage === 0) return "";\n',
     invariant: "masters without data start a new deployment among hosts that obeyed others",
     tests: ["master/loop/bootstrap-guard.test.ts"],
   },
