@@ -307,8 +307,8 @@ test("an export is streamed and uploaded; only the chosen data set imports it, a
   await assert.rejects(restore(), /does not belong on this host/);
 });
 
-test("Ping replies; WatchRegistry begins with the host's own knowledge, which is empty without masters", async () => {
-  assert.deepEqual(await call("Ping", {}), {});
+test("Ping names the deployment; WatchRegistry begins with the host's own knowledge, which is empty without masters", async () => {
+  assert.deepEqual(await call("Ping", {}), { deploymentId: 1 });
   const { path: at, requestSerialize, responseDeserialize } = method("WatchRegistry");
   const stream = client.makeServerStreamRequest(at, requestSerialize, responseDeserialize, {});
   stream.on("error", () => {});

@@ -319,10 +319,7 @@ async function overGrpc(t: TestContext, { hosts, ca }: Opened): Promise<void> {
     const isHere = host.machineOf(1) !== undefined;
     await assert.rejects(client.propose(1, "bytes", PATIENT), /holds objects/);
     await assert.rejects(client.proposeBatch(1, ["bytes"], PATIENT), /holds objects/);
-    await assert.rejects(
-      client.watch(1, encodeWatchQuery(asAlice), PATIENT).next(),
-      isHere ? /to eve/ : /with a replica/,
-    );
+    await assert.rejects(client.watch(1, encodeWatchQuery(asAlice), PATIENT).next(), /to eve/);
     if (!isHere) continue;
     await assert.rejects(client.callObject(asAlice, PATIENT), /to eve/);
     await assert.rejects(

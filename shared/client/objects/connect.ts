@@ -75,7 +75,8 @@ const CONNECT_OPTIONS: Names<ConnectOptions> = { keyspace: true, timeoutMs: true
 /**
  * Connects to the objects of a deployment. `hosts` are the `host:port` of the gRPC API of some hosts, as an array or a
  * comma-separated string. Resolves when all shards of the keyspace are known. Rejects with DL_ERR_INVALID_ADDRESS,
- * DL_ERR_UNREACHABLE or DL_ERR_KEYSPACE_NOT_FOUND.
+ * DL_ERR_UNREACHABLE, DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_KEYSPACE_NOT_FOUND, and with DL_ERR_SHARD_NOT_READY if the
+ * keyspace is still in creation at the timeout.
  */
 export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<ObjectClient> {
   const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
