@@ -111,8 +111,10 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const listen = { ...listenAddressesOf(values), ...listenOption(values, raftAddress) };
   const late: { master: Master | undefined; api: AdminService | undefined } = { master: undefined, api: undefined };
   const bus = busOf(values, env, `master-${raftAddress}`);
+  // Its connection would keep the process alive after a failed start.
+  life.defer(() => bus.close());
   const security = securityOf(values);
-  // Started first and closed last, so that the process reports "alive" while it recovers and "not ready" while it
+  // Started before and closed after the master, so that the process reports "alive" while it recovers and "not ready" while it
   // stops.
   const http: string = await startHttp(life, {
     address: listen.httpAddress,
@@ -127,7 +129,6 @@ export async function openMaster(context: MasterContext): Promise<Master> {
       masters: () => masterPages(late.master?.members() ?? members, raftAddress, http),
     }),
   });
-  life.defer(() => bus.close());
   if ((await readIdentity(createRealFiles(), data)) === undefined) await known([]);
   const master = await Master.open({
     env,
