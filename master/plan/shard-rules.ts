@@ -17,7 +17,7 @@ import { decide, leftOver } from "./repair/repair.js";
 import { continueRestore, isRestore } from "./repair/restore.js";
 import { continueCreate } from "./repair/shard-creation.js";
 import { continueRecover } from "./repair/shard-recovery.js";
-import { isLeaderStill, troubleLines } from "./repair/stalled.js";
+import { graceText, isLeaderStill, troubleLines } from "./repair/stalled.js";
 import { type ShardFacts, shardFacts } from "./shard-status.js";
 import type { PlannedAction, ShardHealth, ShardStatus } from "./types.js";
 import { isQuorumKnownLost, unheardLeader } from "./unheard.js";
@@ -72,7 +72,8 @@ export function passShard(ctx: PlanContext, shard: ShardRecord): ShardPass {
   const rest = [restarting, clearing, handing, stopping];
   const doing = [step.doing, ...rest.flatMap((r) => r.doing)].filter((t) => t !== "");
   const stalls = troubleLines(facts);
-  const waits = [...stalls, step.waiting, ...rest.flatMap((r) => r.waiting), troubles(facts), unkept(ctx, facts)];
+  const waits = [...stalls, graceText(ctx, facts), step.waiting, ...rest.flatMap((r) => r.waiting)];
+  waits.push(troubles(facts), unkept(ctx, facts));
   const health = healthOf(ctx, facts, step);
   const status: ShardStatus = {
     shardId: shard.shardId,

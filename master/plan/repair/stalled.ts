@@ -8,6 +8,7 @@
  * - It is removed only after its successor has applied the entry at which its trouble began.
  * - It is restarted only while the other members are a quorum without it.
  */
+import { durationText } from "../../../shared/codec/duration.js";
 import { troubleText } from "../../../shared/types/control.js";
 import type { PlanContext } from "../context.js";
 import { repeated } from "../housekeeping.js";
@@ -24,6 +25,12 @@ export function troubleLines(facts: ShardFacts | undefined): string[] {
   return (facts?.members ?? []).flatMap(({ replicaId, hostId, trouble }) =>
     trouble === undefined ? [] : [`replica ${replicaId} on ${hostId} is ${troubleText(trouble)}`],
   );
+}
+
+/** When a member with a trouble has to leave; "" if there is none, or it is leaving already. */
+export function graceText(ctx: PlanContext, facts: ShardFacts | undefined): string {
+  const isWaitedFor = facts?.members.some(({ trouble, leaving }) => trouble && trouble.kind !== "stuck" && !leaving);
+  return isWaitedFor ? `it is replaced if that lasts ${durationText(ctx.view.config.timing.downMs)}` : "";
 }
 
 /** Why the newcomer cannot take the place of the old member yet; undefined = it can. */
