@@ -372,7 +372,7 @@ const REFUSALS: readonly (readonly [string, Fields, string, grpc.status])[] = [
     "DL_ERR_INVALID_ARGUMENT",
     grpc.status.INVALID_ARGUMENT,
   ],
-  ["AskHost", { hostId: "127.0.0.1:1" }, "DL_ERR_HOST_NOT_FOUND", grpc.status.NOT_FOUND],
+  ["AskHost", { hostId: "127.0.0.1:1" }, "DL_ERR_HOST_NOT_FOUND", grpc.status.FAILED_PRECONDITION],
   ["MarkState", { shardId: 9 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],
   ["ExportPinned", { shardId: 1, index: 1, exportPath: "x" }, "DL_ERR_REJECTED", grpc.status.FAILED_PRECONDITION],
   ["GetStateHash", { shardId: 9, index: 1 }, "DL_ERR_SHARD_NOT_FOUND", grpc.status.NOT_FOUND],
