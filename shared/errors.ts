@@ -42,7 +42,10 @@ const unknown = (text: string, tryText: string): CodeFacts => ({
 export const ERROR_CODES = {
   DL_ERR_INVALID_ARGUMENT: rejected("an argument is not valid", "correct the argument named in the message"),
   DL_ERR_INVALID_CONFIG: rejected("a configuration value is not valid", "correct the key named in the message"),
-  DL_ERR_INVALID_ADDRESS: rejected("an address is not host:port", "give host:port"),
+  DL_ERR_INVALID_ADDRESS: rejected(
+    "an address cannot be used",
+    "give host:port; to listen, an address of this machine",
+  ),
   DL_ERR_INVALID_TARGET: rejected(
     "a target is not valid",
     "for a member: a host id or host:port that no other member uses; for a transfer: another voter",

@@ -259,8 +259,17 @@ test("D5: the warm-up ends early when all hosts have reported to this leader, an
   const b = begin(10, 10);
   b.silent.add("h7");
   assert.equal(modeOf(b), "warming", "its last report is current, but older than this leadership");
+  b.register({ empty: true }, "h7");
+  assert.equal(modeOf(b), "warming", "it may get members as soon as it reports");
+  b.register({ raftAddress: "h8:1" }, "h7");
+  assert.equal(modeOf(b), "warming", "it has members");
   b.register({ removed: true }, "h7");
   assert.equal(modeOf(b), "normal");
+
+  const replaced = begin(10, 10);
+  replaced.silent.add("h7");
+  replaced.register({ empty: true, raftAddress: "h8:1" }, "h7");
+  assert.equal(modeOf(replaced), "normal", "its machine came back with an empty disk");
   b.detector.onLeadership(false, b.nowMs);
   b.detector.onLeadership(true, b.nowMs);
   assert.equal(modeOf(b), "warming", "this leadership has not looked at the shards yet");

@@ -328,13 +328,21 @@ export class FailureDetector {
     return passedMs < this.#timing.warmUpMs ? knowsHosts && this.#haveAllReported() : known >= counted * KNOWN_PART;
   }
 
-  /** Then no report is left to wait for. A host that is silent for any reason, even an expected one, prevents this. */
+  /**
+   * Then no report is left to wait for. A host that is silent for any reason, even an expected one, prevents this, unless
+   * it has no members and its successor reports from its address.
+   */
   #haveAllReported(): boolean {
+    const reporting = new Set<string>();
+    const vacated: string[] = [];
     for (const host of this.#hosts.values()) {
-      if (host.registered === undefined || host.registered.removed) continue;
-      if (!this.#reported.has(host.hostId) || !this.#fresh(host)) return false;
+      const { registered } = host;
+      if (registered === undefined || registered.removed) continue;
+      if (this.#reported.has(host.hostId) && this.#fresh(host)) reporting.add(registered.raftAddress);
+      else if (registered.empty === true) vacated.push(registered.raftAddress);
+      else return false;
     }
-    return true;
+    return vacated.every((raftAddress) => reporting.has(raftAddress));
   }
 
   #liveness(host: TrackedHost): Liveness {
