@@ -12,6 +12,7 @@ import { fileURLToPath } from "node:url";
 import { NodeHost } from "../../nodehost/index.js";
 import { defineObject, objectApp } from "../../nodehost/objects.js";
 import { Access } from "../../shared/access/index.js";
+import { startEmbeddedBroker } from "../../shared/bus/index.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { freePortTriples } from "./demo/demo-ports.js";
@@ -218,6 +219,17 @@ describe("drumline: wrong use", () => {
     for (const one of [broker, at("--raft-address"), at("--api-address"), at("--http-address")]) {
       assertFails(await one, 1, new RegExp(`DL_ERR_ADDRESS_IN_USE.*${port}`));
     }
+  });
+
+  it("a master whose HTTP port is in use ends, although it has connected to NATS", async (t) => {
+    const dir = await tempDir();
+    const broker = await startEmbeddedBroker({ port: 0 });
+    t.after(() => broker.close());
+    const [ports] = await freePortTriples(1);
+    await drumline(dir, ["init", "--masters", String(ports), "--nats", `nats://127.0.0.1:${broker.port}`]);
+    const http = `127.0.0.1:${await occupiedPort(t)}`;
+    const master = ["master", "--data", "m", "--ports", String(ports), "--http-address", http, ...QUIET];
+    assertFails(await drumline(dir, master), 1, /DL_ERR_ADDRESS_IN_USE/);
   });
 
   it("a file for NATS that is missing is refused at the start", async () => {
