@@ -3,9 +3,9 @@
  * reconnect at different moments, and for a few seconds reports are missing while every shard serves. A cut link can
  * keep reports away for long. Then the hosts that masters ask, and the members that report, show what still runs.
  *
- * Invariant: this only keeps a shard from being shown as failed, and a replica from being given up. No action relies on a host that is not heard.
+ * Invariant: this only keeps a shard from being shown as failed, and a replica from being given up. No action relies on
+ * a host that is not heard.
  */
-
 import type { RunningReplica } from "../../shared/types/host-answer.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { ShardRecord } from "../db/index.js";

@@ -6,9 +6,9 @@
  * credentials.
  *
  * Invariants: there is one attempt or connection at a time, except that `move` makes the next connection before it ends
- * the last. Attempts continue until `close`, with a random delay of 0.2
- * to 2 s. `close` leaves no socket or timer behind, even if the broker hangs. Bytes waiting for the broker are limited
- * by LIMITS.sendBufferBytesMax. Losing the broker logs one warning, and reconnecting logs one message.
+ * the last. Attempts continue until `close`, with a random delay of 0.2 to 2 s. `close` leaves no socket or timer behind,
+ * even if the broker hangs. Bytes waiting for the broker are limited by LIMITS.sendBufferBytesMax. Losing the broker logs
+ * one warning, and reconnecting logs one message.
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";

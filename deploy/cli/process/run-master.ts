@@ -114,8 +114,8 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   // Its connection would keep the process alive after a failed start.
   life.defer(() => bus.close());
   const security = securityOf(values);
-  // Started before and closed after the master, so that the process reports "alive" while it recovers and "not ready" while it
-  // stops.
+  // Started before and closed after the master, so that the process reports "alive" while it recovers and "not ready"
+  // while it stops.
   const http: string = await startHttp(life, {
     address: listen.httpAddress,
     registry,
