@@ -229,6 +229,14 @@ test("D5, D6: no plan before warm-up; 90 % of hosts and shards; the cap ends it"
   noLeaders.run(STEP);
   assert.equal(noLeaders.mode, "normal");
 
+  const reinstalled = new Bench(4);
+  reinstalled.silent.add("h1");
+  reinstalled.register({ raftAddress: "h4:1" }, "h1");
+  reinstalled.detector.onLeadership(true, 0);
+  reinstalled.detector.onCoverage(10, 10);
+  reinstalled.run(T.warmUpMs + STEP);
+  assert.equal(reinstalled.mode, "normal", "nobody waits for a host at whose address another one reports");
+
   const capped = new Bench(5);
   capped.silent.add("h1");
   capped.detector.onLeadership(true, 0);

@@ -28,6 +28,7 @@ const NAMED_MAX = 8;
 const PENDING: Inquiry = { kind: "pending" };
 const ANSWERS = "answers on its API port: check its connection to NATS";
 const NO_MACHINE = { machine: "", baseMs: Number.NEGATIVE_INFINITY };
+const NO_ADDRESSES: ReadonlySet<string> = new Set();
 const NO_COVERAGE = { led: 0, shards: 0, knowsHosts: false };
 
 export class FailureDetector {
@@ -288,6 +289,8 @@ export class FailureDetector {
     const outage = new MachineTally();
     const awaited: HostId[] = [];
     const zones = new Map<string, MachineTally>();
+    // A host at whose address another one reports will not report any more.
+    const taken = this.#warm ? NO_ADDRESSES : this.#reportingAddresses();
     for (const host of this.#hosts.values()) {
       const liveness = this.#liveness(host);
       const isSilent = liveness === "disconnected" || liveness === "down";
@@ -301,12 +304,12 @@ export class FailureDetector {
       if ((isSilent || !host.heard) && !isExpected) continue;
       if (isSilent) awaited.push(host.hostId);
       counted += 1;
-      if (host.heard) known += 1;
+      if (host.heard || taken.has(registered.raftAddress)) known += 1;
       outage.add(registered.machine, isSilent);
     }
     this.#awaited = awaited;
     this.#zones.update(zones, nowMs);
-    this.#warm ||= this.#isWarm(known, counted);
+    this.#warm ||= this.#isWarm(known, counted, taken);
     const level = this.#outage.update(outage, nowMs);
     if (level === "ended") for (const host of this.#hosts.values()) this.#restartTtl(host);
     this.#outageLevel = level === "ended" ? "none" : level;
@@ -319,30 +322,37 @@ export class FailureDetector {
     );
   }
 
-  #isWarm(known: number, counted: number): boolean {
+  #isWarm(known: number, counted: number, taken: ReadonlySet<string>): boolean {
     if (!this.#leading) return false;
     const passedMs = this.#clock.nowMs - this.#leadSinceMs;
     if (passedMs >= this.#timing.warmUpCapMs) return true;
     const { led, shards, knowsHosts } = this.#coverage;
     if (led < shards * KNOWN_PART) return false;
-    return passedMs < this.#timing.warmUpMs ? knowsHosts && this.#haveAllReported() : known >= counted * KNOWN_PART;
+    return passedMs < this.#timing.warmUpMs
+      ? knowsHosts && this.#haveAllReported(taken)
+      : known >= counted * KNOWN_PART;
   }
 
   /**
    * Then no report is left to wait for. A host that is silent for any reason, even an expected one, prevents this, unless
    * it has no members and its successor reports from its address.
    */
-  #haveAllReported(): boolean {
-    const reporting = new Set<string>();
-    const vacated: string[] = [];
+  #haveAllReported(taken: ReadonlySet<string>): boolean {
     for (const host of this.#hosts.values()) {
       const { registered } = host;
-      if (registered === undefined || registered.removed) continue;
-      if (this.#reported.has(host.hostId) && this.#fresh(host)) reporting.add(registered.raftAddress);
-      else if (registered.empty === true) vacated.push(registered.raftAddress);
-      else return false;
+      if (registered === undefined || registered.removed || this.#hasReported(host)) continue;
+      if (registered.empty !== true || !taken.has(registered.raftAddress)) return false;
     }
-    return vacated.every((raftAddress) => reporting.has(raftAddress));
+    return true;
+  }
+
+  #hasReported(host: TrackedHost): boolean {
+    return this.#reported.has(host.hostId) && this.#fresh(host);
+  }
+
+  #reportingAddresses(): ReadonlySet<string> {
+    const reporting = [...this.#hosts.values()].filter((host) => this.#hasReported(host));
+    return new Set(reporting.flatMap(({ registered }) => registered?.raftAddress ?? []));
   }
 
   #liveness(host: TrackedHost): Liveness {

@@ -15,7 +15,8 @@ export function explainShard(view: PlanView, nowMs: number, shardId: ShardId): r
   const { facts, status, wantedOperation } = passShard(new PlanContext(view, nowMs, 0), shard);
   const { name, app, voters, nonVotings } = shard.spec;
   const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
-  const lines = [`${title} of app ${app}: ${status.health}, wanted ${voters} voters, ${nonVotings} non-voting`];
+  const state = status.unavailable && status.health === "degraded" ? "unavailable" : status.health;
+  const lines = [`${title} of app ${app}: ${state}, wanted ${voters} voters, ${nonVotings} non-voting`];
   if (facts !== undefined) {
     const { configChangeIndex, lineage } = facts.membership;
     const { quorum, margin } = facts;

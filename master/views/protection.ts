@@ -6,7 +6,7 @@ import { LIMITS } from "../../shared/limits.js";
 import type { CertificateExpiry } from "../../shared/types/control.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
-import type { PlanView } from "../plan/index.js";
+import { type PlanView, successorsOf } from "../plan/index.js";
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -27,7 +27,8 @@ export function protectionOf(master: Master, view: PlanView | undefined) {
     holder: `master ${member.replicaId}`,
     expiry: member.replicaId === replicaId ? own : certificates.of(member.replicaId),
   }));
-  const hosts = [...master.store.view().hosts.values()].filter(({ removed }) => !removed);
+  const successors = view && successorsOf(view);
+  const hosts = [...master.store.view().hosts.values()].filter((one) => !one.removed && !successors?.has(one.hostId));
   const holders = hosts.map(({ hostId }) => ({
     holder: `host ${hostId}`,
     expiry: view?.image.report(hostId)?.certificate,

@@ -88,6 +88,7 @@ test("a command that hangs on all replicas is named, and nothing is moved, repla
   write("poison");
   await world.run(60_000);
   assert.equal(stallLines(plan()).filter((line) => /is stuck at entr/.test(line)).length, 3);
+  assert.match(shown().reason, /: unavailable,/);
   assert.equal(shown().state, "unavailable");
   assert.deepEqual([textOf(membership()), leader(), run.result().requests], [before, led, requests]);
   assertSafe();
