@@ -218,8 +218,11 @@ export class Deployment {
   allReached(): Promise<void> {
     return eventually("all hosts reach each other", () =>
       [...this.masters.values()].some(({ master }) => {
-        const hosts = [...(master.loop.view()?.detector.hosts.values() ?? [])];
-        return hosts.length > 0 && hosts.every(({ reached }) => reached);
+        const view = master.loop.view();
+        const hosts = [...(view?.detector.hosts.values() ?? [])];
+        // A host also counts as reached before anybody has tried.
+        const hasTried = (hostId: string): boolean => view?.image.report(hostId)?.contacts?.length === hosts.length - 1;
+        return hosts.length > 0 && hosts.every(({ hostId, reached }) => reached && hasTried(hostId));
       }),
     ).then(() => {});
   }
