@@ -2,10 +2,10 @@
  * Forwards calls to the leading master. A call is forwarded at most once. If the other master does not lead either,
  * because the leadership has just moved, the caller gets DL_ERR_NOT_LEADER, which is retryable.
  */
-import { Client, Metadata } from "@grpc/grpc-js";
-import { type Access, CALLER_KEY } from "../../shared/access/index.js";
+import { type Client, Metadata } from "@grpc/grpc-js";
+import { type Access, CALLER_KEY, GrpcClient } from "../../shared/access/index.js";
 import { isOpError, OpError } from "../../shared/errors.js";
-import { type CallContext, CHANNEL_OPTIONS, callStream, callUnary, type Method } from "../../shared/wire/index.js";
+import { type CallContext, callStream, callUnary, type Method } from "../../shared/wire/index.js";
 import type { Master, MasterMember } from "../loop/index.js";
 
 const FORWARDED = "drumline-forwarded";
@@ -92,8 +92,7 @@ export class Forwarder {
   #client(address: string): Client {
     let client = this.#clients.get(address);
     if (client === undefined) {
-      const { credentials, options } = this.#access.channel(address);
-      client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
+      client = new GrpcClient(address, this.#access);
       this.#clients.set(address, client);
     }
     return client;

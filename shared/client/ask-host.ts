@@ -1,10 +1,9 @@
 /** Asks a host which replicas it runs, directly or through another host. Each question has its own connection. */
-import { Client } from "@grpc/grpc-js";
-import type { Access } from "../access/index.js";
+import { type Access, GrpcClient } from "../access/index.js";
 import { isOpError, OpError } from "../errors.js";
 import { type HostAnswer, hostAnswerOf } from "../types/host-answer.js";
 import type { HostId } from "../types/ids.js";
-import { CHANNEL_OPTIONS, callUnary, NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../wire/index.js";
+import { callUnary, NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../wire/index.js";
 
 /** A machine that is off does not refuse connections, so each question about one takes this long. */
 export const ASK_MS = 3_000;
@@ -24,8 +23,7 @@ export interface HostQuestion {
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "it has no API port");
-  const { credentials, options } = access.channel(apiAddress);
-  const client = new Client(apiAddress, credentials, { ...CHANNEL_OPTIONS, ...options });
+  const client = new GrpcClient(apiAddress, access);
   const limit = { timeoutMs: about === undefined ? ASK_MS : ASK_MS + RELAY_MS, ...(signal && { signal }) };
   try {
     const reply = await callUnary(client, NODE_HOST_SERVICE.askHost, { hostId: about ?? "" }, limit);

@@ -1,8 +1,7 @@
 /** The gRPC channel of this process to one host, and whether the host is heard on it. HostLinks can share one. */
-import { Client, connectivityState } from "@grpc/grpc-js";
-import { type Access, ChannelSockets } from "../access/index.js";
+import { type Access, GrpcClient } from "../access/index.js";
 import { isOpError, OpError } from "../errors.js";
-import { CHANNEL_OPTIONS, callUnary, connectionProblem, NODE_HOST_SERVICE } from "../wire/index.js";
+import { callUnary, connectionProblem, NODE_HOST_SERVICE } from "../wire/index.js";
 import { Liveness } from "./liveness.js";
 
 /** Time limit for connecting. A host whose machine is down does not refuse connections, it just does not respond. */
@@ -18,20 +17,17 @@ export class SilentHostError extends OpError {
 
 export class Connection {
   readonly address: string;
-  readonly client: Client;
+  readonly client: GrpcClient;
   readonly liveness: Liveness;
   /** The caller has other hosts, so it does not wait for a silent one. */
   readonly leavesSilent: boolean;
-  readonly #sockets: ChannelSockets;
   readonly #closed = new AbortController();
   #silence: SilentHostError | undefined;
 
   /** Connects at the first call. Give `onSilent` if calls can go to other hosts. */
   constructor(address: string, access: Access, onSilent?: () => void) {
     this.address = address;
-    const { credentials, options } = access.channel(address);
-    this.client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
-    this.#sockets = new ChannelSockets(this.client);
+    this.client = new GrpcClient(address, access);
     this.liveness = new Liveness(() => this.#ping(), onSilent);
     this.leavesSilent = onSilent !== undefined;
   }
@@ -41,7 +37,7 @@ export class Connection {
   }
 
   get isConnected(): boolean {
-    return this.client.getChannel().getConnectivityState(false) === connectivityState.READY;
+    return this.client.isConnected;
   }
 
   /** The error for calls while the host is silent. They share it, because an error costs more than a whole call. */
@@ -70,10 +66,9 @@ export class Connection {
   close(): void {
     if (this.isClosed) return;
     this.#closed.abort();
-    const isHeard = this.isConnected && !this.liveness.isSilent();
-    this.client.close();
     // An orderly end waits for the host.
-    if (!isHeard) this.#sockets.destroy();
+    if (this.liveness.isSilent()) this.client.destroy();
+    else this.client.close();
   }
 
   /** A refusal is an answer, too. */

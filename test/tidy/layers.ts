@@ -59,7 +59,15 @@ export const LAYERS: readonly Layer[] = [
   { folder: "shared/tls/", may: [...PURE, ...PORTS, "shared/env/log-rate-limit.ts"], packages: NODE },
   {
     folder: "shared/access/",
-    may: [...PURE, ...PORTS, "shared/env/", "shared/wire/grpc-status.ts", "shared/wire/call-memory.ts", "shared/tls/"],
+    may: [
+      ...PURE,
+      ...PORTS,
+      "shared/env/",
+      "shared/wire/grpc-status.ts",
+      "shared/wire/call-memory.ts",
+      "shared/wire/channel.ts",
+      "shared/tls/",
+    ],
     packages: [...NODE, ...GRPC],
   },
   { folder: "shared/registry/", may: [...PURE, "shared/waiting-iterator.ts"], packages: [] },

@@ -103,12 +103,9 @@ const ASYNC_IN_PURE = new Map([
   ["master/db/machine.ts", "implements the engine's snapshot methods, whose signatures are asynchronous"],
 ]);
 
-test("gRPC channels have the options of shared/wire/channel.ts: no proxy, keepalive, repeated name resolution", () => {
-  const made = product.flatMap((path) =>
-    [...read(path).matchAll(/new Client\(([^;]*)\);/g)].map(([call]) => `${path}: ${call}`),
-  );
-  assert.ok(made.length >= 4, `${made.length} channels`);
-  none(made.filter((call) => !call.includes("CHANNEL_OPTIONS")));
+test("gRPC channels are made by GrpcClient, which avoids proxies and ends its sockets", () => {
+  assert.ok(product.some((path) => read(path).includes("new GrpcClient(")));
+  none(product.filter((path) => read(path).includes("new Client(")));
 });
 
 test("pure folders are synchronous and use no clock, randomness or console", () => {
@@ -129,7 +126,7 @@ test("pure folders are synchronous and use no clock, randomness or console", () 
 /** Files that may use real time, with the reason. All other code gets time, timers and random numbers from its Env. */
 const REAL_TIME = new Map([
   ["shared/env/real-env.ts", "is the real environment"],
-  ["shared/access/channel-sockets.ts", "waits for real connections"],
+  ["shared/access/grpc-client.ts", "waits for real connections"],
   ["master/loop/cron.ts", "converts given times to the local time zone"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],

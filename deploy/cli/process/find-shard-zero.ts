@@ -1,11 +1,10 @@
 /** Asks the running masters for the state of shard 0, so that a starting master can identify itself (identify.ts). */
-import { Client } from "@grpc/grpc-js";
 import type { drumline } from "#gen/drumline.js";
 import type { KnownMasters } from "../../../master/loop/index.js";
-import { Access } from "../../../shared/access/index.js";
+import { Access, GrpcClient } from "../../../shared/access/index.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { Role } from "../../../shared/types/membership.js";
-import { CHANNEL_OPTIONS, callUnary, MASTER_SERVICE } from "../../../shared/wire/index.js";
+import { callUnary, MASTER_SERVICE } from "../../../shared/wire/index.js";
 
 /** Maximum delay of the start by a master that does not answer. */
 const ASK_MS = 2_000;
@@ -59,8 +58,7 @@ export async function askStatus(
   access: Access,
   waiting: Waiting = {},
 ): Promise<drumline.v1.StatusReply | undefined> {
-  const { credentials, options } = access.channel(address);
-  const client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...options });
+  const client = new GrpcClient(address, access);
   try {
     return await callUnary(client, MASTER_SERVICE.status, waiting, { timeoutMs: ASK_MS });
   } catch (error) {

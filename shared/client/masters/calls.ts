@@ -5,10 +5,10 @@
  *
  * Invariant: all calls are reads or idempotent, so that it is always safe to try another master.
  */
-import { Client } from "@grpc/grpc-js";
-import type { Access } from "../../access/index.js";
+import type { Client } from "@grpc/grpc-js";
+import { type Access, GrpcClient } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
-import { CHANNEL_OPTIONS, callStream, callUnary, connectionProblem, type Method } from "../../wire/index.js";
+import { callStream, callUnary, connectionProblem, type Method } from "../../wire/index.js";
 
 const PAUSE_MS = 200;
 /** Time limit for connecting to a master. The last one in the list gets more time. */
@@ -28,11 +28,7 @@ export class MasterCalls {
   /** `addresses`: host:port of gRPC APIs, in the order in which they are tried. */
   constructor(addresses: readonly string[], access: Access) {
     this.addresses = addresses;
-    this.#clients = addresses.map((address) => {
-      const { credentials, options: channel } = access.channel(address);
-      const client = new Client(address, credentials, { ...CHANNEL_OPTIONS, ...channel });
-      return { address, client };
-    });
+    this.#clients = addresses.map((address) => ({ address, client: new GrpcClient(address, access) }));
   }
 
   async call<Sent, ReplyGot>(

@@ -1,13 +1,15 @@
 /**
- * Opens the sockets of a gRPC channel. grpc-js never gives up one that gets no answer, not even when the channel is
- * closed. So a vanished machine would keep a finished program alive for two minutes, and after a long outage the kernel
- * would try to connect only once a minute.
+ * The gRPC client of one address, which opens its sockets itself. grpc-js never gives up one that gets no answer, not
+ * even when the channel is closed. So a vanished machine would keep a finished program alive for two minutes, one that
+ * is frozen in the TLS handshake for good, and after a long outage the kernel would try to connect only once a minute.
  *
  * This file uses members of grpc-js that have no public type. `package.json` pins the version, and
- * `channel-sockets.test.ts` fails if they change.
+ * `grpc-client.test.ts` fails if they change.
  */
 import { connect, type NetConnectOpts, type Socket } from "node:net";
-import type { ChannelOptions, Client } from "@grpc/grpc-js";
+import { type ChannelOptions, Client, connectivityState } from "@grpc/grpc-js";
+import { CHANNEL_OPTIONS } from "../wire/channel.js";
+import type { Access } from "./client.js";
 
 const CONNECT_MS = 10_000;
 
@@ -19,27 +21,40 @@ interface SubchannelPool {
   getOrCreateSubchannel(...parts: unknown[]): { readonly connector: Connector };
 }
 
-export class ChannelSockets {
+export class GrpcClient extends Client {
   readonly #sockets = new Set<Socket>();
   #isDestroyed = false;
 
-  /** `client` must have a pool of subchannels of its own, and must not have connected yet. */
-  constructor(client: Client) {
-    const channel = client.getChannel() as unknown as { internalChannel: { subchannelPool: SubchannelPool } };
+  /** Connects at the first call. */
+  constructor(address: string, access: Access) {
+    const { credentials, options: own } = access.channel(address);
+    super(address, credentials, { ...CHANNEL_OPTIONS, ...own });
+    const channel = this.getChannel() as unknown as { internalChannel: { subchannelPool: SubchannelPool } };
     const pool = channel.internalChannel.subchannelPool;
     const create = pool.getOrCreateSubchannel.bind(pool);
     pool.getOrCreateSubchannel = (...parts) => {
       const subchannel = create(...parts);
       const { connector } = subchannel;
       const { tcpConnect } = Object.getPrototypeOf(connector) as Connector;
-      connector.tcpConnect = (address, options) =>
-        "grpc.http_connect_target" in options ? tcpConnect.call(connector, address, options) : this.#connect(address);
+      connector.tcpConnect = (target, options) =>
+        "grpc.http_connect_target" in options ? tcpConnect.call(connector, target, options) : this.#connect(target);
       return subchannel;
     };
   }
 
-  /** Ends all sockets without waiting for the other side. */
+  get isConnected(): boolean {
+    return this.getChannel().getConnectivityState(false) === connectivityState.READY;
+  }
+
+  /** Lets open calls finish, and gives up a connection that is not established yet. */
+  override close(): void {
+    if (this.isConnected) super.close();
+    else this.destroy();
+  }
+
+  /** Closes without waiting for the other side. */
   destroy(): void {
+    super.close();
     this.#isDestroyed = true;
     for (const socket of this.#sockets) socket.destroy();
   }
