@@ -189,6 +189,12 @@ test("a failed open fences the replica with the machine's error", async () => {
   assert.throws(() => rig.rsm.run(1), MachineFailure);
 });
 
+test("an open that lacks file descriptors is no damage", async () => {
+  const rig = diskRig();
+  rig.machine.open = () => Promise.reject(Object.assign(new Error("too many open files"), { code: "EMFILE" }));
+  await assert.rejects(rig.rsm.start({ snapshot: undefined, last: 0 }, NEVER), { code: "DL_ERR_STORAGE_FAILED" });
+});
+
 test("a failed sync fences the replica; one on a full disk may be retried", async () => {
   const rig = await started();
   const { machine, rsm } = rig;

@@ -11,7 +11,7 @@
  * - Nothing runs after a MachineFailure.
  */
 import { assert } from "../../shared/assert.js";
-import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { errorText, isOpError, OpError, systemCode } from "../../shared/errors.js";
 import type { EntryBlock } from "../../shared/raft/block.js";
 import type { SnapshotMeta } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
@@ -40,6 +40,9 @@ const DISK_FULL_RETRY_MS = 1_000;
 type SaveCall = Parameters<SnapshotStore["create"]>[1];
 /** Empty for the restore at a replica's start, which is neither retried nor throttled. */
 type RestoreOptions = Pick<RsmOptions, "wait" | "pace">;
+
+/** The process lacks descriptors or memory. That says nothing about the data of a machine. */
+const SHORTAGES: readonly unknown[] = ["EMFILE", "ENFILE", "ENOMEM", "EAGAIN"];
 
 export class Rsm implements ReplicaStateMachine {
   enqueuedBytes = 0;
@@ -116,7 +119,11 @@ export class Rsm implements ReplicaStateMachine {
       await this.#disk?.open(found, signal);
     } catch (error) {
       if (await saysNoRoom(error)) throw new OpError("DL_ERR_DISK_FULL", errorText(error), { cause: error });
-      const failure = this.#applier.fail(0, `the machine cannot be opened: ${errorText(error)}`);
+      const what = `the machine cannot be opened: ${errorText(error)}`;
+      if (SHORTAGES.includes(systemCode(error))) {
+        throw new OpError("DL_ERR_STORAGE_FAILED", what, { outcome: "rejected", cause: error });
+      }
+      const failure = this.#applier.fail(0, what);
       throw isOpError(error) ? error : failure;
     }
     if (found.snapshot !== undefined) await this.#restore(found.snapshot, signal, {});
