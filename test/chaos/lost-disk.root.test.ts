@@ -38,9 +38,11 @@ test("the machine gets its master and its replicas back, and no alert stays on",
 
     await a.lose();
     a.serve();
-    await a.says(/its data is gone, so the leading master replaces it/);
     await a.says(/master 4 of deployment \d+ ready/);
     assert.match(await b.succeeds("cluster status --wait"), /^complete: .* 3 of 3 masters vote, 4 of 4 shards/m);
+    assert.ok(
+      (await admin.events()).some(({ kind, text }) => kind === "masters.removed" && /lost its data/.test(text)),
+    );
     await until("the old host has a successor", async () => {
       return (await admin.hosts()).some(({ reason }) => /has taken its place/.test(reason));
     });
