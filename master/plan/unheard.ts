@@ -35,7 +35,7 @@ export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replica
   });
 }
 
-/** The host of the shard's leader, if that host does not report although the leader is known to run. */
+/** The host of the shard's leader, if the leader is known to run although no current report of that host says so. */
 export function unheardLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
   const shard = ctx.view.db.shards.get(shardId);
   if (shard === undefined) return undefined;
@@ -43,7 +43,18 @@ export function unheardLeader(ctx: PlanContext, shardId: ShardId): HostId | unde
     const member = { replicaId, hostId };
     if (answeredReplica(ctx, shard, member)?.isLeader === true || isFollowed(ctx, shard, member)) return hostId;
   }
-  return lastLeader(ctx, shardId);
+  return lastLeader(ctx, shardId) ?? newLeader(ctx, shard);
+}
+
+/** The host of a leader that was elected after that host's last report, if the member with the highest term follows it. */
+function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostId | undefined {
+  const rows = ctx.view.image
+    .replicasOf(shardId)
+    .flatMap(({ hostId, info }) => (info?.fault === "" && !info.pending && ctx.fresh(hostId) ? info : []));
+  const term = Math.max(...rows.map((info) => info.term));
+  const leaderId = rows.find((info) => info.term === term && info.leaderId !== 0)?.leaderId;
+  const leader = rows.find(({ replicaId }) => replicaId === leaderId);
+  return leader === undefined || leader.isLeader ? undefined : confirmed?.voters.get(leader.replicaId);
 }
 
 /** The host of the last reported leader, if it is unheard and no member that reports has given that leader up. */

@@ -35,7 +35,7 @@ export function linksOf({ a, b, c }: Machines): [LinkEnd, LinkEnd][] {
 }
 
 export function cutInTurn(t: TestContext, tls: boolean, cutsOf: (world: Machines) => readonly Cut[]): Promise<void> {
-  return withMachines(t, { tls, settings: `downAfter: ${DOWN_AFTER_MS}ms\n` }, async (world) => {
+  return withMachines(t, { tls, settings: `downAfter: ${DOWN_AFTER_MS}ms\nrttMs: 100\n` }, async (world) => {
     await world.found(6);
     const callers = new Callers();
     t.after(() => callers.stop());

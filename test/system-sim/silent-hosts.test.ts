@@ -146,3 +146,22 @@ test("a member that answers again stops a plan that was read, and a recovery tha
   assert.equal(world.run.ledger.newest(world.shardId)?.lineage, 0);
   world.assertSafe();
 });
+
+test("a shard stays available between the reports of its old and its new leader", async () => {
+  const world = await World.withSilent([]);
+  const { system, shardId } = world;
+  const voters = [...(world.run.ledger.newest(shardId)?.voters ?? [])];
+  const hostOf = (hostId: HostId) => system.cluster.host(system.numberOf(hostId));
+  const seen = new Set<string | undefined>();
+  for (const [replicaId, hostId] of [...voters, ...voters]) {
+    const leader = voters.map(([, id]) => hostOf(id)).find((host) => host.getShardInfo(shardId).isLeader);
+    await system.world.until((leader ?? assert.fail()).syncRequestLeaderTransfer(shardId, replicaId));
+    assert.equal(hostOf(hostId).getShardInfo(shardId).isLeader, true);
+    for (let ms = 0; ms < 3 * system.timing.reportIntervalMs; ms += 20) {
+      await system.world.run(20);
+      seen.add(world.health);
+    }
+  }
+  assert.deepEqual(seen, new Set([undefined, "degraded"]));
+  world.assertSafe();
+});
