@@ -118,3 +118,11 @@ test("a host that refuses writes gets no leaders until it has room again", () =>
   host.disk = { ...host.disk, diskFull: false };
   assert.ok(world.runUntil(() => (led(world).get("h1") ?? 0) >= 6, LONG_MS));
 });
+
+test("leaders leave a host whose event loop is late, also if the others report no delay at all", () => {
+  const world = paced(3, 4, 3, 4);
+  const host = world.host(1);
+  host.disk = { ...host.disk, loopDelayMs: 280 };
+  assert.ok(world.runUntil(() => led(world).get("h1") === 0, LONG_MS));
+  assert.match(reported(world), /slow host h1: its event loop is late by 280 ms, 0 ms elsewhere/);
+});

@@ -14,9 +14,10 @@ import type { PlanView } from "../types.js";
 
 type Pace = Pick<HostLoad, "diskWriteMs" | "loopDelayMs">;
 
-const PACES: readonly { readonly of: keyof Pace; readonly text: string }[] = [
-  { of: "diskWriteMs", text: "a write of its log takes" },
-  { of: "loopDelayMs", text: "its event loop is late by" },
+/** `least` is the lowest value that is a measurement: a host that has written nothing reports 0 for its log. */
+const PACES: readonly { readonly of: keyof Pace; readonly least: number; readonly text: string }[] = [
+  { of: "diskWriteMs", least: 1, text: "a write of its log takes" },
+  { of: "loopDelayMs", least: 0, text: "its event loop is late by" },
 ];
 /** Below this latency a host is never considered slow. */
 const FLOOR_MS = 50;
@@ -49,7 +50,13 @@ export function slowHosts(ctx: Pass): SlowHosts {
   for (const { hostId, load } of ctx.view.image.reports()) {
     if (ctx.fresh(hostId) && ctx.host(hostId)?.state === "Up") loads.set(hostId, load);
   }
-  const middles = PACES.map((pace) => ({ ...pace, middleMs: middleOf([...loads.values()].map((l) => l[pace.of])) }));
+  const middles = PACES.map((pace) => ({
+    ...pace,
+    middleMs: middleOf(
+      [...loads.values()].map((l) => l[pace.of]),
+      pace.least,
+    ),
+  }));
   const hosts = new Map<HostId, string>();
   for (const [hostId, load] of loads) {
     const limitOf = (middleMs: number): number => Math.max(FLOOR_MS, FACTOR * middleMs);
@@ -78,8 +85,8 @@ function staysSlow(ctx: Pass, hostId: HostId, now: { readonly slow: boolean; rea
  * Median of the known values. For an even number it is the lower of the two middle ones, so that one of two hosts can
  * be slow.
  */
-function middleOf(values: readonly number[]): number {
-  const known = values.filter((value) => value > 0).sort((a, b) => a - b);
+function middleOf(values: readonly number[], least: number): number {
+  const known = values.filter((value) => value >= least).sort((a, b) => a - b);
   return known[Math.floor((known.length - 1) / 2)] ?? 0;
 }
 
