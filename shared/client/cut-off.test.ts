@@ -135,13 +135,13 @@ describe("a client that is cut off", { concurrency: true }, () => {
   });
 
   for (const whom of ["nobody", "clients"] as const) {
-    it(`gives up at once a command that has silenced two hosts${whom === "clients" ? " behind a forwarder" : ""}`, async (t) => {
+    it(`sends a command that has silenced two hosts to no third${whom === "clients" ? " behind a forwarder" : ""}`, async (t) => {
       const world = await CutHosts.open(t);
       const asked = hangAtCalls(world);
       for (const front of world.fronts) front.cut(whom);
       const shards = closing(t, new ShardClient(await world.registry()));
       const [first, second] = world.fronts.map(({ address }) => address);
-      await assert.rejects(shards.callObject(ME, { timeoutMs: 100 * HANG_MS, signal: AbortSignal.timeout(HANG_MS) }), {
+      await assert.rejects(shards.callObject(ME, { timeoutMs: 20_000 }), {
         code: "DL_ERR_UNREACHABLE",
         outcome: "unknown",
         message: whom === "nobody" ? new RegExp(`${first} and ${second} fell silent`) : /and .* fell silent/,

@@ -173,7 +173,7 @@ export class ShardClient {
       allows: (address) => silent?.allows(address) ?? true,
       needsCheck: (address) => silent?.needsCheck(address) ?? false,
       limitMs: SESSION_ATTEMPT_MS,
-      again: (error) => silent?.isExhausted !== true && (isObjectCallAgain(error) || name?.doubts(error) === true),
+      again: (error) => isObjectCallAgain(error) || name?.doubts(error) === true,
     });
   }
 

@@ -1,7 +1,7 @@
 /**
  * Tracks the hosts that stopped responding during one call of an object. A command that hangs or crashes its host would
- * do the same to the next host, so after `HOSTS_MAX` silent hosts the call goes to no other, and it fails as soon
- * as these are unreachable. A host that answers, even if late or with a timeout, is only slow and does not count. A
+ * do the same to the next host, so after `HOSTS_MAX` silent hosts the call is retried only on those, which may
+ * come back, as after a power cut. A host that answers, even if late or with a timeout, is only slow and does not count. A
  * forwarded attempt counts for the host that it was meant for: the forwarder runs no code of the application.
  */
 import { isOpError, OpError } from "../errors.js";
@@ -26,11 +26,6 @@ export class SilentHosts {
   /** True if the call is one silence away from its limit, so that it should only go to a host that answers pings. */
   needsCheck(address: string): boolean {
     return this.#silent.size > 0 && !this.#silent.has(address);
-  }
-
-  /** True if the call has reached its limit, and neither host can still turn out to be only slow. */
-  get isExhausted(): boolean {
-    return this.#areTooMany() && this.#ended.size === this.#silent.size;
   }
 
   note(address: string, error: unknown): void {
