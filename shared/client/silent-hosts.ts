@@ -1,8 +1,8 @@
 /**
  * Tracks the hosts that stopped responding during one call of an object. A command that hangs or crashes its host would
  * do the same to the next host, so after `HOSTS_MAX` silent hosts the call is retried only on those, which may
- * come back, as after a power cut. A host that answers, even if late or with a timeout, is only slow and does not count. A
- * forwarded attempt counts for the host that it was meant for: the forwarder runs no code of the application.
+ * come back, as after a power cut. A host that answers, even if late or with a timeout, is only slow and does not
+ * count. A forwarded attempt counts for the host that it was meant for: the forwarder runs no code of the application.
  */
 import { isOpError, OpError } from "../errors.js";
 import { errorWithOutcome } from "../wire/index.js";
