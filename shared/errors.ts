@@ -38,7 +38,7 @@ const unknown = (text: string, tryText: string): CodeFacts => ({
   try: tryText,
 });
 
-/** All error codes. docs/errors.md is generated from this table. */
+/** All error codes. docs/reference/errors.md is generated from this table. */
 export const ERROR_CODES = {
   DL_ERR_INVALID_ARGUMENT: rejected("an argument is not valid", "correct the argument named in the message"),
   DL_ERR_INVALID_CONFIG: rejected("a configuration value is not valid", "correct the key named in the message"),
@@ -227,7 +227,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_TLS: rejected(
     "no TLS connection is possible between the two sides",
-    "see the message for the certificate or side that must change; docs/guide/security.md",
+    "see the message for the certificate or side that must change; docs/operate/security.md",
   ),
   DL_ERR_PERMISSION_DENIED: rejected(
     "the caller does not have the required role",
@@ -243,7 +243,7 @@ export const ERROR_CODES = {
   DL_ERR_FILE_EXISTS: rejected("the file exists and would be overwritten", "move it away, or use another path"),
 } as const satisfies Record<string, CodeFacts>;
 
-/** All error codes; docs/errors.md describes each one and what to do. */
+/** All error codes; docs/reference/errors.md describes each one and what to do. */
 export type ErrorCode = keyof typeof ERROR_CODES;
 
 /** The error of every failed call. `message` names the invalid value and the valid ones. */

@@ -1,7 +1,7 @@
 /**
- * Writes docs/errors.md from the table of error codes in the compiled shared/errors.ts.
+ * Writes docs/reference/errors.md from the table of error codes in the compiled shared/errors.ts.
  *
- *   node deploy/build/gen-errors.mjs                     writes docs/errors.md from dist
+ *   node deploy/build/gen-errors.mjs                     writes docs/reference/errors.md from dist
  *   node deploy/build/gen-errors.mjs --print <errors.js> prints the text for that module (used by a test)
  *
  * Run it after `npm run build` whenever a code is added or its text changes. Uses node:* only.
@@ -42,4 +42,4 @@ const print = flag === "--print";
 const { ERROR_CODES } = await import(pathToFileURL(print ? resolve(from) : join(root, "dist/shared/errors.js")).href);
 const text = render(ERROR_CODES);
 if (print) process.stdout.write(text);
-else writeFileSync(join(root, "docs/errors.md"), text);
+else writeFileSync(join(root, "docs/reference/errors.md"), text);

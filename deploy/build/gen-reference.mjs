@@ -1,5 +1,5 @@
 /**
- * Writes docs/configuration.md, docs/commands.md and docs/metrics.md from the compiled settings, commands and metrics.
+ * Writes docs/reference/configuration.md, docs/reference/commands.md and docs/reference/metrics.md from the compiled settings, commands and metrics.
  *
  *   node deploy/build/gen-reference.mjs                 writes the three pages from dist
  *   node deploy/build/gen-reference.mjs --print <dist>  prints them as JSON, made from that folder (the tidy test)
@@ -207,7 +207,7 @@ certificate (\`certificate="own"\`) and its CA (\`certificate="ca"\`) expire.
 ## Objects
 
 A host counts the runs of all its replicas. Its gauges cover the shards that it leads, so add them up over all hosts, or
-take the highest time or ratio. [Seeing objects](guide/seeing-objects.md#metrics-and-alerts) explains the labels.
+take the highest time or ratio. [Seeing objects](../operate/seeing-objects.md#metrics-and-alerts) explains the labels.
 
 ${table(head, rows(ofObjects))}
 
@@ -228,9 +228,9 @@ ${table(head, rows(recorder.rows.map((row) => ({ ...row, kind: "gauge" }))))}
 }
 
 const pages = {
-  "docs/configuration.md": await configuration(),
-  "docs/commands.md": await commands(),
-  "docs/metrics.md": await metrics(),
+  "docs/reference/configuration.md": await configuration(),
+  "docs/reference/commands.md": await commands(),
+  "docs/reference/metrics.md": await metrics(),
 };
 if (print) process.stdout.write(JSON.stringify(pages));
 else for (const [path, text] of Object.entries(pages)) writeFileSync(join(root, path), text);

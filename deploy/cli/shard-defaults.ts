@@ -15,7 +15,7 @@ export function withMemberFlags(command: Command): Command {
     .option("--voters <number>", "voters per shard (3, unless shard defaults has changed it)")
     .option("--non-voters <number>", "non-voting replicas per shard")
     .option("--witnesses <number>", "members per shard that vote and hold no data")
-    .option("--place <rule...>", "placement rules, such as vary=zone or leader=zone=a; see docs/guide/placement.md")
+    .option("--place <rule...>", "placement rules, such as vary=zone or leader=zone=a; see docs/operate/placement.md")
     .option("--no-place", "no placement rules");
 }
 

@@ -1,6 +1,6 @@
 /**
  * The role that each call of the admin API requires. The compiler checks that the table is complete.
- * docs/guide/security.md describes the roles.
+ * docs/operate/security.md describes the roles.
  */
 import { demandRole, type RoleTable } from "../../shared/access/index.js";
 import type { CallContext, MASTER_SERVICE } from "../../shared/wire/index.js";

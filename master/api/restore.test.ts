@@ -60,7 +60,7 @@ test("everything is lost, masters and hosts: the deployment begins again from on
   for (const id of [1, 2, 3]) await d.closeMaster(id);
   for (const i of [0, 1, 2]) await d.closeHost(i);
 
-  // The steps of docs/guide/recovery.md.
+  // The steps of docs/operate/recovery.md.
   const [port = 0] = await freePortTriples(1);
   const raftAddress = `127.0.0.1:${port}`;
   const from = `${directory}/shard-0`;

@@ -49,7 +49,7 @@ export interface NodeHostOptions {
   readonly apiListenAddress?: string;
   /**
    * Certificates for TLS on the Raft port and the gRPC API. Callers of the API then need a role
-   * (docs/guide/security.md). Either all hosts of a deployment use TLS, or none. New connections use renewed files.
+   * (docs/operate/security.md). Either all hosts of a deployment use TLS, or none. New connections use renewed files.
    * Default: no encryption.
    */
   readonly mutualTls?: MutualTls;

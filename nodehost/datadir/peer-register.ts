@@ -5,7 +5,7 @@
  * a directory must not vote.
  *
  * Invariant: the start of a peer and the data set of a replica are durable before they count. The acknowledged sequence
- * may be up to `LIMITS.peerSequenceLagMs` old; docs/guarantees.md describes the consequence. Rows of the file `peers`
+ * may be up to `LIMITS.peerSequenceLagMs` old; docs/reference/guarantees.md describes the consequence. Rows of the file `peers`
  * (row-file.ts):
  *   host <dataSetId>           JSON: hostId, counter, nonce, raftAddress, sequence
  *   replica <shard> <replica>  <dataSetId> <lineage>

@@ -1,6 +1,6 @@
 /**
  * Required role for each call of the gRPC API of a host. The type makes sure that no call is missing.
- * docs/guide/security.md explains the roles.
+ * docs/operate/security.md explains the roles.
  */
 import type { RoleTable } from "../../shared/access/index.js";
 import type { CALLS, NODE_HOST_SERVICE } from "../../shared/wire/index.js";

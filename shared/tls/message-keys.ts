@@ -49,7 +49,7 @@ export class MessageKeys {
     this.#own = ownOf(certificates.current);
     if (!isRsa(this.#own.key)) return;
     const what = "control messages are signed with an RSA key, which takes 20 times as long as one of type P-256";
-    env.logger.warn({}, `${what}: see docs/guide/security.md`);
+    env.logger.warn({}, `${what}: see docs/operate/security.md`);
   }
 
   /** Uses renewed files until `unfollow`. */

@@ -20,7 +20,7 @@ const WAITS = /waits to be added/;
 
 /** The words of a command as "From dev to production" has it. */
 function typed(verb: string): string {
-  const lines = linesOf("docs/guide/production.md", "4. Three machines").map((line) =>
+  const lines = linesOf("docs/operate/production.md", "4. Three machines").map((line) =>
     line.replace("npx drumline ", ""),
   );
   return lines.find((line) => line.startsWith(`${verb} `)) ?? assert.fail(`the page has no command ${verb}`);

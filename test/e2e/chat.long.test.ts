@@ -33,7 +33,7 @@ const fileOf = (path: string): string => fileURLToPath(new URL(path, import.meta
 async function startNginx(t: TestContext, ca: TestCa, port: number, webPort: number): Promise<void> {
   const directory = await tempDir();
   const [, location = ""] =
-    /```nginx\n([^`]*)```/.exec(readFileSync(join(ROOT, "docs/guide/browsers.md"), "utf8")) ?? [];
+    /```nginx\n([^`]*)```/.exec(readFileSync(join(ROOT, "docs/objects/browsers.md"), "utf8")) ?? [];
   const { certFile, keyFile } = ca.issue("nginx");
   const temporary = ["client_body", "proxy", "fastcgi", "uwsgi", "scgi"].map((name) => `${name}_temp_path ${name};`);
   const server = `listen 127.0.0.1:${port} ssl; ssl_certificate "${certFile}"; ssl_certificate_key "${keyFile}";`;

@@ -1,5 +1,5 @@
 /**
- * A deployment with all security features: certificates created by the commands in docs/guide/security.md, TLS and a
+ * A deployment with all security features: certificates created by the commands in docs/operate/security.md, TLS and a
  * password for NATS, signed control messages, and roles. Shards are created, a host dies and is replaced, and callers
  * without the required role are refused.
  */
@@ -25,7 +25,7 @@ const NATS_LOGIN = { natsUser: "drumline", natsPassword: "0123456789abcdef" };
 
 /** Runs the shell blocks of the guide, and adds the machine host1 and the callers eve and shop. All is on loopback. */
 function makeCertificates(dir: string): void {
-  const guide = readFileSync(join(ROOT, "docs/guide/security.md"), "utf8");
+  const guide = readFileSync(join(ROOT, "docs/operate/security.md"), "utf8");
   const [machines, nats] = Array.from(guide.matchAll(/```sh\n([\s\S]*?)```/g), ([, block]) => block);
   assert.ok(machines !== undefined && nats !== undefined, "the guide has two blocks of shell");
   const more = "npx drumline certificates certs host1=127.0.0.1 --client eve=read --client shop=data\n";

@@ -2,7 +2,7 @@
  * Faults of whole data directories: an older copy is restored, a directory is lost, or a copy runs in a second process.
  * The replica on such a directory must be refused and never take part again; then a replica with a new id replaces it.
  * The fault budget is one directory at a time, of one voter out of three, and the next one only when the shard has
- * recovered. An older copy can be recognized only after the peers have learned the newer state (docs/guarantees.md), so
+ * recovered. An older copy can be recognized only after the peers have learned the newer state (docs/reference/guarantees.md), so
  * all other faults pause for that time and until the refusal.
  */
 import type { Membership, NodeHost } from "../../nodehost/index.js";

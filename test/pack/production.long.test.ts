@@ -1,5 +1,5 @@
 /**
- * Runs the commands of docs/guide/production.md on free ports, and the service of deploy/systemd with an application of
+ * Runs the commands of docs/operate/production.md on free ports, and the service of deploy/systemd with an application of
  * several files. The commands for three machines run in test/chaos/growth.root.test.ts.
  */
 import assert from "node:assert/strict";
@@ -10,7 +10,7 @@ import { read } from "../tidy/scan.js";
 import { pack } from "./pack.js";
 import { linesOf, printedBy, Reader, untilPrinted } from "./reader.js";
 
-const PAGE = "docs/guide/production.md";
+const PAGE = "docs/operate/production.md";
 const OBJECTS = /Over HTTP: (http:\/\/[^/]+)/;
 const READY = /^Commands: .*\n/m;
 

@@ -1,7 +1,7 @@
 /**
  * Damages the files of one node: flipped bits, and missing blocks, files and directories. Only detectable damage is
  * done: a log frame is damaged only if a later frame has settled, because a damaged last frame looks like a torn write
- * (docs/guarantees.md, limits).
+ * (docs/reference/guarantees.md, limits).
  */
 
 import { FrameParser, FramePart, segmentSeed, WAL_BLOCK_BYTES } from "../../nodehost/logdb/wal-format.js";

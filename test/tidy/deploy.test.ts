@@ -126,7 +126,9 @@ test("docker: a process in a container leaves no core dump, and gets its argumen
 });
 
 test("docker: no image gets a data directory that the manual suggests in a project", () => {
-  const manual = ["README.md", ...filesIn("docs/guide")].map(read).join("\n");
+  const manual = ["README.md", ...["start", "objects", "shards", "operate"].flatMap((part) => filesIn(`docs/${part}`))]
+    .map(read)
+    .join("\n");
   const suggested = new Set(
     [...manual.matchAll(/drumline (?:dev|serve) .*--data \.\/([\w.]+)\s/g)].map(([, name = ""]) => name),
   );
@@ -262,7 +264,7 @@ test("commands and settings named in the documents of deploy/ exist", () => {
   const program = buildProgram(() => {}, addSettings);
   const settings = new Set([...settingsOf("master"), ...settingsOf("nodehost")].map(({ env }) => env));
   settings.add("DRUMLINE_CONFIG");
-  for (const path of ["deploy/README.md", "deploy/RUNBOOK.md", "docs/guide/operations.md"]) {
+  for (const path of ["deploy/README.md", "deploy/RUNBOOK.md", "docs/operate/operations.md"]) {
     const page = read(path);
     const commands = [...page.matchAll(/\bdrumline(?:\.cjs)? ([a-z]+)(?: ([a-z]+))?/g)];
     assert.ok(commands.length > 3, `${path}: ${commands.length}`);

@@ -20,7 +20,7 @@ function prose(path: string): string {
 }
 
 test("the expected documents exist", () => {
-  for (const path of ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/guarantees.md"]) {
+  for (const path of ["README.md", "CONTRIBUTING.md", "CHANGELOG.md", "docs/reference/guarantees.md"]) {
     assert.ok(documents.includes(path), path);
   }
 });
@@ -79,11 +79,13 @@ test("npm scripts named in documents exist", () => {
   }
 });
 
-test("docs/dependencies.md gives the reason for each package", () => {
+test("docs/reference/dependencies.md gives the reason for each package", () => {
   const manifest: { dependencies: Record<string, string>; devDependencies: Record<string, string> } = JSON.parse(
     read("package.json"),
   );
-  const cells = [...read("docs/dependencies.md").matchAll(/^\| (`[^|]+`) \| \S.* \|$/gm)].map(([, cell = ""]) => cell);
+  const cells = [...read("docs/reference/dependencies.md").matchAll(/^\| (`[^|]+`) \| \S.* \|$/gm)].map(
+    ([, cell = ""]) => cell,
+  );
   const named = cells.flatMap((cell) => [...cell.matchAll(/`([^`]+)`/g)].map(([, name = ""]) => name));
   const wanted = Object.keys({ ...manifest.dependencies, ...manifest.devDependencies });
   assert.deepEqual(named.sort(), wanted.sort());

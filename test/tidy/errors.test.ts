@@ -1,4 +1,4 @@
-/** Checks that docs/errors.md matches shared/errors.ts. */
+/** Checks that docs/reference/errors.md matches shared/errors.ts. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
@@ -7,11 +7,11 @@ import { promisify } from "node:util";
 import { ERROR_CODES } from "../../shared/errors.js";
 import { codeFiles, ROOT, read } from "./scan.js";
 
-test("docs/errors.md is up to date (run: npm run build && node deploy/build/gen-errors.mjs)", async () => {
+test("docs/reference/errors.md is up to date (run: npm run build && node deploy/build/gen-errors.mjs)", async () => {
   const compiled = fileURLToPath(new URL("../../shared/errors.js", import.meta.url));
   const args = ["deploy/build/gen-errors.mjs", "--print", compiled];
   const { stdout } = await promisify(execFile)(process.execPath, args, { cwd: ROOT });
-  assert.equal(read("docs/errors.md"), stdout);
+  assert.equal(read("docs/reference/errors.md"), stdout);
 });
 
 test("every code is one line that fits into the table", () => {

@@ -1,4 +1,4 @@
-/** Checks that docs/configuration.md, docs/commands.md and docs/metrics.md match the compiled product. */
+/** Checks that docs/reference/configuration.md, docs/reference/commands.md and docs/reference/metrics.md match the compiled product. */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { test } from "node:test";
