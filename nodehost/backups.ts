@@ -15,5 +15,5 @@ export {
   readStoredObjects,
   readStoredWork,
   type StoredWork,
-} from "./objects/backup.js";
+} from "./objects/admin/backup.js";
 export { readChunks, SnapshotReader } from "./rsm/index.js";

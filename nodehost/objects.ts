@@ -6,9 +6,9 @@
 export { type ConnectOptions, connect, type ObjectClient } from "../shared/client/objects/index.js";
 export type { ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
-export type { Attachment, WebServer } from "../shared/client/pages/attach.js";
-export type { PageStats } from "../shared/client/pages/monitor.js";
-export type { AttachOptions, Login, PageLimits } from "../shared/client/pages/options.js";
+export type { Attachment, WebServer } from "../shared/gateway/attach.js";
+export type { PageStats } from "../shared/gateway/monitor.js";
+export type { AttachOptions, Login, PageLimits } from "../shared/gateway/options.js";
 export {
   type Collection,
   type CollectionDefinition,
@@ -62,4 +62,4 @@ export { copyValue, decodeValue, encodeValue } from "../shared/objects/value.js"
 export type { ObjectStorage } from "../shared/types/storage.js";
 export { isObjectApp, type ObjectAppOptions, type ObjectCallsOptions, objectApp, objectCalls } from "./objects/host.js";
 export { type ServeObjectsOptions, serveObjects } from "./objects/http/gateway.js";
-export type { ObjectPeers } from "./objects/replica-port.js";
+export type { ObjectPeers } from "./objects/run/replica-port.js";

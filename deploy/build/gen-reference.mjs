@@ -95,7 +95,7 @@ function optionsOf(command) {
 }
 
 async function commands() {
-  const { buildProgram } = await load("deploy/cli/program.js");
+  const { buildProgram } = await load("deploy/cli/program/program.js");
   const program = buildProgram(
     () => {},
     (command) => command,
@@ -114,7 +114,7 @@ async function commands() {
   for (const command of program.commands) walk(command, [command.name()]);
   return `# Commands
 
-${source("`deploy/cli/program.ts`")}
+${source("`deploy/cli/program/program.ts`")}
 \`npx drumline <command> --help\` prints the same. \`serve\`, \`master\` and \`nodehost\` also take every
 [setting](configuration.md) as an option. A host is named by its id, the beginning of its id, or its Raft address; a
 shard by its id or name.
@@ -172,7 +172,7 @@ async function metrics() {
   const listed = all.filter(({ name }) => !names.has(name.replace(/_ms$/, "_seconds")) || !name.endsWith("_ms"));
   const ofReplicas = listed.filter(({ name }) => name.startsWith("drumline_raftnode_"));
   const ofHosts = listed.filter((metric) => !ofReplicas.includes(metric));
-  const { objectMetrics } = await load("nodehost/objects/object-metrics.js");
+  const { objectMetrics } = await load("nodehost/objects/metrics/object-metrics.js");
   const ofObjects = objectMetrics({ keyspaces: new Map(), objects: [], failing: [], runs: [] });
   const recorder = new Recorder();
   updateMasterMetrics(

@@ -15,7 +15,7 @@ import { Access } from "../../shared/access/index.js";
 import { startEmbeddedBroker } from "../../shared/bus/index.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
-import { freePortTriples } from "./demo/demo-ports.js";
+import { freePortTriples } from "./local/ports.js";
 import { askStatus } from "./process/find-shard-zero.js";
 
 const MAIN = fileURLToPath(new URL("./main.js", import.meta.url));

@@ -1,6 +1,6 @@
 /** Entry point of the `drumline` command. */
 import "./process/quiet-grpc.js";
-import { runCli } from "./program.js";
+import { runCli } from "./program/program.js";
 
 // Not a failure: the reader of the output has stopped reading, like `head` (EPIPE), or the terminal is closed (EIO).
 process.stdout.on("error", (error: NodeJS.ErrnoException) => {

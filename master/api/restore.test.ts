@@ -1,8 +1,8 @@
 /** Tests the restore of shards of which all hosts are lost, on real hosts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
-import { runCli } from "../../deploy/cli/program.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
+import { runCli } from "../../deploy/cli/program/program.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { codeIs, Deployment } from "../../test/kit/deployment.js";

@@ -9,7 +9,7 @@ import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { type BackupScheduleRecord, supports } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
-import type { BackupOptions } from "./backup.js";
+import type { BackupOptions } from "./backup/backup.js";
 import { nextTime } from "./cron.js";
 import type { Master } from "./master.js";
 

@@ -2,7 +2,7 @@
 import type { Env } from "../../shared/env/env.js";
 import { errorText } from "../../shared/errors.js";
 import { type ClockStep, STEP_WAIT_MS } from "../detect/index.js";
-import type { Store } from "./store.js";
+import type { Store } from "./members/store.js";
 
 export function reportClockStep(store: Pick<Store, "commit">, env: Env, { kind, stepMs }: ClockStep): void {
   const step = `${Math.round(Math.abs(stepMs) / 1000)} s ${stepMs > 0 ? "forward" : "back"}`;

@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { NodeHost } from "../../nodehost/index.js";
 import { createNatsBus, startEmbeddedBroker } from "../../shared/bus/index.js";
 import { TIMING } from "../../test/kit/deployment.js";

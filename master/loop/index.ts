@@ -1,6 +1,6 @@
 /** Public interface of master/loop: a running master and its operations. */
-export type { BackupOptions, BackupResult } from "./backup.js";
-export type { BackupOperation } from "./backup-operations.js";
+export type { BackupOptions, BackupResult } from "./backup/backup.js";
+export type { BackupOperation } from "./backup/backup-operations.js";
 export {
   type BackupEntry,
   exportName,
@@ -13,13 +13,14 @@ export {
   STARTED,
   writeManifestText,
   writeStarted,
-} from "./backup-runs.js";
-export { type DownloadPart, downloadTarget } from "./backup-targets.js";
-export { confirmMove } from "./confirm-move.js";
-export { identify, type KnownMasters, type MasterMember } from "./identify.js";
+} from "./backup/backup-runs.js";
+export { type DownloadPart, downloadTarget } from "./backup/backup-targets.js";
+export { linkedKeyspaces } from "./backup/linked-keyspaces.js";
+export { checkExport } from "./backup/restore-test.js";
 export { LOOP_STEPS, type LoopStep } from "./leader-loop.js";
-export { linkedKeyspaces } from "./linked-keyspaces.js";
 export { Master, type MasterOptions } from "./master.js";
+export { confirmMove } from "./members/confirm-move.js";
+export { identify, type KnownMasters, type MasterMember } from "./members/identify.js";
 export {
   addMaster,
   type MasterChange,
@@ -28,10 +29,9 @@ export {
   planAdd,
   planRemove,
   removeMaster,
-} from "./master-members.js";
-export type { PeerAnswer } from "./master-peers.js";
-export { checkExport } from "./restore-test.js";
+} from "./members/master-members.js";
+export type { PeerAnswer } from "./members/master-peers.js";
+export { SPARE_POLL_MS } from "./members/spare-masters.js";
+export { Store } from "./members/store.js";
 export { checkSchedules, type ScheduleOptions, Schedules } from "./schedules.js";
 export type { ScrubProgress } from "./scrub.js";
-export { SPARE_POLL_MS } from "./spare-masters.js";
-export { Store } from "./store.js";

@@ -29,9 +29,9 @@ import { EventLog } from "./event-log.js";
 import { LeaderEvents } from "./leader-events.js";
 import { LeaderOrders } from "./leader-orders.js";
 import { type Fence, LeadershipProof } from "./leadership-proof.js";
+import type { Store } from "./members/store.js";
 import { ReportIntake } from "./report-intake.js";
 import type { Dispatcher } from "./request-dispatch.js";
-import type { Store } from "./store.js";
 
 export interface LoopOptions {
   readonly env: Env;

@@ -20,26 +20,26 @@ import {
   timingProblems,
 } from "../detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
-import type { BackupOptions, BackupResult } from "./backup.js";
-import { type BackupOperation, BackupOperations } from "./backup-operations.js";
+import type { BackupOptions, BackupResult } from "./backup/backup.js";
+import { type BackupOperation, BackupOperations } from "./backup/backup-operations.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
 import { reportClockStep } from "./clock-events.js";
-import { EmptyMasters } from "./empty-masters.js";
-import { raiseFeatureLevel, VersionLog } from "./feature-level.js";
 import { SelfWatch } from "./hearing-watch.js";
-import type { KnownMasters, MasterMember } from "./identify.js";
 import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
-import { MasterCertificates } from "./master-certificates.js";
-import { type MasterState, mastersOf } from "./master-members.js";
-import { MasterPeers } from "./master-peers.js";
+import { EmptyMasters } from "./members/empty-masters.js";
+import { raiseFeatureLevel, VersionLog } from "./members/feature-level.js";
+import type { KnownMasters, MasterMember } from "./members/identify.js";
+import { MasterCertificates } from "./members/master-certificates.js";
+import { type MasterState, mastersOf } from "./members/master-members.js";
+import { MasterPeers } from "./members/master-peers.js";
+import { SpareMasters } from "./members/spare-masters.js";
+import { Store } from "./members/store.js";
 import { Registry, type RegistrySource, registryPage } from "./registry-source.js";
 import { Dispatcher } from "./request-dispatch.js";
 import { Scrubber, type StateSource } from "./scrub.js";
 import { hostStates } from "./scrub-source.js";
 import { type AskHost, askOverApi, SilentHosts } from "./silent-hosts.js";
-import { SpareMasters } from "./spare-masters.js";
-import { Store } from "./store.js";
 import { UnverifiedSenders } from "./unverified-senders.js";
 
 export interface MasterOptions {

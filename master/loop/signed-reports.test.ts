@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { reportSubject, signedBus } from "../../shared/bus/index.js";
 import type { ControlSignatures } from "../../shared/bus/port.js";

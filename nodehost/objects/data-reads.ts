@@ -8,10 +8,10 @@ import { PAGE } from "../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey } from "../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../shared/objects/port.js";
 import { decodeValue, isPlain, type Plain } from "../../shared/objects/value.js";
-import { LEVEL_3 } from "./entry.js";
-import type { ShardMachine } from "./machine.js";
-import type { IndexState } from "./shard-data.js";
-import { bytesOfRow, collectionOf } from "./stored.js";
+import { LEVEL_3 } from "./state/entry.js";
+import type { ShardMachine } from "./state/machine.js";
+import type { IndexState } from "./state/shard-data.js";
+import { bytesOfRow, collectionOf } from "./state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
 

@@ -10,7 +10,7 @@ import { OpError } from "../../shared/errors.js";
 import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import type { ShardId } from "../../shared/types/ids.js";
-import type { ObjectPeers } from "./replica-port.js";
+import type { ObjectPeers } from "./run/replica-port.js";
 
 interface OwnHost {
   readonly apiAddress: string;

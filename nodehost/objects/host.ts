@@ -24,20 +24,20 @@ import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/t
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
-import { EffectScopes } from "./effect-scope.js";
 import { HostPeers } from "./host-peers.js";
-import { KeyspaceMeter } from "./keyspace-meter.js";
-import { ObjectMachine, ShardMachine } from "./machine.js";
+import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
+import { objectMetrics } from "./metrics/object-metrics.js";
 import type { ObjectHost } from "./object-host.js";
-import { objectMetrics } from "./object-metrics.js";
 import { ObjectReplica } from "./object-replica.js";
-import type { ObjectPeers, ReplicaPort } from "./replica-port.js";
 import { type MethodNames, Rollout, UnknownMethod } from "./rollout.js";
-import { Application } from "./run.js";
-import { WITHDRAW_MS } from "./runner-role.js";
+import { Application } from "./run/application.js";
+import { CrashMarker } from "./run/crash-marker.js";
+import { EffectScopes } from "./run/effect-scope.js";
+import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
+import { WITHDRAW_MS } from "./run/runner-election.js";
+import { Watchdog } from "./run/watchdog.js";
+import { ObjectMachine, ShardMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
-import { TaskNote } from "./task-note.js";
-import { Watchdog } from "./watchdog.js";
 
 /** Storage, cache and scheduling of an `objectApp`. */
 export interface ObjectAppOptions {
@@ -86,7 +86,7 @@ export function objectApp(name: string, definitions: readonly ObjectDefinition[]
   const cache = new SlotCache(countOf(cacheBytes, "cacheBytes"));
   const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) => {
     // Loaded here because only shards on disk need it.
-    const { DiskObjectMachine } = await import("./disk-machine.js");
+    const { DiskObjectMachine } = await import("./state/disk-machine.js");
     return new DiskObjectMachine(replicaId, byName, { giveWay, cache, directory: dataDir });
   };
   const app: App =
@@ -115,10 +115,10 @@ export function envOf({ options: { env, logger } }: ObjectHost): Env {
   return env ?? createRealEnv(logger === undefined ? {} : { logger });
 }
 
-function openNote(dataDir: string, { random }: Env): TaskNote {
+function openNote(dataDir: string, { random }: Env): CrashMarker {
   // Version 0.2 listed the methods that hung in this file.
   rmSync(join(dataDir, "hung-commands"), { force: true });
-  return new TaskNote(join(dataDir, "running-task"), random.int(2 ** 32));
+  return new CrashMarker(join(dataDir, "running-task"), random.int(2 ** 32));
 }
 
 function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachMax"): number | undefined {
@@ -131,7 +131,7 @@ class HostObjects implements ObjectCalls {
   readonly #host: ObjectHost;
   readonly #env: Env;
   readonly #application: Application;
-  readonly #note: TaskNote | undefined;
+  readonly #note: CrashMarker | undefined;
   readonly #peers: ObjectPeers;
   /** By state machine, because a replica that is started again gets a new one. */
   readonly #replicas = new Map<unknown, ObjectReplica>();

@@ -19,31 +19,31 @@ import { decodeWatchQuery, encodeWatchAnswer } from "../../shared/objects/watch-
 import type { ShardId } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
-import { WaitList } from "./backlog.js";
-import { Chores } from "./chores.js";
-import { Courier } from "./courier.js";
-import { Crashes } from "./crashes.js";
+import { type Operated, runOperation } from "./admin/shard-operations.js";
 import { checkFollowed, findRequestOf, followedOf, followedPage, foundPage, tailOf } from "./data-reads.js";
-import { EffectRunner } from "./effect-runner.js";
-import { Executor } from "./executor.js";
-import { Inbox } from "./inbox.js";
-import { INSIDE, InsideCalls, insideCallOf } from "./inside-calls.js";
-import type { ShardMachine } from "./machine.js";
-import { type Method, publicNames } from "./method.js";
-import { AnswerKind, encodeEntry, resultOf } from "./outcome.js";
-import { commit, type ReplicaPort, shardTime } from "./replica-port.js";
+import { INSIDE, InsideCalls, insideCallOf } from "./effects/inside-calls.js";
+import { EffectRunner } from "./effects/runner.js";
+import { type ShardFigures, ShardGauge } from "./metrics/shard-figures.js";
 import { type MethodNames, UnknownMethod } from "./rollout.js";
-import { RowDraft } from "./row-draft.js";
-import { type Application, AuthorizeFailure, stateOf, tooNew } from "./run.js";
-import { RunMeter, type TakenRuns } from "./run-meter.js";
-import { RunnerRole } from "./runner-role.js";
-import { Scheduler } from "./scheduler.js";
-import { ShardClock } from "./shard-clock.js";
-import { type ShardFigures, ShardGauge } from "./shard-figures.js";
-import { type Operated, runOperation } from "./shard-operations.js";
-import { TaskKind } from "./task-detail.js";
-import type { TaskNote } from "./task-note.js";
-import { isMessage } from "./tasks.js";
+import { type Application, AuthorizeFailure, stateOf, tooNew } from "./run/application.js";
+import { WaitList } from "./run/backpressure.js";
+import { CrashGuard } from "./run/crash-guard.js";
+import type { CrashMarker } from "./run/crash-marker.js";
+import { Executor } from "./run/executor.js";
+import { type Method, publicNames } from "./run/method.js";
+import { MethodCounters, type TakenRuns } from "./run/method-counters.js";
+import { commit, type ReplicaPort, shardTime } from "./run/replica-port.js";
+import { RowDraft } from "./run/row-draft.js";
+import { RunnerElection } from "./run/runner-election.js";
+import type { ShardMachine } from "./state/machine.js";
+import { AnswerKind, encodeEntry, resultOf } from "./state/outcome.js";
+import { TaskKind } from "./state/task.js";
+import { isMessage } from "./state/task-store.js";
+import { Courier } from "./tasks/courier.js";
+import { Inbox } from "./tasks/inbox.js";
+import { Maintenance } from "./tasks/maintenance.js";
+import { Scheduler } from "./tasks/scheduler.js";
+import { ShardClock } from "./tasks/shard-clock.js";
 
 const NO_ARGUMENTS = encodeValue([], "arguments");
 
@@ -59,25 +59,25 @@ export class ObjectReplica {
   readonly shardId: ShardId;
   readonly #replica: ReplicaPort;
   readonly #application: Application;
-  readonly #role: RunnerRole;
+  readonly #role: RunnerElection;
   readonly #clock: ShardClock;
   readonly #executor: Executor;
   readonly #scheduler: Scheduler;
   readonly #courier: Courier;
-  readonly #crashes: Crashes;
-  readonly #chores: Chores;
+  readonly #crashes: CrashGuard;
+  readonly #chores: Maintenance;
   readonly #effects: EffectRunner;
   readonly #waiting = new WaitList();
   readonly #operated: Operated;
-  readonly #meter: RunMeter;
+  readonly #meter: MethodCounters;
   readonly #gauge: ShardGauge;
 
-  constructor(replica: ReplicaPort, application: Application, onClosed: () => void, note?: TaskNote) {
+  constructor(replica: ReplicaPort, application: Application, onClosed: () => void, note?: CrashMarker) {
     this.#replica = replica;
     this.#application = application;
     this.shardId = replica.shardId;
-    this.#meter = new RunMeter(application.countsKeys);
-    this.#role = new RunnerRole(replica, () => {
+    this.#meter = new MethodCounters(application.countsKeys);
+    this.#role = new RunnerElection(replica, () => {
       this.#scheduler.loop.wake();
       this.#courier.loop.wake();
       this.#clock.loop.wake();
@@ -88,7 +88,7 @@ export class ObjectReplica {
     this.#clock = new ShardClock(replica, role);
     const running = { ...replica, time: () => this.#clock.now() };
     const inbox = new Inbox(replica, this.#waiting);
-    const crashes = new Crashes(replica, note, () => {
+    const crashes = new CrashGuard(replica, note, () => {
       this.#scheduler.loop.wake();
       this.#effects.loop.wake();
     });
@@ -96,7 +96,7 @@ export class ObjectReplica {
     this.#courier = new Courier(replica, role, inbox);
     this.#executor = new Executor(running, { role, application, courier: this.#courier, crashes, meter: this.#meter });
     this.#scheduler = new Scheduler(running, { role, executor: this.#executor, crashes, waiting: this.#waiting });
-    this.#chores = new Chores(replica, role, application);
+    this.#chores = new Maintenance(replica, role, application);
     const inside = new InsideCalls(running, (call, options) => this.call(call, options));
     this.#effects = new EffectRunner(running, { role, application, crashes, inside, meter: this.#meter });
     this.#gauge = new ShardGauge(replica, {
@@ -211,7 +211,7 @@ export class ObjectReplica {
     return new Map(all.map((definition) => [definition.name, new Set(publicNames(definition))]));
   }
 
-  /** See RunnerRole. */
+  /** See RunnerElection. */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     return this.#role.withdraw(effects);
   }

@@ -32,13 +32,13 @@ import {
 import type { CallId } from "../../shared/objects/port.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
-import type { EffectHost } from "../objects/effect-host.js";
-import { LEVEL_3, levelEntry } from "../objects/entry.js";
-import { ObjectMachine } from "../objects/machine.js";
+import { statusOf } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
-import type { ReplicaPort } from "../objects/replica-port.js";
-import { Application } from "../objects/run.js";
-import { statusOf } from "../objects/shard-operations.js";
+import { Application } from "../objects/run/application.js";
+import type { EffectHost } from "../objects/run/effect-host.js";
+import type { ReplicaPort } from "../objects/run/replica-port.js";
+import { LEVEL_3, levelEntry } from "../objects/state/entry.js";
+import { ObjectMachine } from "../objects/state/machine.js";
 
 const SHARD = 1;
 const LATEST_MS = 60_000;

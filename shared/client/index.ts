@@ -12,12 +12,8 @@ export {
   type LogEntry,
   type ProposeAnswer,
   type ProposeOptions,
-} from "./host-client.js";
-export type { ReadFrom } from "./host-order.js";
-export type { BackupCalls, BackupProgress, ListedBackup } from "./master-backups.js";
-export { MasterClient } from "./master-client.js";
-export type { DetailedMasterCalls, Planned } from "./master-detailed.js";
-export type * from "./master-types.js";
+} from "./hosts/host-client.js";
+export type { ReadFrom } from "./hosts/host-order.js";
 export type {
   ChangedShard,
   ManagedHost,
@@ -30,6 +26,10 @@ export type {
   PlannerInput,
   ShardSelection,
 } from "./masters/index.js";
-export { type Route, ShardClient, type ShardReadOptions } from "./shard-client.js";
-export { type ShardFilter, ShardRegistry, type WatchedChange } from "./shard-registry.js";
-export { ShardSession } from "./shard-session.js";
+export type { BackupCalls, BackupProgress, ListedBackup } from "./masters/master-backups.js";
+export { MasterClient } from "./masters/master-client.js";
+export type { DetailedMasterCalls, Planned } from "./masters/master-detailed.js";
+export type * from "./masters/master-types.js";
+export { type Route, ShardClient, type ShardReadOptions } from "./shards/shard-client.js";
+export { type ShardFilter, ShardRegistry, type WatchedChange } from "./shards/shard-registry.js";
+export { ShardSession } from "./shards/shard-session.js";

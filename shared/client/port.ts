@@ -1,9 +1,9 @@
 /** Exports for hosts, which forward calls to other hosts. Programs use index.ts. */
 
-export { ASK_MS, askHost, RELAY_MS } from "./ask-host.js";
-export { SilenceError } from "./call-stream.js";
-export { Connection } from "./connection.js";
-export { checkUint, DEFAULT_TIMEOUT_MS, GRACE_MS, HostLink, limitOf } from "./host-link.js";
-export { HostOrder } from "./host-order.js";
-export { Newest } from "./newest.js";
-export { isElsewhere, isOfShard } from "./retry.js";
+export { ASK_MS, askHost, RELAY_MS } from "./hosts/ask-host.js";
+export { SilenceError } from "./hosts/call-stream.js";
+export { Connection } from "./hosts/connection.js";
+export { checkUint, DEFAULT_TIMEOUT_MS, GRACE_MS, HostLink, limitOf } from "./hosts/host-link.js";
+export { HostOrder } from "./hosts/host-order.js";
+export { Newest } from "./hosts/newest.js";
+export { isElsewhere, isOfShard } from "./hosts/retry.js";

@@ -9,7 +9,7 @@ import { mkdtemp, rm } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
+import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
 import { connect, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
 import { MasterClient, ShardClient, ShardRegistry } from "../../shared/client/index.js";
@@ -82,7 +82,7 @@ function* many(): Generator<ObjectRecord> {
   for (let i = KEYS; i < MANY; i++) yield { type: "note", key: `note ${i}`, state: { text: `text ${i}`, writes: 1 } };
 }
 
-async function fill(cluster: DemoCluster, drumline: ObjectClient, shards: ShardClient): Promise<void> {
+async function fill(cluster: LocalCluster, drumline: ObjectClient, shards: ShardClient): Promise<void> {
   const memory = (): string => {
     const kib = cluster.hosts.map((host) => Number(execFileSync("ps", ["-o", "rss=", "-p", `${host.process.pid}`])));
     return `largest host ${Math.round(Math.max(...kib) / 1024)} MiB`;
@@ -106,7 +106,7 @@ async function fill(cluster: DemoCluster, drumline: ObjectClient, shards: ShardC
 
 const directory = await mkdtemp(join(tmpdir(), "drumline-objects-"));
 const hostFlags = (): string[] => ["--app-module", fileURLToPath(new URL("objects-note.js", import.meta.url))];
-const cluster = new DemoCluster({ directory, downAfterMs: 30_000, hostFlags, fixedHostPorts: true });
+const cluster = new LocalCluster({ directory, downAfterMs: 30_000, hostFlags, fixedHostPorts: true });
 const clients: { close(): void }[] = [];
 try {
   await cluster.startBroker();

@@ -3,7 +3,7 @@
  * host may end by itself, and all replicas must have the same state in the end.
  */
 import { setTimeout as pause } from "node:timers/promises";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { kvModel } from "../linear/models.js";
 import { smallestViolation } from "../linear/smallest.js";
 import { Cleanup } from "./cleanup.js";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type ChildProcess, execFile, spawn } from "node:child_process";
 import { mkdirSync, readFileSync, rmSync } from "node:fs";
 import { join } from "node:path";
-import { childEnvironment } from "../../deploy/cli/demo/demo-process.js";
+import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import { DRUMLINE } from "../e2e/kit.js";
 import { type Answer, OpenCommand } from "../e2e/kit-terminal.js";
 import { eventually, HANG_MS } from "../kit/wait.js";

@@ -4,7 +4,7 @@
  */
 import assert from "node:assert/strict";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
+import type { Limit } from "../../deploy/cli/local/wait.js";
 import type { ObjectClient, ObjectHandle } from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import type { Office } from "./office-app.js";

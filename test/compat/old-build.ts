@@ -19,7 +19,7 @@ export interface OldBuild {
   readonly home: string;
   /** The `drumline` command as users run it. */
   readonly drumline: string;
-  /** The same program without the wrapper script, for `DrumlineProcess` and `DemoCluster`. */
+  /** The same program without the wrapper script, for `DrumlineProcess` and `LocalCluster`. */
   readonly main: string;
   /** The exports of its package, with the types of the present source. */
   library(): Promise<typeof import("../../nodehost/index.js")>;

@@ -16,7 +16,7 @@ import { createInterface } from "node:readline";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import { promisify } from "node:util";
 import protobuf from "protobufjs";
-import { freePortTriples } from "../../dist/deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../dist/deploy/cli/local/ports.js";
 
 const [checkout = ".", target] = process.argv.slice(2);
 const root = resolve(checkout);
@@ -74,7 +74,7 @@ function proto() {
  */
 async function commands() {
   const [{ buildProgram }, { addSettings }] = [
-    await load("deploy/cli/program.js"),
+    await load("deploy/cli/program/program.js"),
     await load("deploy/cli/common/settings.js"),
   ];
   const found = {};

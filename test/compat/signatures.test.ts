@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { after, type TestContext, test } from "node:test";
 import { Client, credentials } from "@grpc/grpc-js";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import * as adminOfToday from "../../master/api/index.js";
 import { deriveTiming } from "../../master/detect/index.js";
 import * as mastersOfToday from "../../master/loop/index.js";

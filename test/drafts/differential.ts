@@ -1,15 +1,15 @@
 /**
  * Runs one random program on a replicated object and on a plain value. After each command the two states are equal, or
- * the command has failed, has named a place, and had a reason. Commands go through `ObjectRun`, log entries and
+ * the command has failed, has named a place, and had a reason. Commands go through `CommandBatch`, log entries and
  * snapshots, alone and in batches. Every fourth program runs at feature level 2.
  */
 import assert from "node:assert/strict";
-import { LEVEL_3, levelEntry } from "../../nodehost/objects/entry.js";
-import { ObjectMachine } from "../../nodehost/objects/machine.js";
-import { ObjectRun } from "../../nodehost/objects/object-run.js";
-import { AnswerKind, encodeEntry } from "../../nodehost/objects/outcome.js";
-import { Application } from "../../nodehost/objects/run.js";
-import { readObject, writeObject } from "../../nodehost/objects/stored.js";
+import { Application } from "../../nodehost/objects/run/application.js";
+import { CommandBatch } from "../../nodehost/objects/run/command-batch.js";
+import { LEVEL_3, levelEntry } from "../../nodehost/objects/state/entry.js";
+import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
+import { AnswerKind, encodeEntry } from "../../nodehost/objects/state/outcome.js";
+import { readObject, writeObject } from "../../nodehost/objects/state/stored-object.js";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { type CommandContext, defineObject, type ObjectDefinition } from "../../shared/objects/define.js";
@@ -28,7 +28,7 @@ const PRESENT = {
   encodeEntry,
   encodeValue,
   ObjectMachine,
-  ObjectRun,
+  CommandBatch,
   readObject,
   ValueReader,
   ValueWriter,
@@ -83,7 +83,7 @@ export class Differential {
   }
 
   #check(seed: number): void {
-    const { ObjectMachine, ObjectRun } = this.#subject;
+    const { ObjectMachine, CommandBatch } = this.#subject;
     const random = seededRandom(seed);
     const exact = seed % 4 !== 0;
     const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]), { giveWay: async () => {} });
@@ -91,7 +91,7 @@ export class Differential {
     this.#initial = new Command(random.int(2 ** 32)).initial();
     const first = stored(this.#initial, exact);
     let plain = first;
-    let run = new ObjectRun(machine, OBJECT, 1);
+    let run = new CommandBatch(machine, OBJECT, 1);
     for (let left = 1 + random.int(COMMANDS_MAX); left > 0; left--) {
       const commandSeed = random.int(2 ** 32);
       const expected = onPlain(commandSeed, stored(plain, exact) as object, exact);
@@ -101,13 +101,13 @@ export class Differential {
         continue;
       }
       checkSame(commit(this.#subject, machine, run) ?? first, plain, "the stored state");
-      run = new ObjectRun(machine, OBJECT, 1);
+      run = new CommandBatch(machine, OBJECT, 1);
     }
     checkSame(stored(this.#initial, exact), first, "the constant of the initial state");
   }
 
   /** Returns false if the command has failed. */
-  #onDraft(seed: number, run: ObjectRun, { command, mustFail, mayFail }: Expected): boolean {
+  #onDraft(seed: number, run: CommandBatch, { command, mustFail, mayFail }: Expected): boolean {
     const methods = this.#application.methods(this.#definition);
     // Release 0.2 returns the map itself.
     const method = (methods instanceof Map ? methods : methods.named).get("run") ?? assert.fail();
@@ -161,7 +161,7 @@ function onPlain(seed: number, state: object, exact: boolean): Expected {
 }
 
 /** Applies the outcome, and returns the state as a snapshot holds it. */
-function commit(subject: Subject, machine: ObjectMachine, run: ObjectRun): unknown {
+function commit(subject: Subject, machine: ObjectMachine, run: CommandBatch): unknown {
   const { encodeEntry, encodeValue, readObject, writeObject, ValueReader, ValueWriter } = subject;
   const [result] = machine.update([{ index: machine.index + 1, cmd: encodeEntry(1, [run.outcome()]) }]);
   assert.equal(result?.value, 0, "the outcome is applied");

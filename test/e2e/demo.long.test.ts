@@ -7,8 +7,8 @@ import { type ChildProcess, spawn } from "node:child_process";
 import { existsSync, readdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { childEnvironment } from "../../deploy/cli/demo/demo-process.js";
-import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
+import { childEnvironment } from "../../deploy/cli/local/child-process.js";
+import type { Limit } from "../../deploy/cli/local/wait.js";
 import type { MasterPage } from "../../master/dashboard/index.js";
 import { limitOf, MAIN, tempDir } from "./kit.js";
 

@@ -6,7 +6,7 @@
 import assert from "node:assert/strict";
 import { cp, rm } from "node:fs/promises";
 import { type TestContext, test } from "node:test";
-import type { Member } from "../../deploy/cli/demo/demo-cluster.js";
+import type { Member } from "../../deploy/cli/local/local-cluster.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
 import { LoadedCluster } from "./kit-cluster.js";
 

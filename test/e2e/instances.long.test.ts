@@ -6,8 +6,8 @@ import assert from "node:assert/strict";
 import { mkdirSync, readFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
-import { DrumlineProcess } from "../../deploy/cli/demo/demo-process.js";
+import { DrumlineProcess } from "../../deploy/cli/local/child-process.js";
+import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { oldBuild } from "../compat/old-build.js";
 import { limitOf, MAIN, tempDir } from "./kit.js";
 
@@ -20,7 +20,7 @@ interface ReadyLine {
 }
 
 interface Start {
-  readonly cluster: DemoCluster;
+  readonly cluster: LocalCluster;
   readonly program: string;
   readonly data: string;
   readonly flags?: readonly string[];
@@ -66,7 +66,7 @@ test("one command runs, watches and stops all hosts of a machine", async (t) => 
   const directory = join(await tempDir(), "deployment");
   const data = join(directory, "machine");
   mkdirSync(directory);
-  const cluster = new DemoCluster({ directory, downAfterMs: 5_000, program: old });
+  const cluster = new LocalCluster({ directory, downAfterMs: 5_000, program: old });
   t.after(() => cluster.stop());
   await cluster.startBroker();
   await cluster.startMasters(1);

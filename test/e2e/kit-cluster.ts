@@ -3,10 +3,10 @@
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { CREATE_MS, DemoCluster, type Member, statusAt } from "../../deploy/cli/demo/demo-cluster.js";
 import { Load } from "../../deploy/cli/demo/demo-load.js";
 import { HostViews } from "../../deploy/cli/demo/demo-verify.js";
-import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
+import { CREATE_MS, LocalCluster, type Member, statusAt } from "../../deploy/cli/local/local-cluster.js";
+import type { Limit } from "../../deploy/cli/local/wait.js";
 import { awaitStrength, type Checked, MAIN, tempDir } from "./kit.js";
 
 export interface ClusterPlan {
@@ -24,7 +24,7 @@ const MASTERS = 3;
 const VOTERS = 3;
 
 export class LoadedCluster implements Checked {
-  readonly cluster: DemoCluster;
+  readonly cluster: LocalCluster;
   readonly load = new Load();
   readonly views = new HostViews();
   readonly limit: Limit;
@@ -32,7 +32,7 @@ export class LoadedCluster implements Checked {
   shardIds: readonly number[] = [];
   readonly #plan: ClusterPlan;
 
-  private constructor(cluster: DemoCluster, plan: ClusterPlan) {
+  private constructor(cluster: LocalCluster, plan: ClusterPlan) {
     this.cluster = cluster;
     this.limit = plan.limit;
     this.#plan = plan;
@@ -45,7 +45,7 @@ export class LoadedCluster implements Checked {
     const directory = join(await tempDir(), "deployment");
     mkdirSync(directory);
     const nats = plan.nats === undefined ? {} : { nats: plan.nats };
-    const cluster = new DemoCluster({ directory, downAfterMs: plan.downAfterMs, program: MAIN, ...nats });
+    const cluster = new LocalCluster({ directory, downAfterMs: plan.downAfterMs, program: MAIN, ...nats });
     const loaded = new LoadedCluster(cluster, plan);
     t.after(() => loaded.#close());
     await cluster.startBroker();

@@ -3,8 +3,8 @@ import assert from "node:assert/strict";
 import { mkdirSync } from "node:fs";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { DemoCluster, type Member } from "../../deploy/cli/demo/demo-cluster.js";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { LocalCluster, type Member } from "../../deploy/cli/local/local-cluster.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import {
   connect,
   encodeValue,
@@ -52,7 +52,7 @@ export interface Route {
 type Untyped = Record<string, (...args: unknown[]) => Promise<unknown> & AsyncIterable<unknown>>;
 
 export class LimitsDeployment {
-  readonly cluster: DemoCluster;
+  readonly cluster: LocalCluster;
   readonly directory: string;
   readonly #ports: readonly number[];
   readonly #clients = new Map<Keyspace, ObjectClient>();
@@ -61,7 +61,13 @@ export class LimitsDeployment {
 
   private constructor(directory: string, ports: readonly number[]) {
     const hostFlags = (host: number) => ["--app-module", APP_MODULE, "--objects-port", String(ports[host - 1])];
-    this.cluster = new DemoCluster({ directory, downAfterMs: HANG_MS, program: MAIN, hostFlags, fixedHostPorts: true });
+    this.cluster = new LocalCluster({
+      directory,
+      downAfterMs: HANG_MS,
+      program: MAIN,
+      hostFlags,
+      fixedHostPorts: true,
+    });
     this.directory = directory;
     this.#ports = ports;
   }

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
 import { fileURLToPath } from "node:url";
-import { DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
+import { LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { connect, type ObjectClient } from "../../nodehost/objects.js";
 import { HostClient } from "../../shared/client/index.js";
 import { all } from "../kit/data-model.js";
@@ -20,7 +20,7 @@ const SHARDS = 3;
 const THINK_MS = 30;
 
 export class Rooms {
-  readonly cluster: DemoCluster;
+  readonly cluster: LocalCluster;
   /** Size of the next rows. */
   chars = 100;
   readonly #said = new Map(KEYS.map((key) => [key, 0]));
@@ -32,7 +32,7 @@ export class Rooms {
   #isStopped = false;
   #isClosed = false;
 
-  private constructor(cluster: DemoCluster) {
+  private constructor(cluster: LocalCluster) {
     this.cluster = cluster;
   }
 
@@ -43,7 +43,7 @@ export class Rooms {
     const opened: Rooms[] = [];
     // Hooks run in order, so the processes end before their directory is removed.
     t.after(() => opened[0]?.close());
-    const cluster = new DemoCluster({
+    const cluster = new LocalCluster({
       directory: await tempDir(),
       downAfterMs: 8_000,
       hostFlags,

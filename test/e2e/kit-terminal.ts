@@ -3,8 +3,8 @@
  * no IPC channel, and --json only if given, so that the commands behave as documented.
  */
 import { type ChildProcess, execFile, spawn } from "node:child_process";
-import { childEnvironment } from "../../deploy/cli/demo/demo-process.js";
-import { DemoFailure, type Limit } from "../../deploy/cli/demo/demo-wait.js";
+import { childEnvironment } from "../../deploy/cli/local/child-process.js";
+import { ClusterFailure, type Limit } from "../../deploy/cli/local/wait.js";
 import { HANG_MS } from "../kit/wait.js";
 import { DRUMLINE } from "./kit.js";
 
@@ -45,7 +45,7 @@ export class OpenCommand {
   async ready(limit: Limit): Promise<void> {
     await limit.until("it says that it is ready", () => {
       if (/\bready\b/.test(this.output)) return true;
-      if (!this.running) throw new DemoFailure(`it ended before it was ready: ${this.output}`);
+      if (!this.running) throw new ClusterFailure(`it ended before it was ready: ${this.output}`);
       throw new Error(`so far: ${this.output}`);
     });
   }

@@ -9,7 +9,7 @@ import type { TestContext } from "node:test";
 import { fileURLToPath } from "node:url";
 import type { Load } from "../../deploy/cli/demo/demo-load.js";
 import { checkWrites, type HostViews, replicasEqual, votersAtStrength } from "../../deploy/cli/demo/demo-verify.js";
-import { Limit } from "../../deploy/cli/demo/demo-wait.js";
+import { Limit } from "../../deploy/cli/local/wait.js";
 
 export { tempDir } from "../kit/temp.js";
 

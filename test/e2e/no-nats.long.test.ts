@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pause } from "../../deploy/cli/demo/demo-wait.js";
+import { pause } from "../../deploy/cli/local/wait.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
 import { LoadedCluster } from "./kit-cluster.js";
 

@@ -9,7 +9,7 @@ import { readFileSync, rmSync, writeFileSync } from "node:fs";
 import { connect, type Socket } from "node:net";
 import { join } from "node:path";
 import { after, before, test } from "node:test";
-import type { Member } from "../../deploy/cli/demo/demo-cluster.js";
+import type { Member } from "../../deploy/cli/local/local-cluster.js";
 import { encodeValue, type ObjectRecord } from "../../nodehost/objects.js";
 import { HostClient } from "../../shared/client/index.js";
 import { eventually, HANG_MS } from "../kit/wait.js";

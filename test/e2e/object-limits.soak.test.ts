@@ -7,7 +7,7 @@ import { once } from "node:events";
 import { connect } from "node:net";
 import { after, before, test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
-import type { Member } from "../../deploy/cli/demo/demo-cluster.js";
+import type { Member } from "../../deploy/cli/local/local-cluster.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { charsFor, LimitsDeployment, overheadOf, type Result } from "./kit-limits.js";
 

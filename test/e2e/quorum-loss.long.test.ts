@@ -7,8 +7,8 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import type { Member } from "../../deploy/cli/demo/demo-cluster.js";
 import { votersAtStrength } from "../../deploy/cli/demo/demo-verify.js";
+import type { Member } from "../../deploy/cli/local/local-cluster.js";
 import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../nodehost/apps/index.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
 import { LoadedCluster } from "./kit-cluster.js";

@@ -8,7 +8,7 @@ import { execFileSync } from "node:child_process";
 import { appendFileSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { test } from "node:test";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
 import { limitOf, ROOT, tempDir } from "./kit.js";
 import { type OpenCommand, Terminals, TYPED } from "./kit-terminal.js";

@@ -2,7 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CREATE_MS, DemoCluster } from "../../deploy/cli/demo/demo-cluster.js";
+import { CREATE_MS, LocalCluster } from "../../deploy/cli/local/local-cluster.js";
 import { encodeKvCommand, kvBytes } from "../../nodehost/apps/index.js";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { HANG_MS } from "../kit/wait.js";
@@ -11,7 +11,7 @@ import { limitOf, MAIN, tempDir } from "./kit.js";
 test("with --session-timeout an unused session expires, and withSession opens another", async (t) => {
   const limit = limitOf(t);
   const hostFlags = () => ["--session-timeout", "5s"];
-  const cluster = new DemoCluster({ directory: await tempDir(), downAfterMs: 60_000, program: MAIN, hostFlags });
+  const cluster = new LocalCluster({ directory: await tempDir(), downAfterMs: 60_000, program: MAIN, hostFlags });
   t.after(() => cluster.stop());
   await cluster.startBroker();
   await cluster.startMasters(1);

@@ -8,7 +8,7 @@ import { readFileSync, symlinkSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
+import type { Limit } from "../../deploy/cli/local/wait.js";
 import { listen } from "../../examples/deployment.js";
 import { Order, Stock } from "../../examples/shop/objects.js";
 import { PaymentsStandIn } from "../../examples/shop/payments-stand-in.js";

@@ -1,8 +1,8 @@
 /** A leader whose state machine hangs, as an operator sees it: in `drumline status`, and in a real browser. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { showStatus } from "../../deploy/cli/admin/show.js";
 import { Output } from "../../deploy/cli/common/output.js";
-import { showStatus } from "../../deploy/cli/show.js";
 import { startHttpServer } from "../../deploy/server/http-server.js";
 import { createDashboard } from "../../master/dashboard/index.js";
 import { kvApp } from "../../nodehost/apps/index.js";

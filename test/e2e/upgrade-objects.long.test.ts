@@ -7,7 +7,7 @@
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { setTimeout as pause } from "node:timers/promises";
-import type { Limit } from "../../deploy/cli/demo/demo-wait.js";
+import type { Limit } from "../../deploy/cli/local/wait.js";
 import * as objectsOfToday from "../../nodehost/objects.js";
 import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { BANK, type Bank, defineClerk, defineTill2, everyValue, FUNDS } from "../compat/bank-app.js";

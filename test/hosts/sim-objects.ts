@@ -1,7 +1,7 @@
 /** Replicated objects on three simulated hosts: a keyspace of two shards, a client, and faults. */
 import assert from "node:assert/strict";
 import { isOpError, OpError } from "../../nodehost/index.js";
-import { ObjectMachine } from "../../nodehost/objects/machine.js";
+import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import {
   encodeValue,
   type ObjectAnswer,

@@ -1,7 +1,7 @@
 /** For tests of backups: a deployment with a keyspace of accounts, and the command line in the test's process. */
 import assert from "node:assert/strict";
 import type { TestContext } from "node:test";
-import { runCli } from "../../deploy/cli/program.js";
+import { runCli } from "../../deploy/cli/program/program.js";
 import type { App, NodeHost } from "../../nodehost/index.js";
 import { connect, defineObject, type ObjectClient, objectApp, objectCalls } from "../../nodehost/objects.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";

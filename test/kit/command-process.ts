@@ -5,7 +5,7 @@
  */
 import { setTimeout as pause } from "node:timers/promises";
 import { logVerbosity, setLogVerbosity } from "@grpc/grpc-js";
-import { runCli } from "../../deploy/cli/program.js";
+import { runCli } from "../../deploy/cli/program/program.js";
 import { HANG_MS } from "./wait.js";
 
 export interface Answer {

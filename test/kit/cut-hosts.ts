@@ -9,7 +9,7 @@ import { type AddressInfo, connect, createServer, type Socket } from "node:net";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { type IMasterClient, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
-import { ShardMachine } from "../../nodehost/objects/machine.js";
+import { ShardMachine } from "../../nodehost/objects/state/machine.js";
 import { type ObjectDefinition, objectApp, objectCalls } from "../../nodehost/objects.js";
 import { SimBroker } from "../../nodehost/testkit/bus/sim-bus.js";
 import { Access, type ClientAccess } from "../../shared/access/index.js";

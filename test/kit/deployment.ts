@@ -6,7 +6,7 @@ import assert from "node:assert/strict";
 import * as path from "node:path";
 import type { TestContext } from "node:test";
 import { Client, credentials } from "@grpc/grpc-js";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { askMasters } from "../../deploy/cli/process/find-shard-zero.js";
 import { type AdminService, startAdminService } from "../../master/api/index.js";
 import { deriveTiming } from "../../master/detect/index.js";

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
-import { ShardMachine } from "../../nodehost/objects/machine.js";
+import { ShardMachine } from "../../nodehost/objects/state/machine.js";
 import {
   encodeValue,
   type ObjectDefinition,

@@ -3,11 +3,11 @@
  * within their budgets. A key that begins with a digit belongs to that shard, every other key to shard 1.
  */
 
-import { ObjectMachine } from "../../nodehost/objects/machine.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
-import type { ReplicaPort } from "../../nodehost/objects/replica-port.js";
-import { Application } from "../../nodehost/objects/run.js";
-import type { TaskNote } from "../../nodehost/objects/task-note.js";
+import { Application } from "../../nodehost/objects/run/application.js";
+import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
+import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
+import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -82,7 +82,10 @@ export class ObjectShards {
   }
 
   /** Starts the shard again with the present `definitions`, from its state or from an older snapshot. */
-  async restart(shardId = 1, from: { readonly snapshot?: Uint8Array[]; readonly note?: TaskNote } = {}): Promise<void> {
+  async restart(
+    shardId = 1,
+    from: { readonly snapshot?: Uint8Array[]; readonly note?: CrashMarker } = {},
+  ): Promise<void> {
     const chunks = from.snapshot ?? (await this.snapshot(shardId));
     this.machine(shardId).close();
     const machine = this.#newMachine();
@@ -105,7 +108,7 @@ export class ObjectShards {
     return new ObjectMachine(1, new Map(this.definitions.map((one) => [one.name, one])), { giveWay: async () => {} });
   }
 
-  #start(shardId: number, machine: ObjectMachine, note?: TaskNote): Shard {
+  #start(shardId: number, machine: ObjectMachine, note?: CrashMarker): Shard {
     const application = new Application(this.#env, { showErrors: true });
     const shard = { machine, replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note) };
     this.#shards.set(shardId, shard);

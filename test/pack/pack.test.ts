@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { gzipSync } from "node:zlib";
 import { build } from "esbuild";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { tempDir } from "../kit/temp.js";
 import { ROOT, read } from "../tidy/scan.js";
 import { copyCheckout, installPacked, npmPack, pack, run } from "./pack.js";

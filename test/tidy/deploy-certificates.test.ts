@@ -10,7 +10,7 @@ import { join } from "node:path";
 import { before, test } from "node:test";
 import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { createNatsBus, type NatsBusOptions } from "../../shared/bus/nats-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
 import {

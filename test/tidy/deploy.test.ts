@@ -12,7 +12,7 @@ import { test } from "node:test";
 import { promisify } from "node:util";
 import { parse, parseAllDocuments } from "yaml";
 import { addSettings } from "../../deploy/cli/common/settings.js";
-import { buildProgram } from "../../deploy/cli/program.js";
+import { buildProgram } from "../../deploy/cli/program/program.js";
 import { type ConfigFile, initFileText, loadConfig, settingsOf } from "../../shared/config/index.js";
 import { ROOT, read } from "./scan.js";
 

@@ -7,7 +7,7 @@ import { join } from "node:path";
 import { test } from "node:test";
 import { fileURLToPath } from "node:url";
 import ts from "typescript";
-import { freePortTriples } from "../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT, read } from "./scan.js";
 

@@ -33,6 +33,15 @@ const ENGINE = ["nodehost/engine/", "nodehost/raft/", "nodehost/rsm/", "nodehost
 const API = ["shared/", ...ENGINE, "nodehost/datadir/", "nodehost/peers/", "nodehost/api/"];
 const NODEHOST_EXPORTS = ["nodehost/index.ts", "nodehost/apps/index.ts", "nodehost/objects.ts", "nodehost/backups.ts"];
 const HOST_HELPERS = ["nodehost/datadir/host-dir.ts", "nodehost/host/cleanup-stack.ts", "nodehost/api/warn.ts"];
+/** Objects know their host only by the interface in object-host.ts. */
+const OBJECTS_HOST = [
+  "shared/",
+  ...RSM_TYPES,
+  "nodehost/engine/index.ts",
+  "nodehost/api/call-options.ts",
+  "nodehost/api/host-calls.ts",
+];
+const objects = (...folders: string[]): string[] => folders.map((folder) => `nodehost/objects/${folder}/`);
 const PLANNER = ["master/plan/", "master/detect/", "master/db/"];
 const NODE = ["node:*"];
 const PROTOBUF = ["protobufjs", "#gen"];
@@ -81,7 +90,7 @@ export const LAYERS: readonly Layer[] = [
     may: ["shared/"],
     packages: [...GRPC, ...PROTOBUF, "node:os", "node:perf_hooks", "node:crypto"],
   },
-  { folder: "shared/client/pages/", may: ["shared/"], packages: [...NODE, "ws"] },
+  { folder: "shared/gateway/", may: ["shared/"], packages: [...NODE, "ws"] },
   {
     // Runs in browsers. Of the files of objects only refusal.ts is loaded; the others give types.
     folder: "shared/browser/",
@@ -122,19 +131,18 @@ export const LAYERS: readonly Layer[] = [
     may: [...PURE, ...RSM_TYPES, "nodehost/apps/", "shared/lmdb/"],
     packages: [...NODE, "lmdb"],
   },
-  {
-    // Objects know their host only by the interface in object-host.ts.
-    folder: "nodehost/objects/",
-    may: [
-      "shared/",
-      ...RSM_TYPES,
-      "nodehost/engine/index.ts",
-      "nodehost/api/call-options.ts",
-      "nodehost/api/host-calls.ts",
-    ],
-    packages: NODE,
-  },
+  { folder: "nodehost/objects/", may: OBJECTS_HOST, packages: NODE },
   { folder: "nodehost/objects/table/", may: ["shared/"], packages: [...NODE, "lmdb"] },
+  {
+    // Every replica must compute the same from the log, so this is without the application, clients, and the network.
+    folder: "nodehost/objects/state/",
+    may: [...PURE, ...PORTS, ...RSM_TYPES, "shared/objects/", ...objects("table")],
+    packages: ["node:zlib"],
+  },
+  { folder: "nodehost/objects/run/", may: [...OBJECTS_HOST, ...objects("state")], packages: NODE },
+  { folder: "nodehost/objects/tasks/", may: [...OBJECTS_HOST, ...objects("state", "run")], packages: NODE },
+  { folder: "nodehost/objects/effects/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
+  { folder: "nodehost/objects/admin/", may: [...OBJECTS_HOST, ...objects("state", "run", "tasks")], packages: NODE },
   { folder: "nodehost/testkit/", may: ["shared/", "nodehost/"], packages: NODE },
   { folder: "master/", may: [], packages: [] },
   { folder: "master/db/", may: PURE, packages: [] },
@@ -162,7 +170,7 @@ export const LAYERS: readonly Layer[] = [
     // Commands and the demo reach masters and hosts only through the public clients.
     folder: "deploy/cli/",
     may: ["shared/", ...NODEHOST_EXPORTS, "master/", "deploy/server/"],
-    mayNot: ["shared/wire/", "shared/client/masters/"],
+    mayNot: ["shared/wire/", "shared/client/masters/index.ts", "shared/client/masters/calls.ts"],
     packages: [...NODE, "commander", "cli-progress", "yaml"],
   },
   {
@@ -198,7 +206,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
-  ws: /^shared\/client\/pages\/(gate|page)\.ts$/,
+  ws: /^shared\/gateway\/(gate|page)\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
   "prom-client": /^(shared\/env\/prom-metrics|deploy\/(cli|server)\/.+)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,

@@ -4,9 +4,9 @@ import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { test } from "node:test";
-import { masterAddresses } from "../masters.js";
 import { credentialsOf } from "./access.js";
 import { configFileKeys } from "./config-file.js";
+import { masterAddresses } from "./masters.js";
 import { type Flags, loadSettings } from "./settings.js";
 
 const ignore = (): void => {};

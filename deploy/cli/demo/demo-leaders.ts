@@ -3,7 +3,7 @@
  * and until then writers do not use its host.
  */
 import { HostClient } from "../../../shared/client/index.js";
-import { pause } from "./demo-wait.js";
+import { pause } from "../local/wait.js";
 
 /** The leader of a shard as reported by one replica. */
 export interface LeaderRow {

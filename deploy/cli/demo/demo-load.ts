@@ -3,8 +3,8 @@
 import { encodeKvCommand, KvStatus, kvBytes } from "../../../nodehost/apps/index.js";
 import { HostClient } from "../../../shared/client/index.js";
 import { OpError } from "../../../shared/errors.js";
+import { pause } from "../local/wait.js";
 import { LeaderView } from "./demo-leaders.js";
-import { pause } from "./demo-wait.js";
 import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./demo-writer.js";
 
 /** Long, so that a slow answer still counts. Gaps are measured independently of it (see HEDGE_MS). */

@@ -1,8 +1,8 @@
 /** Tests the text of the live status, and the order in which writers try hosts. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { parseReadyLine } from "../local/child-process.js";
 import { leaderFirst } from "./demo-leaders.js";
-import { parseReadyLine } from "./demo-process.js";
 import { grouped, painter, renderPhase, renderStatus, type StatusSnapshot } from "./demo-render.js";
 
 const plain = painter(false);

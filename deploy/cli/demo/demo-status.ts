@@ -1,12 +1,12 @@
 /** Collects the data for the demo's live status from the masters and the writers, twice per second. */
 
 import type { ManagedHost, ManagedShard } from "../../../shared/client/index.js";
-import type { DemoCluster } from "./demo-cluster.js";
+import type { LocalCluster } from "../local/local-cluster.js";
 import type { Load } from "./demo-load.js";
 import type { HostLine, ShardLine, StatusSnapshot } from "./demo-render.js";
 
 export interface FeedOptions {
-  readonly cluster: DemoCluster;
+  readonly cluster: LocalCluster;
   readonly load: Load;
   show(status: StatusSnapshot): void;
 }

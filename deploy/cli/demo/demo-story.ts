@@ -6,14 +6,14 @@
  */
 
 import { errorText } from "../../../shared/errors.js";
-import type { DemoCluster, Member } from "./demo-cluster.js";
-import { CREATE_MS, statusAt } from "./demo-cluster.js";
+import type { LocalCluster, Member } from "../local/local-cluster.js";
+import { CREATE_MS, statusAt } from "../local/local-cluster.js";
+import { ClusterFailure, type Limit } from "../local/wait.js";
 import { Load } from "./demo-load.js";
 import type { DemoReport } from "./demo-report.js";
 import { StatusFeed } from "./demo-status.js";
 import { checkWrites, HostViews, replicasEqual, votersAtStrength } from "./demo-verify.js";
 import type { DemoView } from "./demo-view.js";
-import { DemoFailure, type Limit } from "./demo-wait.js";
 
 export interface StoryOptions {
   /** Number of NodeHosts. Must be larger than `voters`, or the shards could not be repaired. */
@@ -25,7 +25,7 @@ export interface StoryOptions {
 }
 
 export interface StoryContext {
-  readonly cluster: DemoCluster;
+  readonly cluster: LocalCluster;
   readonly options: StoryOptions;
   readonly view: DemoView;
   readonly limit: Limit;
@@ -53,7 +53,7 @@ interface Failover {
 }
 
 export class DemoStory {
-  readonly #cluster: DemoCluster;
+  readonly #cluster: LocalCluster;
   readonly #options: StoryOptions;
   readonly #view: DemoView;
   readonly #limit: Limit;
@@ -176,7 +176,7 @@ export class DemoStory {
     const infos = await this.#views.infos(this.#hostAddresses());
     const [most] = infos.sort((a, b) => b.load.leaders - a.load.leaders);
     const victim = this.#cluster.host(most?.hostId ?? "");
-    if (most === undefined || victim === undefined) throw new DemoFailure("no host leads a shard");
+    if (most === undefined || victim === undefined) throw new ClusterFailure("no host leads a shard");
     return { victim, leaders: most.load.leaders };
   }
 
@@ -302,7 +302,8 @@ export class DemoStory {
     const where = { limit: this.#limit, addressesOf: (shardId: number) => this.#replicaAddresses(shardId) };
     const check = await checkWrites(ledgers, this.#views, where);
     for (const finding of check.findings) this.#view.problem(finding);
-    if (check.unwitnessed > 0) throw new DemoFailure(`${check.unwitnessed} writes were not read through another host`);
+    if (check.unwitnessed > 0)
+      throw new ClusterFailure(`${check.unwitnessed} writes were not read through another host`);
     this.#view.phase("comparing state hashes of all replicas at one index");
     const equal = await replicasEqual(this.#shardIds, this.#views, {
       voters,

@@ -7,9 +7,9 @@ import { decodeKvAnswer, encodeKvQuery, kvBytes } from "../../../nodehost/apps/i
 import { HostClient } from "../../../shared/client/index.js";
 import { errorText } from "../../../shared/errors.js";
 import type { ClusterInfo, NodeHostInfo } from "../../../shared/types/control.js";
+import type { Limit } from "../local/wait.js";
+import { ClusterFailure } from "../local/wait.js";
 import { checkShard, compareHashes, type HostRead, parseValues, sumChecks, type WriteCheck } from "./demo-check.js";
-import type { Limit } from "./demo-wait.js";
-import { DemoFailure } from "./demo-wait.js";
 import { KEYS, type ShardLedger } from "./demo-writer.js";
 
 const READ_TIMEOUT_MS = 5_000;
@@ -142,7 +142,7 @@ export async function replicasEqual(
     const infos = await views.infos(options.addresses());
     const states = open.map((shardId) => ({ shardId, state: hashState(shardId, options.voters, infos) }));
     const different = states.find(({ state }) => state === "different");
-    if (different !== undefined) throw new DemoFailure(`replicas of shard ${different.shardId} differ`);
+    if (different !== undefined) throw new ClusterFailure(`replicas of shard ${different.shardId} differ`);
     open = states.filter(({ state }) => state !== "equal").map(({ shardId }) => shardId);
     return open.length === 0 ? true : undefined;
   };

@@ -10,12 +10,12 @@ import { fileURLToPath } from "node:url";
 import { durationText } from "../../../shared/codec/duration.js";
 import { DOWN_AFTER_MIN_MS } from "../../../shared/config/index.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
-import { exitCodeOf, withCluster } from "./cluster-life.js";
-import type { DemoCluster } from "./demo-cluster.js";
+import { exitCodeOf, withCluster } from "../local/cluster-life.js";
+import type { LocalCluster } from "../local/local-cluster.js";
+import { ClusterFailure, Limit } from "../local/wait.js";
 import { verdictOf } from "./demo-report.js";
 import { DemoStory, type StoryOptions } from "./demo-story.js";
 import { createDemoView, type DemoView } from "./demo-view.js";
-import { DemoFailure, Limit } from "./demo-wait.js";
 
 export interface DemoOptions extends StoryOptions {
   /** End after the check. Otherwise the deployment keeps running. */
@@ -47,7 +47,7 @@ interface Frame {
   readonly stop: AbortSignal;
 }
 
-async function runIn(cluster: DemoCluster, options: DemoOptions, { view, stop }: Frame): Promise<number> {
+async function runIn(cluster: LocalCluster, options: DemoOptions, { view, stop }: Frame): Promise<number> {
   const limit = new Limit(TOTAL_LIMIT_MS, stop);
   const story = new DemoStory({ cluster, options, view, limit });
   try {
@@ -65,7 +65,7 @@ async function runIn(cluster: DemoCluster, options: DemoOptions, { view, stop }:
       view.failed();
       return exitCodeOf(stop);
     }
-    const isExpected = error instanceof DemoFailure || isOpError(error);
+    const isExpected = error instanceof ClusterFailure || isOpError(error);
     view.problem(isExpected || !(error instanceof Error) ? errorText(error) : (error.stack ?? error.message));
     return 1;
   } finally {

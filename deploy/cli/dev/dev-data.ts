@@ -13,7 +13,7 @@ import { createRealEnv } from "../../../shared/env/real-env.js";
 import { isOpError, OpError, typedDiskError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
-import { pause } from "../demo/demo-wait.js";
+import { pause } from "../local/wait.js";
 
 const DEV_FILE = "dev.json";
 /** A directory with only these names counts as new. An interrupted first start leaves some of them. */

@@ -6,15 +6,15 @@
  */
 import { errorText } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
-import type { DemoCluster, Member } from "../demo/demo-cluster.js";
+import type { LocalCluster, Member } from "../local/local-cluster.js";
 
 /** The three hosts. One call at a time. */
 export class DevHosts {
-  readonly #cluster: DemoCluster;
+  readonly #cluster: LocalCluster;
   readonly #output: Output;
   readonly #stop: AbortSignal;
 
-  constructor(cluster: DemoCluster, output: Output, stop: AbortSignal) {
+  constructor(cluster: LocalCluster, output: Output, stop: AbortSignal) {
     this.#cluster = cluster;
     this.#output = output;
     this.#stop = stop;

@@ -1,6 +1,6 @@
 /** The ports of `drumline dev`. They are the same at each start, so that clients and bookmarks need no change. */
 import { OpError } from "../../../shared/errors.js";
-import { claimPorts, freePortTriples } from "../demo/demo-ports.js";
+import { claimPorts, freePortTriples } from "../local/ports.js";
 
 /** The first port without `--ports`. */
 export const DEFAULT_PORT = 7_800;

@@ -9,9 +9,9 @@ import { newDeploymentId, SCHEMAS, settingsOf } from "../../../shared/config/ind
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
-import { type ClusterLifeOptions, exitCodeOf, withCluster } from "../demo/cluster-life.js";
-import type { DemoCluster } from "../demo/demo-cluster.js";
-import { pause } from "../demo/demo-wait.js";
+import { type ClusterLifeOptions, exitCodeOf, withCluster } from "../local/cluster-life.js";
+import type { LocalCluster } from "../local/local-cluster.js";
+import { pause } from "../local/wait.js";
 import { type CheckedModule, checkModule } from "./check-module.js";
 import { confirmMove, moveMaster, openDevData } from "./dev-data.js";
 import { DevHosts } from "./dev-hosts.js";
@@ -83,7 +83,7 @@ export async function runDev(output: Output, file: string, flags: DevFlags = {})
 
 interface Running {
   readonly output: Output;
-  readonly cluster: DemoCluster;
+  readonly cluster: LocalCluster;
   readonly stop: AbortSignal;
 }
 
@@ -131,7 +131,7 @@ function allowedOf(flags: DevFlags): string[] {
   });
 }
 
-async function start(cluster: DemoCluster, app: string, stop: AbortSignal): Promise<void> {
+async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Promise<void> {
   await cluster.startBroker();
   await cluster.startMasters(1);
   await cluster.startHosts(HOSTS);
@@ -161,7 +161,7 @@ interface Facts {
   readonly http: string;
 }
 
-function tell(output: Output, cluster: DemoCluster, { file, keep, http }: Facts): void {
+function tell(output: Output, cluster: LocalCluster, { file, keep, http }: Facts): void {
   const logs = join(dirname(cluster.configPath), "logs");
   const hosts = cluster.hosts.map(({ apiAddress }) => apiAddress).join(",");
   const master = cluster.masters[0]?.apiAddress;

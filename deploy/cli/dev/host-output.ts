@@ -4,7 +4,7 @@
  */
 import { escaped } from "../common/escape.js";
 import type { Output } from "../common/output.js";
-import type { ProcessLine } from "../demo/demo-process.js";
+import type { ProcessLine } from "../local/child-process.js";
 import { isOwnFrame } from "../process/stray-errors.js";
 
 type Fields = Readonly<Record<string, unknown>>;

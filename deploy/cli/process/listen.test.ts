@@ -6,8 +6,8 @@ import * as path from "node:path";
 import { type TestContext, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { tempDir } from "../../../test/kit/temp.js";
-import { freePortTriples } from "../demo/demo-ports.js";
-import { DrumlineProcess } from "../demo/demo-process.js";
+import { DrumlineProcess } from "../local/child-process.js";
+import { freePortTriples } from "../local/ports.js";
 
 const MAIN = fileURLToPath(new URL("../main.js", import.meta.url));
 /** Nothing else listens on this address, so a connection proves that it was bound. */

@@ -3,14 +3,14 @@ import assert from "node:assert/strict";
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { test } from "node:test";
-import { ObjectMachine } from "../../../nodehost/objects/machine.js";
+import { ObjectMachine } from "../../../nodehost/objects/state/machine.js";
 import { isObjectApp } from "../../../nodehost/objects.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { loadApps } from "./apps.js";
 
 test("an app of objects that another copy made runs on the host's own state machine", async () => {
   const file = join(await tempDir(), "bank.mjs");
-  const copy = new URL("../../../nodehost/objects/machine.js?copy", import.meta.url);
+  const copy = new URL("../../../nodehost/objects/state/machine.js?copy", import.meta.url);
   const source = `import { ObjectMachine } from "${copy}";
     const definitions = new Map([["account", { name: "account" }]]);
     const create = (_, replicaId) => new ObjectMachine(replicaId, definitions, {});

@@ -9,8 +9,8 @@ import { promisify } from "node:util";
 import { MasterClient } from "../../../shared/client/index.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
-import { freePortTriples } from "../demo/demo-ports.js";
-import { DrumlineProcess } from "../demo/demo-process.js";
+import { DrumlineProcess } from "../local/child-process.js";
+import { freePortTriples } from "../local/ports.js";
 
 const MAIN = fileURLToPath(new URL("../main.js", import.meta.url));
 const PATIENT = { timeoutMs: HANG_MS };

@@ -12,7 +12,7 @@ import { runProgram } from "../../../test/kit/child.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { open } from "../../server/index.js";
-import { DrumlineProcess } from "../demo/demo-process.js";
+import { DrumlineProcess } from "../local/child-process.js";
 
 type Counter = ObjectDefinition<object, { readonly add: () => number }, Record<never, never>>;
 

@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { ROW_KIND } from "../stored.js";
+import { ROW_KIND } from "../state/stored-object.js";
 import { DiskTable } from "./disk-table.js";
 import { MemorySheet } from "./memory-sheet.js";
 import type { Entry, Sheet } from "./port.js";

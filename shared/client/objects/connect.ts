@@ -8,6 +8,8 @@ import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
 import { detailOf, isOpError, OpError } from "../../errors.js";
+import { type Attachment, attach, type WebServer } from "../../gateway/attach.js";
+import type { AttachOptions } from "../../gateway/options.js";
 import {
   checkKey,
   isObjectDefinition,
@@ -40,8 +42,6 @@ import { decodeValue, encodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
-import { type Attachment, attach, type WebServer } from "../pages/attach.js";
-import type { AttachOptions } from "../pages/options.js";
 import { CallIds } from "./call-ids.js";
 import { type DataRoute, finders, follower } from "./data-calls.js";
 import { namesOf } from "./idempotency-key.js";

@@ -5,6 +5,7 @@
  * call as the web server, but it knows no such type.
  */
 import { detailOf, isOpError, OpError } from "../../errors.js";
+import type { CallerRoute } from "../../gateway/route.js";
 import type { FollowedPage } from "../../objects/follow.js";
 import { operationCall } from "../../objects/operations.js";
 import { FOR_PAGE, type ObjectAnswer, type ObjectCall } from "../../objects/port.js";
@@ -12,7 +13,6 @@ import { decodeValue } from "../../objects/value.js";
 import { encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions, ShardClient } from "../index.js";
-import type { CallerRoute } from "../pages/route.js";
 
 /** The parts of an `ObjectClient` that pages use. */
 export interface PageLinks {

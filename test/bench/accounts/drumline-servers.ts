@@ -1,8 +1,8 @@
 /** A deployment as the command starts it with default settings: a broker, a master and three hosts. */
 import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
-import { DemoCluster } from "../../../deploy/cli/demo/demo-cluster.js";
-import { freePortTriples } from "../../../deploy/cli/demo/demo-ports.js";
+import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
+import { freePortTriples } from "../../../deploy/cli/local/ports.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
 import { exportOf, SHARDS } from "./drumline-driver.js";
 import type { Operation } from "./plan.js";
@@ -35,7 +35,7 @@ async function start(home: string, directory: string, defer: Defer): Promise<Ser
   const module = join(directory, "accounts.mjs");
   await writeFile(module, application(home));
   const httpPorts = await freePortTriples(3);
-  const cluster = new DemoCluster({
+  const cluster = new LocalCluster({
     directory,
     downAfterMs: DEFAULT_DOWN_AFTER_MS,
     program: join(home, "deploy", "drumline.cjs"),

@@ -4,7 +4,7 @@ import { once } from "node:events";
 import { appendFileSync, chmodSync, chownSync, existsSync, mkdirSync, readdirSync, realpathSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { promisify } from "node:util";
-import { freePortTriples } from "../../../deploy/cli/demo/demo-ports.js";
+import { freePortTriples } from "../../../deploy/cli/local/ports.js";
 import { eventually } from "../../kit/wait.js";
 import type { Operation } from "./plan.js";
 import type { Defer, System } from "./servers.js";

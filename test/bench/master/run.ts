@@ -4,8 +4,8 @@
  */
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
-import { freePortTriples } from "../../../deploy/cli/demo/demo-ports.js";
-import { DrumlineProcess } from "../../../deploy/cli/demo/demo-process.js";
+import { DrumlineProcess } from "../../../deploy/cli/local/child-process.js";
+import { freePortTriples } from "../../../deploy/cli/local/ports.js";
 import { findNatsServer, startNatsServer } from "../../kit/bus/nats-server.js";
 import { eventually } from "../../kit/wait.js";
 import { Feeders } from "./feeders.js";

@@ -3,7 +3,7 @@
  * its scheduled time. They find the leaders with ShardRegistry and ShardClient, as an application does.
  */
 import type { Histogram } from "hdr-histogram-js";
-import { pause } from "../../../deploy/cli/demo/demo-wait.js";
+import { pause } from "../../../deploy/cli/local/wait.js";
 import { encodeKvCommand, KvStatus, kvBytes } from "../../../nodehost/apps/index.js";
 import { ShardClient, type ShardRegistry } from "../../../shared/client/index.js";
 import { newHistogram } from "../load/meter.js";

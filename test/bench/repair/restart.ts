@@ -1,5 +1,5 @@
 /** Measures what clients notice of a rolling restart: each host stops in order when the previous one has caught up. */
-import { pause } from "../../../deploy/cli/demo/demo-wait.js";
+import { pause } from "../../../deploy/cli/local/wait.js";
 import type { Clients } from "./clients.js";
 import { caughtUp, type Deployment, type RepairBench } from "./run.js";
 

@@ -4,9 +4,9 @@
  */
 
 import type { Histogram } from "hdr-histogram-js";
-import { CREATE_MS, DemoCluster } from "../../../deploy/cli/demo/demo-cluster.js";
 import { HostViews, type Placed, votersAtStrength } from "../../../deploy/cli/demo/demo-verify.js";
-import { Limit, pause } from "../../../deploy/cli/demo/demo-wait.js";
+import { CREATE_MS, LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
+import { Limit, pause } from "../../../deploy/cli/local/wait.js";
 import { ShardRegistry } from "../../../shared/client/index.js";
 import type { NodeHostInfo } from "../../../shared/types/control.js";
 import { Clients } from "./clients.js";
@@ -60,7 +60,7 @@ export type Disturbance<Figures> = (bench: RepairBench, deployment: Deployment, 
 
 export async function measure<Figures>(bench: RepairBench, disturb: Disturbance<Figures>): Promise<Figures> {
   const { directory, downAfterMs } = bench;
-  const cluster = new DemoCluster({ directory, downAfterMs, fixedHostPorts: true });
+  const cluster = new LocalCluster({ directory, downAfterMs, fixedHostPorts: true });
   const views = new HostViews();
   try {
     const infos = (): Promise<NodeHostInfo[]> => views.infos(cluster.liveHosts.map((host) => host.apiAddress));
@@ -87,7 +87,7 @@ export async function measure<Figures>(bench: RepairBench, disturb: Disturbance<
 }
 
 export interface Deployment {
-  readonly cluster: DemoCluster;
+  readonly cluster: LocalCluster;
   /** Reports of all running hosts. */
   infos(): Promise<NodeHostInfo[]>;
 }

@@ -1,0 +1,65 @@
+/** `--wait` of the commands that create shards: they end when each shard has a leader. */
+import type { Command } from "commander";
+import { isOpError, OpError } from "../../../shared/errors.js";
+import type { Call } from "../common/call.js";
+import type { Output } from "../common/output.js";
+import { Waiting } from "../common/waiting.js";
+
+export interface WaitFlags {
+  readonly wait?: boolean;
+  readonly dryRun?: boolean;
+}
+
+interface NewShard {
+  readonly shardId: number;
+  readonly state: string;
+  readonly reason: string;
+}
+
+/** A creation that takes less is not commented on. */
+const QUIET_MS = 3_000;
+const POLL_MS = 100;
+/** The creation goes on under the next leading master. */
+const BETWEEN_MASTERS: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT"];
+
+export function withWaitFlags(command: Command, until: string): Command {
+  return command
+    .option("--wait", `wait until ${until} (the default at a terminal)`)
+    .option("--no-wait", "return as soon as the masters have recorded it (the default in scripts)");
+}
+
+export function waits(output: Output, { wait, dryRun }: WaitFlags): boolean {
+  return dryRun !== true && (wait ?? (process.stdout.isTTY === true && !output.json));
+}
+
+/**
+ * Polls the shards, and says what they wait for. Shards that `look` omits are healthy. Rejects with
+ * DL_ERR_SHARD_NOT_FOUND if one is deleted meanwhile.
+ */
+export async function untilCreated(
+  { output, admin }: Pick<Call, "output" | "admin">,
+  look: () => Promise<readonly NewShard[]>,
+): Promise<void> {
+  const waiting = new Waiting(output);
+  const startMs = performance.now();
+  const whyNot = async (): Promise<string> => {
+    const shards = await look();
+    const deleted = shards.find(({ state }) => state === "tombstoned");
+    if (deleted !== undefined) throw new OpError("DL_ERR_SHARD_NOT_FOUND", `shard ${deleted.shardId} was deleted`);
+    const left = shards.filter(({ state }) => state === "creating" || state === "unavailable");
+    const [first] = left;
+    if (first === undefined) return "";
+    // A shard that does not exist yet has no reason of its own.
+    const reason = first.shardId === 0 ? (await admin.detailed.status()).reason || first.reason : first.reason;
+    return `${left.length} of the shards: ${reason}`;
+  };
+  for (;;) {
+    const why = await whyNot().catch((error: unknown) => {
+      if (isOpError(error) && BETWEEN_MASTERS.includes(error.code)) return `the masters: ${error.message}`;
+      throw error;
+    });
+    if (why === "") return;
+    if (performance.now() - startMs >= QUIET_MS) await waiting.pause(why);
+    else await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  }
+}

@@ -1,0 +1,265 @@
+/**
+ * `drumline data …`: tools for the data directories of stopped hosts (nodehost/tools). Commands that change data are
+ * dry runs without --yes.
+ */
+import { SingleBar } from "cli-progress";
+import {
+  checkDisk,
+  describeSurvivor,
+  importSnapshot,
+  inspectData,
+  type Membership,
+  type ReconfigureReport,
+  reconfigureShard,
+  type ShrinkReport,
+  shrinkToSurvivors,
+} from "../../../nodehost/index.js";
+import { parseDuration } from "../../../shared/codec/duration.js";
+import { parseHostPort, splitList } from "../../../shared/codec/host-port.js";
+import { OpError } from "../../../shared/errors.js";
+import { isUuid } from "../../../shared/types/ids.js";
+import { EXIT } from "../common/failure.js";
+import type { Output } from "../common/output.js";
+import { idOf } from "../common/words.js";
+import { isDryRun, orderCode } from "./orders.js";
+
+export interface DataFlags {
+  readonly data: string;
+  readonly walDir?: string;
+}
+
+export interface ShrinkFlags extends DataFlags {
+  readonly shard: string;
+  readonly replica?: string;
+  readonly target?: string;
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+/** Returns exit code 1 if the directory has a problem. */
+export async function runInspect(output: Output, flags: DataFlags): Promise<number> {
+  const found = await inspectData(placeOf(flags));
+  const code = found.problems.length === 0 ? EXIT.ok : EXIT.failed;
+  if (output.json) {
+    output.object({ ...found, replicas: found.replicas.map((r) => ({ ...r, membership: plain(r.membership) })) });
+    return code;
+  }
+  output.line(
+    `host ${found.hostId}, deployment ${found.deploymentId}, data set ${found.dataSetId}, ${found.starts} starts`,
+  );
+  if (found.log !== undefined) {
+    const { lastSequence, tornTail, formatVersion } = found.log;
+    output.line(
+      `log format ${formatVersion}, last frame ${lastSequence}${tornTail ? ", the last write was cut off" : ""}`,
+    );
+    const rows = found.log.segments.map((s) => {
+      const frames = s.frames === 0 ? "none" : `${s.frames}, ${s.firstSequence}–${s.lastSequence}`;
+      return [s.fileName, s.lengthBytes, frames, s.liveBlocks];
+    });
+    output.table(["SEGMENT", "BYTES", "FRAMES", "LIVE BLOCKS"], rows);
+  }
+  const rows = found.replicas.map((r) => {
+    const entries = r.last < r.first ? "none" : `${r.first}–${r.last}`;
+    const state = r.damage === undefined ? "ok" : { text: "damaged", colour: "red" as const };
+    const snapshot =
+      r.snapshotIndex === 0 ? "none" : `${r.snapshotIndex} ${r.snapshotFile === "ok" ? "ok" : "damaged"}`;
+    return [
+      r.shardId,
+      r.replicaId,
+      r.app,
+      r.kind,
+      r.term,
+      r.commit,
+      entries,
+      snapshot,
+      membersText(r.membership),
+      state,
+    ];
+  });
+  const headers = ["SHARD", "REPLICA", "APP", "KIND", "TERM", "COMMIT", "ENTRIES", "SNAPSHOT", "MEMBERS", "STATE"];
+  output.table(headers, rows);
+  for (const problem of found.problems) output.line(output.paint("red", problem));
+  return code;
+}
+
+export async function runShrink(output: Output, flags: ShrinkFlags): Promise<number> {
+  const report = await shrinkToSurvivors({
+    ...placeOf(flags),
+    shardId: idOf("shard", flags.shard),
+    ...(flags.replica === undefined ? {} : { replicaId: idOf("replica", flags.replica) }),
+    ...(flags.target === undefined ? {} : { target: flags.target }),
+    dryRun: isDryRun(flags),
+  });
+  if (output.json) {
+    output.object({ ...report, before: plain(report.before), after: plain(report.after) });
+    return orderCode(flags);
+  }
+  for (const line of shrinkText(report)) output.line(line);
+  return orderCode(flags);
+}
+
+function shrinkText(report: ShrinkReport): string[] {
+  const { shardId, replicaId, hostId, before, after, commit, lastIndex, lastTerm, uncommittedEntries, done } = report;
+  const gone = [...after.removed].filter((id) => !before.removed.has(id));
+  return [
+    `shard ${shardId}: replica ${replicaId} on host ${hostId} ${done ? "is" : "would be"} the only member`,
+    `  members before: ${membersText(before)} (lineage ${before.lineage}, membership ${before.configChangeIndex})`,
+    `  removed for ever: ${gone.join(", ")}; if they come back they fence themselves as soon as they meet a member`,
+    `  its log ends at index ${lastIndex}, term ${lastTerm}; ${uncommittedEntries} entries behind ${commit}, of which`,
+    "  it is not known whether they were committed, count from now on",
+    "  lost is what was acknowledged without this replica: compare last term and index of all survivors first",
+    done ? "start its host; masters then add the missing replicas" : "nothing was changed: run it again with --yes",
+  ];
+}
+
+export interface ReconfigureFlags extends DataFlags {
+  readonly shard: string;
+  readonly survivors?: string;
+  readonly members?: string;
+  readonly force?: boolean;
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+export async function runReconfigure(output: Output, flags: ReconfigureFlags): Promise<number> {
+  const place = { ...placeOf(flags), shardId: idOf("shard", flags.shard) };
+  if (flags.survivors === undefined && flags.members === undefined && flags.yes !== true) {
+    const survivor = await describeSurvivor(place);
+    if (output.json) output.object({ survivor });
+    else output.line(survivor);
+    return EXIT.ok;
+  }
+  if (flags.survivors === undefined || flags.members === undefined) {
+    const todo = "with --data and --shard alone, the command prints a host's token for --survivors";
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `expected both --survivors and --members; ${todo}`);
+  }
+  const report = await reconfigureShard({
+    ...place,
+    survivors: splitList(flags.survivors),
+    members: membersFlag(flags.members),
+    force: flags.force === true,
+    dryRun: isDryRun(flags),
+  });
+  if (output.json) output.object({ ...report, members: Object.fromEntries(report.members) });
+  else for (const line of reconfigureText(report)) output.line(line);
+  return orderCode(flags);
+}
+
+function reconfigureText(report: ReconfigureReport): string[] {
+  const { shardId, replicaId, formerReplicaId, sourceReplicaId, members, hasQuorum, done } = report;
+  const effect =
+    replicaId === sourceReplicaId
+      ? "kept: it has the most complete log"
+      : `deleted and replaced by replica ${replicaId}, which copies the data of replica ${sourceReplicaId}`;
+  return [
+    `shard ${shardId}: replica ${formerReplicaId} on this host ${done ? "is" : "would be"} ${effect}`,
+    `  members: ${[...members].map(([id, target]) => `${id}=${target}`).join(",")}`,
+    hasQuorum
+      ? "  the survivors are a quorum: no acknowledged write is lost"
+      : "  the survivors are no quorum: writes that only the other members have are lost; keep those switched off",
+    done ? "start this host, and give the same command on the other survivors" : "nothing was changed: add --yes",
+  ];
+}
+
+export interface ImportFlags extends DataFlags {
+  readonly from: string;
+  readonly replica: string;
+  readonly members: string;
+  readonly lineage?: string;
+  readonly replace?: boolean;
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+export async function runImport(output: Output, flags: ImportFlags): Promise<number> {
+  const report = await importSnapshot({
+    ...placeOf(flags),
+    from: flags.from,
+    replicaId: idOf("replica", flags.replica),
+    members: membersFlag(flags.members),
+    ...(flags.lineage === undefined ? {} : { lineage: idOf("lineage", flags.lineage) }),
+    replace: flags.replace === true,
+    dryRun: isDryRun(flags),
+  });
+  if (output.json) {
+    output.object({ ...report, before: plain(report.before), after: plain(report.after) });
+    return orderCode(flags);
+  }
+  const { shardId, replicaId, app, index, term, exportedAtMs, before, after, replaced, done } = report;
+  output.line(`shard ${shardId}: replica ${replicaId} ${done ? "is" : "would be"} made from the export`);
+  output.line(`  app ${app || "(by code)"}, index ${index}, term ${term}, of ${new Date(exportedAtMs).toISOString()}`);
+  output.line(
+    `  members: ${membersText(after)}, lineage ${after.lineage}; before: ${membersText(before)}, gone for ever`,
+  );
+  output.line("  what was written after the export is lost");
+  if (replaced.length > 0) output.line(`  removed here: replica ${replaced.join(", ")}`);
+  output.line(done ? "do the same on each host of the members, then start them" : "nothing was changed: add --yes");
+  return orderCode(flags);
+}
+
+/** Parses "11=host:port,12=host:port". Host ids are allowed instead of addresses. Throws DL_ERR_INVALID_ARGUMENT. */
+export function membersFlag(text: string): Map<number, string> {
+  const members = new Map<number, string>();
+  for (const part of splitList(text)) {
+    const [, id = "", target = ""] = /^(\d+)\s*=\s*(\S+)$/.exec(part) ?? [];
+    const wrong = (expected: string): OpError =>
+      new OpError("DL_ERR_INVALID_ARGUMENT", `members has ${JSON.stringify(part)}, expected ${expected}`);
+    const isTarget = parseHostPort(target) !== undefined || isUuid(target.toLowerCase());
+    if (!isTarget || /[;=]/.test(target)) throw wrong("REPLICA=HOST:PORT or REPLICA=HOST-ID, separated by commas");
+    const replicaId = idOf("members", id);
+    if (members.has(replicaId)) throw wrong("each replica once");
+    members.set(replicaId, isUuid(target.toLowerCase()) ? target.toLowerCase() : target);
+  }
+  if (members.size === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "members is empty, expected REPLICA=HOST:PORT");
+  return members;
+}
+
+export interface CheckDiskFlags {
+  readonly for: string;
+}
+
+export async function runCheckDisk(output: Output, directory: string, flags: CheckDiskFlags): Promise<number> {
+  const forMs = parseDuration(flags.for);
+  if (forMs === undefined) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `for is ${JSON.stringify(flags.for)}, expected a duration such as 4s`);
+  }
+  const bar = output.json ? undefined : new SingleBar({ format: "{bar} {percentage} %", stream: process.stderr });
+  bar?.start(100, 0);
+  const report = await checkDisk({ directory, forMs, progress: (part) => bar?.update(Math.round(part * 100)) });
+  bar?.update(100);
+  bar?.stop();
+  const code = report.verdict === "unsuitable" || report.verdict === "implausible" ? EXIT.failed : EXIT.ok;
+  if (output.json) {
+    output.object(report);
+    return code;
+  }
+  const rows = report.measurements.map((m) => [
+    `${m.writeBytes / 1024} KiB`,
+    m.writesPerSecond,
+    `${(m.bytesPerSecond / 1e6).toFixed(1)} MB/s`,
+    m.p50Ms,
+    m.p99Ms,
+    m.maxMs,
+  ]);
+  output.table(["DURABLE WRITES OF", "PER SECOND", "RATE", "P50 MS", "P99 MS", "MAX MS"], rows);
+  output.line(`${report.verdict}: ${report.advice}`);
+  return code;
+}
+
+function placeOf(flags: DataFlags): { readonly dataDir: string; readonly walDir?: string } {
+  return { dataDir: flags.data, ...(flags.walDir === undefined ? {} : { walDir: flags.walDir }) };
+}
+
+function membersText({ voters, nonVotings, witnesses }: Membership): string {
+  const list = (ids: Iterable<number>, mark: string): string[] =>
+    [...ids].sort((a, b) => a - b).map((id) => `${id}${mark}`);
+  return [...list(voters.keys(), ""), ...list(nonVotings.keys(), "n"), ...list(witnesses.keys(), "w")].join(" ");
+}
+
+/** Converts maps and sets for JSON. */
+function plain(m: Membership): object {
+  const { lineage, configChangeIndex, voters, nonVotings, witnesses, removed } = m;
+  const members = (group: ReadonlyMap<number, string>): object => Object.fromEntries(group);
+  const groups = { voters: members(voters), nonVotings: members(nonVotings), witnesses: members(witnesses) };
+  return { lineage, configChangeIndex, ...groups, removed: [...removed] };
+}

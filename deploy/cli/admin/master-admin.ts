@@ -1,0 +1,159 @@
+/**
+ * `drumline master add|remove|replace|status`: manages the masters of a running deployment. Each step is a
+ * separate membership change of shard 0, so an interrupted command can be repeated and continues.
+ */
+import { pick } from "../../../shared/codec/pick.js";
+import { OpError } from "../../../shared/errors.js";
+import type { Call } from "../common/call.js";
+import { confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
+import { buildText } from "./show.js";
+
+export interface MasterOrderFlags extends OrderFlags {
+  readonly wait?: boolean;
+}
+
+const POLL_MS = 500;
+
+export async function addMaster(call: Call, word: string, flags: MasterOrderFlags): Promise<void> {
+  const raftAddress = addressOf(word);
+  await change(call, { action: "add", raftAddress, flags });
+  if (flags.dryRun === true) return;
+  call.output.note(`start it${howToStart(raftAddress)}`);
+  call.output.note(`and name it in masters of drumline.yaml, where masters and NodeHosts read it`);
+  if (flags.wait === true) await untilVoter(call, raftAddress);
+}
+
+export async function removeMaster(call: Call, word: string, flags: MasterOrderFlags): Promise<number> {
+  await change(call, { action: "remove", raftAddress: addressOf(word), flags: confirmed(flags) });
+  return confirmedCode(call.output, flags);
+}
+
+/**
+ * With another address the new master joins and becomes a voter before the old one is removed, unless the old one is
+ * dead and that vote would raise the quorum. With the same address, after the loss of a disk, the old one is removed
+ * first, because an address can belong to only one member.
+ */
+export async function replaceMaster(
+  call: Call,
+  words: { readonly old: string; readonly next: string | undefined },
+  flags: MasterOrderFlags,
+): Promise<number> {
+  const old = addressOf(words.old);
+  const next = addressOf(words.next ?? words.old);
+  const given = confirmed(flags);
+  const add = { action: "add", raftAddress: next, flags: given };
+  const remove = { action: "remove", raftAddress: old, flags: given };
+  const dry = given.dryRun === true;
+  if (next === old) {
+    await change(call, remove);
+    if (dry)
+      await tell(call.output, { dryRun: true, plan: [`${next} is added under a new id, without a vote at first`] });
+    else await change(call, add);
+    call.output.note(`then start it${howToStart(next)}`);
+    if (!dry && flags.wait === true) await untilVoter(call, next);
+  } else {
+    const removesFirst = await isRemovedFirst(call, old);
+    // The leader promotes by itself, so the removal cannot wait until the new master has caught up.
+    await change(call, add);
+    if (removesFirst) await change(call, remove);
+    if (dry && !removesFirst) {
+      await tell(call.output, { dryRun: true, plan: [`when it has its vote, ${old} is removed permanently`] });
+    }
+    call.output.note(`start the new one${howToStart(next)}`);
+    if (!dry) {
+      await untilVoter(call, next);
+      if (!removesFirst) await change(call, remove);
+    }
+  }
+  return confirmedCode(call.output, flags);
+}
+
+/** The command cannot know how the deployment runs its masters. */
+function howToStart(raftAddress: string): string {
+  const alone = `drumline master --raft-address ${raftAddress} --data <an empty directory>`;
+  return `, unless it waits already: drumline serve on its machine, or where masters run without serve, ${alone}`;
+}
+
+/**
+ * True if the master is a silent one of an odd number of voters. It asks twice, because a leader that has just been
+ * elected has not heard the others yet.
+ */
+async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boolean> {
+  const isSilent = async (): Promise<boolean> => {
+    const voters = (await admin.detailed.status()).masters.filter((m) => m.role === "voter");
+    return voters.length % 2 === 1 && voters.some((m) => m.raftAddress === raftAddress && !m.reachable);
+  };
+  if (!(await isSilent())) return false;
+  await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  return await isSilent();
+}
+
+export async function showMasters({ output, admin }: Call): Promise<void> {
+  const status = await admin.detailed.status();
+  const { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel } = status;
+  const { spares, replacement } = status;
+  const masters = status.masters.map((m) => ({
+    ...pick(m, "replicaId", "raftAddress", "apiAddress"),
+    role: m.isLeader ? "leader" : m.role,
+    ...pick(m, "reachable", "lagEntries", "version", "featureLevel"),
+  }));
+  if (output.json) {
+    const shardZero = { deploymentId, lineage, configChangeIndex, leaderId, term, featureLevel };
+    output.object({ ...shardZero, masters, spares, replacement });
+    return;
+  }
+  const leads = leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`;
+  const about = `lineage ${lineage}, membership ${configChangeIndex}, feature level ${featureLevel}`;
+  output.line(`deployment ${deploymentId}: ${leads}; ${about}`);
+  output.table(
+    ["MASTER", "RAFT", "API", "ROLE", "REACHABLE", "BEHIND", "VERSION"],
+    masters.map((m) => {
+      const reachable = m.reachable ? "yes" : "no";
+      return [m.replicaId, m.raftAddress, m.apiAddress, m.role, reachable, m.lagEntries, buildText(m)];
+    }),
+  );
+  for (const { raftAddress, state } of spares) output.line(`spare ${raftAddress}: ${state}`);
+  if (replacement !== "") output.line(`replacement: ${replacement}`);
+}
+
+interface Change {
+  readonly action: string;
+  readonly raftAddress: string;
+  readonly flags: OrderFlags;
+}
+
+async function change({ output, admin }: Call, { action, raftAddress, flags }: Change): Promise<void> {
+  const { replicaId, changed, plan } = await admin[action === "add" ? "addMaster" : "removeMaster"](
+    raftAddress,
+    orderOf(flags),
+  );
+  await tell(output, { action, raftAddress, replicaId, changed, dryRun: flags.dryRun === true, plan });
+}
+
+/** Waits up to the timeout of the command, because somebody must start the new master. */
+async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: string): Promise<void> {
+  const endMs = performance.now() + timeoutMs;
+  for (;;) {
+    const { masters } = await admin.detailed.status();
+    const found = masters.find((m) => m.raftAddress === raftAddress);
+    if (found?.role === "voter") {
+      if (output.json) output.object({ event: "voter", raftAddress, replicaId: found.replicaId });
+      else output.line(`master ${found.replicaId} at ${raftAddress} votes`);
+      return;
+    }
+    if (performance.now() > endMs) {
+      const what = `${raftAddress} has no vote yet: start it, then give the same order again (or a longer --timeout)`;
+      throw new OpError("DL_ERR_TIMEOUT", what);
+    }
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  }
+}
+
+function confirmed(flags: MasterOrderFlags): OrderFlags {
+  return { ...flags, dryRun: isDryRun(flags) };
+}
+
+/** A port alone means this machine, as in `drumline init`. */
+function addressOf(word: string): string {
+  return /^\d+$/.test(word) ? `127.0.0.1:${word}` : word;
+}

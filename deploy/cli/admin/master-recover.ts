@@ -1,0 +1,109 @@
+/**
+ * `drumline master recover`: restores shard 0 after it permanently lost its quorum. `--survivor` reduces it to one
+ * stopped master, in that master's directory. `--from` rebuilds it from a backup in an empty directory. Both increase
+ * the lineage, and the master started on the directory only observes until `--confirm`. Then shards created after the
+ * backup are adopted, and masters plan again. Further masters are added with `drumline master add`.
+ */
+import { existsSync } from "node:fs";
+import { join } from "node:path";
+import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
+import { addressesOf } from "../../../shared/config/index.js";
+import { OpError } from "../../../shared/errors.js";
+import { MASTER_SHARD } from "../../../shared/types/ids.js";
+import { ask } from "../common/ask.js";
+import type { Call } from "../common/call.js";
+import { type Flags, loadSettings } from "../common/settings.js";
+import { audit, confirmedCode, isDryRun, type OrderFlags, tell } from "./orders.js";
+
+export interface RecoverFlags extends OrderFlags {
+  readonly from?: string;
+  readonly survivor?: boolean;
+  readonly confirm?: boolean;
+  readonly lineage?: string;
+  /** Confirms the deployment id without a prompt. */
+  readonly deployment?: string;
+}
+
+/** `settings`: settings of the master that will run in the directory. */
+export async function recoverMasters(call: Call, flags: RecoverFlags, settings: Flags): Promise<number | undefined> {
+  const ways = [flags.from !== undefined, flags.survivor === true, flags.confirm === true].filter(Boolean).length;
+  if (ways !== 1) invalid("say one of --from <backup>, --survivor, --confirm");
+  if (flags.survivor === true) return await shrink(call, flags, settings);
+  if (flags.from !== undefined) return await rebuild(call, flags, settings);
+  await confirm(call, flags);
+  return undefined;
+}
+
+async function rebuild({ output, configPath }: Call, flags: RecoverFlags, given: Flags): Promise<number> {
+  const { values } = loadSettings("master", given, configPath);
+  const { raftAddress } = addressesOf(values);
+  const named = flags.from ?? "";
+  const from = existsSync(join(named, "shard-0")) ? join(named, "shard-0") : named;
+  const dryRun = isDryRun(flags);
+  const replicaId = await freeId(from);
+  const lineage = flags.lineage === undefined ? {} : { lineage: count("lineage", flags.lineage) };
+  const members = new Map([[replicaId, raftAddress]]);
+  const report = await importSnapshot({ from, dataDir: values.data, ...lineage, replicaId, members, dryRun });
+  const { index, exportedAtMs, after, done } = report;
+  const plan = [
+    `master ${replicaId} at ${raftAddress} is made in ${values.data}, the only one, with lineage ${after.lineage}`,
+    `it knows what the backup of ${new Date(exportedAtMs).toISOString()} knew (index ${index})`,
+  ];
+  await tell(output, { replicaId, raftAddress, index, exportedAtMs, lineage: after.lineage, done, dryRun, plan });
+  if (done) output.note(NEXT);
+  return confirmedCode(output, flags);
+}
+
+/** An id above all that masters had at the time of the backup, and probably above those assigned after it. */
+async function freeId(from: string): Promise<number> {
+  const used = await exportedIds(from);
+  return Math.max(...used) + IDS_APART;
+}
+
+const IDS_APART = 1_000;
+const NEXT = "start it with drumline master, look at what it says, then: drumline master recover --confirm";
+
+async function shrink({ output, configPath }: Call, flags: RecoverFlags, given: Flags): Promise<number> {
+  const { values } = loadSettings("master", given, configPath);
+  const dryRun = isDryRun(flags);
+  const report = await shrinkToSurvivors({ dataDir: values.data, shardId: MASTER_SHARD, dryRun });
+  const { replicaId, commit, lastIndex, lastTerm, uncommittedEntries, after, done } = report;
+  const plan = [
+    `master ${replicaId} becomes the only one, with lineage ${after.lineage}; all others are out for ever`,
+    `its log ends at index ${lastIndex}, term ${lastTerm}; ${uncommittedEntries} behind ${commit} count from now on`,
+  ];
+  await tell(output, { replicaId, commit, lastIndex, lastTerm, lineage: after.lineage, done, dryRun, plan });
+  if (done) output.note(NEXT);
+  return confirmedCode(output, flags);
+}
+
+/** The deployment id must be typed, so that nobody confirms the wrong deployment. */
+async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<void> {
+  const looked = await admin.confirmRecovery({ dryRun: true, ...audit(flags) });
+  const { deploymentId, lineage } = looked;
+  const summary = { deploymentId, lineage };
+  if (flags.dryRun === true) {
+    await tell(output, { ...summary, dryRun: true, plan: looked.plan });
+    return;
+  }
+  if (!output.json) await tell(output, { ...summary, dryRun: true, plan: looked.plan });
+  const typed =
+    flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
+  if (typed !== String(deploymentId)) invalid(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
+  const reply = await admin.confirmRecovery({ deploymentId, lineage, ...audit(flags) });
+  if (output.json) output.object({ ...summary, confirmed: reply.confirmed, plan: reply.plan });
+  else
+    output.line(
+      reply.confirmed ? "confirmed: masters plan again; add others with drumline master add" : "nothing to do",
+    );
+}
+
+function count(name: string, text: string): number {
+  const value = Number(text);
+  if (/^\d+$/.test(text) && Number.isSafeInteger(value)) return value;
+  return invalid(`${name} is ${JSON.stringify(text)}, expected a number`);
+}
+
+function invalid(what: string): never {
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

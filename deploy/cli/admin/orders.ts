@@ -1,0 +1,266 @@
+/**
+ * Commands that change the deployment: hosts, operations, shards, the scheduler. Each one sends the author, and most
+ * support --dry-run.
+ */
+
+import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from "../../../shared/client/index.js";
+import { OpError } from "../../../shared/errors.js";
+import type { Call } from "../common/call.js";
+import { EXIT } from "../common/failure.js";
+import { ageText, type Output, UNTIL_DONE } from "../common/output.js";
+import {
+  count,
+  countIfGiven,
+  durationOf,
+  given,
+  hostIdsOf,
+  type MemberFlags,
+  membersOfFlags,
+} from "../common/words.js";
+
+export interface OrderFlags {
+  readonly reason?: string;
+  readonly dryRun?: boolean;
+  readonly force?: boolean;
+  readonly wait?: boolean;
+  readonly yes?: boolean;
+}
+
+export interface HostFlags extends OrderFlags {
+  /** All hosts of this machine, in addition to those that are named. */
+  readonly machine?: string;
+}
+
+export interface MaintenanceFlags extends HostFlags {
+  readonly for: string;
+}
+
+export interface HoldFlags extends OrderFlags {
+  readonly for?: string;
+  readonly hold?: string;
+}
+
+export interface ChangeFlags extends OrderFlags, MemberFlags {
+  readonly name?: string;
+  readonly revision?: string;
+  readonly allNamed?: string;
+  readonly allOfApp?: string;
+  readonly allPlaced?: string;
+}
+
+export interface AdoptFlags extends OrderFlags {
+  readonly name?: string;
+}
+
+/** The reason of a command, for the history. The client adds the author. */
+export function audit(flags: Pick<OrderFlags, "reason">): { readonly reason: string } {
+  return { reason: flags.reason ?? "" };
+}
+
+export function orderOf(flags: Pick<OrderFlags, "reason" | "dryRun">): {
+  readonly reason: string;
+  readonly dryRun: boolean;
+} {
+  return { ...audit(flags), dryRun: flags.dryRun === true };
+}
+
+type Confirmation = Pick<OrderFlags, "yes" | "dryRun">;
+
+/** Irreversible commands are dry runs without --yes. */
+export function isDryRun({ yes, dryRun }: Confirmation): boolean {
+  return yes !== true || dryRun === true;
+}
+
+/**
+ * The exit code of an irreversible command. It is 1 if --yes is missing, so that a script does not assume that the
+ * command was executed; --dry-run asks for the plan alone, and gets 0.
+ */
+export function orderCode({ yes, dryRun }: Confirmation): number {
+  return yes === true || dryRun === true ? EXIT.ok : EXIT.failed;
+}
+
+/** Prints a note if nothing was changed, and returns the exit code. */
+export function confirmedCode(output: Output, flags: Confirmation): number {
+  if (isDryRun(flags)) output.note("nothing was changed: say --yes to do it");
+  return orderCode(flags);
+}
+
+interface StateOrder {
+  readonly words: readonly string[];
+  readonly wanted: string;
+  readonly flags: HostFlags;
+}
+
+async function order(
+  { output, admin }: Call,
+  { words, wanted, flags }: StateOrder,
+  send: (hostIds: readonly string[], options: HostOrderOptions) => Promise<readonly string[]>,
+): Promise<string[]> {
+  const hostIds = await hostIdsOf(admin, words, flags.machine);
+  const plan = await send(hostIds, { force: flags.force === true, ...orderOf(flags) });
+  await tell(output, { hostIds, wanted, dryRun: flags.dryRun === true, plan });
+  return hostIds;
+}
+
+export interface OrderResult {
+  readonly plan: readonly string[];
+  readonly dryRun: boolean;
+  readonly [field: string]: unknown;
+}
+
+/** Prints what a command does or would do. */
+export async function tell(output: Output, result: OrderResult): Promise<void> {
+  await output.learnNames(result.plan);
+  if (output.json) output.object(result);
+  else for (const line of result.plan) output.line(output.named(result.dryRun ? `would: ${line}` : line));
+}
+
+/** With --wait it prints a line whenever a member has left. */
+export async function drainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
+  const { output, admin } = call;
+  const hostIds = await order(call, { words, wanted: "draining", flags }, (ids, options) =>
+    admin.drainHosts(ids, options),
+  );
+  if (flags.wait !== true || flags.dryRun === true) return;
+  let shown = -1;
+  const onProgress = ({ left, from, remainingMs }: DrainProgress): void => {
+    if (left === shown) return;
+    shown = left;
+    const time = remainingMs === 0 ? "" : `, about ${ageText(remainingMs)} more`;
+    if (output.json) output.object({ event: "progress", left, from, remainingMs });
+    else output.line(`${from - left} of ${from} members have left${time}`);
+  };
+  await admin.waitForDrain(hostIds, { ...UNTIL_DONE, onProgress });
+}
+
+export async function undrainHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<void> {
+  await order(call, { words, wanted: "none", flags }, (ids, options) => call.admin.useHosts(ids, options));
+}
+
+export async function maintainHosts(call: Call, words: readonly string[], flags: MaintenanceFlags): Promise<void> {
+  const forMs = durationOf("for", flags.for);
+  await order(call, { words, wanted: "maintenance", flags }, (ids, options) =>
+    call.admin.maintainHosts(ids, { ...options, forMs }),
+  );
+}
+
+export async function removeHosts(call: Call, words: readonly string[], flags: HostFlags): Promise<number> {
+  const removal = { words, wanted: "removed", flags: { ...flags, dryRun: isDryRun(flags) } };
+  await order(call, removal, (ids, options) => call.admin.removeHosts(ids, options));
+  return confirmedCode(call.output, flags);
+}
+
+export async function acknowledge(
+  { output, admin }: Call,
+  words: readonly string[],
+  flags: HostFlags & { readonly undo?: boolean },
+): Promise<void> {
+  // A new host often has the name and the address of the one that it replaces. Only a silent one can be lost.
+  const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
+  const narrowed = words.map((word) => {
+    const [only, other] = silent.filter(({ labels, raftAddress }) =>
+      [labels["name"], raftAddress].includes(word.trim()),
+    );
+    return only !== undefined && other === undefined ? only.hostId : word;
+  });
+  const hostIds = await hostIdsOf(admin, narrowed, flags.machine);
+  const undo = flags.undo === true;
+  await admin.acknowledgeLoss(hostIds, { undo, ...audit(flags) });
+  // The reason says whether the host still answers on its API port.
+  const reasons = new Map((undo ? [] : await admin.hosts()).map(({ hostId, reason }) => [hostId, reason]));
+  const plan = hostIds.map((hostId) => {
+    return undo
+      ? `${hostId} counts again`
+      : `${hostId} is taken for lost until it is heard again: ${reasons.get(hostId)}`;
+  });
+  await tell(output, { hostIds, undo, dryRun: false, plan });
+}
+
+export async function cancelOperation(
+  output: Output,
+  admin: MasterClient,
+  word: string,
+  flags: HoldFlags,
+): Promise<number> {
+  const operationId = count("operation", word);
+  const holdMs = flags.hold === undefined || flags.hold === "0" ? 0 : durationOf("hold", flags.hold);
+  const { canceled, reason } = await admin.cancelOperation(operationId, { holdMs, ...audit(flags) });
+  if (output.json) output.object({ operationId, canceled, reason });
+  else output.line(canceled ? `operation ${operationId} is canceled` : `operation ${operationId}: ${reason}`);
+  return canceled ? EXIT.ok : EXIT.failed;
+}
+
+export async function setScheduler(
+  output: Output,
+  admin: MasterClient,
+  paused: boolean,
+  flags: OrderFlags,
+): Promise<void> {
+  await (paused ? admin.pauseScheduler(audit(flags)) : admin.resumeScheduler(audit(flags)));
+  if (output.json) output.object({ paused });
+  else output.line(paused ? "paused: replicas are restarted in place, nothing else is changed" : "running");
+}
+
+export async function holdShard({ output, admin }: Call, word: string, flags: HoldFlags): Promise<void> {
+  showHold(output, await admin.holdShard(word, { forMs: durationOf("for", flags.for ?? ""), ...audit(flags) }));
+}
+
+export async function releaseShard({ output, admin }: Call, word: string, flags: OrderFlags): Promise<void> {
+  showHold(output, await admin.releaseShard(word, audit(flags)));
+}
+
+function showHold(output: Output, { shardId, holdUntilMs }: ShardHold): void {
+  if (output.json) output.object({ shardId, holdUntilMs });
+  else if (holdUntilMs === 0) output.line(`shard ${shardId} is not held any more`);
+  else output.line(`shard ${shardId} is left alone until ${new Date(holdUntilMs).toISOString()}`);
+}
+
+export async function deleteShard({ output, admin }: Call, word: string, flags: OrderFlags): Promise<number> {
+  const dryRun = isDryRun(flags);
+  const { shardId, deleted, plan } = await admin.detailed.deleteShard(word, { dryRun, ...audit(flags) });
+  await tell(output, { shardId, deleted, dryRun, plan });
+  return confirmedCode(output, flags);
+}
+
+/** The names in `--json` that differ from those of the options. */
+const FIELDS: Readonly<Record<string, string>> = { nonVoters: "nonVotings", place: "placement" };
+
+/** Changes the named shard, or all that match the selection. */
+export async function changeShard(
+  { output, admin }: Call,
+  word: string | undefined,
+  flags: ChangeFlags,
+): Promise<void> {
+  const { allNamed: named, allOfApp: app, allPlaced: place } = flags;
+  const selects = [named, app, place].some((value) => value !== undefined);
+  if (selects === (word !== undefined)) {
+    const what = "name one shard, or select some with --all-named, --all-of-app or --all-placed";
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+  }
+  const wish = { ...given({ name: flags.name }), ...membersOfFlags(flags) };
+  const fields = Object.keys(wish).map((option) => FIELDS[option] ?? option);
+  const revision = countIfGiven("revision", flags.revision);
+  const change = { ...wish, ...given({ revision }), force: flags.force === true, ...orderOf(flags) };
+  const dryRun = flags.dryRun === true;
+  if (word !== undefined) {
+    const shardId = await admin.shardId(word);
+    const plan = await admin.changeShard(String(shardId), change);
+    await tell(output, { shardId, fields, dryRun, plan });
+    return;
+  }
+  if (flags.name !== undefined || flags.revision !== undefined) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", "--name and --revision are of one shard: name it");
+  }
+  const changed = await admin.changeShards({ named, app, place }, change);
+  const lines = changed.map(({ shardId, name, plan }) => `shard ${shardId}${name && ` (${name})`}: ${plan.join("; ")}`);
+  if (output.json) output.object({ fields, dryRun, shards: changed });
+  else
+    await tell(output, { dryRun, plan: [...lines, `${changed.length} ${changed.length === 1 ? "shard" : "shards"}`] });
+}
+
+export async function adoptShard({ output, admin }: Call, word: string, flags: AdoptFlags): Promise<void> {
+  const shardId = count("shard", word);
+  const dryRun = flags.dryRun === true;
+  const { adopted, plan } = await admin.adoptShard(shardId, { name: flags.name ?? "", ...orderOf(flags) });
+  await tell(output, { shardId, adopted, dryRun, plan });
+}

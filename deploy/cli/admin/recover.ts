@@ -1,0 +1,162 @@
+/**
+ * `drumline recover`: shows the state of shards that lost their quorum, asks for a typed confirmation (or takes the
+ * hash of the plan), and follows the recovery. The masters complete it without this process: its operations are in
+ * `drumline op list`, and shards that were not started are in the next `drumline recover`.
+ *
+ * A plan file contains the plan as JSON, for people and for --plan, which recovers the same shards with the same
+ * survivors. The masters use the hash to check that the plan is still valid.
+ */
+
+import { readFile, writeFile } from "node:fs/promises";
+import type { RecoveryPlan } from "../../../shared/client/index.js";
+import { errorText, OpError } from "../../../shared/errors.js";
+import { isSafeUint } from "../../../shared/types/ids.js";
+import { ask } from "../common/ask.js";
+import type { Call } from "../common/call.js";
+import { POLL_MS } from "../common/output.js";
+import { count } from "../common/words.js";
+import { audit, type OrderFlags, tell } from "./orders.js";
+
+export interface RecoverShardFlags extends Omit<OrderFlags, "yes"> {
+  readonly survivor?: string;
+  readonly giveUp?: string;
+  readonly out?: string;
+  readonly plan?: string;
+  /** The hash of the plan. */
+  readonly yes?: string;
+}
+
+interface Choice {
+  readonly shard: string;
+  readonly survivor: number;
+}
+
+const FILE_VERSION = 1;
+
+export async function recoverShards(call: Call, words: readonly string[], flags: RecoverShardFlags): Promise<void> {
+  const { output, admin } = call;
+  const file = flags.plan === undefined ? undefined : await readPlan(flags.plan, words);
+  const asked = file?.shards ?? choicesOf(words, flags);
+  const giveUp = flags.giveUp?.split(",") ?? [];
+  const looked = await admin.recoverShards({
+    giveUp,
+    ...(asked.length > 0 && { shards: asked }),
+    dryRun: true,
+    ...audit(flags),
+  });
+  const shown = { ...looked, dryRun: true };
+  if (flags.out !== undefined) await writePlan(flags.out, looked);
+  const only = flags.dryRun === true || flags.out !== undefined || looked.shards.length === 0;
+  if (only || !output.json) await tell(output, shown);
+  if (!output.json) for (const { shardId, text } of shown.notNow) output.line(`not now: shard ${shardId}: ${text}`);
+  if (only) {
+    output.note(`nothing was changed; the plan's hash is ${looked.planHash}`);
+    return;
+  }
+  const planHash = file?.planHash ?? flags.yes ?? looked.planHash;
+  if (flags.yes === undefined) await confirm(looked.shards.length);
+  else if (flags.yes !== planHash) invalid(`--yes is ${flags.yes}, the plan file has ${planHash}`);
+  // Names exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
+  const shards = looked.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
+  const reply = await admin.recoverShards({ shards, giveUp, planHash, ...audit(flags) });
+  const operations = new Map(reply.shards.map((s) => [s.operationId, s.shardId]));
+  await untilEnded(call, operations);
+  if (flags.wait === true) await untilWhole(call, new Set(operations.values()));
+  if (output.json) output.object({ ...reply, dryRun: false });
+}
+
+function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[] {
+  const survivor = flags.survivor === undefined ? 0 : count("survivor", flags.survivor);
+  if (survivor !== 0 && words.length !== 1) invalid("--survivor is of one shard: name it");
+  return words.map((shard) => ({ shard, survivor }));
+}
+
+/** Requires the number of shards instead of "y", so that the operator has read it. */
+async function confirm(shards: number): Promise<void> {
+  const words = `recover ${shards}`;
+  const typed = await ask(`type "${words}" to go on: `, "--yes <hash>, as --dry-run tells it");
+  if (typed !== words) invalid(`typed was ${JSON.stringify(typed)}, expected "${words}"; nothing was changed`);
+}
+
+/** Rejects if one of the operations was not successful. */
+async function untilEnded({ output, admin }: Call, operations: ReadonlyMap<number, number>): Promise<void> {
+  const open = new Map(operations);
+  const failed: string[] = [];
+  while (open.size > 0) {
+    const [shard = 0] = open.values();
+    const all = await admin.operations({ finished: true, ...(open.size === 1 && { shard }) });
+    const known = new Map(all.map((o) => [o.operationId, o]));
+    for (const [operationId, shardId] of open) {
+      const operation = known.get(operationId);
+      if (operation?.state === "open") continue;
+      open.delete(operationId);
+      // Finished operations are removed from the history after a while.
+      const { state = "ended", detail = "see drumline shard show" } = operation ?? {};
+      output.note(`shard ${shardId}: ${state}: ${detail}`);
+      if (state === "failed" || state === "canceled") failed.push(`shard ${shardId}: ${detail}`);
+    }
+    if (open.size > 0) await pause();
+  }
+  if (failed.length > 0) throw new OpError("DL_ERR_REJECTED", `not recovered: ${failed.join("; ")}`);
+}
+
+export async function untilWhole({ output, admin }: Call, shardIds: ReadonlySet<number>): Promise<void> {
+  let shown = -1;
+  for (;;) {
+    const shards = await admin.shards({ unhealthy: true });
+    const left = shards.filter((s) => shardIds.has(s.shardId)).length;
+    if (left !== shown) output.note(`${shardIds.size - left} of ${shardIds.size} shards have all their replicas`);
+    if (left === 0) return;
+    shown = left;
+    await pause();
+  }
+}
+
+function pause(): Promise<void> {
+  return new Promise((resolve) => {
+    setTimeout(resolve, POLL_MS);
+  });
+}
+
+async function writePlan(path: string, plan: RecoveryPlan): Promise<void> {
+  const text = `${JSON.stringify({ version: FILE_VERSION, ...plan }, null, 2)}\n`;
+  try {
+    await writeFile(path, text, { flag: "wx" });
+  } catch (error) {
+    const exists = error instanceof Error && "code" in error && error.code === "EEXIST";
+    throw new OpError(exists ? "DL_ERR_FILE_EXISTS" : "DL_ERR_INVALID_ARGUMENT", errorText(error));
+  }
+}
+
+interface PlanFile {
+  readonly planHash: string;
+  readonly shards: readonly Choice[];
+}
+
+async function readPlan(path: string, words: readonly string[]): Promise<PlanFile> {
+  if (words.length > 0) invalid("shards are named beside --plan, which names its own");
+  let parsed: unknown;
+  try {
+    parsed = JSON.parse(await readFile(path, "utf8"));
+  } catch (error) {
+    invalid(`${path}: ${errorText(error)}`);
+  }
+  const { version, planHash, shards } = fieldsOf(parsed);
+  if (version !== FILE_VERSION || typeof planHash !== "string" || !Array.isArray(shards) || shards.length === 0) {
+    return invalid(`${path} is no plan of drumline recover --out`);
+  }
+  const choices = shards.map((shard) => {
+    const { shardId, replicaId } = fieldsOf(shard);
+    if (isSafeUint(shardId) && isSafeUint(replicaId)) return { shard: String(shardId), survivor: replicaId };
+    return invalid(`${path}: a shard without shardId and replicaId`);
+  });
+  return { planHash, shards: choices };
+}
+
+function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
+  return typeof value === "object" && value !== null ? { ...value } : {};
+}
+
+function invalid(what: string): never {
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

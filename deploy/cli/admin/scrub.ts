@@ -1,0 +1,44 @@
+/** `shard scrub`: starts a comparison of replica states and waits for its result. */
+import { OpError } from "../../../shared/errors.js";
+import type { Call } from "../common/call.js";
+import { EXIT } from "../common/failure.js";
+import { UNTIL_DONE } from "../common/output.js";
+import { audit, type OrderFlags } from "./orders.js";
+
+export interface ScrubFlags extends OrderFlags {
+  readonly release?: boolean;
+}
+
+/** Without names all shards are compared. Returns exit code 1 if states differ or the run is incomplete. */
+export async function scrubShards(call: Call, words: readonly string[], flags: ScrubFlags): Promise<number> {
+  const { output, admin } = call;
+  if (flags.release === true) return await release(call, words, flags);
+  let shown = -1;
+  const result = await admin.scrub({
+    ...(words.length > 0 && { shards: words }),
+    ...audit(flags),
+    ...UNTIL_DONE,
+    onProgress({ checked, total }) {
+      if (checked !== shown && !output.json) output.line(`${checked} of ${total} shards compared`);
+      shown = checked;
+    },
+  });
+  const { total, equal, whole, findings } = result;
+  if (output.json) output.object(result);
+  else {
+    const rows = findings.map((f) => [f.shardId, f.verdict, f.index, f.text]);
+    if (rows.length > 0) output.table(["SHARD", "VERDICT", "INDEX", "WHY"], rows);
+    output.line(`${equal} of ${total} shards are equal on all replicas${whole ? "" : "; the run was broken off"}`);
+  }
+  return whole && findings.every((f) => f.verdict === "unchecked") ? EXIT.ok : EXIT.failed;
+}
+
+async function release({ output, admin }: Call, words: readonly string[], flags: OrderFlags): Promise<number> {
+  if (words.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "--release needs shards: name them");
+  for (const shardId of await Promise.all(words.map((word) => admin.shardId(word)))) {
+    const replicaIds = await admin.releaseQuarantine(String(shardId), audit(flags));
+    if (output.json) output.object({ shardId, replicaIds });
+    else output.line(`shard ${shardId}: replicas ${replicaIds.join(", ")} may run again`);
+  }
+  return EXIT.ok;
+}

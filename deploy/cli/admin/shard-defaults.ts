@@ -1,0 +1,28 @@
+/** `drumline shard defaults`, and the flags for members and placement that it shares with `shard create`. */
+
+import type { Command } from "commander";
+import type { Call } from "../common/call.js";
+import { type MemberFlags, membersOfFlags } from "../common/words.js";
+import { type OrderFlags, orderOf } from "./orders.js";
+
+export interface DefaultsFlags extends MemberFlags, OrderFlags {
+  readonly reset?: boolean;
+}
+
+/** The options have no default values, because the masters fill in those that are absent. */
+export function withMemberFlags(command: Command): Command {
+  return command
+    .option("--voters <number>", "voters per shard (3, unless shard defaults has changed it)")
+    .option("--non-voters <number>", "non-voting replicas per shard")
+    .option("--witnesses <number>", "members per shard that vote and hold no data")
+    .option("--place <rule...>", "placement rules, such as vary=zone or leader=zone=a; see docs/operate/placement.md")
+    .option("--no-place", "no placement rules");
+}
+
+export async function changeDefaults({ output, admin }: Call, flags: DefaultsFlags): Promise<void> {
+  const now = await admin.setShardDefaults(membersOfFlags(flags), { reset: flags.reset === true, ...orderOf(flags) });
+  const { voters, nonVoters: nonVotings, witnesses, place: placement } = now;
+  const row = [voters, nonVotings, witnesses, placement.join(" ") || "-"];
+  if (output.json) output.object({ voters, nonVotings, witnesses, placement });
+  else output.table(["VOTERS", "NON-VOTERS", "WITNESSES", "RULES"], [row]);
+}

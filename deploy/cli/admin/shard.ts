@@ -1,0 +1,145 @@
+/** `shard create`, `shard list` and `shard show`. */
+
+import type { ManagedReplica, ManagedShard, MasterClient } from "../../../shared/client/index.js";
+import { bytesText, copyText } from "../../../shared/codec/size-text.js";
+import { OpError } from "../../../shared/errors.js";
+import { type HostNames, hostNames } from "../common/host-names.js";
+import { type Cell, type Output, stateCell } from "../common/output.js";
+import { count, given, type MemberFlags, membersOfFlags } from "../common/words.js";
+import { untilCreated, type WaitFlags, waits } from "./creation-wait.js";
+
+export interface CreateFlags extends MemberFlags, WaitFlags {
+  readonly app: string;
+  readonly count: string;
+  readonly name?: string;
+  readonly key?: string;
+  readonly dryRun?: boolean;
+}
+
+export async function createShard(output: Output, admin: MasterClient, flags: CreateFlags): Promise<void> {
+  const dryRun = flags.dryRun === true;
+  const options = { app: flags.app, ...given({ name: flags.name, key: flags.key }), ...membersOfFlags(flags), dryRun };
+  const number = count("count", flags.count);
+  if (number < 1) throw new OpError("DL_ERR_INVALID_ARGUMENT", "count is 0, expected at least 1");
+  const { shardIds, created, key, plan } = await admin.detailed.createShards(number, options);
+  await output.learnNames(plan);
+  if (output.json) output.object({ shardIds, created, key, dryRun, plan });
+  else if (dryRun) for (const line of plan) output.line(output.named(line));
+  else {
+    const ids = shardIds.join(", ");
+    output.line(`${created ? "created" : "known already:"} shard${shardIds.length > 1 ? "s" : ""} ${ids}`);
+    for (const line of plan) output.note(line);
+  }
+  if (!waits(output, flags)) return;
+  const made = new Set(shardIds);
+  await untilCreated({ output, admin }, async () =>
+    (await admin.shards({ unhealthy: true })).filter(({ shardId }) => made.has(shardId)),
+  );
+}
+
+export interface ListFlags {
+  readonly unhealthy?: boolean;
+  readonly host?: string;
+  readonly sort?: string;
+}
+
+/** Values of `--sort`: the shards with the highest value come first. */
+const SORTS = {
+  writes: (s: ManagedShard) => s.writesPerSecond,
+  reads: (s: ManagedShard) => s.readsPerSecond,
+  size: (s: ManagedShard) => s.sizeBytes,
+} as const;
+
+function sortOf(word: string): (s: ManagedShard) => number {
+  const found = Object.entries(SORTS).find(([name]) => name === word);
+  if (found !== undefined) return found[1];
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `sort is ${JSON.stringify(word)}, expected writes, reads or size`);
+}
+
+export async function listShards(output: Output, admin: MasterClient, flags: ListFlags): Promise<void> {
+  const rankOf = flags.sort === undefined ? undefined : sortOf(flags.sort);
+  const { shards, revision } = await admin.detailed.shards({
+    unhealthy: flags.unhealthy === true,
+    ...given({ host: flags.host }),
+  });
+  const shown = [...shards];
+  if (rankOf !== undefined) shown.sort((a, b) => rankOf(b) - rankOf(a) || a.shardId - b.shardId);
+  if (output.json) {
+    output.object({ shards: shown, revision });
+    return;
+  }
+  const named = await hostNames(admin);
+  if (rankOf !== undefined) {
+    output.table(
+      LOAD_HEADERS,
+      shown.map((s) => loadRow(s, named)),
+    );
+    return;
+  }
+  await output.learnNames(shown.map((s) => s.reason));
+  output.table(
+    ["SHARD", "NAME", "APP", "STATE", "VOTERS", "LEADER", "REPLICAS", "WHY"],
+    shown.map((s) => {
+      const voters = s.replicas.filter((r) => r.role === "voter");
+      const strength = `${voters.filter((r) => r.running).length}/${s.voters}`;
+      const leader = s.replicas.find((r) => r.isLeader);
+      const places = s.replicas.map((r) => `${r.replicaId}@${named(r.hostId)}`).join(" ");
+      const on = leader === undefined ? "-" : named(leader.hostId);
+      return [
+        s.shardId,
+        s.name === "" ? "-" : s.name,
+        s.app,
+        stateCell(s.state),
+        strength,
+        on,
+        places,
+        output.named(s.reason),
+      ];
+    }),
+  );
+}
+
+const LOAD_HEADERS = ["SHARD", "NAME", "APP", "STATE", "LEADER", "WRITES/S", "READS/S", "BYTES/S", "SIZE"];
+
+function loadRow(s: ManagedShard, named: HostNames): Cell[] {
+  const leader = s.replicas.find((r) => r.isLeader)?.hostId ?? "-";
+  const rates = [s.writesPerSecond, s.readsPerSecond, bytesText(s.bytesPerSecond)];
+  return [s.shardId, s.name === "" ? "-" : s.name, s.app, stateCell(s.state), named(leader), ...rates, sizeText(s)];
+}
+
+function sizeText({ sizeBytes }: ManagedShard): string {
+  return sizeBytes === 0 ? "-" : bytesText(sizeBytes);
+}
+
+export async function showShard(output: Output, admin: MasterClient, word: string): Promise<void> {
+  const shard = await admin.shard(word);
+  await output.learnNames(shard.reason);
+  if (output.json) {
+    output.object(shard);
+    return;
+  }
+  for (const line of shard.reason.split("\n")) output.line(output.named(line));
+  output.line(`revision ${shard.revision} of what is wanted of it`);
+  const { writesPerSecond, readsPerSecond, bytesPerSecond } = shard;
+  const rates = `${writesPerSecond} writes/s, ${readsPerSecond} reads/s, ${bytesText(bytesPerSecond)}/s`;
+  output.line(`load: ${rates}; size: ${sizeText(shard)}`);
+  output.line("");
+  const isCopied = (r: ManagedReplica): boolean => r.copiedBytes + r.copyBytes > 0;
+  const copies = shard.replicas.some(isCopied);
+  const named = await hostNames(admin);
+  output.table(
+    ["REPLICA", "HOST", "ROLE", "LEADER", "APPLIED", "RUNNING", "FAULT", ...(copies ? ["COPY"] : [])],
+    shard.replicas.map((r) => {
+      return [
+        r.replicaId,
+        named(r.hostId),
+        r.role,
+        r.isLeader ? "yes" : "",
+        r.applied,
+        r.running ? "yes" : "no",
+        r.fault,
+        ...(copies ? [isCopied(r) ? copyText(r.copiedBytes, r.copyBytes, r.copyLeftMs) : ""] : []),
+      ];
+    }),
+  );
+}

@@ -1,0 +1,249 @@
+/** `status`, `host list`, `op list` and `events`: print the state of the deployment as tables or JSON. */
+
+import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
+import { pick } from "../../../shared/codec/pick.js";
+import { OpError } from "../../../shared/errors.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
+import { hostNames, namesOf } from "../common/host-names.js";
+import { byMachine, MACHINE_COLUMNS, machineRows } from "../common/machines.js";
+import { ageText, type Output, stateCell, UNTIL_DONE } from "../common/output.js";
+import { showProtection } from "../common/protection.js";
+import { given } from "../common/words.js";
+import { askVersions } from "./host-versions.js";
+
+export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
+  const status = await admin.detailed.status();
+  const masters = status.masters.map(({ role, lagEntries, ...shown }) => shown);
+  if (output.json) {
+    const rest = pick(status, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode");
+    const counts = pick(status, "reason", "hosts", "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen");
+    const levels = pick(status, "featureLevel", "featureLevelNotes", "downAfterMs", "scrub", "controlSignatures");
+    const details = pick(status, "unverifiedSenders", "keyspaces", "stalledReplicas", "backup", "certificates");
+    output.object({ ...rest, ...counts, ...levels, ...details, masters });
+    return;
+  }
+  const { stalledReplicas = [] } = status;
+  await output.learnNames([status.reason, stalledReplicas]);
+  const { deploymentId, leaderId, term, mode, reason, busConnected, downAfterMs } = status;
+  const why = reason === "" ? "" : `: ${output.named(reason)}`;
+  output.line(`deployment ${deploymentId}, version ${status.version}, feature level ${status.featureLevel}`);
+  output.line(
+    `masters    ${leaderId === 0 ? "no leader known" : `master ${leaderId} leads in term ${term}`}; ${mode}${why}`,
+  );
+  output.line(`NATS       ${busConnected ? "connected" : output.paint("red", "not connected")}`);
+  if (status.controlSignatures !== "") output.line(`signatures ${signaturesText(status)}`);
+  const hosts = Object.entries(status.hosts).map(([state, count]) => `${count} ${state}`);
+  output.line(`hosts      ${hosts.length === 0 ? "none known" : hosts.join(", ")}`);
+  for (const note of status.featureLevelNotes) output.line(`versions   ${note}`);
+  const { shards, shardsDegraded, shardsUnavailable, operationsOpen } = status;
+  const healthy = shards - shardsDegraded - shardsUnavailable;
+  const known = `${healthy} healthy, ${shardsDegraded} degraded, ${shardsUnavailable} unavailable`;
+  if (status.scrub !== "") output.line(`scrub      ${status.scrub}`);
+  // Only the leader knows their state. If another master answers, no leader could be asked.
+  output.line(`shards     ${shards}: ${mode === "following" ? "their state is known to a leader only" : known}`);
+  for (const line of stalledReplicas) output.line(`           ${output.paint("yellow", output.named(line))}`);
+  for (const keyspace of status.keyspaces) showObjects(output, keyspace);
+  output.line(`operations ${operationsOpen} open; a host is replaced after ${ageText(downAfterMs)} of silence`);
+  await showProtection(output, status);
+  output.line("");
+  output.table(
+    ["MASTER", "RAFT", "API", "ROLE", "REACHABLE", "VERSION"],
+    masters.map((m) => [
+      m.replicaId,
+      m.raftAddress,
+      m.apiAddress,
+      m.isLeader ? "leader" : "follower",
+      m.reachable ? "yes" : "no",
+      buildText(m),
+    ]),
+  );
+}
+
+function showObjects(output: Output, keyspace: DetailedStatus["keyspaces"][number]): void {
+  const { name, shards, shardsReported, objects, problems } = keyspace;
+  const gap = shardsReported < shards ? `; no figures from ${shards - shardsReported} of its ${shards} shards` : "";
+  output.line(`objects    ${objects} in keyspace ${name}${gap}`);
+  for (const problem of problems) output.line(`           ${output.paint("yellow", escaped(problem))}`);
+  if (problems.length > 0)
+    output.line(`           see: drumline object errors ${name}, drumline object status ${name}`);
+}
+
+const SENDERS_SHOWN = 5;
+
+/** The line `signatures` in the output of `status`. */
+export function signaturesText(status: Pick<DetailedStatus, "controlSignatures" | "unverifiedSenders">): string {
+  const senders = status.unverifiedSenders;
+  const verb = status.controlSignatures === "require" ? "refused" : "accepted";
+  const meaning = `${status.controlSignatures}: control messages without a valid signature are ${verb}`;
+  if (senders.length === 0) return `${meaning}; none in the last minute`;
+  const shown = senders.slice(0, SENDERS_SHOWN).map(({ sender, reason }) => `${sender} (${reason})`);
+  const more = senders.length > shown.length ? [`${senders.length - shown.length} more, see --json`] : [];
+  return `${meaning}; in the last minute from ${[...shown, ...more].join(", ")}`;
+}
+
+export interface HostListFlags {
+  /** Show machines instead of hosts. */
+  readonly machines?: boolean;
+}
+
+export async function showHosts({ output, admin, access }: Call, flags: HostListFlags = {}): Promise<void> {
+  const { hosts, revision } = await admin.detailed.hosts();
+  const shown = await askVersions(hosts, access);
+  if (output.json) {
+    const machines = [...byMachine(shown)].map(([name, own]) => ({ name, hostIds: own.map((h) => h.hostId) }));
+    output.object({ hosts: shown, revision, ...(flags.machines === true ? { machines } : {}) });
+    return;
+  }
+  const named = namesOf(hosts);
+  const explained = shown.map((h) => {
+    return { ...h, why: named([wantedText(h), h.reason].filter((text) => text !== "").join("; ")) };
+  });
+  if (flags.machines === true) {
+    output.table(MACHINE_COLUMNS, machineRows(explained));
+    return;
+  }
+  output.table(
+    ["HOST", "STATE", "RAFT", "API", "REPLICAS", "LEADERS", "HEARD", "VERSION", "WHY"],
+    [...byMachine(explained).values()].flat().map((h) => {
+      const heard = `${ageText(h.silentMs)} ago`;
+      const who = [named(h.hostId), stateCell(h.state), h.raftAddress, apiText(h)];
+      return [...who, h.replicas, h.leaders, heard, buildText(h), h.why];
+    }),
+  );
+}
+
+/** The API address, shortened to `:port` if its host name equals that of the Raft address. */
+function apiText({ raftAddress, apiAddress }: { readonly raftAddress: string; readonly apiAddress: string }): string {
+  const host = raftAddress.slice(0, raftAddress.lastIndexOf(":") + 1);
+  return host !== "" && apiAddress.startsWith(host) ? apiAddress.slice(host.length - 1) : apiAddress;
+}
+
+interface Build {
+  readonly version: string;
+  readonly featureLevel: number;
+}
+
+/** For example "0.2.0/2": version and feature level; "-" if the version is unknown. */
+export function buildText({ version, featureLevel }: Build): string {
+  return version === "" ? "-" : `${version}/${featureLevel}`;
+}
+
+interface HostWanted {
+  readonly wanted: string;
+  readonly members: number;
+  readonly drainedFrom: number;
+  readonly drainRemainingMs: number;
+  readonly maintenanceUntilMs: number;
+}
+
+function wantedText(h: HostWanted): string {
+  if (h.wanted === "maintenance") return `maintenance until ${new Date(h.maintenanceUntilMs).toISOString()}`;
+  if (h.wanted !== "draining") return h.wanted === "none" ? "" : h.wanted;
+  if (h.members === 0) return "drained, may be removed";
+  const time = h.drainRemainingMs === 0 ? "" : `, about ${ageText(h.drainRemainingMs)} more`;
+  return `draining, ${h.members} of ${h.drainedFrom} members left${time}`;
+}
+
+export interface OperationFlags {
+  readonly all?: boolean;
+  readonly shard?: string;
+}
+
+export async function showOperations(output: Output, admin: MasterClient, flags: OperationFlags): Promise<void> {
+  const shown = await admin.operations({ finished: flags.all === true, ...given({ shard: flags.shard }) });
+  if (output.json) {
+    output.object({ operations: shown });
+    return;
+  }
+  const named = await hostNames(admin);
+  output.table(
+    ["OP", "SHARD", "KIND", "STATE", "STEP", "AGE", "REASON", "DETAIL"],
+    shown.map((o) => {
+      const step = o.state === "open" ? `${o.step + 1}/${o.steps.length} ${(o.steps[o.step] ?? "").split(" ")[0]}` : "";
+      return [
+        o.operationId,
+        o.shardId,
+        o.kind,
+        stateCell(o.state),
+        step,
+        ageText(o.ageMs),
+        ...[o.reason, o.detail].map(named),
+      ];
+    }),
+  );
+}
+
+/** Rejects with DL_ERR_OPERATION_NOT_FOUND. */
+async function operationOf(admin: MasterClient, word: string): Promise<MasterOperation> {
+  const found = (await admin.operations({ finished: true })).find((o) => String(o.operationId) === word);
+  if (found === undefined) throw new OpError("DL_ERR_OPERATION_NOT_FOUND", `operation ${word}, open or remembered`);
+  return found;
+}
+
+/**
+ * Prints a line whenever the operation makes progress, until it ends. Returns exit code 0 if it is done, and 1 if it
+ * failed or was canceled.
+ */
+export async function waitForOperation(output: Output, admin: MasterClient, word: string): Promise<number> {
+  const { operationId } = await operationOf(admin, word);
+  let shown = "";
+  const onProgress = async ({ state, step, steps, detail }: MasterOperation): Promise<void> => {
+    const line = `operation ${operationId}: ${state === "open" ? `${step + 1}/${steps.length}` : state}: ${detail}`;
+    await output.learnNames(line);
+    if (!output.json && line !== shown) output.line(output.named(line));
+    shown = line;
+  };
+  const ended = await admin.waitForOperation(operationId, { ...UNTIL_DONE, onProgress });
+  if (output.json) output.object(ended);
+  return ended.state === "done" ? EXIT.ok : EXIT.failed;
+}
+
+/** Rejects with DL_ERR_OPERATION_NOT_FOUND. */
+export async function showOperation(output: Output, admin: MasterClient, word: string): Promise<void> {
+  const found = await operationOf(admin, word);
+  if (output.json) {
+    output.object(found);
+    return;
+  }
+  await output.learnNames(found);
+  const { operationId, kind, shardId, state, reason, detail, ageMs } = found;
+  output.line(`operation ${operationId}, ${kind} of shard ${shardId}: ${state}, ${ageText(ageMs)} old`);
+  output.line(`because:  ${output.named(reason)}`);
+  if (detail !== "") output.line(`${state === "open" ? "waits for" : "ended"}: ${output.named(detail)}`);
+  output.line("");
+  const mark = (at: number): string => (state === "open" && at === found.step ? "now" : at < found.step ? "done" : "");
+  output.table(
+    ["STEP", "", "WHAT"],
+    found.steps.map((text, at) => [at + 1, mark(at), output.named(text)]),
+  );
+  output.line("");
+  output.table(
+    ["TIME", "WHAT HAPPENED"],
+    found.history.map((note) => [note.at, output.named(note.text)]),
+  );
+}
+
+export async function showEvents(
+  output: Output,
+  admin: MasterClient,
+  flags: { readonly after?: string },
+): Promise<void> {
+  const shown = await admin.events({ after: Number(flags.after ?? 0) });
+  await output.learnNames(shown);
+  if (output.json) {
+    output.object({ events: shown });
+    return;
+  }
+  output.table(
+    ["SEQ", "TIME", "KIND", "SUBJECT", "TEXT"],
+    shown.map((e) => [
+      e.sequence,
+      e.at,
+      e.kind,
+      e.shardId === 0 ? output.named(e.hostId) : `shard ${e.shardId}`,
+      output.named(e.text),
+    ]),
+  );
+}

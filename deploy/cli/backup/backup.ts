@@ -1,0 +1,100 @@
+/** `drumline backup create|wait|list`, and `master backup`, which is `backup create`. */
+import { existsSync } from "node:fs";
+import * as path from "node:path";
+import type { BackupProgress, ListedBackup } from "../../../shared/client/index.js";
+import { errorText, OpError } from "../../../shared/errors.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
+import { type Output, stateCell } from "../common/output.js";
+import { Waiting } from "../common/waiting.js";
+import { count } from "../common/words.js";
+
+export interface BackupFlags {
+  readonly to?: string;
+  readonly download?: string;
+  readonly keep?: string;
+  readonly mastersOnly?: boolean;
+  readonly wait: boolean;
+}
+
+/** Returns exit code 1 if the backup is incomplete. */
+export async function createBackup(call: Call, flags: BackupFlags): Promise<number> {
+  const { output, admin } = call;
+  const mastersOnly = flags.mastersOnly === true;
+  if (flags.download !== undefined) {
+    const { download } = await import("./download.js");
+    return report(output, await download(call, flags.download, { mastersOnly, onProgress: progressOn(output) }));
+  }
+  const begun = await admin.backups.begin({ to: flags.to ?? "", keep: count("keep", flags.keep ?? "0"), mastersOnly });
+  if (!begun.running) return report(output, begun);
+  if (flags.wait) return await waitForBackup(call, begun.id);
+  const { id, directory } = begun;
+  if (output.json) output.object({ id, directory, running: true });
+  else output.line(escaped(`backup ${id} goes to ${directory}; follow it with drumline backup wait ${id}`));
+  return EXIT.ok;
+}
+
+export async function waitForBackup({ output, admin }: Call, id: string): Promise<number> {
+  return report(output, await admin.backups.wait(id, { onProgress: progressOn(output) }));
+}
+
+function progressOn(output: Output): (progress: Pick<BackupProgress, "id" | "done" | "total">) => void {
+  const waiting = new Waiting(output);
+  return ({ id, done, total }) => waiting.progress(`backup ${id}: ${done} of ${total} shards`);
+}
+
+function report(output: Output, { id, directory, entries, failed, pruned, warnings }: BackupProgress): number {
+  if (output.json) output.object({ id, directory, entries: entries.map(entryJson), failed, pruned, warnings });
+  else {
+    const saved = entries.length - failed;
+    output.line(escaped(`${saved} of ${entries.length} shards are in ${directory}, and can be restored`));
+    for (const e of entries) if (e.error) output.line(output.paint("red", escaped(`shard ${e.shardId}: ${e.error}`)));
+    for (const warning of warnings) output.line(output.paint("yellow", `warning: ${warning}`));
+    for (const run of pruned) output.line(`removed ${run}`);
+  }
+  return failed === 0 ? EXIT.ok : EXIT.failed;
+}
+
+/** Programs expect the JSON form of Protobuf here: numbers are strings, and default values are left out. */
+function entryJson(entry: object): object {
+  const fields = Object.entries(entry).filter(([, value]) => value);
+  return Object.fromEntries(fields.map(([name, value]) => [name, typeof value === "number" ? String(value) : value]));
+}
+
+export async function listBackups(call: Call, directory: string | undefined): Promise<void> {
+  const { output } = call;
+  const backups = await backupsIn(call, directory);
+  if (output.json) output.object({ backups });
+  else {
+    const isSpread = backups.some(({ masterId }) => masterId !== undefined);
+    output.table(
+      ["BACKUP", "STATE", "SHARDS", "DIRECTORY", ...(isSpread ? ["MASTER"] : [])],
+      backups.map(({ id, state, mastersOnly, saved, shards, directory: where, masterId }) => {
+        const size = mastersOnly ? "only 0" : `${saved} of ${shards || "?"}`;
+        const master = isSpread ? [masterId ?? (where === "" ? "" : "all")] : [];
+        return [id, stateCell(state), size, where || "(download)", ...master];
+      }),
+    );
+  }
+}
+
+async function backupsOfMasters({ admin, output }: Call, directory = ""): Promise<readonly ListedBackup[]> {
+  const { backups, unanswered } = await admin.backups.listWithGaps(directory);
+  for (const text of unanswered) output.note(`warning: ${escaped(text)}`);
+  return backups;
+}
+
+/** A directory of this machine needs no masters. */
+async function backupsIn(call: Call, directory: string | undefined): Promise<readonly ListedBackup[]> {
+  if (directory === undefined) return await backupsOfMasters(call);
+  if (!existsSync(directory)) {
+    if (path.isAbsolute(directory)) return await backupsOfMasters(call, directory);
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `directory ${JSON.stringify(directory)} is not found`);
+  }
+  const { listRuns } = await import("../../../master/loop/index.js");
+  const { createRealFiles } = await import("../../../shared/files/real-files.js");
+  return await listRuns(createRealFiles(), path.resolve(directory)).catch((error: unknown) => {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} cannot be read: ${errorText(error)}`);
+  });
+}

@@ -1,0 +1,96 @@
+/**
+ * Writes a backup that the masters stream into a directory of this machine.
+ *
+ * Invariant: backup.json is written last, after every export was read back from the disk. So an interrupted download
+ * never looks complete.
+ */
+import { mkdir, readdir, rm } from "node:fs/promises";
+import * as path from "node:path";
+import { exportName, parseManifest, STARTED, writeManifestText, writeStarted } from "../../../master/loop/index.js";
+import { writeExport } from "../../../nodehost/backups.js";
+import type { BackupProgress } from "../../../shared/client/index.js";
+import type { BackupPart } from "../../../shared/client/masters/master-backups.js";
+import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+import type { Call } from "../common/call.js";
+import { StoredBackup } from "./stored.js";
+
+type OnProgress = (progress: Pick<BackupProgress, "id" | "done" | "total">) => void;
+
+/** `to` must be new or empty. After a failure it is empty again. */
+export async function download(
+  { admin }: Call,
+  to: string,
+  { mastersOnly, onProgress }: { readonly mastersOnly: boolean; readonly onProgress: OnProgress },
+): Promise<BackupProgress> {
+  const directory = path.resolve(to);
+  await prepare(directory);
+  const parts = admin.backups.download(mastersOnly);
+  const next = async (): Promise<BackupPart> => {
+    const { done, value } = await parts.next();
+    if (done === true) throw new OpError("DL_ERR_UNREACHABLE", "the master has ended the download early");
+    onProgress(value);
+    return value;
+  };
+  try {
+    let part = await next();
+    await writeStarted(createRealFiles(), directory, { shards: part.total, mastersOnly });
+    while (part.manifest === "") part = part.description === "" ? await next() : await receive(directory, part, next);
+    // The master records the backup before it ends the call, and only then accepts the next one.
+    await parts.next();
+    return { ...(await complete(directory, part.manifest)), id: part.id, done: part.done, total: part.total };
+  } catch (error) {
+    const names = await readdir(directory).catch(() => []);
+    for (const name of names.filter((one) => one === STARTED || /^shard-\d+$/.test(one))) {
+      await rm(path.join(directory, name), { recursive: true, force: true });
+    }
+    throw isOpError(error) ? error : unwritable(directory, error);
+  } finally {
+    await parts.return(undefined);
+  }
+}
+
+async function prepare(directory: string): Promise<void> {
+  const names = await mkdir(directory, { recursive: true, mode: 0o700 })
+    .then(() => readdir(directory))
+    .catch((error: unknown) => Promise.reject(unwritable(directory, error)));
+  if (names.length > 0)
+    throw new OpError("DL_ERR_FILE_EXISTS", `${directory} is not empty: download into a new directory`);
+}
+
+/** Writes one export, and resolves to the part after it. The master gives an export up by beginning something else. */
+async function receive(directory: string, first: BackupPart, next: () => Promise<BackupPart>): Promise<BackupPart> {
+  const files = createRealFiles();
+  const exportPath = path.join(directory, exportName(first.shardId));
+  let last = first;
+  async function* chunks(): AsyncGenerator<Uint8Array> {
+    for (last = await next(); last.data.length > 0; last = await next()) yield last.data;
+  }
+  await files.remove(exportPath);
+  await writeExport(files, exportPath, JSON.parse(first.description), chunks()).catch((error: unknown) => {
+    throw isOpError(error) && error.code === "DL_ERR_STORAGE_FAILED" ? unwritable(directory, error.cause) : error;
+  });
+  if (!last.isSaved) await files.remove(exportPath);
+  return last;
+}
+
+async function complete(directory: string, text: string) {
+  const files = createRealFiles();
+  const manifest = parseManifest(text);
+  if (manifest === undefined) throw new OpError("DL_ERR_MALFORMED", "the master has sent no readable backup.json");
+  const { entries, warnings } = manifest;
+  const stored = await StoredBackup.local(directory);
+  for (const { shardId, checked } of entries) {
+    // An earlier cut of its keyspace may have left an export that does not fit the others.
+    if (checked) await stored.verify(shardId);
+    else await files.remove(path.join(directory, exportName(shardId)));
+  }
+  await writeManifestText(files, directory, text);
+  await files.syncDirectory(path.dirname(directory));
+  const failed = entries.filter(({ error }) => error !== "").length;
+  return { directory, entries, failed, pruned: [], warnings, running: false };
+}
+
+function unwritable(directory: string, error: unknown): OpError {
+  return new OpError("DL_ERR_INVALID_ARGUMENT", `${directory} cannot be written: ${errorText(error)}`);
+}

@@ -1,0 +1,205 @@
+/**
+ * `drumline restore --as`: makes a new keyspace or shard from a backup, beside the running ones. This process reads the
+ * backup, rewrites each snapshot for its new shard, and sends it to the host that the masters have chosen.
+ *
+ * Invariants: nothing is created before every export that the copy needs was read completely. The masters keep all
+ * progress, so the same command continues after an interruption, and clients see the copy only when it is complete.
+ */
+import { createHash } from "node:crypto";
+import type { MasterView, ShardSpec } from "../../../master/db/index.js";
+import { copiedPayload, indexOfPayload } from "../../../nodehost/backups.js";
+import type { CopyOrder, CopyShard } from "../../../shared/client/masters/master-backups.js";
+import { OpError } from "../../../shared/errors.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { appWith, storageOf } from "../../../shared/types/storage.js";
+import { audit, confirmedCode, type OrderFlags, tell } from "../admin/orders.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { Waiting } from "../common/waiting.js";
+import { type MemberFlags, membersOfFlags } from "../common/words.js";
+import { upload } from "./restore-upload.js";
+import { keyspaceIn, StoredBackup } from "./stored.js";
+
+const IMPORT_MS = 3_600_000;
+/** A replica whose config change index is 0 counts as one that has not joined yet. */
+const NO_MEMBERS = { lineage: 0, configChangeIndex: 1, voters: new Map(), nonVotings: new Map(), witnesses: new Map() };
+
+export interface CopyFlags extends OrderFlags, MemberFlags {
+  readonly from: string;
+  readonly keyspace?: string;
+  readonly shard?: string;
+  readonly app?: string;
+  readonly storage?: string;
+}
+
+/** A keyspace or a shard of a backup. */
+export interface Original {
+  /** For example "keyspace main". */
+  readonly what: string;
+  readonly spec: ShardSpec;
+  readonly shardIds: readonly ShardId[];
+  readonly isKeyspace: boolean;
+}
+
+/** A copy whose exports are verified. */
+export interface Copy {
+  readonly backup: StoredBackup;
+  readonly original: Original;
+  readonly order: CopyOrder;
+  readonly holdsObjects: boolean;
+  readonly exportedAtMs: number;
+}
+
+/** It overwrites nothing, so it needs no --yes. */
+export async function restoreAs(call: Call, name: string, flags: CopyFlags): Promise<number> {
+  const { output, admin } = call;
+  const backup = await StoredBackup.open(call, flags.from);
+  backup.demandComplete(call, flags.force === true);
+  const masters = await backup.masters();
+  const copy = await prepareCopy(backup, originalOf(backup, masters, flags), name, flags);
+  const plan = [planLine(copy), ...cautions(copy, masters)];
+  if (flags.dryRun === true) {
+    await admin.backups.restoreCopy(copy.order, { dryRun: true, ...audit(flags) });
+    await tell(output, { name, dryRun: true, plan: plan.map(escaped) });
+    return confirmedCode(output, flags);
+  }
+  const shardIds = await fill(call, copy, { ...audit(flags), finish: true });
+  const shards = shardIds.map((shardId, at) => ({ shardId, from: copy.original.shardIds[at] }));
+  const { isKeyspace } = copy.order;
+  if (isKeyspace) plan.push(`drumline keyspace promote ${name} --as <name> puts it in the place of a deleted keyspace`);
+  else plan.push(`its id is ${shardIds[0]}`);
+  await tell(output, { name, isKeyspace, shards, paused: copy.holdsObjects, dryRun: false, plan: plan.map(escaped) });
+  return 0;
+}
+
+function originalOf(backup: StoredBackup, masters: MasterView, { keyspace, shard }: CopyFlags): Original {
+  if (shard !== undefined) {
+    const record = masters.shards.get(/^\d+$/.test(shard) ? Number(shard) : (masters.names.get(shard) ?? 0));
+    if (record !== undefined && !record.tombstone) return shardOriginal(record);
+    throw new OpError("DL_ERR_SHARD_NOT_FOUND", `backup ${backup.directory} has no shard ${JSON.stringify(shard)}`);
+  }
+  if (keyspace !== undefined) return keyspaceOriginal(backup, masters, keyspace);
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", "--as needs --keyspace or --shard, which names the part of the backup");
+}
+
+export function keyspaceOriginal(backup: StoredBackup, masters: MasterView, name: string): Original {
+  const { spec, shardIds } = keyspaceIn(backup, masters, name);
+  return { what: `keyspace ${name}`, spec, shardIds, isKeyspace: true };
+}
+
+export function shardOriginal({ shardId, spec }: { readonly shardId: ShardId; readonly spec: ShardSpec }): Original {
+  return { what: `shard ${shardId}`, spec, shardIds: [shardId], isKeyspace: false };
+}
+
+/** Clients reach objects only through a keyspace, so the copy of one shard of objects is a keyspace, too. */
+export async function prepareCopy(
+  backup: StoredBackup,
+  original: Original,
+  name: string,
+  flags: CopyFlags,
+): Promise<Copy> {
+  const { spec, shardIds, what } = original;
+  const descriptions = [];
+  for (const shardId of shardIds) descriptions.push((await backup.verify(shardId)).description);
+  const holdsObjects = await backup.holdsObjects(shardIds[0] ?? 0);
+  const exportedAtMs = Math.min(...descriptions.map((description) => description.exportedAtMs));
+  const identity = descriptions.map((d) => [d.deploymentId, d.shardId, d.index, d.term, d.exportedAtMs]);
+  const digest = createHash("sha256").update(JSON.stringify(identity)).digest("hex").slice(0, 16);
+  const given = membersOfFlags(flags);
+  const order: CopyOrder = {
+    name,
+    source: `${what} of ${new Date(exportedAtMs).toISOString()} (${digest})`,
+    app: appOf(spec.app, holdsObjects, flags),
+    voters: given.voters ?? spec.voters,
+    nonVotings: given.nonVoters ?? spec.nonVotings,
+    witnesses: given.witnesses ?? spec.witnesses,
+    placement: given.place ?? spec.placement,
+    region: spec.region,
+    shards: shardIds.length,
+    isKeyspace: original.isKeyspace || holdsObjects,
+  };
+  return { backup, original, order, holdsObjects, exportedAtMs };
+}
+
+/** A copy of objects keeps its storage, also with another app. With --everything, other shards have none to change. */
+function appOf(original: string, holdsObjects: boolean, { app = original, storage, shard }: CopyFlags): string {
+  if (holdsObjects) return appWith(app, storage ?? (storageOf(original) === "disk" ? "disk" : undefined));
+  if (storage === undefined || shard === undefined) return app;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `--storage is for objects, and shard ${shard} holds none`);
+}
+
+export function planLine({ original, order, exportedAtMs }: Copy): string {
+  const copy = `${order.isKeyspace ? "keyspace" : "shard"} ${order.name}`;
+  const size = `${order.shards} ${order.shards === 1 ? "shard" : "shards"} of app ${order.app}, voters: ${order.voters}`;
+  return `${copy} has the state of ${original.what} at ${new Date(exportedAtMs).toISOString()}: ${size}`;
+}
+
+function cautions(copy: Copy, masters: MasterView): string[] {
+  const { original, order, holdsObjects } = copy;
+  if (!holdsObjects) return [];
+  const paused = `its alarms and messages are paused; drumline keyspace resume ${order.name} lets them run`;
+  const hasIt = ({ shardId }: { readonly shardId: ShardId }): boolean => original.shardIds.includes(shardId);
+  const whole = [...masters.keyspaces.values()].find(({ ranges }) => ranges.some(hasIt));
+  if (whole === undefined || whole.ranges.length === order.shards) return [paused, ...momentLines(copy)];
+  return [paused, `it lacks the objects of the other shards of ${whole.name}: a message to one would create it here`];
+}
+
+export function momentLines({ backup, original, order, holdsObjects }: Copy): string[] {
+  if (!holdsObjects || order.shards === 1 || backup.manifest?.consistent.includes(original.spec.name) === true)
+    return [];
+  return [`warning: the shards of ${original.what} were not saved at one moment, so messages may be lost or repeated`];
+}
+
+/** Sends what the copy lacks, and resolves to its shards when they have all their voters. */
+export async function fill(call: Call, copy: Copy, options: { reason: string; finish: boolean }): Promise<ShardId[]> {
+  const waiting = new Waiting(call.output);
+  const sent = new Set<ShardId>();
+  for (;;) {
+    const { shards } = await call.admin.backups.restoreCopy(copy.order, options);
+    const [first, ...others] = shards.filter((shard) => shard.waiting !== "");
+    if (first === undefined) return shards.map(({ shardId }) => shardId);
+    const lacking = shards.filter(({ shardId, hasData }) => !hasData && !sent.has(shardId));
+    for (const [at, shard] of lacking.entries()) {
+      waiting.progress(
+        `${copy.order.name}: ${shards.length - lacking.length + at} of ${shards.length} shards are sent`,
+      );
+      await send(call, copy, shards, shard);
+      sent.add(shard.shardId);
+    }
+    if (lacking.length > 0) continue;
+    await waiting.pause(
+      `shard ${first.shardId} of ${copy.order.name} (${others.length + 1} are incomplete), which has ${first.waiting}`,
+    );
+  }
+}
+
+/** Both storages have the same payload, so only the description of the snapshot changes. Undefined if the storage stays. */
+async function movedOf({ backup, original, order, holdsObjects }: Copy, from: ShardId) {
+  const storage = storageOf(order.app);
+  if (!holdsObjects || storage === storageOf(original.spec.app)) return undefined;
+  if (storage === "memory") return { kind: "concurrent", disk: undefined } as const;
+  const machineIndex = await backup.checked(from, () => indexOfPayload(backup.snapshot(from).payload()));
+  return { kind: "onDisk", disk: { machineIndex, shrunk: false } } as const;
+}
+
+async function send(call: Call, copy: Copy, all: readonly CopyShard[], shard: CopyShard): Promise<void> {
+  const { backup, original, holdsObjects } = copy;
+  const { shardId, replicaId, dataSetId, apiAddress } = shard;
+  const { app } = copy.order;
+  const from = original.shardIds[all.indexOf(shard)] ?? 0;
+  const shardIds = new Map(original.shardIds.map((old, at) => [old, all[at]?.shardId ?? 0]));
+  // The new shard has no past members. Their ids may be those of another deployment.
+  const membership = { ...NO_MEMBERS, removed: new Set<number>() };
+  const moved = await movedOf(copy, from);
+  const header = { shardId, replicaId, membership, ...(moved && { disk: moved.disk }) };
+  const payload = (bytes: AsyncIterable<Uint8Array>) => (holdsObjects ? copiedPayload(bytes, shardIds) : bytes);
+  const { description } = await backup.verify(from);
+  // The replica that was exported may have had no vote.
+  const config = JSON.stringify({ ...JSON.parse(description.config), isNonVoting: undefined });
+  await upload(call, {
+    apiAddress,
+    description: { ...description, shardId, app, config, kind: moved?.kind ?? description.kind },
+    write: (output) => backup.checked(from, () => backup.snapshot(from).copyTo(output, { header, payload })),
+    use: (host) => host.import({ shardId, replicaId, dataSetId, app, holdsObjects }, IMPORT_MS),
+  });
+}

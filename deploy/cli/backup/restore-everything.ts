@@ -1,0 +1,230 @@
+/**
+ * `drumline restore --everything`. If the masters are those of the backup and shards are lost, it takes all steps from
+ * there to healthy shards under their own ids. In a new deployment, and after a deletion, it makes a copy of each
+ * keyspace and shard under its own name.
+ */
+import { isRestoring, type MasterView, slotsByShard } from "../../../master/db/index.js";
+import type { DetailedStatus } from "../../../shared/client/index.js";
+import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { audit, confirmedCode, isDryRun, tell } from "../admin/orders.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
+import { withKeyspace } from "../common/objects.js";
+import { ageText } from "../common/output.js";
+import { Waiting } from "../common/waiting.js";
+import { membersOfFlags } from "../common/words.js";
+import {
+  type Copy,
+  type CopyFlags,
+  fill,
+  keyspaceOriginal,
+  momentLines,
+  planLine,
+  prepareCopy,
+  shardOriginal,
+} from "./restore-copy.js";
+import { restoreLost } from "./restore-lost.js";
+import { damaged, StoredBackup } from "./stored.js";
+
+/** Orders for one shard after which its restore counts as failed. */
+const ORDERS_MAX = 3;
+const NO_MASTER: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
+/** Errors that pass when hosts have started and reported. */
+const NO_HOSTS: readonly string[] = ["DL_ERR_NOT_PLACEABLE", "DL_ERR_VERSION"];
+
+export async function restoreEverything(call: Call, flags: CopyFlags): Promise<number> {
+  const { admin, output } = call;
+  const backup = await StoredBackup.open(call, flags.from);
+  backup.demandComplete(call, flags.force === true);
+  const masters = await backup.masters();
+  if (backup.manifest?.mastersOnly === true) throw damaged(`backup ${backup.directory} has only shard 0`);
+  const waiting = new Waiting(output);
+  const [status, unhealthy] = await until(waiting, isDryRun(flags) ? [] : NO_MASTER, "a leading master", async () => {
+    const shards = await admin.shards({ unhealthy: true });
+    return [await admin.detailed.status(), shards] as const;
+  });
+  const restoring = { call, backup, masters, flags, waiting };
+  if (status.deploymentId !== masters.deploymentId) return await asCopies(restoring);
+  const begun = (await admin.operations({ finished: true })).filter(({ reason }) => /^restore from /.test(reason));
+  const live = unhealthy.filter(({ state }) => state !== "tombstoned");
+  const isRepeat = live.some(({ shardId }) => begun.some((operation) => operation.shardId === shardId));
+  if (isRepeat || unhealthy.some(({ state }) => state === "unavailable")) {
+    return await inPlace(restoring, status, isRepeat);
+  }
+  if (status.lineage > 0 && (await hasAllShards(restoring))) {
+    throw new OpError("DL_ERR_REJECTED", "nothing is lost: all shards have a leader");
+  }
+  return await asCopies(restoring);
+}
+
+/** True if no shard of the backup has been deleted since. */
+async function hasAllShards({ call, masters }: Restoring): Promise<boolean> {
+  const live = (await call.admin.shards()).filter(({ state }) => state !== "tombstoned");
+  const shardIds = new Set(live.map(({ shardId }) => shardId));
+  return [...masters.shards.values()].every((one) => one.tombstone || isRestoring(one) || shardIds.has(one.shardId));
+}
+
+interface Restoring {
+  readonly call: Call;
+  readonly backup: StoredBackup;
+  readonly masters: MasterView;
+  readonly flags: CopyFlags;
+  readonly waiting: Waiting;
+}
+
+/** Repeats a step while it fails with one of these codes. */
+async function until<T>(waiting: Waiting, codes: readonly string[], what: string, step: () => Promise<T>): Promise<T> {
+  for (;;) {
+    try {
+      return await step();
+    } catch (error) {
+      if (!isOpError(error) || !codes.includes(error.code)) throw error;
+      await waiting.pause(`${what}: ${detailOf(error) || error.message}`);
+    }
+  }
+}
+
+async function inPlace(restoring: Restoring, status: DetailedStatus, isRepeat: boolean): Promise<number> {
+  const { call, backup, flags, waiting } = restoring;
+  const { output, admin } = call;
+  if ((flags.app ?? flags.storage) !== undefined || Object.keys(membersOfFlags(flags)).length > 0) {
+    throw new OpError(
+      "DL_ERR_INVALID_ARGUMENT",
+      "these masters know the shards, so app, storage and members stay as they are",
+    );
+  }
+  if (flags.force !== true) for (const shardId of backup.manifest?.shardIds ?? []) await backup.verify(shardId);
+  const silent = (await admin.hosts()).filter(({ state }) => state !== "up" && state !== "removed");
+  const plan = [
+    ...(silent.length === 0 ? [] : [`silent hosts count as lost: ${silent.map((h) => h.hostId).join(", ")}`]),
+    `shards of which no host has data return to the state of ${escaped(backup.directory)}; later writes are lost`,
+  ];
+  await tell(output, { dryRun: isDryRun(flags), plan });
+  if (isDryRun(flags)) return confirmedCode(output, flags);
+  const orders = new Map<ShardId, number>();
+  for (;;) {
+    const reason = await until(waiting, NO_MASTER, "the masters", async () => {
+      return (await settleHosts(restoring, status)) ?? (await settleShards(restoring, orders));
+    });
+    if (reason === undefined) break;
+    await waiting.pause(reason);
+  }
+  if (output.json) output.object({ event: "restored", shardIds: [...orders.keys()] });
+  else output.line(`${orders.size} shards are restored, and all shards have their replicas`);
+  return orders.size > 0 || isRepeat ? EXIT.ok : EXIT.failed;
+}
+
+/** Declares silent hosts lost, and confirms rebuilt masters. Resolves to what it waits for. */
+async function settleHosts({ call: { admin }, flags }: Restoring, status: DetailedStatus): Promise<string | undefined> {
+  const hosts = (await admin.hosts()).filter(({ state }) => state !== "removed");
+  const silent = hosts.filter(({ state, acknowledged }) => state !== "up" && !acknowledged);
+  const lost = silent.filter(({ state }) => state === "down" || state === "disconnected").map(({ hostId }) => hostId);
+  if (lost.length > 0) await admin.acknowledgeLoss(lost, audit(flags));
+  if (lost.length < silent.length) {
+    return `${silent.length - lost.length} old hosts to count as lost, after ${ageText(status.downAfterMs)} of silence`;
+  }
+  if (!hosts.some(({ state }) => state === "up")) return "new hosts: start them with empty directories";
+  const { deploymentId, lineage } = status;
+  try {
+    await admin.confirmRecovery({ deploymentId, lineage, ...audit(flags) });
+    return undefined;
+  } catch (error) {
+    if (isOpError(error) && error.code === "DL_ERR_REJECTED") return `the masters: ${detailOf(error)}`;
+    throw error;
+  }
+}
+
+/** Orders the restore of what is lost. Resolves to what it waits for. */
+async function settleShards(
+  { call, backup, flags }: Restoring,
+  orders: Map<ShardId, number>,
+): Promise<string | undefined> {
+  const unhealthy = await call.admin.shards({ unhealthy: true });
+  const left = unhealthy.filter(({ state }) => state !== "tombstoned");
+  if (left.length === 0) return undefined;
+  const { shards, notNow } = await restoreLost(call, backup, { shardIds: [], dryRun: false, ...audit(flags) });
+  for (const { shardId } of shards) {
+    orders.set(shardId, (orders.get(shardId) ?? 0) + 1);
+    if ((orders.get(shardId) ?? 0) <= ORDERS_MAX) continue;
+    throw new OpError("DL_ERR_REJECTED", `the restore of shard ${shardId} keeps failing: see drumline op list --all`);
+  }
+  // A shard that the backup lacks would be waited for without end.
+  const problems = await Promise.all(
+    left.map(
+      ({ shardId, state }) =>
+        state === "unavailable" &&
+        backup.verify(shardId).then(
+          () => false,
+          (e) => e,
+        ),
+    ),
+  );
+  const first = left[problems.indexOf(false)];
+  if (first === undefined) throw problems[0];
+  const why = notNow.find(({ shardId }) => shardId === first.shardId)?.text ?? first.reason;
+  return `${left.length} shards; shard ${first.shardId} is ${first.state}: ${why}`;
+}
+
+async function asCopies(restoring: Restoring): Promise<number> {
+  const { call, masters, flags, waiting } = restoring;
+  const { output, admin } = call;
+  const copies = await allCopies(restoring);
+  if (copies.length === 0) throw new OpError("DL_ERR_REJECTED", `backup ${restoring.backup.directory} has no shards`);
+  const replaced = new Set<Copy>();
+  const patience = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
+  for (const copy of copies) {
+    // Another name tells whether the copy fits on the hosts, if an empty keyspace still has its own.
+    if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
+    const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
+    const look = () => admin.backups.restoreCopy(order, { dryRun: true, ...audit(flags) });
+    await until(waiting, patience, `hosts for ${copy.order.name}, or another --voters`, look);
+  }
+  const plan = copies.flatMap((copy) => [
+    `${planLine(copy)}${replaced.has(copy) ? ", in place of the empty one" : ""}`,
+    ...momentLines(copy),
+  ]);
+  plan.push("all shards get new ids; alarms and messages run, also those that have run since the backup");
+  await tell(output, { dryRun: isDryRun(flags), plan: plan.map(escaped) });
+  if (isDryRun(flags)) return confirmedCode(output, flags);
+  for (const copy of copies) {
+    const isInTheWay = replaced.has(copy) && (await isEmptyKeyspace(call, copy));
+    if (isInTheWay) await admin.deleteKeyspace(copy.order.name, { deleteShards: true, ...audit(flags) });
+    await fill(call, copy, { ...audit(flags), finish: false });
+  }
+  // Only an unfinished copy can be continued, so none is finished before all have their data.
+  for (const copy of copies) {
+    const { name } = copy.order;
+    const shardIds = await fill(call, copy, { ...audit(flags), finish: true });
+    const wasOrdinary = copy.original.isKeyspace && masters.keyspaces.get(name)?.isCopy !== true;
+    if (wasOrdinary) await admin.backups.promote(name, name, audit(flags));
+    if (output.json) output.object({ event: "restored", name, shardIds });
+    else output.line(`${copy.original.what} is restored as ${name}, shards ${shardIds.join(" ")}`);
+  }
+  return EXIT.ok;
+}
+
+async function allCopies({ backup, masters, flags }: Restoring): Promise<Copy[]> {
+  const inKeyspaces = slotsByShard(masters.keyspaces);
+  const copies: Copy[] = [];
+  for (const { name, ranges } of masters.keyspaces.values()) {
+    if (isRestoring(masters.shards.get(ranges[0]?.shardId ?? 0))) continue;
+    copies.push(await prepareCopy(backup, keyspaceOriginal(backup, masters, name), name, flags));
+  }
+  for (const shard of masters.shards.values()) {
+    if (shard.tombstone || isRestoring(shard) || inKeyspaces.has(shard.shardId)) continue;
+    copies.push(await prepareCopy(backup, shardOriginal(shard), shard.spec.name || `shard-${shard.shardId}`, flags));
+  }
+  return copies;
+}
+
+/** `drumline serve` creates a keyspace at its first start. It may go if nobody has used it. */
+async function isEmptyKeyspace(call: Call, { order: { name }, holdsObjects }: Copy): Promise<boolean> {
+  const existing = (await call.admin.keyspaces()).find((keyspace) => keyspace.name === name);
+  if (existing === undefined || existing.copy !== undefined) return false;
+  const shards = holdsObjects ? await withKeyspace(call, name, (client) => client.status()) : undefined;
+  return (
+    shards?.every(({ objects, alarms, messages }) => Object.keys(objects).length + alarms + messages === 0) === true
+  );
+}

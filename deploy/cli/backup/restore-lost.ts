@@ -1,0 +1,53 @@
+/** Brings back, under their own ids, shards whose data is lost everywhere. The masters complete what this orders. */
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { Call } from "../common/call.js";
+import { Waiting } from "../common/waiting.js";
+import { upload } from "./restore-upload.js";
+import type { StoredBackup } from "./stored.js";
+
+interface LostOrder {
+  /** Empty: all that are lost. */
+  readonly shardIds: readonly ShardId[];
+  readonly reason: string;
+  readonly dryRun: boolean;
+}
+
+/** Verifies the exports of all these shards, and then sends each to the host on which it begins again. */
+export async function restoreLost(call: Call, backup: StoredBackup, { shardIds, reason, dryRun }: LostOrder) {
+  const { admin, output } = call;
+  const unavailable = (await admin.shards({ unhealthy: true })).filter(({ state }) => state === "unavailable");
+  const uploads = [];
+  const unusable = new Map<ShardId, unknown>();
+  for (const shardId of shardIds.length > 0 ? shardIds : unavailable.map((shard) => shard.shardId)) {
+    try {
+      const { description, highest } = await backup.verify(shardId);
+      uploads.push({ shardId, hostId: "", index: description.index, exportedAtMs: description.exportedAtMs, highest });
+    } catch (error) {
+      if (shardIds.length > 0) throw error;
+      unusable.set(shardId, error);
+    }
+  }
+  const options = { consistent: backup.manifest?.consistent ?? [], reason };
+  const looked = await admin.backups.restoreUploaded(uploads, { ...options, shardIds, dryRun: true });
+  const notNow = [
+    ...looked.notNow.filter(({ shardId }) => !unusable.has(shardId)),
+    ...[...unusable].map(([shardId, error]) => ({ shardId, text: String(Object(error).message) })),
+  ];
+  if (dryRun) return { ...looked, notNow };
+  const hosts = await admin.hosts();
+  const waiting = new Waiting(output);
+  const shards = [];
+  for (const { shardId, hostId } of looked.shards) {
+    waiting.progress(`${shards.length} of ${looked.shards.length} shards are sent`);
+    await upload(call, {
+      apiAddress: hosts.find((host) => host.hostId === hostId)?.apiAddress ?? "",
+      description: (await backup.verify(shardId)).description,
+      write: async (write) => {
+        for await (const chunk of backup.chunks(shardId)) await write(chunk);
+      },
+    });
+    const sent = uploads.filter((one) => one.shardId === shardId).map((one) => ({ ...one, hostId }));
+    shards.push(...(await admin.backups.restoreUploaded(sent, { ...options, shardIds: [shardId] })).shards);
+  }
+  return { ...looked, notNow, shards };
+}

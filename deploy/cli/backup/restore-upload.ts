@@ -1,0 +1,54 @@
+/** Sends an export to a host in pieces, so that a restore needs no shared file system. */
+import type { ExportDescription } from "../../../nodehost/backups.js";
+import { ExportClient } from "../../../shared/client/hosts/export-client.js";
+import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { Call } from "../common/call.js";
+
+const PIECE_MS = 60_000;
+
+export interface Upload {
+  readonly apiAddress: string;
+  readonly description: ExportDescription;
+  /** Writes the snapshot. */
+  readonly write: (output: (bytes: Uint8Array) => Promise<void>) => Promise<void>;
+  /** Runs when the host has the export. */
+  readonly use?: (host: ExportClient) => Promise<void>;
+}
+
+export async function upload(
+  { access, timeoutMs }: Call,
+  { apiAddress, description, write, use }: Upload,
+): Promise<void> {
+  const { shardId } = description;
+  if (apiAddress === "") throw new OpError("DL_ERR_REJECTED", `the host for shard ${shardId} has no gRPC API`);
+  const host = new ExportClient(apiAddress, access);
+  const piece = new Uint8Array(LIMITS.backupPieceBytes);
+  let offset = 0;
+  let filled = 0;
+  const flush = async (text: string): Promise<void> => {
+    const data = piece.subarray(0, filled);
+    await host.upload({ shardId, offset, data, description: text }, Math.max(timeoutMs, PIECE_MS));
+    offset += filled;
+    filled = 0;
+  };
+  try {
+    await write(async (bytes) => {
+      for (let at = 0; at < bytes.length; ) {
+        const part = bytes.subarray(at, at + piece.length - filled);
+        piece.set(part, filled);
+        filled += part.length;
+        at += part.length;
+        if (filled === piece.length) await flush("");
+      }
+    });
+    await flush(JSON.stringify({ ...description, sizeBytes: offset + filled }));
+    await use?.(host);
+  } catch (error) {
+    if (!isOpError(error) || error.code === "DL_ERR_BACKUP_DAMAGED") throw error;
+    const what = `shard ${shardId} on ${apiAddress}: ${detailOf(error) || error.message}; the same command continues`;
+    throw new OpError(error.code, what, { outcome: error.outcome });
+  } finally {
+    host.close();
+  }
+}

@@ -1,0 +1,67 @@
+/** `drumline restore`: chooses among its three forms, and brings back shards whose data is lost everywhere. */
+import { existsSync } from "node:fs";
+import { OpError } from "../../../shared/errors.js";
+import { FEATURES } from "../../../shared/types/features.js";
+import { audit, confirmedCode, isDryRun, tell } from "../admin/orders.js";
+import { untilWhole } from "../admin/recover.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
+import { type CopyFlags, restoreAs } from "./restore-copy.js";
+import { restoreEverything } from "./restore-everything.js";
+import { restoreLost } from "./restore-lost.js";
+import { StoredBackup } from "./stored.js";
+
+export interface RestoreFlags extends CopyFlags {
+  readonly as?: string;
+  readonly everything?: boolean;
+}
+
+const NOTHING = "nothing was restored; to undo a mistake or a deletion, say --keyspace <name> --as <new name>";
+
+/** Returns exit code 1 unless it has restored something, and every shard that it was meant to. */
+export async function restore(call: Call, words: readonly string[], flags: RestoreFlags): Promise<number> {
+  if (words.length > 0 && (flags.as !== undefined || flags.everything === true)) {
+    const advice = flags.as === undefined ? "--everything takes no shards" : "name the shard with --shard";
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(words[0])} has no effect here: ${advice}`);
+  }
+  if (flags.as !== undefined) return await restoreAs(call, flags.as, flags);
+  if (flags.everything === true) return await restoreEverything(call, flags);
+  const { output } = call;
+  const dryRun = isDryRun(flags);
+  const { shards, notNow, lostHosts, plan } = await orderLost(call, words, flags);
+  await tell(output, { shards, notNow, lostHosts, dryRun, plan });
+  if (!output.json) for (const { shardId, text } of notNow) output.line(escaped(`not now: shard ${shardId}: ${text}`));
+  if (dryRun) return confirmedCode(output, flags);
+  if (shards.length === 0) output.note(notNow.length === 0 ? NOTHING : "nothing was restored");
+  else if (flags.wait === true) await untilWhole(call, new Set(shards.map((s) => s.shardId)));
+  return shards.length > 0 && notNow.length === 0 ? EXIT.ok : EXIT.failed;
+}
+
+/** True if some masters lack the backup, so that its directory is not a shared one. */
+async function isOnOneMaster({ admin }: Call, directory: string): Promise<boolean> {
+  // The order itself says what is wrong with a directory that the masters cannot list.
+  const listed = await admin.backups.list(directory).catch(() => []);
+  return listed.some(({ masterId }) => masterId !== undefined);
+}
+
+/** Hosts read a backup in a shared directory themselves. Any other one is sent to them. */
+async function orderLost(call: Call, words: readonly string[], flags: RestoreFlags) {
+  const { admin, output } = call;
+  const options = { dryRun: isDryRun(flags), ...audit(flags) };
+  const { featureLevel, deploymentId } = await admin.status();
+  const isNamedByPath = flags.from.startsWith("/") && !existsSync(flags.from);
+  if (featureLevel < FEATURES.createCopy || (isNamedByPath && !(await isOnOneMaster(call, flags.from)))) {
+    return await admin.detailed.restoreShards({
+      from: flags.from,
+      ...(words.length > 0 && { shards: words }),
+      ...options,
+    });
+  }
+  const backup = await StoredBackup.open(call, flags.from);
+  backup.demandComplete(call, true);
+  const theirs = backup.manifest?.deploymentId ?? deploymentId;
+  if (theirs !== deploymentId) output.note(`warning: the backup is of deployment ${theirs}, this is ${deploymentId}`);
+  const shardIds = await Promise.all(words.map((word) => admin.shardId(word)));
+  return await restoreLost(call, backup, { shardIds, ...options });
+}

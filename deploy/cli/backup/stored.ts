@@ -1,0 +1,231 @@
+/**
+ * Reads a stored backup: from this machine, or else through the leading master from any master.
+ *
+ * Invariant: whatever is wrong with a backup is DL_ERR_BACKUP_DAMAGED, and the message names the file.
+ */
+import { existsSync, statSync } from "node:fs";
+import * as path from "node:path";
+import { type MasterView, SnapshotDecoder } from "../../../master/db/index.js";
+import { exportName, listRuns, MANIFEST, parseManifest, type RunSummary } from "../../../master/loop/index.js";
+import {
+  EXPORTED_DESCRIPTION,
+  EXPORTED_SNAPSHOT,
+  type ExportDescription,
+  isObjectPayload,
+  parseExport,
+  readChunks,
+  SnapshotReader,
+  usedIds,
+} from "../../../nodehost/backups.js";
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { createRealEnv } from "../../../shared/env/real-env.js";
+import { detailOf, errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { createRealFiles } from "../../../shared/files/real-files.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
+import type { Call } from "../common/call.js";
+
+/** Throws `missing` if there is no such file. */
+type ReadFile = (file: string) => AsyncIterable<Uint8Array>;
+
+/** An export that was read completely. `highest` is the highest replica id that its shard had used. */
+export interface VerifiedExport {
+  readonly description: ExportDescription;
+  readonly highest: number;
+}
+
+const TEXT_BYTES_MAX = 64 * 1024 * 1024;
+const DAMAGE: readonly string[] = ["DL_ERR_MALFORMED", "DL_ERR_LOGDB_CORRUPT"];
+
+export function damaged(what: string): OpError {
+  return new OpError("DL_ERR_BACKUP_DAMAGED", what);
+}
+
+export class StoredBackup {
+  readonly directory: string;
+  /** Undefined if it has no readable backup.json. */
+  readonly manifest: RunSummary | undefined;
+  readonly #read: ReadFile;
+  readonly #crc32 = createRealEnv().crc32;
+  readonly #verified = new Map<ShardId, VerifiedExport>();
+
+  private constructor(directory: string, read: ReadFile, manifest: RunSummary | undefined) {
+    this.directory = directory;
+    this.#read = read;
+    this.manifest = manifest;
+  }
+
+  /** `word` is a directory here or on a master, or an id of `backup list`. */
+  static async open(call: Call, word: string): Promise<StoredBackup> {
+    if (word.trim() === "") throw invalid("the name of the backup is empty");
+    if (existsSync(word)) return await StoredBackup.local(word);
+    const notHere = `backup ${word} is not found on this machine`;
+    const gaps: string[] = [];
+    try {
+      const { backups: listed, unanswered } = await call.admin.backups.listWithGaps(path.isAbsolute(word) ? word : "");
+      gaps.push(...unanswered);
+      const found = listed.find(({ id, directory }) => word === id || path.resolve(word) === directory);
+      if (found?.directory) return await StoredBackup.#at(found.directory, readerOfMaster(call));
+      if (path.isAbsolute(word) && listed.length > 0) throw severalIn(word, listed);
+    } catch (error) {
+      if (!isOpError(error) || error.code === "DL_ERR_BACKUP_DAMAGED") throw error;
+      throw invalid(`${notHere}; ${error.code === "DL_ERR_INVALID_ARGUMENT" ? detailOf(error) : error.message}`);
+    }
+    throw invalid([`${notHere}, nor by the masters: see drumline backup list`, ...gaps].join("; "));
+  }
+
+  static async local(word: string): Promise<StoredBackup> {
+    const directory = path.resolve(word);
+    if (!statSync(directory).isDirectory()) throw invalid(`${directory} is a file, expected the directory of a backup`);
+    const below = await listRuns(createRealFiles(), directory).catch(() => []);
+    if (below.some((run) => run.directory !== directory)) throw severalIn(directory, below);
+    return await StoredBackup.#at(directory, readHere);
+  }
+
+  static async #at(directory: string, read: ReadFile): Promise<StoredBackup> {
+    const text = await textOf(read, path.join(directory, MANIFEST)).catch((error: unknown) => {
+      if (isOpError(error) && error.code === "DL_ERR_BACKUP_DAMAGED") return "";
+      throw error;
+    });
+    return new StoredBackup(directory, read, parseManifest(text));
+  }
+
+  /** Why the backup is not complete, by its own account; undefined if it is. */
+  get incompleteness(): string | undefined {
+    const { manifest, directory } = this;
+    if (manifest === undefined) {
+      return `${path.join(directory, MANIFEST)} is missing or unreadable: the backup was interrupted, or is in progress`;
+    }
+    if (!manifest.failed) return undefined;
+    const { shardId = "?", error = "" } = manifest.entries.find((entry) => entry.error !== "") ?? {};
+    return `backup ${directory} has failed for shard ${shardId}: ${error}`;
+  }
+
+  /** With `force` an incomplete backup only gets a warning. */
+  demandComplete({ output }: Call, force: boolean): void {
+    const why = this.incompleteness;
+    if (why === undefined) return;
+    if (!force) throw damaged(`${why}; --force uses what it has`);
+    output.note(`warning: ${why}`);
+  }
+
+  async description(shardId: ShardId): Promise<ExportDescription> {
+    const file = path.join(this.directory, exportName(shardId), EXPORTED_DESCRIPTION);
+    const found = await this.checked(shardId, async () => parseExport(await textOf(this.#read, file), file));
+    const { deploymentId, entries } = this.manifest ?? {};
+    const index = entries?.find((entry) => entry.shardId === shardId)?.index;
+    const expected = { shardId, deploymentId: deploymentId || found.deploymentId, index: index || found.index };
+    for (const field of ["shardId", "deploymentId", "index"] as const) {
+      if (found[field] === expected[field]) continue;
+      throw damaged(`${file} belongs to another backup: ${field} is ${found[field]}, expected ${expected[field]}`);
+    }
+    return found;
+  }
+
+  chunks(shardId: ShardId): AsyncIterable<Uint8Array> {
+    return this.#read(this.#snapshotOf(shardId));
+  }
+
+  snapshot(shardId: ShardId): SnapshotReader {
+    return new SnapshotReader(this.chunks(shardId), this.#crc32, this.#snapshotOf(shardId));
+  }
+
+  /** Reads the whole export, once. */
+  async verify(shardId: ShardId): Promise<VerifiedExport> {
+    const known = this.#verified.get(shardId);
+    if (known !== undefined) return known;
+    const description = await this.description(shardId);
+    const { header, sizeBytes } = await this.checked(shardId, () => this.snapshot(shardId).verify());
+    const found = { ...header, sizeBytes };
+    for (const field of ["shardId", "index", "term", "sizeBytes"] as const) {
+      if (found[field] === description[field]) continue;
+      const what = `${field} is ${found[field]}, but ${description[field]} in ${EXPORTED_DESCRIPTION}`;
+      throw damaged(`${this.#snapshotOf(shardId)}: ${what}`);
+    }
+    const verified = { description, highest: Math.max(0, ...usedIds(header.membership)) };
+    this.#verified.set(shardId, verified);
+    return verified;
+  }
+
+  async holdsObjects(shardId: ShardId): Promise<boolean> {
+    const { kind } = await this.description(shardId);
+    return (
+      (kind === "concurrent" || kind === "onDisk") &&
+      (await this.checked(shardId, () => isObjectPayload(this.snapshot(shardId).payload())))
+    );
+  }
+
+  /** The shards and keyspaces that the masters knew. */
+  async masters(): Promise<MasterView> {
+    await this.verify(MASTER_SHARD);
+    return await this.checked(MASTER_SHARD, async () => {
+      const decoder = new SnapshotDecoder();
+      for await (const chunk of this.snapshot(MASTER_SHARD).payload()) decoder.push(chunk);
+      return decoder.finish().view();
+    });
+  }
+
+  /** Runs a read of a shard, and reports damage as that of the backup. */
+  async checked<T>(shardId: ShardId, read: () => Promise<T>): Promise<T> {
+    try {
+      return await read();
+    } catch (error) {
+      if (error instanceof MalformedError) throw damaged(`${this.#snapshotOf(shardId)}: ${error.message}`);
+      throw isOpError(error) && DAMAGE.includes(error.code) ? damaged(detailOf(error)) : error;
+    }
+  }
+
+  #snapshotOf(shardId: ShardId): string {
+    return path.join(this.directory, exportName(shardId), EXPORTED_SNAPSHOT);
+  }
+}
+
+/** The shards of a keyspace in the order of their slots. Throws DL_ERR_KEYSPACE_NOT_FOUND. */
+export function keyspaceIn(backup: StoredBackup, { keyspaces }: MasterView, name: string) {
+  const record = keyspaces.get(name);
+  if (record === undefined) {
+    const names = [...keyspaces.values()].map((one) => one.name).sort();
+    const what = `backup ${backup.directory} has no keyspace ${JSON.stringify(name)}`;
+    throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", names.length === 0 ? what : `${what}, only ${names.join(", ")}`);
+  }
+  if (backup.manifest?.mastersOnly === true) throw damaged(`backup ${backup.directory} has only shard 0`);
+  const shardIds = record.ranges.map(({ shardId }) => shardId);
+  if (shardIds.includes(0)) throw damaged(`keyspace ${name} still lacked shards at the time of ${backup.directory}`);
+  return { ...record, shardIds };
+}
+
+async function* readHere(file: string): AsyncGenerator<Uint8Array> {
+  try {
+    yield* readChunks(createRealFiles(), file, LIMITS.backupPieceBytes);
+  } catch (error) {
+    throw damaged(Object(error).code === "ENOENT" ? `${file} is missing` : `${file}: ${errorText(error)}`);
+  }
+}
+
+function readerOfMaster({ admin }: Call): ReadFile {
+  return async function* (file) {
+    for (let offset = 0; ; ) {
+      const data = await admin.backups.read(file, offset);
+      if (data === undefined) throw damaged(`${file} is missing`);
+      if (data.length === 0) return;
+      yield data;
+      offset += data.length;
+    }
+  };
+}
+
+async function textOf(read: ReadFile, file: string): Promise<string> {
+  const chunks: Uint8Array[] = [];
+  for await (const chunk of read(file)) {
+    if (chunks.push(chunk) * LIMITS.backupPieceBytes > TEXT_BYTES_MAX) throw damaged(`${file} is too large`);
+  }
+  return new TextDecoder().decode(Buffer.concat(chunks));
+}
+
+function severalIn(directory: string, runs: readonly { readonly directory: string }[]): OpError {
+  return invalid(`${directory} is a directory of backups: name one, such as ${runs.at(-1)?.directory}`);
+}
+
+function invalid(what: string): OpError {
+  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

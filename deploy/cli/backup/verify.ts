@@ -1,0 +1,68 @@
+/** `drumline backup verify`: reads every byte of a stored backup, and names all that is wrong with it. */
+import { isRestoring } from "../../../master/db/index.js";
+import { readStoredWork } from "../../../nodehost/backups.js";
+import { detailOf, isOpError } from "../../../shared/errors.js";
+import { MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { Waiting } from "../common/waiting.js";
+import { damaged, StoredBackup } from "./stored.js";
+
+const NAMED_MAX = 5;
+
+/** Rejects with DL_ERR_BACKUP_DAMAGED, after it has printed its findings. */
+export async function verifyBackup(call: Call, word: string): Promise<void> {
+  const { output } = call;
+  const backup = await StoredBackup.open(call, word);
+  const { directory, manifest, incompleteness } = backup;
+  const problems = new Set(incompleteness === undefined ? [] : [incompleteness]);
+  const note = (error: unknown): undefined => {
+    if (!isOpError(error) || error.code !== "DL_ERR_BACKUP_DAMAGED") throw error;
+    problems.add(detailOf(error));
+  };
+  const masters = await backup.masters().catch(note);
+  const known = manifest?.mastersOnly === true ? [] : [...(masters?.shards.values() ?? [])];
+  const live = known.filter((shard) => !shard.tombstone && !isRestoring(shard)).map(({ shardId }) => shardId);
+  const shardIds = manifest?.shardIds ?? [MASTER_SHARD, ...live];
+  const waiting = new Waiting(output);
+  let bytes = 0;
+  for (const [at, shardId] of shardIds.entries()) {
+    waiting.progress(`${at} of ${shardIds.length} shards are read`);
+    bytes += (await verifyShard(backup, shardId).catch(note)) ?? 0;
+  }
+  const keyspaces = [...(masters?.keyspaces.values() ?? [])].flatMap(({ name, spec, ranges }) => {
+    const isSaved = ranges.every(({ shardId }) => shardId !== MASTER_SHARD && shardIds.includes(shardId));
+    const isConsistent = ranges.length === 1 || manifest?.consistent.includes(name) === true;
+    return isSaved ? [{ name, app: spec.app, shardIds: ranges.map(({ shardId }) => shardId), isConsistent }] : [];
+  });
+  const unlisted = live.filter((shardId) => !shardIds.includes(shardId));
+  const warnings = [
+    ...(manifest?.warnings ?? []),
+    ...unlisted.map((id) => `shard ${id} exists, but is not in the backup`),
+  ];
+  const result = { directory, shards: shardIds.length, bytes, keyspaces, warnings, problems: [...problems] };
+  if (output.json) output.object(result);
+  else {
+    for (const { name, app, shardIds: ids, isConsistent } of keyspaces) {
+      output.line(
+        escaped(`keyspace ${name}: app ${app}, shards ${ids.join(" ")}${isConsistent ? ", at one moment" : ""}`),
+      );
+    }
+    for (const warning of warnings) output.line(output.paint("yellow", escaped(`warning: ${warning}`)));
+    for (const problem of problems) output.line(output.paint("red", escaped(problem)));
+    if (problems.size === 0)
+      output.line(escaped(`${directory} is complete: ${shardIds.length} shards, ${bytes} bytes`));
+  }
+  if (problems.size === 0) return;
+  const more = problems.size > NAMED_MAX ? `; and ${problems.size - NAMED_MAX} more` : "";
+  throw damaged(`${result.problems.slice(0, NAMED_MAX).join("; ")}${more}`);
+}
+
+/** Resolves to its size. The state of objects is decoded, too; that of other apps only their code can read. */
+async function verifyShard(backup: StoredBackup, shardId: ShardId): Promise<number> {
+  const { description } = await backup.verify(shardId);
+  if (await backup.holdsObjects(shardId)) {
+    await backup.checked(shardId, () => readStoredWork(backup.snapshot(shardId).payload()));
+  }
+  return description.sizeBytes;
+}

@@ -1,0 +1,19 @@
+/** Prompts for confirmations that must not be given by accident. */
+import { createInterface } from "node:readline/promises";
+import { OpError } from "../../../shared/errors.js";
+
+/**
+ * Returns the trimmed input. Without a terminal it rejects with DL_ERR_INVALID_ARGUMENT; `instead` is the flag to use
+ * then.
+ */
+export async function ask(question: string, instead: string): Promise<string> {
+  if (!process.stdin.isTTY) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `no terminal to ask at: say ${instead}`);
+  }
+  const terminal = createInterface({ input: process.stdin, output: process.stderr });
+  try {
+    return (await terminal.question(question)).trim();
+  } finally {
+    terminal.close();
+  }
+}

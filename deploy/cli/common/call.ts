@@ -1,0 +1,20 @@
+/** Types for the implementation of commands. */
+
+import type { Access } from "../../../shared/access/index.js";
+import type { MasterClient } from "../../../shared/client/index.js";
+import type { Output } from "./output.js";
+
+export interface Call {
+  readonly output: Output;
+  readonly configPath: string | undefined;
+  readonly timeoutMs: number;
+  /** A client for the masters. Its calls have the timeout above, and it is closed after the command. */
+  readonly admin: MasterClient;
+  /** Credentials for clients of hosts. */
+  readonly access: Access;
+}
+
+/** The result is the exit code if it is a number. */
+export type Action = (call: Call) => unknown;
+
+export type Run = (action: Action) => () => Promise<void>;

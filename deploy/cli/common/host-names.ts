@@ -1,0 +1,49 @@
+/**
+ * Shows hosts in tables and texts: by their label `name`, or by the first 8 characters of their id. Every command
+ * accepts both.
+ */
+
+import type { MasterClient } from "../../../shared/client/index.js";
+import { escaped } from "./escape.js";
+import type { Output } from "./output.js";
+
+const HOST_ID = /\b([0-9a-f]{8})(-[0-9a-f]{4}){3}-[0-9a-f]{12}\b/g;
+
+/** Replaces the host ids in a text. */
+export type HostNames = (text: string) => string;
+
+interface NamedHost {
+  readonly hostId?: string | null;
+  readonly labels?: Readonly<Record<string, string>> | null;
+}
+
+export function namesOf(hosts: readonly NamedHost[]): HostNames {
+  const names = new Map(hosts.map(({ hostId, labels }) => [hostId, labels?.["name"] ?? ""]));
+  return (text) => text.replace(HOST_ID, (id: string, begin: string) => names.get(id) || begin);
+}
+
+/**
+ * For sentences: replaces the ids of hosts that have a name of their own. Other ids stay whole, as does that of a host
+ * whose name another one has too, for example the host that it has replaced.
+ */
+export function uniqueNamesOf(hosts: readonly NamedHost[]): HostNames {
+  const counts = new Map<string | undefined, number>();
+  for (const { labels } of hosts) counts.set(labels?.["name"], (counts.get(labels?.["name"]) ?? 0) + 1);
+  const unique = hosts.filter(({ labels }) => counts.get(labels?.["name"]) === 1);
+  const names = new Map(unique.map(({ hostId, labels }) => [hostId, escaped(labels?.["name"] ?? "")]));
+  return (text) => text.replace(HOST_ID, (id: string) => names.get(id) || id);
+}
+
+/** Lets the output ask the masters for the names, once. If they do not answer, it prints ids. */
+export function useNames(output: Output, admin: MasterClient): void {
+  let isKnown = false;
+  output.learnNames = async (answer) => {
+    if (isKnown || JSON.stringify(answer).search(HOST_ID) < 0) return;
+    isKnown = true;
+    output.named = uniqueNamesOf(await admin.hosts().catch(() => []));
+  };
+}
+
+export async function hostNames(admin: MasterClient): Promise<HostNames> {
+  return namesOf(await admin.hosts());
+}

@@ -1,0 +1,67 @@
+/** Machines as operators see them. Hosts with the same label `machine` run on one machine, and fail together. */
+
+import type { MasterClient } from "../../../shared/client/index.js";
+import { parseHostPort } from "../../../shared/codec/host-port.js";
+import { OpError } from "../../../shared/errors.js";
+import { ageText, type Cell, stateCell } from "./output.js";
+
+interface Placed {
+  readonly raftAddress?: string | null | undefined;
+  readonly labels?: Readonly<Record<string, string>> | null | undefined;
+}
+
+/** Name of the host's machine: its label, or the host name in its address. */
+export function machineOf({ labels, raftAddress }: Placed): string {
+  return labels?.["machine"] || (parseHostPort(raftAddress ?? "")?.host ?? "");
+}
+
+/** Ids of all hosts on a machine. Rejects with DL_ERR_HOST_NOT_FOUND, which names the machines. */
+export async function hostsOnMachine(admin: MasterClient, machine: string): Promise<string[]> {
+  const present = (await admin.hosts()).filter((host) => host.state !== "removed");
+  const found = present.filter((host) => machineOf(host) === machine).map(({ hostId }) => hostId);
+  if (found.length > 0) return found;
+  const names = [...new Set(present.map(machineOf))].sort().join(", ");
+  throw new OpError("DL_ERR_HOST_NOT_FOUND", `no host is on machine ${JSON.stringify(machine)}, there are: ${names}`);
+}
+
+export interface MachineHost extends Placed {
+  readonly state: string;
+  readonly replicas: number;
+  readonly leaders: number;
+  readonly silentMs: number;
+  /** Why the host is in its state; empty if there is nothing to say. */
+  readonly why: string;
+}
+
+/** Groups hosts by machine. Machines and their hosts keep their order. */
+export function byMachine<Host extends Placed>(hosts: readonly Host[]): ReadonlyMap<string, readonly Host[]> {
+  const machines = new Map<string, Host[]>();
+  for (const host of hosts) {
+    const machine = machineOf(host);
+    const known = machines.get(machine);
+    if (known === undefined) machines.set(machine, [host]);
+    else known.push(host);
+  }
+  return machines;
+}
+
+export const MACHINE_COLUMNS = ["MACHINE", "HOSTS", "STATE", "REPLICAS", "LEADERS", "HEARD", "WHY"];
+
+/** One row for each machine. */
+export function machineRows(hosts: readonly MachineHost[]): Cell[][] {
+  return [...byMachine(hosts)].map(([machine, own]) => {
+    const sum = (of: (host: MachineHost) => number): number => own.reduce((total, host) => total + of(host), 0);
+    const heard = `${ageText(Math.max(...own.map((host) => host.silentMs)))} ago`;
+    const why = [...new Set(own.flatMap((host) => (host.why === "" ? [] : host.why)))].join("; ");
+    const [replicas, leaders] = [sum((host) => host.replicas), sum((host) => host.leaders)];
+    return [machine, own.length, stateOf(own), replicas, leaders, heard, why];
+  });
+}
+
+/** The state of all hosts, or "3 up, 1 down". */
+function stateOf(hosts: readonly MachineHost[]): Cell {
+  const counts = new Map<string, number>();
+  for (const { state } of hosts) counts.set(state, (counts.get(state) ?? 0) + 1);
+  const [only = ""] = counts.keys();
+  return counts.size === 1 ? stateCell(only) : [...counts].map(([state, count]) => `${count} ${state}`).join(", ");
+}

@@ -1,0 +1,86 @@
+/**
+ * Determines which masters a command asks. Priority: --master or DRUMLINE_MASTER, DRUMLINE_MASTERS, the configuration
+ * file, the default address. A deployment of `serve` or `open` is also found by its data directory.
+ */
+import { existsSync, readFileSync } from "node:fs";
+import { join } from "node:path";
+import { isApiAddress, parseMasterList, portAbove, splitList } from "../../../shared/codec/host-port.js";
+import type { FileEntry } from "../../../shared/config/file.js";
+import { OpError } from "../../../shared/errors.js";
+import { hasMasterSocket, masterSocketOf } from "../../server/sockets.js";
+import { configFileKeys } from "./config-file.js";
+
+const DEFAULT_MASTER = "127.0.0.1:7401";
+
+/**
+ * Addresses of admin APIs, in the order of the attempts. `note` is called if the configuration file contains no
+ * masters, because the default may belong to another deployment on this machine.
+ */
+export function masterAddresses(
+  flag: string | undefined,
+  configPath: string | undefined,
+  note: (text: string) => void,
+): readonly string[] {
+  if (flag !== undefined) return listedHere(flag, configPath);
+  const entries = configFileKeys(configPath);
+  const listed = listedMasters(entries)?.map((address) => portAbove(address, 1));
+  const data = process.env["DRUMLINE_DATA"] ?? entries.get("data")?.value;
+  if (listed === undefined && typeof data === "string" && hasMasterSocket(data)) return [masterSocketOf(data)];
+  if (listed === undefined && entries.size > 0) note(`no masters in the configuration file: asking ${DEFAULT_MASTER}`);
+  return listed ?? [DEFAULT_MASTER];
+}
+
+/**
+ * The flag contains addresses of admin APIs. The setting `masters` contains Raft addresses, whose ports are lower by
+ * one.
+ */
+function listedHere(flag: string, configPath: string | undefined): readonly string[] {
+  const addresses = splitList(flag);
+  const wrong = addresses.length === 0 ? flag : addresses.find((address) => !isApiAddress(address));
+  if (wrong === undefined) return addresses;
+  if (existsSync(flag) || /^\.{0,2}\//.test(flag)) return mastersOfDirectory(flag, configPath);
+  throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
+}
+
+/** The directory of one machine of several has no socket. It stands for the masters in the settings of its deployment. */
+function mastersOfDirectory(data: string, configPath: string | undefined): readonly string[] {
+  const deploymentId = clusterIdOf(data);
+  if (deploymentId === undefined) return [masterSocketOf(data)];
+  const entries = configFileKeys(configPath);
+  const named = process.env["DRUMLINE_DEPLOYMENT_ID"] ?? entries.get("deploymentId")?.value;
+  const listed = Number(named) === deploymentId ? listedMasters(entries) : undefined;
+  if (listed !== undefined) return listed.map((address) => portAbove(address, 1));
+  const what = `${data} is one machine of deployment ${deploymentId}, whose masters are named in its drumline.yaml`;
+  const next = "run the command beside that file, or name it with --config";
+  throw new OpError("DL_ERR_UNREACHABLE", `${what}: ${next}`, { outcome: "rejected" });
+}
+
+/** Undefined unless the directory belongs to a deployment of several machines. `readServeFile` would load a host. */
+function clusterIdOf(data: string): number | undefined {
+  try {
+    const { mode, deploymentId } = JSON.parse(readFileSync(join(data, "serve.json"), "utf8"));
+    return mode === "cluster" ? Number(deploymentId) : undefined;
+  } catch {
+    // `masterSocketOf` says what is wrong with the directory.
+    return undefined;
+  }
+}
+
+/** The Raft addresses in the setting `masters`; empty without it. */
+export function configuredMasters(configPath: string | undefined): readonly string[] {
+  return listedMasters(configFileKeys(configPath)) ?? [];
+}
+
+/** Reads only the setting `masters`. The processes validate all others. */
+function listedMasters(entries: ReadonlyMap<string, FileEntry>): readonly string[] | undefined {
+  const misspelled = [...entries.keys()].find((key) => key !== "masters" && key.toLowerCase() === "masters");
+  if (misspelled !== undefined) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", `${misspelled} is not a setting, did you mean masters?`);
+  }
+  const value = process.env["DRUMLINE_MASTERS"] ?? entries.get("masters")?.value;
+  if (value === undefined) return undefined;
+  const masters = parseMasterList(value);
+  if (masters !== undefined) return masters;
+  const what = `masters is ${JSON.stringify(value)}, expected host:port, or a list of them`;
+  throw new OpError("DL_ERR_INVALID_CONFIG", what);
+}

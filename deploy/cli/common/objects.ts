@@ -1,0 +1,110 @@
+/** `object status`. The verbs of `object` get the hosts from the masters and call them directly. */
+import { connect, type ObjectClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
+import { credentialsOf } from "./access.js";
+import type { Call } from "./call.js";
+import { escaped } from "./escape.js";
+
+export async function withKeyspace<T>(
+  call: Call,
+  keyspace: string,
+  use: (client: ObjectClient) => Promise<T>,
+): Promise<T> {
+  const { admin, configPath, timeoutMs } = call;
+  // The masters refuse an unknown name at once, while `connect` would wait for it.
+  await admin.keyspace(keyspace);
+  const addresses = (await admin.hosts()).flatMap(({ apiAddress }) => apiAddress || []);
+  const client = await connect(addresses, { ...credentialsOf(configPath), keyspace, timeoutMs });
+  try {
+    return await use(client);
+  } finally {
+    client.close();
+  }
+}
+
+export async function showObjects(call: Call, keyspace: string): Promise<void> {
+  const { output } = call;
+  const shards = await withKeyspace(call, keyspace, (client) => client.status());
+  if (output.json) {
+    output.object({ keyspace, shards });
+    return;
+  }
+  output.table(
+    ["SHARD", "OBJECTS", "ALARMS", "MESSAGES", "FAILING", "VERSIONS"],
+    shards.map((shard) => {
+      const objects = Object.values(shard.objects).reduce((sum, count) => sum + count, 0);
+      return [shard.shardId, objects, shard.alarms, shard.messages, shard.failingCount, versionsText(shard)];
+    }),
+  );
+  if (shards.some(({ isPaused }) => isPaused)) {
+    output.line(`alarms and messages are paused in this copy: drumline keyspace resume ${keyspace} lets them run`);
+  }
+  for (const { shardId, aheadMs } of shards) {
+    if (aheadMs === undefined) continue;
+    const seconds = Math.round(aheadMs / 1000);
+    output.line(`the time of shard ${shardId} is ${seconds} s ahead of the hosts, and runs slower until they catch up`);
+  }
+  for (const line of dataLines(shards)) output.line(escaped(line));
+  const delays = shards.flatMap(({ shardId, delays: all = [] }) => all.map((delay) => ({ shardId, ...delay })));
+  if (delays.length > 0) {
+    output.line("");
+    output.table(
+      ["SHARD", "WAITING", "MESSAGES", "WHY"],
+      delays.map(({ shardId, what, messages, reason }) => [shardId, what, messages, reason]),
+    );
+  }
+  const failing = shards.flatMap((shard) => shard.failing);
+  if (failing.length === 0) return;
+  output.line("");
+  output.table(
+    ["FAILING", "KEY", "FAILURES", "NEXT RUN", "WHY"],
+    failing.map((task) => [
+      `${task.type}.${task.name}`,
+      task.key,
+      task.failures,
+      task.isStopped === true ? "stopped" : new Date(task.dueMs).toISOString(),
+      task.error,
+    ]),
+  );
+}
+
+/** The rows of collections, timers, effects, and the indexes of each type over all shards. */
+export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
+  const sum = (numbers: readonly number[]): number => numbers.reduce((a, b) => a + b, 0);
+  const rows = sum(shards.map((shard) => shard.rows ?? 0));
+  const lines = rows > 0 ? [`collections have ${rows} rows`] : [];
+  const timers = sum(shards.map((shard) => shard.timers ?? 0));
+  const effects = sum(shards.map((shard) => shard.effects ?? 0));
+  if (timers + effects > 0) lines.push(`timers: ${timers}; unfinished effects: ${effects}`);
+  for (const type of new Set(shards.flatMap(({ indexes = [] }) => indexes.map((index) => index.type)))) {
+    const parts = shards.map(({ objects, indexes }) => {
+      const index = indexes?.find((one) => one.type === type);
+      const count = Object.hasOwn(objects, type) ? (objects[type] ?? 0) : 0;
+      return { ...index, count, filled: index?.isReady === true ? count : Math.min(index?.filled ?? 0, count) };
+    });
+    const names = [...new Set(parts.flatMap((part) => part.names ?? []))].join(", ");
+    const progress = `${sum(parts.map(({ filled }) => filled))} of ${sum(parts.map(({ count }) => count))} objects`;
+    const isReady = parts.every((part) => part.isReady ?? part.count === 0);
+    lines.push(`indexes of ${type} (${names}): ${isReady ? "ready" : `filled for ${progress}`}`);
+    const failed = sum(parts.map((part) => part.failed ?? 0));
+    const first = parts.find(({ error }) => error)?.error;
+    if (failed > 0)
+      lines.push(`  the fill has left out ${failed} objects whose values could not be calculated, first ${first}`);
+  }
+  return lines;
+}
+
+/** For example "account: code 1 and 2, states up to 1". */
+function versionsText(shard: ObjectShardStatus): string {
+  const texts = typesOf([shard]).map((type) => {
+    const code = new Set(Object.values(shard.versions).flatMap((versions) => versions[type] ?? []));
+    const states = type in shard.written ? `, states up to ${shard.written[type]}` : "";
+    return `${type}: code ${[...code].sort((a, b) => a - b).join(" and ") || "missing"}${states}`;
+  });
+  return texts.join("; ");
+}
+
+export function typesOf(shards: readonly ObjectShardStatus[]): string[] {
+  return [
+    ...new Set(shards.flatMap(({ objects, versions }) => [objects, ...Object.values(versions)].flatMap(Object.keys))),
+  ];
+}

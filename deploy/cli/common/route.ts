@@ -1,0 +1,12 @@
+/** Finds the hosts of a shard by asking the masters. */
+import type { MasterClient, Route } from "../../../shared/client/index.js";
+
+/** API addresses of the hosts that run the shard, the leader's first. */
+export function routeOf(admin: MasterClient): Route {
+  return async (shardId) => {
+    const [shard, hosts] = await Promise.all([admin.shard(String(shardId)), admin.hosts()]);
+    const replicas = [...shard.replicas].sort((a, b) => Number(b.isLeader) - Number(a.isLeader));
+    const addresses = replicas.map((r) => hosts.find((h) => h.hostId === r.hostId)?.apiAddress ?? "");
+    return addresses.filter((address) => address !== "");
+  };
+}

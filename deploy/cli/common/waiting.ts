@@ -1,0 +1,36 @@
+/** Tells a person on stderr how far a long command is, and what it waits for. */
+import { escaped } from "./escape.js";
+import type { Output } from "./output.js";
+
+const POLL_MS = 200;
+const LINE_MS = 2_000;
+
+export class Waiting {
+  readonly #output: Output;
+  #last = "";
+  #atMs = performance.now();
+
+  constructor(output: Output) {
+    this.#output = output;
+  }
+
+  /** Prints at most one line in two seconds, and so nothing during a short command. */
+  progress(text: string): void {
+    if (performance.now() - this.#atMs >= LINE_MS) this.#say(text);
+  }
+
+  /** Prints the text unless it is the last one again. */
+  #say(text: string): void {
+    if (text === this.#last) return;
+    this.#last = text;
+    this.#atMs = performance.now();
+    this.#output.note(this.#output.named(escaped(text)));
+  }
+
+  /** Pauses before the next poll. The first reason is printed at once. */
+  async pause(reason: string): Promise<void> {
+    if (this.#last === "") this.#say(`waiting for ${reason}`);
+    else this.progress(`waiting for ${reason}`);
+    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * Parses the names that people use on the command line: hosts, numbers, durations. All commands use these
+ * functions, so that they accept the same forms. An error names the wrong word and how to find a valid one.
+ */
+
+import type { MasterClient, ShardDefaults } from "../../../shared/client/index.js";
+import { BANDWIDTH_FORM, parseBandwidth } from "../../../shared/codec/bandwidth.js";
+import { parseDuration } from "../../../shared/codec/duration.js";
+import { OpError } from "../../../shared/errors.js";
+import { hostsOnMachine } from "./machines.js";
+
+function invalid(name: string, word: string, expected: string): never {
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${JSON.stringify(word)}, expected ${expected}`);
+}
+
+/** An id in digits, up to 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
+export function idOf(name: string, word: string): number {
+  return /^\d+$/.test(word) && Number.isSafeInteger(Number(word)) ? Number(word) : invalid(name, word, "an id");
+}
+
+/** A non-negative integer of up to nine digits. Throws DL_ERR_INVALID_ARGUMENT. */
+export function count(name: string, word: string): number {
+  return /^\d{1,9}$/.test(word) ? Number(word) : invalid(name, word, "a number");
+}
+
+/** Like `count`, for a flag that may be absent. */
+export function countIfGiven(name: string, word: string | undefined): number | undefined {
+  return word === undefined ? undefined : count(name, word);
+}
+
+/** Leaves out the options whose flags are absent. */
+export function given<T extends object>(options: T): { [Name in keyof T]?: Exclude<T[Name], undefined> } {
+  return Object.fromEntries(Object.entries(options).filter(([, value]) => value !== undefined)) as never;
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function durationOf(name: string, word: string): number {
+  const ms = parseDuration(word);
+  return ms !== undefined && ms > 0 ? ms : invalid(name, word, "a duration such as 30m");
+}
+
+/** Bytes per second. Throws DL_ERR_INVALID_ARGUMENT. */
+export function bandwidthOf(name: string, word: string): number {
+  return parseBandwidth(word) ?? invalid(name, word, BANDWIDTH_FORM);
+}
+
+/**
+ * Accepts host ids, Raft addresses, and unique prefixes of ids, and adds the hosts of a machine. Rejects with
+ * DL_ERR_INVALID_ARGUMENT or DL_ERR_HOST_NOT_FOUND.
+ */
+export async function hostIdsOf(admin: MasterClient, words: readonly string[], machine?: string): Promise<string[]> {
+  if (words.length === 0 && machine === undefined) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", "host is missing: name hosts, or a machine with --machine");
+  }
+  const named = words.length === 0 ? [] : await admin.hostIds(words);
+  const placed = machine === undefined ? [] : await hostsOnMachine(admin, machine);
+  return [...named, ...placed.filter((hostId) => !named.includes(hostId))];
+}
+
+export interface MemberFlags {
+  readonly voters?: string;
+  readonly nonVoters?: string;
+  readonly witnesses?: string;
+  /** False: no rules. True: the flag is not given. */
+  readonly place?: readonly string[] | boolean;
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function membersOfFlags({ voters, nonVoters, witnesses, place }: MemberFlags): Partial<ShardDefaults> {
+  return given({
+    voters: countIfGiven("voters", voters),
+    nonVoters: countIfGiven("non-voters", nonVoters),
+    witnesses: countIfGiven("witnesses", witnesses),
+    place: place === true ? undefined : place === false ? [] : place,
+  });
+}

@@ -1,0 +1,109 @@
+/** Tests `drumline certificates`, and that `tlsDir` finds the right files in what it makes. */
+import assert from "node:assert/strict";
+import { execFileSync } from "node:child_process";
+import { X509Certificate } from "node:crypto";
+import { cpSync, existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { test } from "node:test";
+import { loadConfig } from "../../../shared/config/index.js";
+import { callerOf } from "../../../shared/tls/index.js";
+import { tempDir } from "../../../test/kit/temp.js";
+import { credentialsOf } from "../common/access.js";
+import { Output } from "../common/output.js";
+import { runCertificates } from "./certificates.js";
+
+const output = Object.assign(new Output(false), { line: () => {}, note: () => {} });
+const base = await tempDir();
+const certs = join(base, "my cérts");
+await runCertificates(output, certs, ["a,b", "c=c.example,10.0.0.3"], {});
+
+const certificateOf = (name: string): X509Certificate =>
+  new X509Certificate(readFileSync(join(certs, name, "tls.crt")));
+const roleOf = (name: string): unknown => {
+  const caller = callerOf(certificateOf(name).toLegacyObject());
+  return caller?.isHost === true ? "host" : caller?.role;
+};
+
+function hostConfig(flags: object) {
+  return loadConfig("nodehost", { flags: { data: "d", ports: "0", ...flags }, env: {}, file: undefined }).values;
+}
+
+test("one command makes the certificates of three machines, an operator and an application", () => {
+  assert.deepEqual(["a", "b", "c", "admin", "client"].map(roleOf), ["host", "host", "host", "admin", "data"]);
+  const c = certificateOf("c");
+  assert.deepEqual(
+    [c.checkHost("c.example"), c.checkIP("10.0.0.3"), c.checkHost("a")],
+    ["c.example", "10.0.0.3", undefined],
+  );
+  assert.ok(!readdirSync(join(certs, "a")).includes("ca.key"));
+  assert.equal(statSync(join(certs, "a", "tls.key")).mode & 0o077, 0);
+});
+
+test("a second call renews and adds with the same CA", async () => {
+  const [ca, before] = [new X509Certificate(readFileSync(join(certs, "ca.crt"))), certificateOf("a")];
+  await runCertificates(output, certs, ["a"], { client: ["ann=operate"] });
+  assert.notEqual(certificateOf("a").serialNumber, before.serialNumber);
+  assert.ok(certificateOf("a").verify(ca.publicKey));
+  assert.equal(roleOf("ann"), "operate");
+  await assert.rejects(runCertificates(output, join(certs, "a"), ["d"], {}), /has a CA without its ca\.key/);
+});
+
+test("the two keys are enough to make a certificate that the other machines trust", async () => {
+  const saved = join(base, "saved");
+  for (const name of ["ca.key", "nats-ca.key"]) cpSync(join(certs, name), join(saved, name));
+  await runCertificates(output, saved, ["d"], { client: [] });
+  const verify = (ca: string, own: string) => execFileSync("openssl", ["verify", "-CAfile", ca, own]);
+  verify(join(certs, "b", "ca.crt"), join(saved, "d", "tls.crt"));
+  verify(join(saved, "d", "ca.crt"), join(certs, "b", "tls.crt"));
+
+  const natsCa = readFileSync(join(saved, "nats-ca.crt"));
+  rmSync(join(saved, "nats-ca.key"));
+  await runCertificates(output, saved, ["e"], { client: [] });
+  assert.deepEqual(readFileSync(join(saved, "e", "nats-ca.crt")), natsCa, "a CA that signs nothing needs no key");
+
+  writeFileSync(join(saved, "ca.key"), "damaged");
+  await assert.rejects(runCertificates(output, saved, ["f"], {}), { message: /^the certificate of f was not made/ });
+});
+
+test("wrong names are refused before anything is made", async () => {
+  const directory = join(base, "never");
+  for (const [machines, client, message] of [
+    [[], undefined, /the machines are missing/],
+    [["a", "b:7400"], undefined, /"b:7400", expected a name/],
+    [["../a"], undefined, /expected a name/],
+    [["10.0.0.256"], undefined, /expected a name/],
+    [["a=zürich"], undefined, /"zürich", expected a name in ASCII/],
+    [[""], undefined, /machine is ""/],
+    [["a", "A"], undefined, /two things would have the name A/],
+    [["admin"], undefined, /two things would have the name admin/],
+    [["ca.key"], undefined, /two things/],
+    [["x".repeat(65)], undefined, /longer than 64/],
+    [["a"], ["ann=boss"], /one of the roles/],
+  ] as const) {
+    await assert.rejects(runCertificates(output, directory, machines, client === undefined ? {} : { client }), message);
+  }
+  assert.equal(existsSync(directory), false);
+});
+
+test("tlsDir is the whole directory, or the part of one machine; a file with its own setting wins", () => {
+  assert.equal(hostConfig({ tlsDir: certs, host: "b" }).tlsKey, join(certs, "b", "tls.key"));
+  assert.equal(hostConfig({ tlsDir: certs, raftAddress: "c:7500" }).tlsCert, join(certs, "c", "tls.crt"));
+  const own = hostConfig({
+    tlsDir: join(certs, "c"),
+    host: "10.0.0.3",
+    tlsCa: "both.crt",
+    controlSignatures: "require",
+  });
+  assert.deepEqual([own.tlsCa, own.tlsCert], ["both.crt", join(certs, "c", "tls.crt")]);
+  assert.throws(() => hostConfig({ tlsDir: certs, host: "d" }), /no certificate for d, only for a, admin,/);
+  assert.throws(() => hostConfig({ tlsDir: join(base, "none") }), /none cannot be read/);
+});
+
+test("a command takes the operator's certificate, or the only one; the path may be relative to the file", () => {
+  const file = join(base, "drumline.yaml");
+  writeFileSync(file, "tlsDir: my cérts\n");
+  assert.equal(credentialsOf(file).tls?.certFile, join(certs, "admin", "tls.crt"));
+  cpSync(join(certs, "b"), join(base, "on-b", "b"), { recursive: true });
+  writeFileSync(file, "tlsDir: on-b\n");
+  assert.equal(credentialsOf(file).tls?.certFile, join(base, "on-b", "b", "tls.crt"));
+});

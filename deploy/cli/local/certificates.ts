@@ -1,0 +1,134 @@
+/**
+ * `drumline certificates`: makes or renews the certificates of several machines and their callers at once. It checks all
+ * names first, and then has deploy/certificates.sh make each.
+ */
+import { execFile } from "node:child_process";
+import { existsSync, mkdirSync } from "node:fs";
+import { isIP } from "node:net";
+import { join } from "node:path";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import { splitList } from "../../../shared/codec/host-port.js";
+import { ADMIN_CERTIFICATE } from "../../../shared/config/tls-directory.js";
+import { errorText, OpError, systemCode } from "../../../shared/errors.js";
+import { isRole, ROLES } from "../../../shared/tls/identity.js";
+import { shellWord } from "../common/escape.js";
+import type { Output } from "../common/output.js";
+
+/** The script is in the source folder, while this file runs in dist. */
+const SCRIPT = fileURLToPath(new URL("../../../../deploy/certificates.sh", import.meta.url));
+const DEFAULT_CLIENTS = [`${ADMIN_CERTIFICATE}=admin`, "client=data"];
+const NAME = /^[A-Za-z0-9_][\w-]*(\.[\w-]+)*$/;
+/** The limit of X.509 for the name in a subject. */
+const NAME_CHARS_MAX = 64;
+/** The files of the CAs lie beside the directories of the certificates. */
+const FILE_OF_CA = /^(nats-)?ca\.(crt|key)/i;
+
+/** Options of the command. */
+export interface CertificatesFlags {
+  readonly client?: readonly string[];
+}
+
+interface Order {
+  readonly kind: "host" | "client";
+  readonly name: string;
+  /** Further names of a machine, or the role of a client. */
+  readonly more: readonly string[];
+}
+
+/** The standard text and advice of its code are about replicas. */
+class NotMade extends OpError {
+  constructor(what: string) {
+    super("DL_ERR_INVALID_OPERATION");
+    this.message = what;
+  }
+
+  override get hint(): string {
+    return "correct that, and run the same command again";
+  }
+}
+
+/** Rejects with DL_ERR_INVALID_ARGUMENT or DL_ERR_INVALID_OPERATION. */
+export async function runCertificates(
+  output: Output,
+  directory: string,
+  machines: readonly string[],
+  flags: CertificatesFlags,
+): Promise<void> {
+  if (machines.length === 0 && flags.client === undefined) {
+    invalid("the machines are missing: drumline certificates DIRECTORY a b c");
+  }
+  const orders = [...machines.flatMap(machinesOf), ...(flags.client ?? DEFAULT_CLIENTS).map(clientOf)];
+  checkNames(orders);
+  await prepare(directory);
+  for (const { kind, name, more } of orders) {
+    await promisify(execFile)("sh", [SCRIPT, kind, name, ...more], { cwd: directory }).catch((error: unknown) => {
+      const why = String(Object(error).stderr ?? "").trim() || errorText(error);
+      throw new NotMade(`the certificate of ${name} was not made: ${why}`);
+    });
+    const path = join(directory, name);
+    const about = kind === "host" ? { names: [name, ...more] } : { role: more[0] };
+    if (output.json) output.object({ kind, name, path, ...about });
+    else
+      output.line(
+        `${path}: ${kind === "host" ? `machine ${[name, ...more].join(", ")}` : `caller with role ${more[0]}`}`,
+      );
+  }
+  output.note("The certificates end in 365 days; the same command renews them.");
+  output.note(
+    `Give each machine its own directory, and --tls-dir ${shellWord(directory)}. Keep ca.key off the machines.`,
+  );
+}
+
+/** "a", "a,b,c", or one machine with further names: "a=a.example,10.0.0.1". */
+function machinesOf(word: string): Order[] {
+  const at = word.indexOf("=");
+  const names = at < 0 ? splitList(word) : [word.slice(0, at)];
+  const more = at < 0 ? [] : splitList(word.slice(at + 1));
+  for (const name of names.length === 0 ? [word] : [...names, ...more]) {
+    const isName = NAME.test(name) && !/^[\d.]+$/.test(name);
+    if (isName || (isIP(name) !== 0 && !name.includes("%"))) continue;
+    invalid(`machine is ${JSON.stringify(name)}, expected a name in ASCII or an IP address, without a port`);
+  }
+  return names.map((name) => ({ kind: "host", name, more }));
+}
+
+function clientOf(word: string): Order {
+  const [name = "", role = "data", ...rest] = word.split("=");
+  if (!NAME.test(name) || !isRole(role) || rest.length > 0) {
+    invalid(`client is ${JSON.stringify(word)}, expected NAME or NAME=ROLE, with one of the roles ${ROLES.join(", ")}`);
+  }
+  return { kind: "client", name, more: [role] };
+}
+
+function checkNames(orders: readonly Order[]): void {
+  const seen = new Set<string>();
+  for (const { name } of orders) {
+    if (name.length > NAME_CHARS_MAX) {
+      invalid(`${name} is longer than ${NAME_CHARS_MAX} characters: give it as a further name, as in short=${name}`);
+    }
+    if (seen.has(name.toLowerCase()) || FILE_OF_CA.test(name)) invalid(`two things would have the name ${name}`);
+    seen.add(name.toLowerCase());
+  }
+}
+
+async function prepare(directory: string): Promise<void> {
+  await promisify(execFile)("openssl", ["version"]).catch((error: unknown) => {
+    const why = systemCode(error) === "ENOENT" ? "it is not on the PATH" : errorText(error);
+    throw new NotMade(`certificates are made by openssl, but ${why}: install it`);
+  });
+  // The script would make a new CA, whose certificates no running process trusts.
+  if (existsSync(join(directory, "ca.crt")) && !existsSync(join(directory, "ca.key"))) {
+    const what = `${directory} has a CA without its ca.key: run this where that is, or give a new directory for a new CA`;
+    throw new NotMade(what);
+  }
+  try {
+    mkdirSync(directory, { recursive: true, mode: 0o700 });
+  } catch (error) {
+    invalid(`cannot make the directory ${JSON.stringify(directory)}: ${errorText(error)}`);
+  }
+}
+
+function invalid(what: string): never {
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

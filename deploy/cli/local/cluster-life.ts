@@ -1,0 +1,95 @@
+/**
+ * Runs a deployment on this machine until its work is done or the user stops it.
+ *
+ * Invariants: no child process outlives this one, however it ends. After a signal, or if the terminal is closed, no
+ * temporary directory is left.
+ */
+import { mkdirSync, mkdtempSync, rmSync } from "node:fs";
+import { constants, tmpdir } from "node:os";
+import { join, resolve } from "node:path";
+import { type ClusterOptions, LocalCluster } from "./local-cluster.js";
+
+export interface ClusterLifeOptions extends Omit<ClusterOptions, "directory"> {
+  /** The command, for the name of the temporary directory. */
+  readonly name: string;
+  /** Directory for data and logs, which is kept. Default: a temporary one, which is removed unless the work failed. */
+  readonly keep?: string | undefined;
+}
+
+/** Receives the messages that are printed while the deployment stops. */
+export interface ClusterLifeView {
+  phase(text: string): void;
+  note(text: string): void;
+  end(): void;
+}
+
+/** One Ctrl-C can arrive twice: from the terminal, and from npm, which forwards it. */
+const SAME_KEY_MS = 1_000;
+/** SIGHUP is sent when the terminal is closed. */
+const SIGNALS = ["SIGINT", "SIGTERM", "SIGHUP"] as const;
+
+/** Calls `work`, then stops all processes. `stop` aborts if a signal ends the work. Resolves to the exit code. */
+export async function withCluster(
+  { name, keep, ...options }: ClusterLifeOptions,
+  view: ClusterLifeView,
+  work: (cluster: LocalCluster, stop: AbortSignal) => Promise<number>,
+): Promise<number> {
+  const directory = directoryOf(name, keep);
+  const cluster = new LocalCluster({ ...options, directory });
+  const stop = new AbortController();
+  let stoppedMs = 0;
+  const onSignal = (signal: NodeJS.Signals): void => {
+    if (stop.signal.aborted) {
+      if (performance.now() - stoppedMs > SAME_KEY_MS) cluster.kill();
+      return;
+    }
+    stoppedMs = performance.now();
+    stop.abort(signal);
+    void cluster.stop();
+  };
+  for (const signal of SIGNALS) process.on(signal, onSignal);
+  // A parent with an IPC channel takes the place of the terminal. `connected` is undefined without a channel.
+  const onDisconnect = (): void => {
+    if (!stop.signal.aborted) onSignal("SIGHUP");
+  };
+  process.on("disconnect", onDisconnect);
+  if (process.connected === false) onDisconnect();
+  // If the reader of the output is gone, main.ts ends the process at once.
+  const onExit = (): void => {
+    cluster.kill();
+    if (keep === undefined) remove(directory);
+  };
+  process.on("exit", onExit);
+  let code = 1;
+  try {
+    code = await work(cluster, stop.signal);
+  } finally {
+    view.phase("stopping all processes");
+    await cluster.stop();
+    const keeps = keep !== undefined || (code !== 0 && !stop.signal.aborted);
+    if (keeps) view.note(`data and logs are in ${directory}`);
+    else remove(directory);
+    view.end();
+    process.off("exit", onExit);
+    process.off("disconnect", onDisconnect);
+    for (const signal of SIGNALS) process.off(signal, onSignal);
+  }
+  return code;
+}
+
+/** The exit code that a shell reports for a process ended by this signal. */
+export function exitCodeOf(stop: AbortSignal): number {
+  return 128 + constants.signals[stop.reason as NodeJS.Signals];
+}
+
+/** Retries, because a killed process may still create a file while its directory is removed. */
+function remove(directory: string): void {
+  rmSync(directory, { recursive: true, force: true, maxRetries: 10 });
+}
+
+function directoryOf(name: string, keep: string | undefined): string {
+  if (keep === undefined) return mkdtempSync(join(tmpdir(), `drumline-${name}-`));
+  const directory = resolve(keep);
+  mkdirSync(directory, { recursive: true });
+  return directory;
+}

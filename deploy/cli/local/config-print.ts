@@ -1,0 +1,53 @@
+/**
+ * `drumline config print`: shows every setting of a master or NodeHost with its value and origin. Secrets are masked.
+ */
+import { describeConfig, type ProcessKind } from "../../../shared/config/index.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
+import type { Output } from "../common/output.js";
+import { type Flags, loadSettings } from "../common/settings.js";
+
+export async function runConfigPrint(
+  output: Output,
+  kind: string,
+  flags: Flags,
+  configPath: string | undefined,
+): Promise<void> {
+  if (kind !== "nodehost" && kind !== "master") {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `kind is ${kind}, expected nodehost or master`);
+  }
+  const { loaded, missing } = await loadedFor(kind, flags, configPath);
+  for (const text of loaded.warnings) output.note(`warning: ${text}`);
+  const rows = describeConfig(loaded);
+  const shown = rows.map((row) => (missing.has(row.key) ? { ...row, value: "", origin: "missing" } : row));
+  if (output.json) output.object({ kind, settings: shown });
+  else
+    output.table(
+      ["SETTING", "VALUE", "ORIGIN"],
+      shown.map(({ key, value, origin }) => [key, value, origin]),
+    );
+}
+
+/**
+ * Required settings that are normally given on the command line. This command works without them, using these values.
+ */
+const TOLD_AT_START: Readonly<Record<string, string>> = { data: "-", ports: "0" };
+
+async function loadedFor(kind: ProcessKind, flags: Flags, configPath: string | undefined) {
+  const missing = new Set<string>();
+  const filled: Record<string, unknown> = { ...flags };
+  for (;;) {
+    try {
+      const loaded = loadSettings(kind, filled, configPath);
+      // Masters check their schedules at the start. Only this check needs the masters' code, so it is loaded here.
+      if (kind === "master") (await import("../../../master/loop/index.js")).checkSchedules(loaded.values);
+      return { loaded, missing };
+    } catch (error) {
+      const lacks = Object.keys(TOLD_AT_START).find((key) => {
+        return isOpError(error) && !missing.has(key) && new RegExp(`\\b${key} is missing`).test(error.message);
+      });
+      if (lacks === undefined) throw error;
+      missing.add(lacks);
+      filled[lacks] = TOLD_AT_START[lacks];
+    }
+  }
+}

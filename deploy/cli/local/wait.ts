@@ -1,0 +1,62 @@
+/** Waits with a timeout. All waits of the demo share one total limit, and end at once when the user stops it. */
+import { setTimeout as pause } from "node:timers/promises";
+import { errorText } from "../../../shared/errors.js";
+
+export { pause };
+
+/** Something did not happen. The message is shown to the user. */
+export class ClusterFailure extends Error {
+  override readonly name = "ClusterFailure";
+}
+
+export interface WaitOptions {
+  /** Limit of this wait, in addition to the total limit. */
+  readonly limitMs?: number;
+  /** Interval between probes. Default 50. */
+  readonly everyMs?: number;
+}
+
+export class Limit {
+  readonly signal: AbortSignal;
+  readonly #startMs = performance.now();
+  readonly #endMs: number;
+
+  constructor(totalMs: number, signal: AbortSignal) {
+    this.#endMs = this.#startMs + totalMs;
+    this.signal = signal;
+  }
+
+  get elapsedMs(): number {
+    return performance.now() - this.#startMs;
+  }
+
+  /**
+   * Repeats the probe until its result is neither undefined nor false. If the probe throws, it is repeated, too; after
+   * a timeout the message contains its last error.
+   */
+  async until<T>(
+    what: string,
+    probe: () => Promise<T | undefined> | T | undefined,
+    options: WaitOptions = {},
+  ): Promise<T> {
+    const startMs = performance.now();
+    const endMs = Math.min(this.#endMs, startMs + (options.limitMs ?? Number.POSITIVE_INFINITY));
+    let last = "";
+    for (;;) {
+      if (this.signal.aborted) throw new ClusterFailure(`stopped while waiting: ${what}`);
+      try {
+        const answer = await probe();
+        if (answer !== undefined && answer !== false) return answer;
+        last = "";
+      } catch (error) {
+        if (error instanceof ClusterFailure) throw error;
+        last = ` (last: ${errorText(error)})`;
+      }
+      if (performance.now() >= endMs) {
+        const waited = ((performance.now() - startMs) / 1000).toFixed(1);
+        throw new ClusterFailure(`did not happen within ${waited} s: ${what}${last}`);
+      }
+      await pause(options.everyMs ?? 50);
+    }
+  }
+}

@@ -1,0 +1,128 @@
+/** `object errors`. */
+import { setTimeout as sleep } from "node:timers/promises";
+import { type FailureReport, type ObjectFailure, valueToJson } from "../../../nodehost/objects.js";
+import { errorText, isOpError } from "../../../shared/errors.js";
+import { FAILED_CALLS_KEPT } from "../../../shared/objects/operations.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
+import { type HostNames, hostNames } from "../common/host-names.js";
+import { withKeyspace } from "../common/objects.js";
+import { POLL_MS } from "../common/output.js";
+import { checkType, type Named } from "./repair.js";
+
+export interface ErrorFlags {
+  readonly command?: string;
+  readonly follow?: boolean;
+  /** Ends `follow`. The command line has none: there it goes on until the process is interrupted. */
+  readonly signal?: AbortSignal;
+}
+
+/** Longer arguments are cut in the text for people. */
+const ARGUMENTS_CHARS_MAX = 1_000;
+/** Printed failures that `follow` remembers while a shard or host is silent. */
+const SEEN_MAX = 200_000;
+
+/** The exit code is 1 if a shard or host did not answer, so that an empty list is not taken for good news. */
+export function showErrors(call: Call, { keyspace, type, key }: Named, flags: ErrorFlags): Promise<number> {
+  const { output } = call;
+  return withKeyspace(call, keyspace, async (client) => {
+    const ask = (): Promise<FailureReport> => client.errors({ type, key, name: flags.command });
+    const report = await ask();
+    const { failing, failingCount, calls, unanswered } = report;
+    if (type !== undefined && failingCount + calls.length + unanswered.length === 0) await checkType(client, type);
+    const named = await hostNames(call.admin);
+    if (flags.follow === true) return await follow(call, { report, ask, named }, flags.signal);
+    if (output.json) output.line(valueToJson({ keyspace, ...report }));
+    else {
+      for (const failure of [...calls, ...failing]) output.line(`${failureLines(failure, named).join("\n")}\n`);
+      const shown = failingCount > failing.length ? ` (${failing.length} shown: name a type and a key for others)` : "";
+      output.line(`failing tasks: ${failingCount}${shown}; recent failed calls: ${calls.length}`);
+      for (const reason of unanswered) output.note(escaped(`no answer from ${reason}`));
+    }
+    return unanswered.length === 0 ? EXIT.ok : EXIT.failed;
+  });
+}
+
+interface Following {
+  readonly report: FailureReport;
+  readonly ask: () => Promise<FailureReport>;
+  readonly named: HostNames;
+}
+
+/** Prints what the previous answers did not have. It outlasts restarts of hosts, which is when it is needed most. */
+async function follow({ output }: Call, first: Following, signal: AbortSignal | undefined): Promise<number> {
+  let seen = new Set<string>();
+  let silent: readonly string[] = [];
+  for (let { report } = first; signal?.aborted !== true; report = await first.ask().catch(noAnswer)) {
+    const { failing, calls, unanswered } = report;
+    const all = [...calls, ...failing];
+    const fresh = all.filter((failure) => !seen.has(idOf(failure))).sort((a, b) => (a.timeMs ?? 0) - (b.timeMs ?? 0));
+    if (report !== first.report && mayHaveMissed(report, fresh)) {
+      output.note("more has failed than can be shown here: the logs of the hosts have all of it");
+    }
+    for (const failure of fresh) {
+      output.line(output.json ? valueToJson(failure) : `${failureLines(failure, first.named).join("\n")}\n`);
+    }
+    // Remember the failures of a silent shard or host, so that they are not printed again when it answers.
+    seen = new Set([...(unanswered.length > 0 ? [...seen].slice(-SEEN_MAX) : []), ...all.map(idOf)]);
+    for (const reason of unanswered)
+      if (!silent.includes(sourceOf(reason))) output.note(escaped(`no answer from ${reason}`));
+    silent = unanswered.map(sourceOf);
+    await sleep(POLL_MS);
+  }
+  return EXIT.ok;
+}
+
+function noAnswer(error: unknown): FailureReport {
+  if (!isOpError(error) || error.code === "DL_ERR_PERMISSION_DENIED") throw error;
+  return { failing: [], failingCount: 0, calls: [], unanswered: [`any shard: ${errorText(error)}`] };
+}
+
+function sourceOf(reason: string): string {
+  return reason.slice(0, reason.indexOf(": "));
+}
+
+/** `retry` changes the time of the next run, which is no new failure. */
+function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
+  const { shardId, type, key, name, id, timeMs, hostId, failures, error, args } = failure;
+  return valueToJson([shardId, type, key, name, id, timeMs, hostId, failures, error, args]);
+}
+
+function mayHaveMissed({ failing, failingCount }: FailureReport, fresh: readonly ObjectFailure[]): boolean {
+  const calls = fresh.filter(({ kind }) => kind === "call");
+  const isFull = ({ hostId }: ObjectFailure): boolean =>
+    calls.filter((other) => other.hostId === hostId).length === FAILED_CALLS_KEPT;
+  return calls.some(isFull) || (fresh.length > calls.length && failingCount > failing.length);
+}
+
+/** A failure for people. Each line is escaped, because keys, arguments and exceptions are the text of users. */
+export function failureLines(failure: ObjectFailure, named: HostNames): string[] {
+  const { kind, type, key, shardId, timeMs, hostId, caller, error, text, stack, failures, dueMs } = failure;
+  const where = [
+    failure.id && (kind === "timer" ? `timer ${JSON.stringify(failure.id)}` : `id ${failure.id}`),
+    `shard ${shardId}`,
+    hostId && `host ${named(hostId)}`,
+    caller && `caller ${caller}`,
+  ];
+  const next = dueMs === undefined ? "stopped" : `next run ${timeText(dueMs)}`;
+  const lines = [
+    `${timeMs === undefined ? "" : `${timeText(timeMs)}  `}${kind}  ${type} ${JSON.stringify(key)}  ${callText(failure)}`,
+    text && `  ${text}`,
+    ...(stack ? stack.split("\n").map((frame) => `    ${frame}`) : []),
+    `  ${text ? "logged as " : ""}${error}`,
+    `  ${where.filter(Boolean).join(", ")}${failures === undefined ? "" : `; failures: ${failures}, ${next}`}`,
+  ];
+  return lines.flatMap((line) => (line ? escaped(line) : []));
+}
+
+/** For example `cancel ["late"]`, as `object call` takes it. */
+export function callText({ name, args }: Pick<ObjectFailure, "name" | "args">): string {
+  if (args === undefined) return name === "alarm" ? "" : `${name} (arguments not kept)`;
+  const json = valueToJson(args);
+  return `${name} ${json.length > ARGUMENTS_CHARS_MAX ? `${json.slice(0, ARGUMENTS_CHARS_MAX)}… (--json has all)` : json}`;
+}
+
+export function timeText(timeMs: number): string {
+  return new Date(timeMs).toISOString();
+}

@@ -1,0 +1,52 @@
+/** `object export --from`: reads the objects of a keyspace from a backup, without masters or hosts. */
+import { readStoredObjects, readStoredWork, type StoredWork } from "../../../nodehost/backups.js";
+import type { ObjectRecord } from "../../../nodehost/objects.js";
+import { OpError } from "../../../shared/errors.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { keyspaceIn, StoredBackup } from "../backup/stored.js";
+import type { Call } from "../common/call.js";
+
+interface Selection {
+  readonly from: string;
+  readonly keyspace: string;
+  readonly type: string | undefined;
+  readonly force: boolean;
+}
+
+/** Checks all shards before it resolves, so that a damaged backup exports nothing. */
+export async function storedObjects(call: Call, selection: Selection): Promise<AsyncIterable<ObjectRecord>> {
+  const { keyspace, type, force } = selection;
+  const backup = await StoredBackup.open(call, selection.from);
+  backup.demandComplete(call, force);
+  const works = new Map<ShardId, StoredWork>();
+  for (const shardId of keyspaceIn(backup, await backup.masters(), keyspace).shardIds) {
+    await backup.verify(shardId);
+    if (!(await backup.holdsObjects(shardId))) throw invalid(`keyspace ${keyspace} of the backup holds no objects`);
+    works.set(shardId, await backup.checked(shardId, () => readStoredWork(backup.snapshot(shardId).payload())));
+  }
+  const types = [...new Set([...works.values()].flatMap((work) => [...work.types]))].sort();
+  if (type !== undefined && !types.includes(type)) {
+    throw invalid(`--type is "${type}", but the backup has ${types.length === 0 ? "no objects" : types.join(" and ")}`);
+  }
+  const messages = [...works.values()].reduce((sum, work) => sum + work.messages, 0);
+  if (messages > 0 && !force) {
+    const what = `${messages} messages of the backup have not run yet, and the export would lack them`;
+    throw new OpError("DL_ERR_UNSAFE", `${what}: say --force, or use restore --as, which keeps them`);
+  }
+  const effects = [...works.values()].reduce((sum, work) => sum + work.effects, 0);
+  if (effects > 0 && !force) {
+    const what = `${effects} effects of the backup have not finished, and the export would lack them`;
+    throw new OpError("DL_ERR_UNSAFE", `${what}: say --force, or use restore --as, which keeps them`);
+  }
+  return (async function* records() {
+    for (const [shardId, work] of works) {
+      for await (const batch of readStoredObjects(() => backup.snapshot(shardId).payload(), work)) {
+        yield* batch.filter((record) => (type ?? record.type) === record.type);
+      }
+    }
+  })();
+}
+
+function invalid(what: string): OpError {
+  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

@@ -1,0 +1,106 @@
+/**
+ * Imports a file of objects in two passes.
+ *
+ * Invariant: nothing is written unless every line has passed all checks, also those of the hosts.
+ */
+import { crc32 } from "node:zlib";
+import { type ImportCounts, type ObjectClient, type ObjectRecord, valueToJson } from "../../../nodehost/objects.js";
+import { slotOf } from "../../../shared/codec/slots.js";
+import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { readObjectLines } from "./lines.js";
+
+export class ImportFile {
+  readonly #file: string;
+  readonly #types: readonly string[] | undefined;
+  /** The line that was read last. */
+  #number = 0;
+  /** Numbers of objects that the first pass has checked, and has left out because of their type. */
+  checked = 0;
+  leftOut = 0;
+
+  /** Without `types` all lines are imported. */
+  constructor(file: string, types: readonly string[] | undefined) {
+    if (types?.length === 0) throw invalid("--type is empty, expected the names of types, separated by commas");
+    this.#file = file;
+    this.#types = types;
+  }
+
+  async importWith(
+    client: Pick<ObjectClient, "import">,
+    { replace = false, dryRun = false }: { readonly replace?: boolean; readonly dryRun?: boolean },
+  ): Promise<ImportCounts> {
+    const placeOf = (): string => `${this.#file}, line ${this.#number}`;
+    try {
+      const counts = await client.import(this.#firstPass(), { dryRun: true, placeOf });
+      if (dryRun) return counts;
+    } catch (error) {
+      if (!isOpError(error) || !error.message.includes(": expected type ")) throw error;
+      throw invalid(`${detailOf(error)}. Add the type to the hosts' module, or choose the other types with --type`);
+    }
+    return await client.import(this.#secondPass(), { replace, placeOf });
+  }
+
+  async *#firstPass(): AsyncGenerator<ObjectRecord> {
+    const types = new Set<string>();
+    const seen = new SeenObjects();
+    for await (const { record, number } of readObjectLines(this.#file)) {
+      this.#number = number;
+      types.add(record.type);
+      const isObject = record.state !== undefined;
+      if (!this.#isChosen(record)) {
+        if (isObject) this.leftOut += 1;
+        continue;
+      }
+      yield record;
+      if (!isObject) continue;
+      this.checked += 1;
+      const other = seen.add(record, number);
+      if (other === undefined) continue;
+      const what = `${record.type} ${JSON.stringify(record.key)}`;
+      throw invalid(`${this.#file}, line ${number}: line ${other} has another ${what}, expected each object once`);
+    }
+    const missing = this.#types?.find((type) => !types.has(type));
+    if (missing === undefined) return;
+    throw invalid(
+      `--type has ${JSON.stringify(missing)}, but ${this.#file} has only: ${[...types].join(", ") || "nothing"}`,
+    );
+  }
+
+  async *#secondPass(): AsyncGenerator<ObjectRecord> {
+    for await (const { record, number } of readObjectLines(this.#file)) {
+      this.#number = number;
+      if (this.#isChosen(record)) yield record;
+    }
+  }
+
+  #isChosen({ type }: ObjectRecord): boolean {
+    return this.#types?.includes(type) ?? true;
+  }
+}
+
+/** Finds lines that contradict each other, of which an import would silently drop one. It keeps no states. */
+class SeenObjects {
+  /** Places in the two lists, by slot and name. One Map could not hold more than 16 million objects. */
+  readonly #places = new Map<number, Map<string, number>>();
+  readonly #numbers: number[] = [];
+  readonly #checksums: number[] = [];
+
+  /** Returns the number of an earlier line with the same type and key, but other content. */
+  add(record: ObjectRecord, number: number): number | undefined {
+    const slot = slotOf(record.key);
+    const places = this.#places.get(slot) ?? new Map<string, number>();
+    this.#places.set(slot, places);
+    const name = `${record.type} ${record.key}`;
+    const checksum = crc32(valueToJson(record));
+    const place = places.get(name);
+    if (place !== undefined) return this.#checksums[place] === checksum ? undefined : this.#numbers[place];
+    places.set(name, this.#numbers.length);
+    this.#numbers.push(number);
+    this.#checksums.push(checksum);
+    return undefined;
+  }
+}
+
+function invalid(what: string): OpError {
+  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

@@ -1,0 +1,93 @@
+/** `object get` and `object call`. */
+import { isRefusal, type ObjectInspection, valueFromJson, valueToJson } from "../../../nodehost/objects.js";
+import { OpError } from "../../../shared/errors.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
+import { hostNames } from "../common/host-names.js";
+import { withKeyspace } from "../common/objects.js";
+import type { Output } from "../common/output.js";
+import { callText, failureLines, timeText } from "./errors.js";
+import { checkType } from "./repair.js";
+
+interface NamedObject {
+  readonly keyspace: string;
+  readonly type: string;
+  readonly key: string;
+}
+
+/** Fails if there is neither an object nor a message for it. */
+export async function getObject(call: Call, { keyspace, type, key }: NamedObject): Promise<number> {
+  const { output } = call;
+  const isThere = (found: ObjectInspection): boolean => found.exists || found.waitingCount + found.failingCount > 0;
+  const object = await withKeyspace(call, keyspace, async (client) => {
+    const found = await client.inspect(type, key);
+    // Only now, because it needs all shards, and an object must be readable while another shard is down.
+    if (!isThere(found)) await checkType(client, type);
+    return found;
+  });
+  if (output.json) output.line(valueToJson({ keyspace, ...object }));
+  else if (isThere(object)) printObject(output, object, await hostNames(call.admin));
+  else output.note(escaped(`${type} ${JSON.stringify(key)} not found in keyspace ${keyspace}`));
+  return isThere(object) ? EXIT.ok : EXIT.failed;
+}
+
+function printObject(output: Output, object: ObjectInspection, named: (hostId: string) => string): void {
+  const { type, key, shardId, wakeAt, waiting, waitingCount, failing, failingCount } = object;
+  const line = (name: string, text: string): void => output.line(`${name.padEnd(9)}${escaped(text)}`);
+  const count = (all: number, shown: number): string => `${all}${all > shown ? `; the first ${shown} follow` : ""}`;
+  line("object", `${type} ${JSON.stringify(key)}, in shard ${shardId}`);
+  if (object.exists) {
+    line("state", valueToJson(object.state));
+    line("version", `${object.version}, last changed at log index ${object.revision}`);
+    line("size", `${object.sizeBytes} bytes`);
+    for (const [name, { size }] of Object.entries(object.collections ?? {})) line("rows", `${name}: ${size}`);
+    for (const [name, value] of Object.entries(object.indexes ?? {})) line("index", `${name}: ${valueToJson(value)}`);
+  } else line("state", "none: the object does not exist until a command changes it");
+  const isStopped = failing.some((task) => task.kind === "alarm" && task.isStopped === true);
+  line("alarm", wakeAt === undefined ? (isStopped ? "stopped" : "none") : timeText(wakeAt));
+  if (object.expireAt !== undefined) line("expires", timeText(object.expireAt));
+  for (const { name, time, command, args } of object.timers ?? []) {
+    line("timer", `${JSON.stringify(name)} at ${timeText(time)}: ${callText({ name: command, args })}`);
+  }
+  if (object.hasMoreTimers === true) line("timer", "and more: object export has all");
+  const { effects = [], effectCount = 0 } = object;
+  if (effectCount > 0) line("effects", count(effectCount, effects.length));
+  for (const effect of effects) {
+    const attempts = effect.attempts === undefined ? "" : `, attempts: ${effect.attempts}`;
+    output.line(`  ${escaped(`${callText(effect)}  id ${effect.id}, ${effect.state}${attempts}`)}`);
+  }
+  line("waiting", count(waitingCount, waiting.length));
+  for (const message of waiting) output.line(`  ${escaped(callText(message))}`);
+  line("failing", count(failingCount, failing.length));
+  for (const text of failing.flatMap((task) => failureLines(task, named))) output.line(`  ${text}`);
+}
+
+/** A refusal is an answer of the object, so it goes to stdout, but the exit code is 1. */
+export async function callObject(call: Call, named: NamedObject, method: string, json = "[]"): Promise<number> {
+  const { keyspace, type, key } = named;
+  const { output } = call;
+  const args = valueFromJson(json, "the list of arguments");
+  if (!Array.isArray(args)) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", `the arguments are no list: write them as '[${json.slice(0, 100)}]'`);
+  }
+  try {
+    const answer = await withKeyspace(call, keyspace, async (client) => {
+      const run: unknown = method === "watch" ? undefined : Reflect.get(client.object(type, key), method);
+      if (typeof run === "function") return await run(...args);
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(method)} cannot name a command or query`);
+    });
+    if (output.json) output.line(valueToJson({ ...named, method, ...(answer !== undefined && { answer }) }));
+    else if (answer !== undefined) output.line(valueToJson(answer));
+    return EXIT.ok;
+  } catch (error) {
+    if (!isRefusal(error)) throw error;
+    const { code: refusal, data } = error;
+    output.line(
+      output.json
+        ? valueToJson({ ...named, method, refusal, data })
+        : escaped(`refused: ${refusal} ${valueToJson(data)}`),
+    );
+    return EXIT.failed;
+  }
+}

@@ -1,0 +1,102 @@
+/** Reads a file with one object per line, as `object export` writes it or as an editor has saved it since. */
+import { createReadStream } from "node:fs";
+import { stat } from "node:fs/promises";
+import { type ObjectRecord, valueFromJson } from "../../../nodehost/objects.js";
+import { decoderFor, encodingProblem } from "../../../shared/codec/input-text.js";
+import { errorText, OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+
+/** One byte of a state or row takes up to 20 characters of JSON, and a line has up to 1.25 MiB of them. */
+const LINE_CHARS_MAX = 32 * LIMITS.objectStateBytesMax;
+const EXAMPLE = '{"type":"account","key":"alice","state":{…}}';
+const ONE_PER_LINE = `expected one object on each line, as jq -c 'if type == "array" then .[] else . end' writes them`;
+
+/** An object, and the number of its line. */
+export interface ObjectLine {
+  readonly record: ObjectRecord;
+  readonly number: number;
+}
+
+/** Checks only the form of each line. Throws DL_ERR_INVALID_ARGUMENT with the file and the line. */
+export async function* readObjectLines(file: string): AsyncGenerator<ObjectLine> {
+  let number = 1;
+  let line = "";
+  for await (const text of textOf(file, () => number)) {
+    const [rest = "", ...next] = text.split("\n");
+    line += rest;
+    if (line.length > LINE_CHARS_MAX) throw invalid(`${file}, line ${number} is too long, ${ONE_PER_LINE}`);
+    for (const start of next) {
+      if (line.trim() !== "") yield { record: recordOf(line, `${file}, line ${number}`), number };
+      number += 1;
+      line = start;
+    }
+  }
+}
+
+/** Yields the text in pieces. Every line ends with "\n". `lineNumber` gives the line that the reader has reached. */
+async function* textOf(file: string, lineNumber: () => number): AsyncGenerator<string> {
+  let decoder: ReturnType<typeof decoderFor> | undefined;
+  let last = "";
+  try {
+    if (!(await stat(file)).isFile()) throw new Error("expected a regular file");
+    for await (const chunk of createReadStream(file)) {
+      const problem = decoder === undefined ? encodingProblem(chunk) : undefined;
+      if (problem !== undefined) throw new Error(`it is ${problem}, expected plain UTF-8`);
+      decoder ??= decoderFor(chunk);
+      for (const piece of piecesOf(chunk)) {
+        const text = decoder.decode(piece, { stream: true });
+        yield (last === "\r" ? text.replace(/^\n/, "") : text).replace(/\r\n?/g, "\n");
+        last = text.slice(-1) || last;
+      }
+    }
+    yield `${decoder?.decode() ?? ""}\n`;
+  } catch (error) {
+    if (error instanceof TypeError) throw invalid(`${file}, line ${lineNumber()} is not UTF-8: save the file as UTF-8`);
+    throw invalid(`${file} cannot be read: ${errorText(error)}`);
+  }
+}
+
+/** Cuts after each line feed, so that the lines before a wrong byte are counted before the decoder fails. */
+function* piecesOf(chunk: Buffer): Generator<Buffer> {
+  for (let start = 0; start < chunk.length; ) {
+    const end = chunk.indexOf("\n", start) + 1 || chunk.length;
+    yield chunk.subarray(start, end);
+    start = end;
+  }
+}
+
+function recordOf(line: string, place: string): ObjectRecord {
+  if (/^\s*(\[|\{\s*$)/.test(line)) {
+    throw invalid(`${place} begins a list or an object of several lines, ${ONE_PER_LINE}`);
+  }
+  // Blanks keep the columns in messages right. Files that were joined have byte-order marks in the middle.
+  const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
+  const { type, key, state, version, wakeAt, expireAt, timers, collections, collection, rows, ...others } = Object(
+    valueFromJson(json, place),
+  );
+  if (type === undefined || key === undefined || (state === undefined && rows === undefined && timers === undefined)) {
+    throw invalid(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
+  }
+  const [other] = Object.keys(others);
+  if (other !== undefined)
+    throw invalid(
+      `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections`,
+    );
+  for (const [name, value] of Object.entries({ type, key })) {
+    if (typeof value !== "string") throw invalid(`${place}: ${name} is no string: put it in double quotes`);
+  }
+  for (const [name, value] of Object.entries({ version, wakeAt, expireAt })) {
+    if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} is no whole number`);
+  }
+  const data = {
+    ...(expireAt !== undefined && { expireAt }),
+    ...(timers !== undefined && { timers }),
+    ...(collections !== undefined && { collections }),
+    ...((collection ?? rows) !== undefined && { collection, rows }),
+  };
+  return { type, key, state, version: version ?? undefined, wakeAt: wakeAt ?? undefined, ...data };
+}
+
+function invalid(what: string): OpError {
+  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

@@ -1,0 +1,91 @@
+/** `object list`, `retry`, `drop` and `remove`. They run no code of the application, which may be broken. */
+import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
+import { OpError } from "../../../shared/errors.js";
+import { isDryRun, orderCode } from "../admin/orders.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { typesOf, withKeyspace } from "../common/objects.js";
+
+/** The arguments of a verb. A type or key that is left out stands for all. */
+export interface Named {
+  readonly keyspace: string;
+  readonly type: string | undefined;
+  readonly key: string | undefined;
+}
+
+export interface RepairFlags {
+  readonly command?: string;
+  readonly waiting?: boolean;
+  readonly all?: boolean;
+  readonly dryRun?: boolean;
+  readonly yes?: boolean;
+}
+
+export async function listObjects(call: Call, keyspace: string, type: string, prefix = ""): Promise<void> {
+  const keys: string[] = [];
+  await withType(call, { keyspace, type, key: undefined }, async (client) => {
+    for await (const key of client.storedKeys(type, prefix)) {
+      if (call.output.json) keys.push(key);
+      else call.output.line(escaped(key));
+    }
+  });
+  if (call.output.json) call.output.object({ keyspace, type, keys });
+}
+
+export async function retryTasks(call: Call, named: Named, { command, dryRun = false }: RepairFlags): Promise<void> {
+  const tasks = await withType(call, named, (client) => client.retry(selectionOf(named, command), { dryRun }));
+  if (call.output.json) call.output.object({ ...named, retried: tasks, dryRun });
+  else call.output.line(`${tasks} failing tasks ${dryRun ? "would run" : "run"} again`);
+}
+
+export async function dropTasks(call: Call, named: Named & { type: string }, flags: RepairFlags): Promise<number> {
+  const options = { waiting: flags.waiting === true, dryRun: isDryRun(flags) };
+  const selection = { ...selectionOf(named, flags.command), type: named.type };
+  const tasks = await withType(call, named, (client) => client.drop(selection, options));
+  if (call.output.json) call.output.object({ ...named, dropped: tasks, dryRun: options.dryRun });
+  else call.output.line(`${options.dryRun ? "would drop" : "dropped"} ${tasks} tasks`);
+  return finish(call, flags);
+}
+
+export async function removeObjects(call: Call, named: Named & { type: string }, flags: RepairFlags): Promise<number> {
+  const { type, key } = named;
+  if ((key === undefined) !== (flags.all === true)) {
+    throw new OpError("DL_ERR_INVALID_ARGUMENT", "give either the key of an object, or --all for the whole type");
+  }
+  const dryRun = isDryRun(flags);
+  const target = key === undefined ? { type, all: true as const } : { type, key };
+  const { objects, tasks } = await withType(call, named, (client) => client.remove(target, { dryRun }));
+  if (call.output.json) call.output.object({ ...named, removed: objects, dropped: tasks, dryRun });
+  else call.output.line(`${dryRun ? "would remove" : "removed"} ${objects} objects, and ${tasks} tasks`);
+  return finish(call, flags);
+}
+
+function selectionOf({ type, key }: Named, name: string | undefined): TaskSelection {
+  return { type, key, name };
+}
+
+function finish({ output }: Call, flags: RepairFlags): number {
+  if (isDryRun(flags) && !output.json) output.note("nothing was changed: say --yes to do it");
+  return orderCode(flags);
+}
+
+function withType<T>(call: Call, { keyspace, type }: Named, use: (client: ObjectClient) => Promise<T>): Promise<T> {
+  return withKeyspace(call, keyspace, async (client) => {
+    if (type !== undefined) await checkType(client, type);
+    return await use(client);
+  });
+}
+
+/** Refuses a type that neither the module nor any shard knows, which is most likely a typing mistake. */
+export async function checkType(client: ObjectClient, type: string): Promise<void> {
+  const shards = await client.status();
+  const known = [
+    ...new Set([...typesOf(shards), ...shards.flatMap(({ failing }) => failing.map((task) => task.type))]),
+  ];
+  const isComplete = shards.every(({ failing, failingCount }) => failing.length === failingCount);
+  if (known.includes(type) || !isComplete) return;
+  throw new OpError(
+    "DL_ERR_INVALID_ARGUMENT",
+    `type ${JSON.stringify(type)} not found, expected ${known.join(" or ")}`,
+  );
+}

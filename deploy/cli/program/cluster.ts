@@ -1,0 +1,50 @@
+/** Definitions of `drumline cluster found|grow|status`. The files in cluster/ implement them. */
+import type { Command } from "commander";
+import type { ClusterFlags } from "../cluster/orders.js";
+import type { Run } from "../common/call.js";
+import { configuredMasters } from "../common/masters.js";
+
+const ORDERS = {
+  found: "begin a new deployment in the empty directory of its first machine",
+  grow: "turn the directory of one stopped process into the first machine of several",
+} as const;
+
+async function confirm(question: string): Promise<boolean> {
+  const { ask } = await import("../common/ask.js");
+  return /^y(es)?$/i.test(await ask(question, "nothing"));
+}
+
+/** Adds the verbs of `cluster`. */
+export function addClusterVerbs(program: Command, run: Run): void {
+  const cluster = program
+    .command("cluster")
+    .description("prepare and watch a deployment that serve runs on several machines");
+  for (const kind of ["found", "grow"] as const) {
+    cluster
+      .command(kind)
+      .description(`${ORDERS[kind]}, and write drumline.yaml`)
+      .option("--data <dir>", "data directory of the first machine in --masters")
+      .option("--masters <list>", "name or name:port of each machine that runs a master (default port 7400)")
+      .option("--nats <list>", "NATS servers; without them, serve runs nats-server beside each master")
+      .option("--tls-dir <dir>", "directory of the certificates, as all machines see it")
+      .action((flags: ClusterFlags) =>
+        run(async ({ output, configPath }) => {
+          const { giveOrder } = await import("../cluster/orders.js");
+          const isAttended = process.stdin.isTTY && process.stderr.isTTY && !output.json;
+          await giveOrder(output, kind, flags, { configPath, confirm: isAttended ? confirm : undefined });
+        })(),
+      );
+  }
+  cluster
+    .command("status")
+    .description("say whether any one machine may be lost, and what is missing; exit with 1 if not")
+    .option("--wait", "wait until it may, and show the progress")
+    .action((flags: { readonly wait?: boolean }) =>
+      run(async ({ output, admin, configPath }) => {
+        const { showCluster } = await import("../cluster/status.js");
+        const isOfFile = program.opts()["master"] === undefined;
+        const listed = isOfFile ? configuredMasters(configPath) : [];
+        return await showCluster(output, { admin, listed, wait: flags.wait === true });
+      })(),
+    );
+}

@@ -1,0 +1,109 @@
+/** Definitions of the verbs of `object`. Other files implement them, and are loaded only when needed. */
+import type { Command } from "commander";
+import type { Run } from "../common/call.js";
+import type { ErrorFlags } from "../object/errors.js";
+import type { RepairFlags } from "../object/repair.js";
+import type { TransferFlags } from "../object/transfer.js";
+
+export function addObjectVerbs(program: Command, run: Run): void {
+  const object = program
+    .command("object")
+    .description("inspect, call, export, import and repair the objects of a keyspace");
+  addInspectVerbs(object, run);
+  addTransferVerbs(object, run);
+  addRepairVerbs(object, run);
+}
+
+function addInspectVerbs(object: Command, run: Run): void {
+  const load = (): Promise<typeof import("../object/inspect.js")> => import("../object/inspect.js");
+  object
+    .command("status <keyspace>")
+    .description("show each shard's objects, open work and versions, and what is failing")
+    .action((name: string) => run(async (call) => (await import("../common/objects.js")).showObjects(call, name))());
+  object
+    .command("get <keyspace> <type> <key>")
+    .description(
+      "show the state, version, size, alarm, timers and effects of an object, and its waiting and failing messages",
+    )
+    .action((keyspace: string, type: string, key: string) =>
+      run(async (call) => (await load()).getObject(call, { keyspace, type, key }))(),
+    );
+  object
+    .command("call <keyspace> <type> <key> <method> [arguments]")
+    .description(`run a command or query, and print its answer; the arguments are a list in JSON, such as '["late"]'`)
+    .action((...[keyspace, type, key, method, json]: [string, string, string, string, string | undefined]) =>
+      run(async (call) => (await load()).callObject(call, { keyspace, type, key }, method, json))(),
+    );
+  object
+    .command("list <keyspace> <type>")
+    .description("list the keys of a type, even if the module no longer defines it")
+    .option("--prefix <text>", "only keys that begin with this text")
+    .action((keyspace: string, type: string, { prefix }: { readonly prefix?: string }) =>
+      run(async (call) => (await import("../object/repair.js")).listObjects(call, keyspace, type, prefix))(),
+    );
+  object
+    .command("errors <keyspace> [type] [key]")
+    .description(
+      "show failing alarms, messages, timers and effects, and the last failed calls, with their errors, arguments and hosts",
+    )
+    .option("--command <name>", 'only this command, query or effect, or "alarm"')
+    .option("--follow", "go on, and print each new failure")
+    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: ErrorFlags) =>
+      run(async (call) => (await import("../object/errors.js")).showErrors(call, { keyspace, type, key }, flags))(),
+    );
+}
+
+function addTransferVerbs(object: Command, run: Run): void {
+  const loadTransfer = (): Promise<typeof import("../object/transfer.js")> => import("../object/transfer.js");
+  object
+    .command("export <keyspace> [file]")
+    .description("write all objects with their alarms and timers as lines of JSON, to a new file or to stdout")
+    .option("--type <name>", "only the objects of this type")
+    .option("--from <backup>", "read them from this backup; a directory of this machine needs no deployment")
+    .option("--force", "export even if messages between objects are pending; they are left out")
+    .action((name: string, file: string | undefined, flags: TransferFlags) =>
+      run(async (call) => (await loadTransfer()).exportObjects(call, name, file, flags))(),
+    );
+  object
+    .command("import <keyspace> <file>")
+    .description("create the objects of an export; existing ones stay as they are, so it can be repeated")
+    .option("--replace", "overwrite objects that exist")
+    .option("--type <names>", "only the objects of these types, separated by commas")
+    .option("--dry-run", "check every line, and write nothing")
+    .action((name: string, file: string, flags: TransferFlags) =>
+      run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
+    );
+}
+
+function addRepairVerbs(object: Command, run: Run): void {
+  const load = (): Promise<typeof import("../object/repair.js")> => import("../object/repair.js");
+  object
+    .command("retry <keyspace> [type] [key]")
+    .description("retry failing alarms, messages, timers and effects now, including those stopped for crashing a host")
+    .option("--command <name>", 'only this command or effect, or "alarm"')
+    .option("--dry-run", "only count them")
+    .action((keyspace: string, type: string | undefined, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).retryTasks(call, { keyspace, type, key }, flags))(),
+    );
+  object
+    .command("drop <keyspace> <type> [key]")
+    .description("discard failing alarms, messages, timers and effects permanently")
+    .option("--command <name>", 'only this command or effect, or "alarm"')
+    .option("--waiting", "also discard messages that have arrived and not run yet, and effects that wait or run")
+    .option("--dry-run", "only count them (the default without --yes)")
+    .option("--yes", "confirm the change")
+    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).dropTasks(call, { keyspace, type, key }, flags))(),
+    );
+  object
+    .command("remove <keyspace> <type> [key]")
+    .description(
+      "remove objects with their alarms, messages, timers and effects permanently, without running their code",
+    )
+    .option("--all", "all objects of the type, instead of one key")
+    .option("--dry-run", "only count them (the default without --yes)")
+    .option("--yes", "confirm the change")
+    .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>
+      run(async (call) => (await load()).removeObjects(call, { keyspace, type, key }, flags))(),
+    );
+}

@@ -1,0 +1,220 @@
+/** Definitions of the commands that query or change a running deployment. Other files implement them. */
+import type { Command } from "commander";
+import { changeLimits, type LimitFlags } from "../admin/limits.js";
+import { type LeadFlags, type MoveFlags, moveLeader, moveReplica } from "../admin/moves.js";
+import {
+  type AdoptFlags,
+  acknowledge,
+  adoptShard,
+  type ChangeFlags,
+  cancelOperation,
+  changeShard,
+  deleteShard,
+  drainHosts,
+  type HoldFlags,
+  type HostFlags,
+  holdShard,
+  type MaintenanceFlags,
+  maintainHosts,
+  type OrderFlags,
+  releaseShard,
+  removeHosts,
+  setScheduler,
+  undrainHosts,
+} from "../admin/orders.js";
+import type { RecoverShardFlags } from "../admin/recover.js";
+import { type ScrubFlags, scrubShards } from "../admin/scrub.js";
+import { changeDefaults, type DefaultsFlags, withMemberFlags } from "../admin/shard-defaults.js";
+import {
+  type HostListFlags,
+  type OperationFlags,
+  showEvents,
+  showHosts,
+  showOperation,
+  showOperations,
+  showStatus,
+  waitForOperation,
+} from "../admin/show.js";
+import { type PlanFlags, showPlan } from "../admin/show-plan.js";
+import type { Run } from "../common/call.js";
+import { idOf } from "../common/words.js";
+import { addBackupVerbs } from "./backup.js";
+
+export function addOperateVerbs(program: Command, run: Run): void {
+  program
+    .command("status")
+    .description("show masters, hosts and shards, and why nothing is being repaired")
+    .action(run(({ output, admin }) => showStatus(output, admin)));
+  program
+    .command("plan")
+    .description("show current and blocked actions of the masters, with reasons; changes nothing")
+    .option("--dry-run", "calculate a new plan, as if the scheduler were not paused")
+    .option("--shard <shard>", "show only one shard")
+    .action((flags: PlanFlags) => run(({ output, admin }) => showPlan(output, admin, flags))());
+  addHostVerbs(program.command("host").description("list, drain and remove hosts"), run);
+  const op = program.command("op").description("list, follow and cancel operations, such as repairs and moves");
+  op.command("list")
+    .description("list operations in progress")
+    .option("--all", "include finished ones")
+    .option("--shard <shard>", "show only those of one shard")
+    .action((flags: OperationFlags) => run(({ output, admin }) => showOperations(output, admin, flags))());
+  op.command("show <operation>")
+    .description("show the steps and the progress of an operation")
+    .action((id: string) => run(({ output, admin }) => showOperation(output, admin, id))());
+  op.command("wait <operation>")
+    .description("wait until an operation has ended; exit with 1 unless it succeeded")
+    .action((id: string) => run(({ output, admin }) => waitForOperation(output, admin, id))());
+  explained(op.command("cancel <operation>"))
+    .description("cancel an operation, and remove what it has created")
+    .option("--hold <duration>", "how long to leave the shard unchanged afterwards", "10m")
+    .action((id: string, flags: HoldFlags) => run(({ output, admin }) => cancelOperation(output, admin, id, flags))());
+  const scheduler = program.command("scheduler").description("pause and resume all changes by the masters");
+  explained(scheduler.command("pause"))
+    .description("suspend all operations; replicas are still restarted in place")
+    .action((flags: OrderFlags) => run(({ output, admin }) => setScheduler(output, admin, true, flags))());
+  explained(scheduler.command("resume"))
+    .description("resume operations")
+    .action((flags: OrderFlags) => run(({ output, admin }) => setScheduler(output, admin, false, flags))());
+  planned(scheduler.command("limits"))
+    .description("show or change the limits on concurrent work; a change applies immediately to all masters")
+    .option("--copies <number>", "concurrent copies of replicas, for repairs and for balancing")
+    .option(
+      "--copies-per-host <number>",
+      "concurrent copies to one host; a quarter of them may be repairs of 4 MiB or more",
+    )
+    .option("--restarts-per-host <number>", "concurrent restarts of replicas on one host")
+    .option("--requests-per-host <number>", "concurrent requests to one host")
+    .option(
+      "--snapshot-bandwidth <size>",
+      "snapshot bytes per second of each host, such as 20MB; overrides the host's setting",
+    )
+    .option("--reset", "reset all limits that are not given to their defaults")
+    .action((flags: LimitFlags) => run((call) => changeLimits(call, flags))());
+  program
+    .command("events")
+    .description("show recent events")
+    .option("--after <sequence>", "show only events after this one")
+    .action(({ after = "0" }: { after?: string }) =>
+      run(({ output, admin }) => showEvents(output, admin, { after: String(idOf("after", after)) }))(),
+    );
+  addRecoverVerb(program, run);
+  addBackupVerbs(program, run);
+}
+
+function addRecoverVerb(program: Command, run: Run): void {
+  explained(program.command("recover [shard...]"))
+    .description("recover shards after a permanent loss of quorum, each from one survivor (default: all such shards)")
+    .option("--survivor <replica>", "survivor of a single shard; no other one may have more entries")
+    .option("--give-up <hosts>", "hosts, separated by commas, whose replicas count as lost even though they run")
+    .option("--dry-run", "show the survivors and the losses, and do nothing")
+    .option("--out <file>", "write the plan to a file, and do nothing else")
+    .option("--plan <file>", "execute the plan of this file")
+    .option("--yes <hash>", "confirm the plan with this hash without asking")
+    .option("--wait", "wait until the shards have all their voters again")
+    .action((words: string[], flags: RecoverShardFlags) =>
+      run(async (call) => {
+        const { recoverShards } = await import("../admin/recover.js");
+        await recoverShards(call, words, flags);
+      })(),
+    );
+}
+
+function explained(command: Command): Command {
+  return command.option("--reason <text>", "reason, which is recorded and shown to other operators");
+}
+
+function planned(command: Command): Command {
+  return explained(command).option("--dry-run", "only show the effect");
+}
+
+/** A command that takes hosts by name, by machine, or both. */
+function onHosts(host: Command, verb: string): Command {
+  return host.command(`${verb} [host...]`).option("--machine <name>", "all hosts of this machine");
+}
+
+function addHostVerbs(host: Command, run: Run): void {
+  host
+    .command("list")
+    .description("show all hosts, their states and the reasons")
+    .option("--machines", "one row for each machine, which may run several hosts")
+    .action((flags: HostListFlags) => run((call) => showHosts(call, flags))());
+  const act = (action: (call: Parameters<Parameters<Run>[0]>[0]) => unknown) => run(action)();
+  planned(onHosts(host, "drain"))
+    .description("move all replicas off these hosts, leaders first")
+    .option("--force", "even if some replicas cannot be moved")
+    .option("--wait", "wait until they are empty, and show the progress")
+    .action((ids: string[], flags: HostFlags) => act((call) => drainHosts(call, ids, flags)));
+  explained(onHosts(host, "undrain"))
+    .description("end a drain or maintenance; moved replicas do not return")
+    .action((ids: string[], flags: HostFlags) => act((call) => undrainHosts(call, ids, flags)));
+  planned(onHosts(host, "maintenance"))
+    .description("move leaders off these hosts, and postpone the replacement of their replicas")
+    .option("--for <duration>", "time after which it ends automatically", "30m")
+    .option("--force", "even if shards would lose their quorum without these hosts")
+    .action((ids: string[], flags: MaintenanceFlags) => act((call) => maintainHosts(call, ids, flags)));
+  planned(onHosts(host, "remove"))
+    .description("remove hosts permanently; their ids cannot be reused (without --yes: only show the effect, and fail)")
+    .option("--force", "even if the host still has replicas, which then count as lost")
+    .option("--yes", "confirm the change")
+    .action((ids: string[], flags: HostFlags) => act((call) => removeHosts(call, ids, flags)));
+  explained(onHosts(host, "acknowledge"))
+    .description("declare silent hosts lost in a large outage, so that their shards are repaired")
+    .option("--undo", "withdraw the declaration")
+    .action((ids: string[], flags: HostFlags & { undo?: boolean }) => act((call) => acknowledge(call, ids, flags)));
+}
+
+/** Commands that change shards. */
+export function addShardOrderVerbs(shard: Command, run: Run): void {
+  planned(shard.command("change [shard]"))
+    .description("change the specification of a shard, or of all that match; the masters apply it step by step")
+    .option("--all-named <pattern>", "change all shards whose name matches; * matches any text")
+    .option("--all-of-app <name>", "change all shards of this app")
+    .option("--all-placed <rule>", "change all shards that have this placement rule")
+    .option("--name <name>", "new name")
+    .option("--voters <number>", "number of voters")
+    .option("--non-voters <number>", "number of non-voting replicas")
+    .option("--witnesses <number>", "number of witnesses, which vote but hold no data")
+    .option("--place <rule...>", "new placement rules, which replace the existing ones")
+    .option("--no-place", "remove the placement rules")
+    .option("--force", "even if there are not enough hosts")
+    .option("--revision <number>", "fail if the specification has another revision; see shard show")
+    .action((id: string | undefined, flags: ChangeFlags) => run((call) => changeShard(call, id, flags))());
+  planned(withMemberFlags(shard.command("defaults")))
+    .description("show or change the default members and placement rules of new shards")
+    .option("--reset", "reset whatever is not given: three voters, no other members, no rules")
+    .action((flags: DefaultsFlags) => run((call) => changeDefaults(call, flags))());
+  planned(shard.command("move <shard>"))
+    .description("move one replica to a host of your choice; balancing does not move it back")
+    .requiredOption("--from <host>", "the host of the replica")
+    .requiredOption("--to <host>", "its new host")
+    .option("--force", "even if it shares a zone, machine or label with more members there")
+    .option("--wait", "wait until it has moved; exit with 1 if the move fails")
+    .action((id: string, flags: MoveFlags) => run((call) => moveReplica(call, id, flags))());
+  planned(shard.command("lead <shard>"))
+    .description(
+      "transfer leadership to the voter on a host of your choice; balancing leaves it there for some minutes",
+    )
+    .requiredOption("--on <host>", "the host of the voter")
+    .action((id: string, flags: LeadFlags) => run((call) => moveLeader(call, id, flags))());
+  planned(shard.command("adopt <id>"))
+    .description("manage a shard that was started manually, with its current members")
+    .option("--name <name>", "name of the shard")
+    .action((id: string, flags: AdoptFlags) => run((call) => adoptShard(call, id, flags))());
+  planned(shard.command("delete <shard>"))
+    .description("delete a shard permanently, with its data (without --yes: only show the effect, and fail)")
+    .option("--yes", "confirm the change")
+    .action((id: string, flags: OrderFlags) => run((call) => deleteShard(call, id, flags))());
+  explained(shard.command("hold <shard>"))
+    .description("suspend the operations of a shard for a while")
+    .requiredOption("--for <duration>", "time after which it ends automatically")
+    .action((id: string, flags: HoldFlags) => run((call) => holdShard(call, id, flags))());
+  explained(shard.command("scrub [shard...]"))
+    .description(
+      "compare the states of all replicas, of all shards if none is named; a minority that differs is replaced",
+    )
+    .option("--release", "let diverged replicas of these shards run again")
+    .action((ids: string[], flags: ScrubFlags) => run((call) => scrubShards(call, ids, flags))());
+  explained(shard.command("release <shard>"))
+    .description("end a hold")
+    .action((id: string, flags: OrderFlags) => run((call) => releaseShard(call, id, flags))());
+}

@@ -1,0 +1,206 @@
+/**
+ * Finds options that a command would accept and then ignore, before the command runs.
+ *
+ * Invariant: no option is ignored silently. A command is refused if it would do something else than its options say.
+ * If its result is right all the same, it runs and prints a warning. Commands that run a process are never refused
+ * here, because a process that has started once must start again after an upgrade.
+ */
+import type { Command } from "commander";
+import { OpError } from "../../../shared/errors.js";
+
+/** The values of each option on the command line, in order, by its name without dashes. A switch has the value "". */
+type Given = ReadonlyMap<string, readonly string[]>;
+
+interface Finding {
+  readonly text: string;
+  readonly refuses: boolean;
+}
+
+type Rule = (given: Given) => Finding | undefined;
+
+const refusal = (text: string): Finding => ({ text, refuses: true });
+const warning = (text: string): Finding => ({ text, refuses: false });
+
+/** The protocol takes 0 for a number that is not given. */
+function notZero(name: string, advice: string, finding = refusal): Rule {
+  return (given) => (/^\s*0+\s*$/.test(last(given, name) ?? "") ? finding(`--${name} is 0, ${advice}`) : undefined);
+}
+
+/** An empty text usually comes from a variable of the shell that is not set. */
+function notEmpty(name: string, advice: string, finding = refusal): Rule {
+  return (given) => (last(given, name)?.trim() === "" ? finding(`--${name} is empty, ${advice}`) : undefined);
+}
+
+function notWith(name: string, other: string, finding = refusal): Rule {
+  const text = `--${name} has no effect together with --${other}: leave one of them out`;
+  return (given) => (given.has(name) && given.has(other) ? finding(text) : undefined);
+}
+
+function onlyWith(name: string, other: string, finding = refusal): Rule {
+  return (given) =>
+    given.has(name) && !given.has(other) ? finding(`--${name} has no effect without --${other}`) : undefined;
+}
+
+function unused(...names: readonly string[]): Rule[] {
+  return names.map((name) => (given) => (given.has(name) ? warning(`--${name} has no effect here`) : undefined));
+}
+
+const LOCAL = unused("master", "timeout", "config");
+const HTTP = notWith("http", "http-address", warning);
+const LABELS = [
+  notEmpty("label", "so it adds no label", warning),
+  notEmpty("app-module", "so it adds no app", warning),
+];
+const PROCESS: readonly Rule[] = [
+  ...unused("timeout"),
+  ...LABELS,
+  HTTP,
+  (given) =>
+    given.has("master")
+      ? warning("--master has no effect here: a process takes --masters, with the Raft ports of the masters")
+      : undefined,
+];
+const PLACE = notWith("place", "no-place");
+const DIRECT = notWith("master", "api", warning);
+const ONE_SHARD = notZero("shard", "expected the id or the name of a shard; leave it out to see all shards");
+const DATA = [...LOCAL, notEmpty("data", "expected a directory"), notEmpty("wal-dir", "expected a directory")];
+const ORDER = unused("master", "timeout");
+const LIMITS = ["copies", "copies-per-host", "restarts-per-host", "requests-per-host"];
+const BACKUP = [
+  notZero("keep", "so all backups are kept", warning),
+  ...["to", "keep", "no-wait"].map((name) => notWith(name, "download")),
+  ...["to", "download"].map((name) => notEmpty(name, "expected a directory")),
+];
+
+function onlyWithCopy(name: string, finding = refusal): Rule {
+  const text = `--${name} has no effect without --as or --everything`;
+  return (given) => (given.has(name) && !given.has("as") && !given.has("everything") ? finding(text) : undefined);
+}
+
+const RULES: Readonly<Record<string, readonly Rule[]>> = {
+  demo: [...LOCAL, notEmpty("keep", "expected a directory")],
+  dev: [...LOCAL, notEmpty("data", "expected a directory")],
+  broker: [...LOCAL, notEmpty("host", "so the broker listens on all addresses", warning)],
+  completion: [...LOCAL, ...unused("json")],
+  init: unused("master", "timeout"),
+  "cluster found": ORDER,
+  "cluster grow": ORDER,
+  master: PROCESS,
+  nodehost: PROCESS,
+  serve: PROCESS,
+  "config print": PROCESS,
+  "master backup": BACKUP,
+  "backup create": BACKUP,
+  restore: [
+    ...["keyspace", "shard"].map((name) => onlyWith(name, "as")),
+    ...["app", "storage", "voters", "non-voters", "witnesses", "place", "no-place"].map((name) => onlyWithCopy(name)),
+    onlyWithCopy("force", warning),
+    notWith("shard", "keyspace"),
+    notWith("as", "everything"),
+    PLACE,
+  ],
+  "master recover": [
+    onlyWith("lineage", "from"),
+    onlyWith("deployment", "confirm"),
+    onlyWith("reason", "confirm", warning),
+    onlyWith("master", "confirm", warning),
+    notWith("yes", "confirm", warning),
+  ],
+  plan: [ONE_SHARD],
+  "op list": [ONE_SHARD],
+  "scheduler limits": LIMITS.map((name) => notZero(name, "expected at least 1; scheduler pause stops all changes")),
+  recover: [notWith("survivor", "plan"), notZero("survivor", "expected the id of a replica")],
+  "shard create": [PLACE, notEmpty("key", "expected a text that identifies this order")],
+  "shard change": [PLACE, notZero("revision", "expected the revision that shard show prints")],
+  "shard defaults": [PLACE],
+  "shard export": [DIRECT, notEmpty("to", "expected the absolute path of a new directory")],
+  "keyspace create": [PLACE, notZero("shards", "expected at least 1")],
+  "keyspace change": [PLACE],
+  "kv get": [DIRECT, notWith("raw", "json", warning)],
+  ...Object.fromEntries(["list", "put", "append", "delete", "cas"].map((verb) => [`kv ${verb}`, [DIRECT]])),
+  "data inspect": DATA,
+  "data shrink": [...DATA, notEmpty("target", "expected an address")],
+  "data reconfigure": [...DATA, onlyWith("force", "survivors", warning)],
+  "data import": DATA,
+  "data checkdisk": LOCAL,
+};
+
+/** Commands that run a process, or show its settings. */
+const PROCESSES: ReadonlySet<string> = new Set(["master", "nodehost", "serve", "broker", "config print"]);
+
+/** Options that choose what a command acts on. Whoever gives one twice means both, and would get only the last. */
+const SELECTORS: ReadonlySet<string> = new Set([
+  ...["machine", "host", "shard", "replica", "type", "all-named", "all-of-app", "all-placed"],
+  ...["as", "keyspace", "download"],
+  ...["from", "to", "on", "data", "file", "plan", "survivor", "survivors", "members", "masters"],
+]);
+
+/** Checks the options of every command of `program` before it runs. Refusals are DL_ERR_INVALID_ARGUMENT. */
+export function checkOptionsOf(program: Command, note: (text: string) => void): void {
+  const given = new Map<Command, Map<string, string[]>>();
+  const record = (command: Command): void => {
+    const own = new Map<string, string[]>();
+    given.set(command, own);
+    for (const name of command.options.map((option) => option.name())) {
+      command.on(`option:${name}`, (value: string | undefined) =>
+        own.set(name, [...(own.get(name) ?? []), value ?? ""]),
+      );
+    }
+    for (const verb of command.commands) record(verb);
+  };
+  record(program);
+  program.hook("preAction", (_program, command) => {
+    const findings = findingsOf(command, (one) => given.get(one) ?? new Map());
+    const refused = findings.filter(({ refuses }) => refuses).map(({ text }) => text);
+    if (refused.length > 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", refused.join("; "));
+    for (const { text } of findings) note(`warning: ${text}`);
+  });
+}
+
+function findingsOf(command: Command, givenTo: (command: Command) => Given): Finding[] {
+  const chain: Command[] = [];
+  for (let one: Command | null = command; one !== null; one = one.parent) chain.unshift(one);
+  const path = chain
+    .slice(1)
+    .map((one) => one.name())
+    .join(" ");
+  const given: Given = new Map(chain.flatMap((one) => [...givenTo(one)]));
+  const master = path.startsWith("master ") ? command.parent : null;
+  return [
+    ...(RULES[path] ?? []).flatMap((rule) => rule(given) ?? []),
+    // The masters take an empty name for all keyspaces.
+    ...(/^(keyspace|object) /.test(path) && command.args[0] === ""
+      ? [refusal("the name of the keyspace is empty")]
+      : []),
+    ...chain.flatMap((one) => repeated(one, givenTo(one), one === command && !PROCESSES.has(path))),
+    ...(master === null ? [] : settingsBesideVerb(path, givenTo(master), given)),
+  ];
+}
+
+/** Values are not quoted, because they may be passwords. */
+function repeated(command: Command, given: Given, mayRefuse: boolean): Finding[] {
+  const single = command.options.filter((option) => !option.variadic && option.parseArg === undefined);
+  return single.flatMap((option) => {
+    const name = option.name();
+    if (new Set(given.get(name)).size < 2) return [];
+    const what = `--${name} is given several times`;
+    return mayRefuse && SELECTORS.has(name)
+      ? refusal(`${what}, expected once`)
+      : warning(`${what}: the last one counts`);
+  });
+}
+
+/** `master` parses the settings of a process wherever they stand, also after a verb such as `status`. */
+function settingsBesideVerb(path: string, settings: Given, given: Given): Finding[] {
+  const isRecovery = path === "master recover";
+  if (isRecovery && !given.has("confirm")) return [];
+  const finding = isRecovery || path === "master status" ? warning : refusal;
+  return [...settings.keys()].map((name) => {
+    const advice = name === "masters" ? ": --master names the masters to ask, by their API ports" : "";
+    return finding(`--${name} is a setting of a master's process, and has no effect on ${path}${advice}`);
+  });
+}
+
+function last(given: Given, name: string): string | undefined {
+  return given.get(name)?.at(-1);
+}

@@ -1,0 +1,34 @@
+/** Definitions of `drumline serve` and `drumline certificates`. Other files implement them. */
+import type { Command } from "commander";
+import type { Run } from "../common/call.js";
+import type { AddSettings, Flags } from "../common/settings.js";
+import type { CertificatesFlags } from "../local/certificates.js";
+
+/** Adds the commands. `serve` has the settings of hosts and of masters. */
+export function addServeVerbs(program: Command, run: Run, addSettings: AddSettings): void {
+  const serve = program
+    .command("serve [module]")
+    .description("run a module of objects with its master and host, and keep all data in one directory")
+    .option("--shards <number>", "shards of the keyspace main, fixed at the first start (default 12)")
+    .option("--storage <kind>", "where it keeps its objects, fixed at the first start: disk or memory (default)");
+  addSettings(serve, "serve").action((module: string | undefined, flags: Flags) =>
+    run(async ({ output, configPath }) => {
+      const { runServe } = await import("../serve/run-serve.js");
+      return await runServe(output, module, flags, configPath);
+    })(),
+  );
+  program
+    .command("certificates <dir> [machines...]")
+    .description("make or renew certificates for machines (a, or a=a.example,10.0.0.1) and callers; needs openssl")
+    .option(
+      "--client <name=role>",
+      "a caller; may be given several times (default: admin=admin and client=data)",
+      (value: string, before: readonly string[] = []) => [...before, value],
+    )
+    .action((dir: string, machines: readonly string[], flags: CertificatesFlags) =>
+      run(async ({ output }) => {
+        const { runCertificates } = await import("../local/certificates.js");
+        await runCertificates(output, dir, machines, flags);
+      })(),
+    );
+}

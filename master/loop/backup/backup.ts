@@ -1,0 +1,199 @@
+/**
+ * Makes one backup: exports a snapshot of every shard to a target (backup-targets.ts). The leading master exports shard
+ * 0. A host with a replica, preferably a follower, exports each other shard. The shards of a keyspace of objects are
+ * exported from states that fit together (keyspace-cut.ts).
+ *
+ *   <directory>/<deployment id>/<time>/shard-0, shard-7, …   each an export (nodehost/datadir/exported.ts)
+ *                                     /started.json          until the end: how many shards it should have
+ *                                     /backup.json           written last: contents and failures
+ *
+ * Invariant: the exports of a keyspace that counts as consistent all come from one cut.
+ */
+import type { ClientAccess } from "../../../shared/client/index.js";
+import { type Env, pause } from "../../../shared/env/env.js";
+import { errorText, isOpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
+import { type Index, MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
+import { isRestoring } from "../../db/index.js";
+import type { PlanView } from "../../plan/index.js";
+import type { Store } from "../members/store.js";
+import { BackupHosts, type PinnedSource, type Source } from "./backup-hosts.js";
+import type { BackupEntry } from "./backup-runs.js";
+import type { BackupTarget } from "./backup-targets.js";
+import { type Cut, cutKeyspace } from "./keyspace-cut.js";
+import { type Linked, linkedKeyspaces } from "./linked-keyspaces.js";
+
+export interface BackupOptions {
+  /** An absolute path. */
+  readonly directory: string;
+  /** True if it is the setting `backupDir`. The backups in that of the other masters then count among those to keep. */
+  readonly isBackupDir?: boolean;
+  /** Number of complete runs of this kind to keep, including this one. */
+  readonly keep: number;
+  /** Back up shard 0 only. */
+  readonly mastersOnly: boolean;
+}
+
+export interface BackupResult {
+  readonly directory: string;
+  readonly entries: readonly BackupEntry[];
+  readonly failed: number;
+  /** Older runs that were removed. */
+  readonly pruned: readonly string[];
+  /** What a restore may get wrong, although the backup has not failed. */
+  readonly warnings: readonly string[];
+}
+
+export interface BackupContext {
+  readonly env: Env;
+  readonly store: Store;
+  /** The newest view, because hosts come and go during a backup. */
+  readonly view: () => PlanView;
+  /** Credentials for calls to hosts. */
+  readonly access: ClientAccess;
+  readonly signal: AbortSignal;
+}
+
+export interface BackupJob {
+  readonly id: string;
+  readonly mastersOnly: boolean;
+  readonly target: BackupTarget;
+  /** The backup updates it. */
+  readonly progress: { done: number; total: number };
+  /** Called when shard 0 is exported. What it commits is not in the backup. */
+  readonly onMastersSaved: () => void;
+}
+
+interface Run extends BackupContext, BackupJob {
+  readonly hosts: BackupHosts;
+  readonly consistent: string[];
+  readonly warnings: string[];
+  readonly tried: Set<ShardId>;
+}
+
+/** Attempts for a shard, and cuts of a keyspace, whose host fails while it writes. */
+const ATTEMPTS = 3;
+/** How long an attempt waits for a replica that is saving another snapshot, and how often it asks. */
+const BUSY_MS = 60_000;
+const BUSY_POLL_MS = 250;
+
+/** The failure of one shard is recorded in its entry. Rejects if the target fails, or the backup is interrupted. */
+export async function runBackup(context: BackupContext, job: BackupJob): Promise<BackupResult> {
+  const { id, mastersOnly, target, progress } = job;
+  const { db } = context.view();
+  const shards = mastersOnly ? [] : [...db.shards.values()].filter((shard) => !shard.tombstone);
+  const single = new Set(shards.filter((shard) => !isRestoring(shard)).map(({ shardId }) => shardId));
+  progress.total = 1 + single.size;
+  const hosts = new BackupHosts(context.view, context.access, context.signal, context.env.timers);
+  const run: Run = { ...context, ...job, hosts, consistent: [], warnings: [], tried: new Set() };
+  const { consistent, warnings } = run;
+  if (single.size < shards.length)
+    warnings.push(`${shards.length - single.size} shards of unfinished restores are left out`);
+  await target.begin({ shards: progress.total, mastersOnly });
+  const entries = [await exportShard(run, MASTER_SHARD, () => mastersSource(run))];
+  job.onMastersSaved();
+  try {
+    for (const keyspace of linkedKeyspaces(db)) {
+      if (!keyspace.shardIds.every((shardId) => single.has(shardId))) continue;
+      for (const shardId of keyspace.shardIds) single.delete(shardId);
+      entries.push(...(await exportKeyspace(run, keyspace)));
+    }
+    entries.push(...(await exportShards(run, [...single])));
+  } finally {
+    hosts.close();
+  }
+  entries.sort((a, b) => a.shardId - b.shardId);
+  const failed = entries.filter((entry) => entry.error !== "").length;
+  const { deploymentId } = db;
+  const pruned = await target.finish({ id, deploymentId, mastersOnly, failed, consistent, warnings, entries });
+  return { directory: target.directory, entries, failed, pruned, warnings };
+}
+
+function mastersSource({ store: { host } }: Run): Source {
+  return { hostId: "", stream: () => host.streamExport(MASTER_SHARD) };
+}
+
+/** Exports each shard from its pin, or else as it is now. */
+async function exportShards(
+  run: Run,
+  shardIds: readonly ShardId[],
+  pins?: ReadonlyMap<ShardId, Source>,
+): Promise<BackupEntry[]> {
+  const one = async (shardId: ShardId): Promise<BackupEntry> => {
+    const pin = pins?.get(shardId);
+    if (pin !== undefined) return await exportShard(run, shardId, () => pin);
+    const failedOn: string[] = [];
+    for (;;) {
+      const entry = await exportShard(run, shardId, () => run.hosts.present(shardId, failedOn));
+      failedOn.push(entry.hostId);
+      if (entry.error === "" || failedOn.length === ATTEMPTS || !run.hosts.hasOther(shardId, failedOn)) return entry;
+    }
+  };
+  const { atOnce } = run.target;
+  const entries: BackupEntry[] = [];
+  for (let at = 0; at < shardIds.length; at += atOnce) {
+    entries.push(...(await Promise.all(shardIds.slice(at, at + atOnce).map(one))));
+  }
+  return entries;
+}
+
+async function exportShard(run: Run, shardId: ShardId, choose: () => Source): Promise<BackupEntry> {
+  let source: Source | undefined;
+  try {
+    source = choose();
+    const index = await saveWhenFree(run, shardId, source);
+    return { shardId, hostId: source.hostId, index, checked: true, error: "" };
+  } catch (error) {
+    run.signal.throwIfAborted();
+    run.target.checkWanted();
+    return { shardId, hostId: source?.hostId ?? "", index: 0, checked: false, error: errorText(error) };
+  } finally {
+    run.progress.done = run.tried.add(shardId).size;
+  }
+}
+
+/** A replica makes one snapshot at a time, and it may be the only one of its shard. */
+async function saveWhenFree({ env, target, signal }: Run, shardId: ShardId, source: Source): Promise<Index> {
+  const untilMs = env.now() + BUSY_MS;
+  for (;;) {
+    try {
+      return await target.save(shardId, source);
+    } catch (error) {
+      if (!isOpError(error) || error.code !== "DL_ERR_SYSTEM_BUSY" || env.now() >= untilMs) throw error;
+    }
+    await pause(env.timers, BUSY_POLL_MS, signal);
+    signal.throwIfAborted();
+    target.checkWanted();
+  }
+}
+
+/**
+ * A pin is lost with its host, and a later state of that shard would not fit the others. So the whole keyspace is cut
+ * again. Shards that cannot be pinned together are exported all the same, because their data is better than none.
+ */
+async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<BackupEntry[]> {
+  const { name, shardIds } = keyspace;
+  const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
+  const cut: Cut<PinnedSource> =
+    run.view().db.featureLevel < FEATURES.objectsOf03
+      ? { kind: "unsupported" }
+      : await cutKeyspace(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs);
+  if (cut.kind === "pinned") {
+    const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
+      for (const pin of cut.pins.values()) pin.close();
+    });
+    if (entries.every(({ error }) => error === "")) run.consistent.push(name);
+    else if (cut.pins.size > 0 && attempt < ATTEMPTS) return await exportKeyspace(run, keyspace, attempt + 1);
+    return entries;
+  }
+  const entries = await exportShards(run, shardIds);
+  if (cut.kind === "unsupported") {
+    const needed = `all masters and hosts run version ${versionOfLevel(FEATURES.objectsOf03)} or later`;
+    const what = "if it holds objects, a restore may lose messages between them, or repeat some";
+    run.warnings.push(`the shards of keyspace ${name} are not saved at one moment until ${needed}: ${what}`);
+    return entries;
+  }
+  const error = `exported, but not at one moment with the rest of keyspace ${name}; repeat the backup: ${cut.why}`;
+  return entries.map((entry) => (entry.error === "" ? { ...entry, error } : entry));
+}

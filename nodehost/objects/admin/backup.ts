@@ -1,0 +1,259 @@
+/** Works on the snapshot of an object shard as a stream, without a host: makes that of a copy, and reads its objects. */
+
+import { timerFields } from "../../../shared/client/objects/timer-transfer.js";
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import type { Row } from "../../../shared/objects/collection.js";
+import { type EncodedTimer, type ObjectRecord, PAGE, sizeOfTimer } from "../../../shared/objects/operations.js";
+import { decodeRowKey, encodeNumber, NUMBER_CHARS } from "../../../shared/objects/order.js";
+import { decodeValue, EXACT, encodeWith, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { pulled } from "../../../shared/pulled.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { Answers } from "../state/answers.js";
+import { readSentFrame } from "../state/outbox.js";
+import { PAUSE_ROW } from "../state/pause.js";
+import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
+import { bytesOfRow, readObject } from "../state/stored-object.js";
+import { objectOf, Tasks } from "../state/task-store.js";
+import { readTimer, TIMERS, type Timer } from "../state/timer-rows.js";
+import { encodedTimer, timerOfTask } from "./timer-transfer.js";
+
+type Chunks = AsyncIterable<Uint8Array>;
+
+const LENGTH_BYTES = 4;
+const HEAD_BYTES_MAX = 16 * 1024 * 1024;
+/** Memory for the rows that wait until their object is exported, and that of one row besides its key and value. */
+const WAITING_BYTES_MAX = 64 * 1024 * 1024;
+const ROW_BYTES = 100;
+
+/** True if this payload begins like that of an object shard. A backup names only the app of a shard. */
+export async function isObjectPayload(payload: Chunks): Promise<boolean> {
+  try {
+    for await (const _ of copiedPayload(payload, new Map())) return true;
+  } catch (error) {
+    if (!(error instanceof MalformedError)) throw error;
+  }
+  return false;
+}
+
+/** The log index of the last entry in this payload. Throws MalformedError. */
+export async function indexOfPayload(payload: Chunks): Promise<number> {
+  for await (const head of copiedPayload(payload, new Map())) {
+    return readHead(new ValueReader(head.subarray(LENGTH_BYTES))).index;
+  }
+  return 0;
+}
+
+/**
+ * The payload for a paused copy of the shard. `shardIds` has the id of each shard's copy. A message that was delivered
+ * and is still in its outbox comes again from the sender's copy, so the receiver must know its number under that id.
+ * Throws MalformedError if the payload is not that of an object shard.
+ */
+export async function* copiedPayload(payload: Chunks, shardIds: ReadonlyMap<ShardId, ShardId>): Chunks {
+  let start: Buffer | undefined = Buffer.alloc(0);
+  for await (const chunk of payload) {
+    if (start === undefined) {
+      yield chunk;
+      continue;
+    }
+    start = Buffer.concat([start, chunk]);
+    const end = LENGTH_BYTES + (start.length < LENGTH_BYTES ? 0 : start.readUInt32LE(0));
+    if (end > HEAD_BYTES_MAX) break;
+    if (start.length < end) continue;
+    yield copiedHead(new ValueReader(start.subarray(LENGTH_BYTES, end)), shardIds);
+    yield start.subarray(end);
+    start = undefined;
+  }
+  if (start !== undefined) throw new MalformedError("this is not a snapshot of objects");
+}
+
+/** The replicas that announced versions, and the backup that held the shard, belong to the original. */
+function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Uint8Array {
+  const head = readHead(r);
+  r.end();
+  const received = new Map<number, number>([PAUSE_ROW]);
+  for (const [from, last] of head.received) {
+    const copy = shardIds.get(from);
+    if (copy !== undefined) received.set(copy, last);
+  }
+  const w = new ValueWriter();
+  const frame = w.beginFrame();
+  writeHead(w, { ...head, received, announced: new Map(), holds: [] }).endFrame(frame);
+  return w.finish();
+}
+
+/** What a shard has beside the states of its objects. */
+export interface StoredWork {
+  readonly types: ReadonlySet<string>;
+  /** Messages that wait to be delivered or to run. */
+  readonly messages: number;
+  /** Effects that have not finished. */
+  readonly effects: number;
+  /** The timers that are due or have failed, and whether there are others. */
+  readonly dueTimers: readonly Timer[];
+  readonly hasTimers: boolean;
+  /** Times of the alarms, by type and key. */
+  readonly alarms: ReadonlyMap<string, number>;
+  /** The collections that have rows, by the beginning of their rows' keys. */
+  readonly collections: ReadonlyMap<string, Pick<ObjectRecord, "type" | "key" | "collection">>;
+}
+
+/** Throws MalformedError. */
+export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
+  const types = new Set<string>();
+  const tasks = new Tasks();
+  const collections = new Map<string, Pick<ObjectRecord, "type" | "key" | "collection">>();
+  let sent = 0;
+  let hasTimers = false;
+  await readParts(payload, {
+    object: (r) => {
+      const { type, key, extra } = readObject(r, String);
+      types.add(type);
+      for (const { id, name, size } of extra?.collections ?? []) {
+        if (size > 0) collections.set(encodeNumber(id), { type, key, collection: name });
+      }
+    },
+    row: (r) => {
+      if (readRow(r).space === TIMERS) hasTimers = true;
+    },
+    task: (r) => tasks.restore(r),
+    sent: (r) => {
+      readSentFrame(r);
+      sent += 1;
+    },
+  });
+  const alarms = [...tasks.all.values()].filter((task) => tasks.alarmOf(task.type, task.key) === task);
+  const times = new Map(alarms.map((task) => [objectOf(task), task.dueMs]));
+  const dueTimers = [...tasks.all.values()].flatMap((task) => timerOfTask(task) ?? []);
+  return {
+    types,
+    messages: tasks.messages + sent,
+    effects: tasks.effects,
+    dueTimers,
+    hasTimers,
+    alarms: times,
+    collections,
+  };
+}
+
+/** The rows of a collection that are read and not yet exported. */
+interface WaitingRows {
+  readonly rows: [key: string, value: string][];
+  bytes: number;
+}
+
+/**
+ * Yields the records in batches. A snapshot has its alarms and rows after its objects, and an export needs them before,
+ * so `readStoredWork` must come first, and the rows take a pass of their own.
+ */
+export async function* readStoredObjects(
+  payload: () => Chunks,
+  work: StoredWork,
+): AsyncIterable<readonly ObjectRecord[]> {
+  const timers = await readTimers(payload, work);
+  const waiting = new Map<string, WaitingRows>();
+  let waitingBytes = 0;
+  const take = (prefix: string): Row[] => {
+    const { rows = [], bytes = 0 } = waiting.get(prefix) ?? {};
+    waiting.delete(prefix);
+    waitingBytes -= bytes;
+    rows.sort(([a], [b]) => (a < b ? -1 : 1));
+    return rows.map(([key, value]) => ({ key: decodeRowKey(key), value: decodeValue(bytesOfRow(value)) }));
+  };
+  const row = (r: ValueReader, batch: ObjectRecord[]): void => {
+    const { space, key, value } = readRow(r);
+    const prefix = key.slice(0, NUMBER_CHARS);
+    const owner = space === "rows" ? work.collections.get(prefix) : undefined;
+    if (owner === undefined) return;
+    const ofOwner = waiting.get(prefix) ?? { rows: [], bytes: 0 };
+    waiting.set(prefix, ofOwner);
+    ofOwner.rows.push([key.slice(NUMBER_CHARS), value]);
+    ofOwner.bytes += ROW_BYTES + key.length + value.length;
+    waitingBytes += ROW_BYTES + key.length + value.length;
+    if (ofOwner.bytes >= PAGE.bytes || waitingBytes > WAITING_BYTES_MAX) batch.push({ ...owner, rows: take(prefix) });
+  };
+  const object = (r: ValueReader, batch: ObjectRecord[]): void => {
+    const { type, key, version, state: tree, extra } = readObject(r, String);
+    const wakeAt = work.alarms.get(objectOf({ type, key }));
+    const state = decodeValue(encodeWith(tree, "state", EXACT));
+    const named = (extra?.collections ?? []).map(({ name, id, last }) => [
+      name,
+      { last, rows: take(encodeNumber(id)) },
+    ]);
+    const collections = named.length > 0 && { collections: Object.fromEntries(named) };
+    const [first, ...others] = pagesOf(timers.get(extra?.life ?? 0) ?? []);
+    for (const page of others) batch.push({ type, key, ...timerFields(page) });
+    batch.push({
+      type,
+      key,
+      version,
+      state,
+      ...(wakeAt !== undefined && { wakeAt }),
+      ...timerFields(first),
+      ...collections,
+    });
+  };
+  if (work.collections.size > 0) yield* batchesOf(payload(), (batch) => ({ row: (r) => row(r, batch) }));
+  yield* batchesOf(payload(), (batch) => ({ object: (r) => object(r, batch) }));
+}
+
+/** All timers, by the life of their object. */
+async function readTimers(
+  payload: () => Chunks,
+  { dueTimers, hasTimers }: StoredWork,
+): Promise<Map<number, EncodedTimer[]>> {
+  const timers = new Map<number, EncodedTimer[]>();
+  const add = (timer: Timer): void => {
+    const own = timers.get(timer.life) ?? [];
+    own.push(encodedTimer(timer));
+    timers.set(timer.life, own);
+  };
+  for (const timer of dueTimers) add(timer);
+  const row = (r: ValueReader): void => {
+    const { space, key, value } = readRow(r);
+    if (space === TIMERS) add(readTimer(key, value));
+  };
+  if (hasTimers) await readParts(payload(), { row });
+  return timers;
+}
+
+function* pagesOf(timers: EncodedTimer[]): Iterable<EncodedTimer[]> {
+  let page: EncodedTimer[] = [];
+  let bytes = 0;
+  for (const timer of timers.sort((a, b) => (a.name < b.name ? -1 : 1))) {
+    page.push(timer);
+    bytes += sizeOfTimer(timer);
+    if (bytes < PAGE.bytes) continue;
+    yield page;
+    page = [];
+    bytes = 0;
+  }
+  if (page.length > 0) yield page;
+}
+
+/** Yields what the parts have added to the batch, after each chunk. */
+function batchesOf(
+  payload: Chunks,
+  partsOf: (batch: ObjectRecord[]) => Partial<SnapshotParts>,
+): AsyncIterable<readonly ObjectRecord[]> {
+  return pulled((send) => {
+    const batch: ObjectRecord[] = [];
+    async function* paced(): Chunks {
+      for await (const chunk of payload) {
+        yield chunk;
+        await send(batch.splice(0));
+      }
+    }
+    return readParts(paced(), partsOf(batch));
+  });
+}
+
+function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unknown> {
+  return readSnapshot(payload, new AbortController().signal, {
+    object: (r) => readObject(r, String),
+    row: readRow,
+    client: (r, version) => new Answers().restore(r, version),
+    task: (r) => new Tasks().restore(r),
+    sent: readSentFrame,
+    ...parts,
+  });
+}

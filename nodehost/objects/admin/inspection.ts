@@ -1,0 +1,106 @@
+/** Answers an operator's questions about one object, and about failing tasks. It runs no application. */
+import {
+  type EncodedFailure,
+  type EncodedInspection,
+  type FailingPage,
+  PAGE,
+  type TaskSelection,
+} from "../../../shared/objects/operations.js";
+import { EXACT, encodeWith } from "../../../shared/objects/value.js";
+import { readTaskError } from "../run/failures.js";
+import type { ReplicaPort } from "../run/replica-port.js";
+import { effectOf, isOfEffect, TaskKind } from "../state/task.js";
+import { ALARM, isMessage, isStopped, type Task } from "../state/task-store.js";
+import { hasName } from "./task-repair.js";
+import { timerPage } from "./timer-transfer.js";
+
+type Shard = Pick<ReplicaPort, "shardId" | "machine">;
+
+/** Tasks in one answer. Large arguments end it sooner. */
+const TASKS_MAX = 100;
+
+/** The stored state, not migrated, with its open work. */
+export function inspect(shard: Shard, type: string, key: string): EncodedInspection {
+  const { machine, shardId } = shard;
+  const stored = machine.find(type, key);
+  const alarm = machine.tasks.alarmOf(type, key);
+  const waiting: Task[] = [];
+  const failing: Task[] = [];
+  const effects: Task[] = [];
+  for (const task of machine.tasks.all.values()) {
+    if (task.key !== key || task.type !== type) continue;
+    if (task.failures > 0) failing.push(task);
+    else if (isMessage(task)) waiting.push(task);
+    if (isOfEffect(task)) effects.push(task);
+  }
+  const state = stored && encodeWith(stored.state, "state", EXACT);
+  const { timers, hasMore } = timerPage(machine, stored?.extra?.life ?? 0, undefined, TASKS_MAX);
+  const heads = stored?.extra?.collections ?? [];
+  const indexes = stored === undefined ? {} : machine.data.valuesOf(stored);
+  return {
+    shardId,
+    ...(stored && state && { state, version: stored.version, revision: stored.revision, sizeBytes: state.length }),
+    ...(heads.length > 0 && {
+      collections: Object.fromEntries(heads.map(({ name, size, last }) => [name, { size, last }])),
+    }),
+    ...(Object.keys(indexes).length > 0 && { indexes }),
+    ...(alarm && !isStopped(alarm) && { wakeAt: alarm.dueMs }),
+    ...(timers.length > 0 && { timers }),
+    ...(hasMore && { hasMoreTimers: true }),
+    ...(effects.length > 0 && { effects: pageOf(effects).map(openEffectOf), effectCount: effects.length }),
+    waitingCount: waiting.length,
+    waiting: pageOf(waiting).map(({ name, args }) => ({ name, args })),
+    failingCount: failing.length,
+    failing: pageOf(failing).map((task) => failureOf(shard, task)),
+  };
+}
+
+/** Takes tasks of all methods in turn, so that one with many failures hides no other. */
+export function failingPage(shard: Shard, { type, key, name }: TaskSelection): FailingPage {
+  const ranked: { readonly rank: number; readonly task: Task }[] = [];
+  let count = 0;
+  for (const method of shard.machine.tasks.failing.values()) {
+    const [first] = method.all;
+    if ((type ?? method.type) !== method.type || first === undefined || !hasName(first, name)) continue;
+    let rank = 0;
+    for (const task of method.all) {
+      if (key === undefined && rank === TASKS_MAX) break;
+      if ((key ?? task.key) !== task.key) continue;
+      if (rank < TASKS_MAX) ranked.push({ rank, task });
+      rank += 1;
+    }
+    count += key === undefined ? method.all.size : rank;
+  }
+  const tasks = ranked.sort((a, b) => a.rank - b.rank).map(({ task }) => task);
+  return { count, failing: pageOf(tasks).map((task) => failureOf(shard, task)) };
+}
+
+function openEffectOf(task: Task): NonNullable<EncodedInspection["effects"]>[number] {
+  const { kind, label: id = "", attempts = 0, runner } = task.detail ?? {};
+  const named = { name: effectOf(task), id, args: task.args };
+  if (kind === TaskKind.Result) return { ...named, state: "ended" };
+  return { ...named, state: runner === 0 ? "waiting" : "running", attempts };
+}
+
+function pageOf(tasks: readonly Task[]): Task[] {
+  let bytes = 0;
+  return tasks.slice(0, TASKS_MAX).filter(({ args }) => {
+    const fits = bytes < PAGE.bytes;
+    bytes += args.length;
+    return fits;
+  });
+}
+
+function failureOf({ shardId }: Shard, task: Task): EncodedFailure {
+  const { type, key, name, args, failures, dueMs, detail } = task;
+  return {
+    shardId,
+    type,
+    key,
+    ...(name === ALARM ? { kind: "alarm", name: "alarm" } : { kind: "message", name, args }),
+    ...(detail !== undefined && !isMessage(task) && { kind: isOfEffect(task) ? "effect" : "timer", id: detail.label }),
+    ...readTaskError(task.error),
+    failures,
+    ...(isStopped(task) ? { isStopped: true } : { dueMs }),
+  };
+}

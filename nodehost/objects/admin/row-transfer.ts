@@ -1,0 +1,90 @@
+/**
+ * One shard's part in exporting and importing rows. A small collection travels with its object. The rows of a large one
+ * are staged first, and the object takes them in the step that creates it, so nobody sees half of a collection.
+ */
+import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { countOf } from "../../../shared/objects/collection.js";
+import { invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
+import { type EncodedCollection, type EncodedRow, PAGE, sizeOfRow } from "../../../shared/objects/operations.js";
+import { decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
+import { decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
+import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { type CollectionChange, type RowChange, stageEntry } from "../state/data-changes.js";
+import type { ShardMachine } from "../state/machine.js";
+import { bytesOfRow, collectionOf, latin1Of, type Stored } from "../state/stored-object.js";
+
+const PAGE_ROWS = 4_096;
+
+/** The collections of an object, with the rows of those that fit into one page together. */
+export function exportedCollections(machine: ShardMachine, stored: Stored): EncodedCollection[] {
+  let bytes = 0;
+  return (stored.extra?.collections ?? []).map(({ name, id, size, last }) => {
+    const rows = size > PAGE_ROWS || bytes >= PAGE.bytes ? [] : pageOfRows(machine, id, "");
+    bytes += rows.reduce((sum, row) => sum + sizeOfRow(row), 0);
+    return rows.length === size && bytes < PAGE.bytes ? { name, last, rows } : { name, last, rows: [], isLarge: true };
+  });
+}
+
+export function exportedRows(machine: ShardMachine, { type, key, collection, after }: Plain): EncodedRow[] {
+  const head = collectionOf(machine.find(String(type), String(key)), String(collection));
+  const from = after === undefined ? "" : justAfter(encodeRowKey(after, "after"));
+  return head === undefined ? [] : pageOfRows(machine, head.id, from);
+}
+
+function pageOfRows({ data }: ShardMachine, id: number, from: string): EncodedRow[] {
+  const rows: EncodedRow[] = [];
+  let bytes = 0;
+  for (const key of data.rowKeys(id, { from }, PAGE_ROWS)) {
+    const row: EncodedRow = [decodeRowKey(key), bytesOfRow(data.row(id, key) ?? "")];
+    rows.push(row);
+    bytes += sizeOfRow(row);
+    if (bytes >= PAGE.bytes) break;
+  }
+  return rows;
+}
+
+/** Without rows it only checks that the type has the collection. */
+export async function stageRows(replica: ReplicaPort, fields: Plain, timeoutMs: number | undefined): Promise<void> {
+  const { definitions } = replica.machine;
+  const type = String(fields["type"]);
+  const definition = definitions.get(type);
+  if (definition === undefined) throw invalid(`${type}: expected type ${[...definitions.keys()].join(" or ")}`);
+  const rows = changesOf(fields["rows"], checkedName(definition, fields["collection"]));
+  if (rows.length === 0) return;
+  const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];
+  const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
+  await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
+}
+
+export function importedCollections(definition: ObjectDefinition, collections: unknown = []): CollectionChange[] {
+  if (!Array.isArray(collections)) throw invalid(`the collections of a ${definition.name} are no list`);
+  return collections.map((collection) => {
+    const { name: given, last, rows, staged } = isPlain(collection) ? collection : {};
+    const name = checkedName(definition, given);
+    return {
+      name,
+      isCleared: true,
+      last: countOf(last, `last of ${name}`),
+      staged: isPlain(staged) ? { id: String(staged["id"]), parts: countOf(staged["parts"], "parts") } : undefined,
+      rows: changesOf(rows, name),
+    };
+  });
+}
+
+function checkedName({ name: type, collections = {} }: ObjectDefinition, name: unknown): string {
+  if (typeof name === "string" && Object.hasOwn(collections, name)) return name;
+  const names = Object.keys(collections).join(" or ") || "none";
+  throw invalid(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
+}
+
+function changesOf(rows: unknown, name: string): RowChange[] {
+  if (!Array.isArray(rows)) throw invalid(`the rows of ${name} are no list`);
+  return rows.map((row) => {
+    const [key, value] = Array.isArray(row) ? row : [];
+    if (!(value instanceof Uint8Array) || decodeValue(value) === undefined) throw invalid(`a row of ${name} is empty`);
+    if (value.length <= LIMITS.objectRowBytesMax) return [encodeRowKey(key, `a key of ${name}`), latin1Of(value)];
+    const what = `a row of ${name} has ${value.length} bytes, at most ${LIMITS.objectRowBytesMax}`;
+    throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
+  });
+}

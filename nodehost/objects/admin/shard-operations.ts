@@ -1,0 +1,322 @@
+/**
+ * Operations on a whole object shard: delivery of messages, status, inspection, export, import, holds and an operator's changes.
+ * They travel as calls without a type, and every replica serves them. They bypass `authorize`, so the gRPC service
+ * demands role admin for them.
+ */
+
+import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { checkNotTooFar } from "../../../shared/objects/deadline.js";
+import { checkKey, checkState, invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
+import {
+  type Amendment,
+  type Delay,
+  type EncodedRecord,
+  type ExportPage,
+  type FailingTask,
+  type IndexStatus,
+  type ObjectShardStatus,
+  OUTCOMES_MAX,
+  PAGE,
+  sizeOfParts,
+} from "../../../shared/objects/operations.js";
+import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import {
+  decodeValue,
+  EXACT,
+  encodeValue,
+  encodeWith,
+  isExactAt,
+  isPlain,
+  type Plain,
+} from "../../../shared/objects/value.js";
+import type { CallOptions } from "../../api/call-options.js";
+import { type Application, stateOf, tooOld } from "../run/application.js";
+import { alarmOf } from "../run/context.js";
+import { readTaskError } from "../run/failures.js";
+import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { bindingOf, checkId, storedResult } from "../state/answers.js";
+import { type DataChanges, sweepEntry } from "../state/data-changes.js";
+import { holdEntry, LEVEL_3 } from "../state/entry.js";
+import { HoldState } from "../state/holds.js";
+import type { ShardMachine } from "../state/machine.js";
+import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "../state/outcome.js";
+import { isPaused, resumeEntry } from "../state/pause.js";
+import type { Stored } from "../state/stored-object.js";
+import { isStopped, objectOf, type Task } from "../state/task-store.js";
+import type { Inbox } from "../tasks/inbox.js";
+import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
+import { failingPage, inspect } from "./inspection.js";
+import { exportedCollections, exportedRows, importedCollections, stageRows } from "./row-transfer.js";
+import { amend } from "./task-repair.js";
+import { importedTimers, setTimers, timerPage } from "./timer-transfer.js";
+
+/** The parts of a replica that operations use. */
+export interface Operated {
+  readonly replica: ReplicaPort;
+  readonly inbox: Inbox;
+  readonly application: Application;
+  delays(): Iterable<Delay>;
+}
+const HOLD_MAX_MS = 3_600_000;
+const FAILING_MAX = 100;
+
+export async function runOperation(parts: Operated, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
+  const result = await resultOf(parts, call, options);
+  return { value: encodeValue(result, call.name), index: parts.replica.machine.index };
+}
+
+async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions): Promise<unknown> {
+  const { replica, inbox } = parts;
+  const { name } = call;
+  const argument = decodeValue(call.args);
+  if (name === "deliver" && argument instanceof Uint8Array) return await inbox.deliver(argument);
+  await replica.readPoint(options);
+  replica.checkReadable();
+  const { machine } = replica;
+  const fields = isPlain(argument) ? argument : {};
+  const { type, records, replace } = fields;
+  const after = typeof fields["after"] === "string" ? fields["after"] : undefined;
+  if (name === "status") {
+    const ahead = aheadMs(replica);
+    const delays = [...parts.delays()].slice(0, FAILING_MAX);
+    return { ...statusOf(replica), delays, ...(ahead > NOTABLE_AHEAD_MS && { aheadMs: ahead }) };
+  }
+  if (name === "export") return pageOf(machine, { type: String(type), after, exact: fields["exact"] === true });
+  if (name === "keys") return keysOf(machine, String(type), after, String(fields["prefix"] ?? ""));
+  if (name === "inspect") return inspect(replica, String(type), String(fields["key"]));
+  if (name === "failing") return failingPage(replica, fields);
+  if (name === "rows") return exportedRows(machine, fields);
+  if (name === "timers")
+    return timerPage(machine, machine.find(String(type), String(fields["key"]))?.extra?.life ?? 0, after);
+  if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
+    // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
+    if (
+      replica.level() >= LEVEL_3 ||
+      records.some((record) => isPlain(record) && ("collections" in record || "timers" in record))
+    ) {
+      await demandLevel(replica, options);
+    }
+    const outcomes = records.map((record) => outcomeOf(parts, record, replace === true));
+    const written = await importPage(replica, outcomes, call, options);
+    // The rows of an object that was skipped.
+    const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
+    if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
+    return written;
+  }
+  if (name === "resume") {
+    await demandLevel(replica, options);
+    return void (await commit(replica, resumeEntry(), options.timeoutMs));
+  }
+  if (name !== "amend" && name !== "hold" && name !== "release" && name !== "stage" && name !== "setTimers") {
+    throw invalid('the type of the object is "", expected the name given to defineObject');
+  }
+  await demandLevel(replica, options);
+  if (name === "stage") return await stageRows(replica, fields, options.timeoutMs);
+  if (name === "setTimers") return await setTimers(replica, fields, options.timeoutMs);
+  if (name === "amend") return await amend(replica, amendmentOf(fields), options.timeoutMs);
+  return await hold(replica, name, fields, options);
+}
+
+/** Keys with the same beginning are neighbours, and follow the key that is only this beginning. */
+function keysOf(machine: ShardMachine, type: string, after: string | undefined, prefix: string): readonly string[] {
+  if (prefix === "") return machine.keys(type, after, LIMITS.objectListMax);
+  const exact = after === undefined && machine.find(type, prefix) !== undefined ? [prefix] : [];
+  const longer = machine.keys(type, after ?? prefix, LIMITS.objectListMax - exact.length);
+  return [...exact, ...longer.filter((key) => key.startsWith(prefix))];
+}
+
+function amendmentOf(fields: Plain): Amendment {
+  const { action, type, key, name } = fields;
+  const isAction = action === "retry" || action === "drop" || action === "dropAll" || action === "remove";
+  const isNamed = [type, key, name].every((text) => text === undefined || typeof text === "string");
+  if (isAction && isNamed && (action === "retry" || type !== undefined)) return fields as Plain & Amendment;
+  throw invalid("the order names no type of objects, or its type, key or name is no text");
+}
+
+async function hold(
+  replica: ReplicaPort,
+  name: "hold" | "release",
+  { id, forMs = 0 }: Plain,
+  { timeoutMs }: CallOptions,
+): Promise<boolean | undefined> {
+  if (typeof id !== "string" || typeof forMs !== "number" || !(forMs >= 0 && forMs <= HOLD_MAX_MS)) {
+    throw invalid(`a hold needs an id, and a time of at most ${HOLD_MAX_MS} ms`);
+  }
+  const state = name === "hold" ? HoldState.Active : HoldState.Released;
+  await commit(replica, holdEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }), timeoutMs);
+  if (name === "hold") return undefined;
+  return replica.machine.holds.some((one) => one.id === id && one.state === HoldState.Released);
+}
+
+/**
+ * Resolves to the number of objects that were written. With a call id the entry also stores an answer, so that a
+ * repeated page overwrites nothing. A repeat that overtakes the first attempt is harmless, because of the revisions.
+ */
+async function importPage(
+  replica: ReplicaPort,
+  outcomes: readonly Outcome[],
+  call: ObjectCall,
+  { timeoutMs }: CallOptions,
+): Promise<unknown> {
+  const { machine } = replica;
+  const { id } = call;
+  if (id === undefined || outcomes.length > PAGE.records) {
+    return outcomes.length - (await commit(replica, encodeEntry(0, outcomes), timeoutMs)).value;
+  }
+  const now = shardTime(replica);
+  checkId(id);
+  checkNotTooFar(id, now);
+  const binding = bindingOf(call, id, now);
+  const stored = (): ObjectAnswer | undefined => {
+    const result = storedResult(machine.answers, { id, binding }, "import", now);
+    if (result instanceof OpError) throw result;
+    return result;
+  };
+  const known = stored();
+  if (known !== undefined) return decodeValue(known.value);
+  if (stagedOf(outcomes).some((staged) => machine.data.staged(staged.id)?.parts !== staged.parts)) {
+    throw new OpError("DL_ERR_INVALID_OPERATION", "the import has paused for so long that its rows were discarded");
+  }
+  const fitting = outcomes.filter(({ type, key, revision }) => (machine.find(type, key)?.revision ?? 0) === revision);
+  const value = encodeValue(new Set(fitting.map(objectOf)).size, "import");
+  const answer = { kind: AnswerKind.Returned, code: "", value };
+  const calls = [{ id, answer, binding: machine.level >= LEVEL_3 ? binding : undefined }];
+  const nothing = { tasks: [], sent: [], alarmMs: undefined, effect: EffectKind.None, size: 0, bytes: [] };
+  const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
+  const timeMs = replica.knowsTime() ? now : 0;
+  const { data = [] } = await commit(replica, encodeEntry(timeMs, [...outcomes, marker]), timeoutMs);
+  const refused = [...data].filter((position) => position < outcomes.length).length;
+  const first = refused < data.length ? stored() : undefined;
+  return first === undefined ? outcomes.length - refused : decodeValue(first.value);
+}
+
+function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly parts: number }[] {
+  return outcomes.flatMap(({ data }) => data?.collections.flatMap(({ staged }) => staged ?? []) ?? []);
+}
+
+function dataStatusOf({ data }: ShardMachine): Pick<ObjectShardStatus, "rows" | "indexes"> {
+  const { rows } = data.rowCounts();
+  const indexes = [...data.indexes].map(([type, { version, names, next, filled, failed, error }]): IndexStatus => {
+    return { type, version, names, isReady: next === undefined, filled, failed, error };
+  });
+  return { ...(rows > 0 && { rows }), ...(indexes.length > 0 && { indexes }) };
+}
+
+export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): ObjectShardStatus {
+  const { tasks, outbox, announced, written } = machine;
+  const timers = machine.data.timers.count + tasks.timers;
+  const failing = [
+    ...tasks.stopped,
+    ...[...tasks.all.values()].filter((task) => task.failures > 0 && !isStopped(task)),
+  ];
+  return {
+    shardId,
+    objects: Object.fromEntries(machine.counts()),
+    ...dataStatusOf(machine),
+    alarms: tasks.alarms,
+    messages: tasks.messages + outbox.all.size,
+    ...(timers > 0 && { timers }),
+    ...(tasks.effects > 0 && { effects: tasks.effects }),
+    ...(isPaused(machine) && { isPaused: true }),
+    written: Object.fromEntries(written),
+    versions: Object.fromEntries([...announced].map(([id, { versions }]) => [id, Object.fromEntries(versions)])),
+    failingCount: failing.length,
+    failing: failing.slice(0, FAILING_MAX).map(failingOf),
+  };
+}
+
+function failingOf(task: Task): FailingTask {
+  const { type, key, name, failures, dueMs } = task;
+  const { error } = readTaskError(task.error);
+  return { type, key, name: name || "alarm", failures, error, dueMs, ...(isStopped(task) && { isStopped: true }) };
+}
+
+function pageOf(machine: ShardMachine, { type, after, exact }: ExportPage): EncodedRecord[] {
+  const records: EncodedRecord[] = [];
+  let bytes = 0;
+  for (const key of machine.keys(type, after, PAGE.records)) {
+    const stored = machine.find(type, key);
+    if (stored === undefined || bytes >= PAGE.bytes) break;
+    const alarm = machine.tasks.alarmOf(type, key);
+    const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
+    const collections = exportedCollections(machine, stored);
+    const { timers, hasMore } = timerPage(machine, stored.extra?.life ?? 0);
+    if (collections.length + timers.length > 0 && exact !== true) {
+      const what = collections.length > 0 ? "collections" : "timers";
+      throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has ${what}: export it with version 0.3 or later`);
+    }
+    const more = { ...(alarm && { wakeAt: alarm.dueMs }), ...(collections.length > 0 && { collections }) };
+    const record = {
+      type,
+      key,
+      version: stored.version,
+      state,
+      ...more,
+      ...(timers.length > 0 && { timers }),
+      ...(hasMore && { hasMoreTimers: true as const }),
+    };
+    records.push(record);
+    bytes += state.length + key.length + sizeOfParts(record);
+  }
+  return records;
+}
+
+/** With revision 0 the outcome fits only if the object does not exist. */
+function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome {
+  const { machine } = parts.replica;
+  const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
+  checkKey(key);
+  const definition = machine.definitions.get(String(type));
+  const what = `${String(type)} ${JSON.stringify(key)}`;
+  if (definition === undefined) throw invalid(`${what}: expected type ${[...machine.definitions.keys()].join(" or ")}`);
+  const { version = definition.version } = rest;
+  if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
+    throw invalid(`${what} has version ${String(version)}, expected 1 to ${definition.version}, which the hosts have`);
+  }
+  const given = rest["exact"] ?? state;
+  const value = checkState(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
+  const bytes = isExactAt(machine.level) ? encodeWith(value, "state", EXACT) : encodeValue(value, "state");
+  if (bytes.length > LIMITS.objectStateBytesMax) {
+    throw new OpError(
+      "DL_ERR_PAYLOAD_TOO_BIG",
+      `${what} has ${bytes.length} bytes, at most ${LIMITS.objectStateBytesMax}`,
+    );
+  }
+  const revision = replace ? (machine.find(definition.name, key)?.revision ?? 0) : 0;
+  const effect = { alarmMs: alarmOf(wakeAt, definition), effect: EffectKind.Whole, size: bytes.length, bytes: [bytes] };
+  const stored = {
+    type: definition.name,
+    key,
+    state: value,
+    revision,
+    version,
+    size: 0,
+    extra: undefined,
+    hash: undefined,
+  };
+  const work = rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"]);
+  const data = dataOf(parts, definition, stored, rest["collections"]);
+  return { type: definition.name, key, revision, version, calls: [], tasks: [], sent: [], data, work, ...effect };
+}
+
+/** The rows and index values of an imported object, which replace all that it had. */
+function dataOf(
+  { replica: { machine }, application }: Operated,
+  definition: ObjectDefinition,
+  stored: Stored,
+  given: unknown,
+): DataChanges | undefined {
+  if (machine.level < LEVEL_3) return undefined;
+  const { type, key } = stored;
+  const refusal = tooOld(machine, definition);
+  if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+  const collections = importedCollections(definition, given);
+  const hasIndexes = definition.indexes !== undefined || machine.data.indexes.has(type);
+  if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.extra === undefined) return undefined;
+  const indexed = hasIndexes
+    ? application.indexed(definition, key, () => stateOf(stored, definition, machine.level))
+    : undefined;
+  if (typeof indexed === "string") throw invalid(`${type} ${JSON.stringify(key)} cannot be indexed: ${indexed}`);
+  return { isReset: true, collections, indexed };
+}

@@ -1,0 +1,88 @@
+/**
+ * An operator's changes of a shard that need no code of the application: run failing tasks again, drop tasks, remove
+ * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
+ */
+
+import type { AmendedPage, Amendment } from "../../../shared/objects/operations.js";
+import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { amendEntry } from "../state/entry.js";
+import { effectOf, isOfEffect, TaskKind } from "../state/task.js";
+import { isMessage, type Task } from "../state/task-store.js";
+
+const PAGE_TASKS = 10_000;
+const PAGE_OBJECTS = 1_000;
+/** New tasks may keep failing, and the order must end. */
+const ROUNDS_MAX = 20;
+
+export async function amend(replica: ReplicaPort, order: Amendment, timeoutMs?: number): Promise<AmendedPage> {
+  const { machine } = replica;
+  const { action, type = "", key, from = { afterId: 0, lastId: machine.tasks.lastId, afterKey: undefined } } = order;
+  const tasks = pageOf(replica, order, ({ id }) => id > from.afterId && id <= from.lastId);
+  let keys: readonly string[] = [];
+  if (action === "remove" && key === undefined) keys = machine.keys(type, from.afterKey, PAGE_OBJECTS);
+  else if (action === "remove" && key !== undefined && from.afterKey === undefined && machine.find(type, key))
+    keys = [key];
+  let count = order.dryRun ? tasks.length : await change(replica, order, { tasks, keys }, timeoutMs);
+  const isLast = tasks.length < PAGE_TASKS && keys.length < PAGE_OBJECTS;
+  if (isLast && !order.dryRun && action !== "retry")
+    count += await dropRenumbered(replica, { ...order, from }, timeoutMs);
+  const next = {
+    afterId: tasks.length === PAGE_TASKS ? (tasks.at(-1)?.id ?? 0) : from.lastId,
+    lastId: from.lastId,
+    afterKey: keys.at(-1) ?? from.afterKey,
+  };
+  return { tasks: count, objects: keys.length, next: isLast ? undefined : next };
+}
+
+/** A task gets a new id whenever it fails, so the pages miss those that have failed since the order began. */
+async function dropRenumbered(replica: ReplicaPort, order: Amendment, timeoutMs?: number): Promise<number> {
+  // A plain drop spares the tasks that fail for the first time.
+  const failuresMin = order.action === "drop" ? 2 : 1;
+  const lastId = order.from?.lastId ?? 0;
+  let count = 0;
+  for (let round = 0; round < ROUNDS_MAX; round++) {
+    const tasks = pageOf(replica, order, ({ id, failures }) => id > lastId && failures >= failuresMin);
+    if (tasks.length === 0) break;
+    count += await change(replica, order, { tasks, keys: [] }, timeoutMs);
+  }
+  return count;
+}
+
+function pageOf({ machine }: ReplicaPort, order: Amendment, isWanted: (task: Task) => boolean): Task[] {
+  const tasks: Task[] = [];
+  for (const task of machine.tasks.all.values()) {
+    if (tasks.length === PAGE_TASKS) break;
+    if (isWanted(task) && isSelected(task, order)) tasks.push(task);
+  }
+  return tasks;
+}
+
+/** Returns the number of tasks that it has dropped, or that have run again. */
+async function change(
+  replica: ReplicaPort,
+  { action, type = "" }: Amendment,
+  { tasks, keys }: { readonly tasks: readonly Task[]; readonly keys: readonly string[] },
+  timeoutMs?: number,
+): Promise<number> {
+  if (tasks.length + keys.length === 0) return 0;
+  const retryMs = action === "retry" ? Math.max(1, shardTime(replica)) : 0;
+  // Effects go with their object. Dropped before that, they would run its `failed`.
+  const dropped = action === "remove" ? tasks.filter((task) => !isOfEffect(task)) : tasks;
+  const changed = dropped.map(({ id }) => ({ id, retryMs, error: "" }));
+  const removed = keys.map((key) => ({ type, key }));
+  const { value: missed } = await commit(replica, amendEntry(changed, removed), timeoutMs);
+  return action === "retry" ? tasks.length : tasks.length - missed;
+}
+
+/** The name of an effect selects its `run`, `done` and `failed`. */
+export function hasName(task: Task, name: string | undefined): boolean {
+  return name === undefined || name === (task.name || "alarm") || (isOfEffect(task) && name === effectOf(task));
+}
+
+function isSelected(task: Task, { action, type, key, name }: Amendment): boolean {
+  if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !hasName(task, name)) return false;
+  // An effect that runs again already would be aborted.
+  if (action === "retry" && task.detail?.runner) return false;
+  const waits = isMessage(task) || task.detail?.kind === TaskKind.Effect;
+  return task.failures > 0 || action === "remove" || (action === "dropAll" && waits);
+}

@@ -1,0 +1,84 @@
+/** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
+import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
+import { type EncodedTimer, PAGE, sizeOfTimer, type TimerPage } from "../../../shared/objects/operations.js";
+import { isPlain, type Plain } from "../../../shared/objects/value.js";
+import { timeOf, timerName } from "../run/context.js";
+import { commit, type ReplicaPort } from "../run/replica-port.js";
+import type { ShardMachine } from "../state/machine.js";
+import { EffectKind, encodeEntry } from "../state/outcome.js";
+import { EXPIRY, TaskKind } from "../state/task.js";
+import type { WorkChange } from "../state/task-changes.js";
+import type { Task } from "../state/task-store.js";
+import type { Timer } from "../state/timer-rows.js";
+
+const PAGE_TIMERS = 1_000;
+/** A page does not fit if a command changes its object meanwhile. */
+const TRIES_MAX = 20;
+
+/** The timer that a task was, if any. */
+export function timerOfTask({ type, key, name, args, dueMs, detail }: Task): Timer | undefined {
+  if (detail?.kind !== TaskKind.Timer && detail?.kind !== TaskKind.Expiry) return undefined;
+  return { type, key, name, args, dueMs, life: detail.life, label: detail.label };
+}
+
+export function encodedTimer({ label, dueMs, name, args }: Timer): EncodedTimer {
+  return { name: label, time: dueMs, command: name, args };
+}
+
+/** The timers of an object after the one named `after`, by name, also those that are due or have failed. */
+export function timerPage(machine: ShardMachine, life: number, after?: string, limit = PAGE_TIMERS): TimerPage {
+  if (life === 0) return { timers: [], hasMore: false };
+  const due = machine.tasks.ownedBy(life).flatMap((task) => timerOfTask(task) ?? []);
+  const all = due.filter(({ label }) => after === undefined || label > after);
+  let bytes = 0;
+  for (const timer of machine.data.timers.of(life, limit + 1, after)) {
+    all.push(timer);
+    if (bytes >= PAGE.bytes) break;
+    bytes += sizeOfTimer(encodedTimer(timer));
+  }
+  const timers: EncodedTimer[] = [];
+  bytes = 0;
+  for (const timer of all.sort((a, b) => (a.label < b.label ? -1 : 1))) {
+    if (timers.length === limit || bytes >= PAGE.bytes) break;
+    timers.push(encodedTimer(timer));
+    bytes += sizeOfTimer(encodedTimer(timer));
+  }
+  return { timers, hasMore: timers.length < all.length };
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function importedTimers({ name: type, commands }: ObjectDefinition, given: unknown): WorkChange[] {
+  if (!Array.isArray(given)) throw invalid(`the timers of ${type} are no list`);
+  return given.map((timer) => {
+    const { name, time, command, args } = isPlain(timer) ? timer : {};
+    const dueMs = timeOf(time, name === "" ? EXPIRY : "a timer");
+    if (name === "") return { kind: TaskKind.Expiry, label: "", dueMs, name: EXPIRY, args: new Uint8Array(0) };
+    if (typeof command !== "string" || !Object.hasOwn(commands, command)) {
+      const names = Object.keys(commands).join(", ");
+      throw invalid(`a timer of ${type} has the command ${JSON.stringify(command)}, expected one of ${names}`);
+    }
+    if (!(args instanceof Uint8Array) || args.length > LIMITS.objectCallBytesMax) {
+      throw invalid(`the arguments of a timer of ${type} must have at most ${LIMITS.objectCallBytesMax} bytes`);
+    }
+    return { kind: TaskKind.Timer, label: timerName(name), dueMs, name: command, args };
+  });
+}
+
+/** Adds timers to an object that an import has written with its first ones. Without a key it only checks them. */
+export async function setTimers(replica: ReplicaPort, fields: Plain, timeoutMs?: number): Promise<void> {
+  const { machine } = replica;
+  const { key, timers } = fields;
+  const definition = machine.definitions.get(String(fields["type"]));
+  if (definition === undefined) throw invalid(`expected type ${[...machine.definitions.keys()].join(" or ")}`);
+  const work = importedTimers(definition, timers);
+  if (typeof key !== "string") return;
+  const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
+  for (let tries = 0; tries < TRIES_MAX; tries++) {
+    const revision = machine.find(definition.name, key)?.revision ?? 0;
+    const outcome = { ...nothing, type: definition.name, key, revision, work, effect: EffectKind.None };
+    if ((await commit(replica, encodeEntry(0, [outcome]), timeoutMs)).value === 0) return;
+  }
+  throw new OpError("DL_ERR_DROPPED", `commands keep changing ${definition.name} ${JSON.stringify(key)}`);
+}

@@ -1,0 +1,186 @@
+/**
+ * One attempt of an effect: calls the application's `run`, and ends when that settles, at the timeout, or when it is
+ * aborted. It ends once: whatever `run` does after that is ignored.
+ */
+import { setMaxListeners } from "node:events";
+import type { TimerHandle, Timers } from "../../../shared/env/env.js";
+import { errorText } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { invalid, isObjectDefinition, isRefusal } from "../../../shared/objects/define.js";
+import type { EffectContext, EffectDefinition } from "../../../shared/objects/definition.js";
+import { handleOf } from "../../../shared/objects/handle.js";
+import { decodeValue, ValueWriter } from "../../../shared/objects/value.js";
+import { type Application, failure, NO_ANSWER } from "../run/application.js";
+import { within } from "../run/context.js";
+import type { Scope } from "../run/effect-scope.js";
+import { type Answer, AnswerKind } from "../state/outcome.js";
+import { unknownOutcome, type Verdict } from "../state/task.js";
+import { effectNameOf, methodOf, type Task } from "../state/task-store.js";
+import type { InsideCalls } from "./inside-calls.js";
+
+/** The parts of a replica that an attempt uses. */
+export interface AttemptParts {
+  readonly application: Application;
+  readonly inside: Pick<InsideCalls, "call">;
+  readonly timers: Pick<Timers, "after">;
+  note(task: Task): void;
+  /** With a verdict, the effect is over whatever the answer says. */
+  onEnded(attempt: Attempt, answer: Answer, verdict?: Verdict): void;
+}
+
+export class Attempt implements Scope {
+  readonly task: Task;
+  readonly effect: EffectDefinition;
+  /** Counts from 1. */
+  readonly number: number;
+  readonly claimedMs: number;
+  state: "claimed" | "running" | "ended" = "claimed";
+  readonly #parts: AttemptParts;
+  #timer: TimerHandle | undefined;
+  /** Made when it is first needed, because it costs more than the rest of an attempt. */
+  #controller: AbortController | undefined;
+  #reason: Error | undefined;
+  /** Refusals that objects have given to `run`. They do not say that nothing has happened. */
+  #foreign: Set<string> | undefined;
+
+  constructor(task: Task, effect: EffectDefinition, claimedMs: number, parts: AttemptParts) {
+    this.task = task;
+    this.effect = effect;
+    this.number = (task.detail?.attempts ?? 0) + 1;
+    this.claimedMs = claimedMs;
+    this.#parts = parts;
+  }
+
+  get what(): string {
+    return methodOf(this.task);
+  }
+
+  get key(): string {
+    return this.task.key;
+  }
+
+  note(): void {
+    this.#parts.note(this.task);
+  }
+
+  mayLog(nowMs: number): boolean {
+    return this.#parts.application.effects.takeLogLine(this.what, nowMs) !== undefined;
+  }
+
+  begin(): void {
+    const { timeoutMs = LIMITS.objectEffectMs } = this.effect;
+    const { options } = this.#parts.application.effects;
+    const run = options.replaced?.get(effectNameOf(this.task)) ?? this.effect.run;
+    this.state = "running";
+    this.#timer = (options.timers ?? this.#parts.timers).after(timeoutMs, () => {
+      const text = `${this.what} has not ended within ${timeoutMs} ms`;
+      this.#end(failure(text));
+      this.abort(text, "TimeoutError");
+    });
+    const settled = this.#inScope(async () => await run(this.#context(), ...(decodeValue(this.task.args) as never[])));
+    settled.then(
+      (value) => this.#returned(value),
+      (error) => this.#threw(error),
+    );
+  }
+
+  /** Aborts the signal. It runs listeners of the application. */
+  abort(text: string, name = "AbortError"): void {
+    this.state = "ended";
+    this.#timer?.cancel();
+    this.#reason ??= new DOMException(text, name);
+    const controller = this.#controller;
+    if (controller !== undefined) this.#inScope(() => controller.abort(this.#reason));
+  }
+
+  #inScope<T>(run: () => T): T {
+    const { scopes } = this.#parts.application.effects.options;
+    return scopes === undefined ? run() : scopes.enter(this, run);
+  }
+
+  #signal(): AbortSignal {
+    if (this.#controller === undefined) {
+      this.#controller = new AbortController();
+      // Each open call of `object` listens.
+      setMaxListeners(0, this.#controller.signal);
+      if (this.#reason !== undefined) this.#controller.abort(this.#reason);
+    }
+    return this.#controller.signal;
+  }
+
+  #context(): EffectContext {
+    const signal = (): AbortSignal => this.#signal();
+    return {
+      id: this.task.detail?.label ?? "",
+      key: this.task.key,
+      attempt: this.number,
+      get signal() {
+        return signal();
+      },
+      object: (type, key) => this.#handle(type, key) as never,
+    };
+  }
+
+  #handle(type: unknown, key: string): unknown {
+    const { application, inside } = this.#parts;
+    const { scopes } = application.effects.options;
+    const name = isObjectDefinition(type) ? type.name : type;
+    if (typeof name !== "string" || name === "") throw invalid("the first argument of object is no definition or name");
+    return handleOf(name, key, {
+      call: async (message) => {
+        const call = () => inside.call(message, this.#signal());
+        const answer = await (scopes === undefined ? call() : scopes.leave(call));
+        if (answer.refusal !== undefined) this.#foreign = (this.#foreign ?? new Set()).add(answer.refusal);
+        return answer;
+      },
+      watch: () => {
+        throw invalid("an effect cannot watch: call the query");
+      },
+    });
+  }
+
+  #returned(value: unknown): void {
+    if (this.state !== "running") return;
+    // Nothing takes the result, so it may be anything, such as the Response of `fetch`.
+    if (this.effect.done === undefined) {
+      this.#end(NO_ANSWER, NO_ANSWER);
+      return;
+    }
+    try {
+      const writer = new ValueWriter(2 * LIMITS.objectResultBytesMax).begin(`the result of ${this.what}`);
+      const answer = {
+        kind: AnswerKind.Returned,
+        code: "",
+        value: within(LIMITS.objectResultBytesMax, writer.value(value)),
+      };
+      this.#end(answer, answer);
+    } catch (error) {
+      // The effect has happened, and another attempt would end the same way.
+      const answer = failure(errorText(error));
+      this.#end(answer, unknownOutcome("result", answer.code));
+    }
+  }
+
+  #threw(error: unknown): void {
+    if (this.state !== "running") return;
+    const answer = this.#answerTo(error);
+    this.#end(answer, answer.kind === AnswerKind.Refused ? answer : undefined);
+  }
+
+  #answerTo(error: unknown): Answer {
+    try {
+      if (isRefusal(error) && this.#foreign?.has(error.code) === true) {
+        return failure(`${this.what} did not catch the refusal "${error.code}" of an object that it called`);
+      }
+      return this.#parts.application.failed(error, this.what, this.key, false);
+    } catch {
+      return failure(`${this.what} has thrown a value that cannot be read`);
+    }
+  }
+
+  #end(answer: Answer, verdict?: Verdict): void {
+    this.state = "ended";
+    this.#timer?.cancel();
+    this.#parts.onEnded(this, answer, verdict);
+  }
+}

@@ -1,0 +1,93 @@
+/**
+ * The effects that wait for an attempt, on the replica that runs commands. Those that are due take turns: first the
+ * names of effects, then the objects that have effects of this name. The effects of one object keep their order.
+ *
+ * It may hold tasks that have changed or are gone. `Turns.begin` skips those.
+ */
+
+import { effectNameOf, type Task } from "../state/task-store.js";
+import { TaskHeap } from "../tasks/task-heap.js";
+
+/** A queue of two stacks, because `shift` is slow on a long array. */
+interface Line {
+  readonly life: number;
+  added: Task[];
+  next: Task[];
+}
+
+/** Decides who may begin. */
+export interface Turns {
+  hasRoom(effect: string): boolean;
+  objectHasRoom(effect: string, life: number): boolean;
+  begin(task: Task): void;
+}
+
+export class EffectQueue {
+  readonly #later = new TaskHeap([]);
+  /** By type and name, then by life. Whoever had a turn last is the last one. */
+  readonly #due = new Map<string, Map<number, Line>>();
+  #dueCount = 0;
+
+  get size(): number {
+    return this.#later.size + this.#dueCount;
+  }
+
+  /** True if effects are due, and wait for room. */
+  get isWaiting(): boolean {
+    return this.#dueCount > 0;
+  }
+
+  get nextDueMs(): number | undefined {
+    return this.#later.first?.dueMs;
+  }
+
+  /** About the time since which the effects that have waited longest for a turn are due. */
+  get oldestDueMs(): number {
+    let oldestMs = Number.POSITIVE_INFINITY;
+    for (const lines of this.#due.values()) {
+      const [line] = lines.values();
+      oldestMs = Math.min(oldestMs, (line?.next.at(-1) ?? line?.added[0])?.dueMs ?? oldestMs);
+    }
+    return oldestMs;
+  }
+
+  add(task: Task): void {
+    this.#later.push(task);
+  }
+
+  /** Gives out turns until nobody has room. */
+  serve(now: number, turns: Turns): void {
+    for (let task = this.#later.first; task !== undefined && task.dueMs <= now; task = this.#later.first) {
+      this.#later.pop();
+      this.#line(task).added.push(task);
+      this.#dueCount += 1;
+    }
+    // An iterator of a Map also visits what is set again, so each goes round until its objects have no more room.
+    let round = Array.from(this.#due, ([effect, lines]) => ({ effect, lines, unvisited: lines.values() }));
+    while (round.length > 0) {
+      round = round.filter(({ effect, lines, unvisited }) => {
+        const line = turns.hasRoom(effect) ? unvisited.next().value : undefined;
+        if (line === undefined) return false;
+        if (!turns.objectHasRoom(effect, line.life)) return true;
+        if (line.next.length === 0) [line.next, line.added] = [line.added.reverse(), []];
+        const task = line.next.pop();
+        this.#dueCount -= 1;
+        lines.delete(line.life);
+        if (line.next.length + line.added.length > 0) lines.set(line.life, line);
+        this.#due.delete(effect);
+        if (lines.size > 0) this.#due.set(effect, lines);
+        if (task !== undefined) turns.begin(task);
+        return true;
+      });
+    }
+  }
+
+  #line(task: Task): Line {
+    const effect = effectNameOf(task);
+    const life = task.detail?.life ?? 0;
+    const lines = this.#due.get(effect) ?? new Map<number, Line>();
+    const line = lines.get(life) ?? { life, added: [], next: [] };
+    this.#due.set(effect, lines.set(life, line));
+    return line;
+  }
+}

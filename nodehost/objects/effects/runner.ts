@@ -1,0 +1,324 @@
+/**
+ * Runs the effects of one shard. The replica that runs commands claims attempts in the log, begins them when the claim
+ * is applied, and reports how they ended. One entry is under way at a time, with all claims and reports since the last.
+ *
+ * When another replica begins to run the commands, the attempts go on where they are. Their replica repeats its claims
+ * as a sign of life, and still reports. The new runner gives up an attempt of which it has not heard for `LEASE_MS`, and
+ * a replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock: an effect may run twice
+ * at once, and apply-tasks.ts takes only one result.
+ */
+import type { TimerHandle } from "../../../shared/env/env.js";
+import type { EffectDefinition } from "../../../shared/objects/definition.js";
+import { failure } from "../run/application.js";
+import { BackgroundJob } from "../run/background-job.js";
+import type { CrashGuard } from "../run/crash-guard.js";
+import type { EffectHost } from "../run/effect-host.js";
+import { readTaskError } from "../run/failures.js";
+import type { MethodCounters } from "../run/method-counters.js";
+import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import type { RunnerElection } from "../run/runner-election.js";
+import { type Answer, AnswerKind } from "../state/outcome.js";
+import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
+import { effectOf, TaskKind, unknownOutcome, type Verdict, VerdictKind } from "../state/task.js";
+import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
+import { effectNameOf, methodOf, retryAt, type Task } from "../state/task-store.js";
+import { Attempt, type AttemptParts } from "./attempt.js";
+import { EffectQueue, type Turns } from "./queue.js";
+
+const LEASE_MS = 3_000;
+const BEAT_MS = 500;
+const RETRY_MAX_MS = 300_000;
+/** The host's time may be corrected while the runner waits. */
+const SLEEP_MAX_MS = 1_000;
+/** The reports of an entry end at this size. Each counts `REPORT_BYTES` besides its verdict or error. */
+const ENTRY_BYTES = 512 * 1024;
+const REPORT_BYTES = 100;
+/** No effect is taken from the queue while this many reports wait. Those that cannot run need no slot. */
+const REPORTS_MAX = 4_096;
+const STALE_TASKS = 1_024;
+
+export interface EffectParts extends Pick<AttemptParts, "application" | "inside"> {
+  readonly role: Pick<RunnerElection, "isRunner">;
+  readonly crashes: CrashGuard;
+  readonly meter: Pick<MethodCounters, "count">;
+}
+
+export class EffectRunner {
+  readonly loop: BackgroundJob;
+  readonly #replica: ReplicaPort;
+  readonly #parts: EffectParts;
+  readonly #host: EffectHost;
+  readonly #attemptParts: AttemptParts;
+  /** By task, from the claim until the report is applied. */
+  readonly #attempts = new Map<number, Attempt>();
+  /** The attempts that hold a slot, and their number by life and effect. */
+  readonly #holding = new Set<Attempt>();
+  readonly #slots = new Map<string, number>();
+  #unclaimed: Attempt[] = [];
+  readonly #reports: Report[] = [];
+  /** Only the runner has these two: the effects that wait, and when it has last heard of those that run elsewhere. */
+  #queue: EffectQueue | undefined;
+  readonly #heardMs = new Map<number, number>();
+  /** Until this time no other replica has given up the attempts of this one. */
+  #leaseEndMs = 0;
+  #noted: TimerHandle | undefined;
+
+  constructor(replica: ReplicaPort, parts: EffectParts) {
+    this.#replica = replica;
+    this.#parts = parts;
+    this.#host = parts.application.effects;
+    this.#attemptParts = { ...parts, timers: replica.env.timers, note: this.#note, onEnded: this.#onEnded };
+    this.loop = new BackgroundJob(replica, "effects of objects cannot begin, or their results wait", () =>
+      this.#step(),
+    );
+  }
+
+  /** Number of attempts that run here. */
+  get running(): number {
+    return this.#holding.size;
+  }
+
+  /** Infinite unless effects wait for room here. */
+  get oldestDueMs(): number {
+    return this.#queue?.oldestDueMs ?? Number.POSITIVE_INFINITY;
+  }
+
+  onTask(task: Task): void {
+    const attempt = this.#attempts.get(task.id);
+    if (attempt !== undefined) this.#check(attempt);
+    if (this.#queue === undefined) return;
+    this.#enter(task, this.#queue);
+    if (!this.#attempts.has(task.id)) this.loop.wake();
+  }
+
+  onGone({ id }: Task): void {
+    const attempt = this.#attempts.get(id);
+    if (attempt !== undefined) this.#check(attempt);
+    this.#heardMs.delete(id);
+    // Results that had piled up may have held effects back.
+    if (this.#queue?.isWaiting === true) this.loop.wake();
+  }
+
+  /** Reads all effects from the machine again at the next step. */
+  reset(): void {
+    this.#resign();
+    for (const attempt of this.#attempts.values()) this.#check(attempt);
+  }
+
+  close(): void {
+    this.loop.stop();
+    this.#resign();
+    for (const attempt of this.#attempts.values()) this.#drop(attempt, "the host or the replica stops");
+  }
+
+  #resign(): void {
+    this.#queue = undefined;
+    this.#heardMs.clear();
+    this.#host.setWaiting(this.loop, false);
+  }
+
+  async #step(): Promise<number | undefined> {
+    const { env, machine } = this.#replica;
+    const { isRunner } = this.#parts.role;
+    const startMs = env.now();
+    let sleepMs: number | undefined;
+    if (isRunner) {
+      this.#leaseEndMs = startMs + LEASE_MS;
+      sleepMs = this.#serve();
+    } else {
+      this.#resign();
+      const lost = startMs > this.#leaseEndMs ? [...this.#holding] : [];
+      for (const attempt of lost) this.#drop(attempt, "this host has lost contact with the shard");
+    }
+    const beats = !isRunner && startMs >= this.#leaseEndMs - LEASE_MS + BEAT_MS;
+    const claimed = beats ? [...this.#holding] : this.#unclaimed.filter((attempt) => this.#holding.has(attempt));
+    const reports = this.#nextReports();
+    if (claimed.length + reports.length === 0)
+      return this.#holding.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
+    const claims = claimed.map(({ task, number }): Claim => ({ id: task.id, attempt: number }));
+    await commit(this.#replica, effectsEntry({ replicaId: machine.replicaId, claims, reports }));
+    if (beats) this.#leaseEndMs = startMs + LEASE_MS;
+    this.#reports.splice(0, reports.length);
+    for (const attempt of this.#unclaimed.splice(0)) if (this.#holding.has(attempt)) attempt.begin();
+    return 0;
+  }
+
+  /** Takes slots for the effects that are due, and gives up silent attempts. Returns the time until there is more. */
+  #serve(): number | undefined {
+    const { machine, env } = this.#replica;
+    if (this.#parts.crashes.isReporting) return undefined;
+    this.#replica.checkReadable();
+    if (isPaused(machine)) return PAUSE_POLL_MS;
+    const queue = this.#currentQueue();
+    for (const [id, heardMs] of this.#heardMs) {
+      const task = machine.tasks.all.get(id);
+      if (task === undefined || env.now() < heardMs + LEASE_MS) continue;
+      this.#heardMs.delete(id);
+      const attempt = task.detail?.attempts ?? 0;
+      this.#failed(
+        task,
+        attempt,
+        failure(`the host of attempt ${attempt} of ${methodOf(task)} has stopped or lost contact`),
+      );
+    }
+    const now = shardTime(this.#replica);
+    // Results count as piled up only once they are in the log.
+    if (this.#nextReports().length === this.#reports.length) queue.serve(now, this.#turns);
+    this.#host.setWaiting(this.loop, queue.isWaiting);
+    const sleepMs = queue.nextDueMs === undefined ? undefined : Math.min(queue.nextDueMs - now, SLEEP_MAX_MS);
+    return this.#heardMs.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
+  }
+
+  #currentQueue(): EffectQueue {
+    const { tasks } = this.#replica.machine;
+    if (this.#queue !== undefined && this.#queue.size <= 2 * tasks.effects + STALE_TASKS) return this.#queue;
+    const queue = new EffectQueue();
+    for (const task of tasks.effects === 0 ? [] : tasks.all.values()) {
+      if (task.detail?.kind === TaskKind.Effect && !this.#heardMs.has(task.id)) this.#enter(task, queue);
+    }
+    this.#queue = queue;
+    return queue;
+  }
+
+  #enter(task: Task, queue: EffectQueue): void {
+    const { env, machine } = this.#replica;
+    if (this.#attempts.has(task.id)) return;
+    const runner = task.detail?.runner ?? 0;
+    // An attempt of this replica that is not known here has ended with an earlier process.
+    if (runner !== 0) this.#heardMs.set(task.id, runner === machine.replicaId ? Number.NEGATIVE_INFINITY : env.now());
+    else {
+      this.#heardMs.delete(task.id);
+      queue.add(this.#parts.crashes.scheduled(task));
+    }
+  }
+
+  readonly #turns: Turns = {
+    hasRoom: (effect) =>
+      this.#reports.length < REPORTS_MAX &&
+      this.#host.hasSlot(effect) &&
+      !this.#replica.machine.tasks.effectBudget.isCongested(effect),
+    objectHasRoom: (effect, life) =>
+      (this.#slots.get(`${life} ${effect}`) ?? 0) < this.#host.objectMax &&
+      !this.#replica.machine.tasks.effectBudget.isCongested(life),
+    begin: ({ id, detail, failures }) => {
+      const task = this.#replica.machine.tasks.all.get(id);
+      const isCurrent = task !== undefined && task.detail === detail && task.failures === failures;
+      if (isCurrent && !this.#attempts.has(id)) this.#claim(task);
+    },
+  };
+
+  #claim(task: Task): void {
+    const effect = this.#effectOf(task);
+    const attempts = task.detail?.attempts ?? 0;
+    const refusal = effect
+      ? this.#parts.crashes.refusalOf(task)
+      : `the module has no effect ${task.type}.${effectOf(task)}`;
+    if (effect === undefined || refusal !== undefined || attempts >= (effect.attempts ?? Number.POSITIVE_INFINITY)) {
+      this.#failed(task, attempts, failure(refusal ?? readTaskError(task.error).error));
+      return;
+    }
+    const attempt = new Attempt(task, effect, this.#replica.env.now(), this.#attemptParts);
+    this.#attempts.set(task.id, attempt);
+    this.#holding.add(attempt);
+    this.#unclaimed.push(attempt);
+    this.#countSlot(task, 1);
+    this.#host.take(effectNameOf(task), this.loop);
+  }
+
+  #effectOf(task: Task): EffectDefinition | undefined {
+    const { effects = {} } = this.#replica.machine.definitions.get(task.type) ?? {};
+    return Object.hasOwn(effects, effectOf(task)) ? effects[effectOf(task)] : undefined;
+  }
+
+  #countSlot(task: Task, change: 1 | -1): void {
+    const name = `${task.detail?.life} ${effectNameOf(task)}`;
+    const count = (this.#slots.get(name) ?? 0) + change;
+    if (count === 0) this.#slots.delete(name);
+    else this.#slots.set(name, count);
+  }
+
+  #release(attempt: Attempt): void {
+    if (!this.#holding.delete(attempt)) return;
+    this.#countSlot(attempt.task, -1);
+    this.#host.release(effectNameOf(attempt.task));
+    this.loop.wake();
+  }
+
+  /** Drops the attempt unless the shard still has its claim, or can get it. */
+  #check(attempt: Attempt): void {
+    const { machine } = this.#replica;
+    const detail = machine.tasks.all.get(attempt.task.id)?.detail;
+    const isClaimed = detail?.attempts === attempt.number && detail.runner === machine.replicaId;
+    const isFree = attempt.state === "claimed" && detail?.attempts === attempt.number - 1 && detail.runner === 0;
+    if (detail === undefined) this.#drop(attempt, "the object was removed, or the effect has ended otherwise");
+    else if (!isClaimed && !isFree) this.#drop(attempt, "another host has taken the effect over");
+  }
+
+  /** An entry may be being applied, so the listeners of the signal run later. */
+  #drop(attempt: Attempt, reason: string): void {
+    this.#attempts.delete(attempt.task.id);
+    if (attempt.state === "running") queueMicrotask(() => attempt.abort(reason));
+    attempt.state = "ended";
+    this.#release(attempt);
+    this.#host.close();
+  }
+
+  readonly #onEnded = (attempt: Attempt, answer: Answer, verdict?: Verdict): void => {
+    const { task, number, claimedMs } = attempt;
+    const kind = answer.kind === AnswerKind.WrongArguments ? AnswerKind.Failed : answer.kind;
+    this.#parts.meter.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
+    if (verdict === undefined) this.#failed(task, number, answer);
+    else this.#conclude(task, number, verdict, answer);
+    this.#release(attempt);
+  };
+
+  #failed(task: Task, attempt: number, answer: Answer): void {
+    const { attempts = Number.POSITIVE_INFINITY } = this.#effectOf(task) ?? {};
+    if (attempt >= attempts) {
+      const text = `attempt ${attempt} of ${attempts} has failed: ${answer.thrown?.text ?? answer.code}`;
+      this.#conclude(task, attempt, unknownOutcome("attempts", text), answer);
+      return;
+    }
+    const now = shardTime(this.#replica);
+    const error = this.#parts.application.failures.textOfTask(answer, now);
+    this.#reports.push({ id: task.id, attempt, retry: { dueMs: retryAt(now, task.failures, RETRY_MAX_MS), error } });
+    this.#warn(task, answer, "an effect failed, and runs again later");
+  }
+
+  #conclude(task: Task, attempt: number, verdict: Verdict, answer: Answer): void {
+    const hasReturned = verdict.kind === VerdictKind.Returned;
+    const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
+    this.#reports.push({ id: task.id, attempt, verdict: isWanted ? verdict : undefined });
+    if (verdict.kind === VerdictKind.Unknown)
+      this.#warn(task, answer, "an effect is given up, with an unknown outcome");
+    else if (!hasReturned && !isWanted) this.#warn(task, answer, "an effect was refused, and has no function failed");
+  }
+
+  /** The exception is logged as a short text, because that of an HTTP client may hold whole requests and responses. */
+  #warn(task: Task, { code, thrown }: Answer, message: string): void {
+    const { env } = this.#replica;
+    const leftOut = this.#host.takeLogLine(methodOf(task), env.now());
+    if (leftOut === undefined) return;
+    const fields = { method: methodOf(task), key: task.key, id: task.detail?.label, reason: code, ...thrown };
+    env.logger.warn({ ...fields, ...(leftOut > 0 && { leftOut }) }, message);
+  }
+
+  #nextReports(): Report[] {
+    let bytes = 0;
+    const end = this.#reports.findIndex(({ verdict, retry }) => {
+      const isFull = bytes >= ENTRY_BYTES;
+      bytes += REPORT_BYTES + (verdict?.value.length ?? 0) + 3 * (retry?.error.length ?? verdict?.code.length ?? 0);
+      return isFull;
+    });
+    return this.#reports.slice(0, end < 0 ? undefined : end);
+  }
+
+  /** The note must not outlast the turn: a process that is killed while an effect waits is no reason to suspect it. */
+  readonly #note = (task: Task): void => {
+    this.#parts.crashes.begin(task);
+    this.#noted ??= this.#replica.env.timers.soon(() => {
+      this.#noted = undefined;
+      this.#parts.crashes.end();
+    });
+  };
+}

@@ -1,0 +1,256 @@
+/**
+ * Adds up what the replicas of a host have counted, by keyspace: for the host's reports, and for its metrics. It works
+ * only when one of these is asked for.
+ *
+ * Invariant: whatever the application does, each table has at most `OBJECT_ROWS_MAX` rows, and one more per keyspace.
+ */
+import type { ShardId } from "../../../shared/types/ids.js";
+import {
+  addRuns,
+  type FailingCounts,
+  type HotKey,
+  type KeyspaceReport,
+  type MethodName,
+  OBJECT_ROWS_MAX,
+  OTHER,
+  REPORTED_KEYSPACES_MAX,
+  type ShardBudget,
+} from "../../../shared/types/object-reports.js";
+import { noTimedRuns, type TakenRuns, type TimedRuns } from "../run/method-counters.js";
+import type { ShardFigures } from "./shard-figures.js";
+
+/** A replica, as far as it is measured. */
+export interface Measured {
+  readonly shardId: ShardId;
+  takeRuns(): TakenRuns;
+  figures(): ShardFigures | undefined;
+}
+
+export interface MeterOptions {
+  readonly now: () => number;
+  readonly replicas: () => Iterable<Measured>;
+  /** "" for a shard without a keyspace; undefined while that is not known. */
+  readonly keyspaceOf: (shardId: ShardId) => string | undefined;
+  readonly showsKeys: boolean;
+}
+
+export type Row<Counts> = Counts & MethodName & { readonly keyspace: string };
+
+/** A figure of the shard in which it is highest. */
+interface Peak {
+  readonly value: number;
+  readonly shardId: ShardId;
+}
+
+/** The shards of one keyspace that this host leads. */
+export interface LedShards {
+  shards: number;
+  rows: number;
+  unfilled: number;
+  leftOut: number;
+  alarms: number;
+  messages: number;
+  timers: number;
+  effects: number;
+  runningEffects: number;
+  waitingMs: Peak;
+  readonly budgets: Record<ShardBudget, Peak>;
+}
+
+/** The objects of a host at one moment. */
+export interface Measurement {
+  /** All keyspaces that have a replica here. */
+  readonly keyspaces: ReadonlyMap<string, LedShards>;
+  readonly objects: readonly Row<{ count: number }>[];
+  readonly failing: readonly Row<FailingCounts>[];
+  /** Since the start of the host, or since the keyspace came to it. */
+  readonly runs: readonly Row<TimedRuns>[];
+}
+
+/** The runs of some seconds. Reports cover the last few slices. */
+interface Slice {
+  readonly fromMs: number;
+  readonly runs: Table<TimedRuns>;
+  hotKeys: readonly KeyRow[];
+}
+
+type KeyRow = HotKey & { readonly keyspace: string };
+
+const SLICE_MS = 10_000;
+const WINDOW_MS = 60_000;
+const HOT_KEYS_MAX = 50;
+const NAME_CHARS_MAX = 100;
+const NO_PEAK: Peak = { value: 0, shardId: 0 };
+
+export class KeyspaceMeter {
+  readonly #options: MeterOptions;
+  readonly #totals = new Table(noTimedRuns);
+  #slices: Slice[] = [];
+  #measuredMs: number;
+
+  constructor(options: MeterOptions) {
+    this.#options = options;
+    this.#measuredMs = options.now();
+  }
+
+  measure(): Measurement {
+    const keyspaces = new Map<string, LedShards>();
+    const objects = new Table(() => ({ count: 0 }));
+    const failing = new Table<FailingCounts>(() => ({ count: 0, stopped: 0 }));
+    const slice = this.#currentSlice();
+    const hotKeys = [...slice.hotKeys];
+    for (const replica of this.#options.replicas()) {
+      // The replica keeps its counts until its keyspace is known.
+      const keyspace = this.#options.keyspaceOf(replica.shardId);
+      if (keyspace === undefined) continue;
+      const led = keyspaces.get(keyspace) ?? noShards();
+      keyspaces.set(keyspace, led);
+      const taken = replica.takeRuns();
+      for (const table of [this.#totals, slice.runs]) addTaken(table, keyspace, taken);
+      for (const hot of taken.hotKeys) hotKeys.push({ keyspace, ...hot });
+      const figures = replica.figures();
+      if (figures === undefined) continue;
+      addShard(led, replica.shardId, figures);
+      for (const [type, count] of figures.objects) objects.row(keyspace, type, "").count += count;
+      for (const { type, method, count, stopped } of figures.failing) {
+        const row = failing.row(keyspace, type, method);
+        row.count += count;
+        row.stopped += stopped;
+      }
+    }
+    slice.hotKeys = hottest(hotKeys);
+    this.#totals.keepOnly(keyspaces);
+    return { keyspaces, objects: objects.rows, failing: failing.rows, runs: this.#totals.rows };
+  }
+
+  reports(): KeyspaceReport[] {
+    const { keyspaces, objects, failing } = this.measure();
+    const recent = new Table(noTimedRuns);
+    for (const row of this.#slices.flatMap(({ runs }) => runs.rows)) {
+      addRuns(recent.row(row.keyspace, row.type, row.method), row);
+    }
+    const runs = recent.rows;
+    const hotKeys = hottest(this.#slices.flatMap((slice) => slice.hotKeys));
+    const windowMs = Math.ceil(this.#measuredMs - (this.#slices[0]?.fromMs ?? this.#measuredMs));
+    const named = [...keyspaces].filter(([keyspace]) => keyspace !== "").slice(0, REPORTED_KEYSPACES_MAX);
+    return named.map(([keyspace, { shards, alarms, messages, timers, effects, waitingMs, budgets }]) => {
+      const isOwn = (row: { readonly keyspace: string }): boolean => row.keyspace === keyspace;
+      const [budget, fullest] = Object.entries(budgets).reduce((a, b) => (b[1].value > a[1].value ? b : a));
+      return {
+        keyspace,
+        shards,
+        objects: objects.filter(isOwn).map(({ type, count }) => ({ type, count })),
+        alarms,
+        messages,
+        timers,
+        effects,
+        failing: failing.filter(isOwn).map(({ type, method, count, stopped }) => ({ type, method, count, stopped })),
+        waitingMs: waitingMs.value,
+        waitingShardId: waitingMs.shardId,
+        budget,
+        budgetPercent: Math.floor(100 * fullest.value),
+        budgetShardId: fullest.shardId,
+        windowMs,
+        runs: runs
+          .filter(isOwn)
+          .map(({ type, method, outcomes, durations }) => ({ type, method, outcomes, durations })),
+        showsKeys: this.#options.showsKeys,
+        hotKeys: hotKeys.filter(isOwn).map(({ type, key, runs: count }) => ({ type, key, runs: count })),
+      };
+    });
+  }
+
+  /** The slice for the runs since the previous measurement. */
+  #currentSlice(): Slice {
+    const fromMs = this.#measuredMs;
+    this.#measuredMs = this.#options.now();
+    const last = this.#slices.at(-1);
+    if (last !== undefined && fromMs - last.fromMs < SLICE_MS) return last;
+    const slice = { fromMs, runs: new Table(noTimedRuns), hotKeys: [] };
+    this.#slices = [...this.#slices.filter((old) => fromMs - old.fromMs < WINDOW_MS), slice];
+    return slice;
+  }
+}
+
+class Table<Counts extends object> {
+  readonly #rows = new Map<string, Row<Counts>>();
+  readonly #create: () => Counts;
+
+  constructor(create: () => Counts) {
+    this.#create = create;
+  }
+
+  get rows(): readonly Row<Counts>[] {
+    return [...this.#rows.values()];
+  }
+
+  /** Finds or adds a row. */
+  row(keyspace: string, type: string, name: string): Row<Counts> {
+    const method = name.slice(0, NAME_CHARS_MAX).toWellFormed();
+    const id = JSON.stringify([keyspace, type, method]);
+    const known = this.#rows.get(id);
+    if (known !== undefined) return known;
+    if (this.#rows.size >= OBJECT_ROWS_MAX && type !== OTHER) return this.row(keyspace, OTHER, "");
+    const row = { keyspace, type, method, ...this.#create() };
+    this.#rows.set(id, row);
+    return row;
+  }
+
+  keepOnly(keyspaces: ReadonlyMap<string, unknown>): void {
+    for (const [id, { keyspace }] of this.#rows) if (!keyspaces.has(keyspace)) this.#rows.delete(id);
+  }
+}
+
+function noShards(): LedShards {
+  const budgets = { answers: NO_PEAK, inbox: NO_PEAK, outbox: NO_PEAK, failed: NO_PEAK, effects: NO_PEAK };
+  return {
+    shards: 0,
+    rows: 0,
+    unfilled: 0,
+    leftOut: 0,
+    alarms: 0,
+    messages: 0,
+    timers: 0,
+    effects: 0,
+    runningEffects: 0,
+    waitingMs: NO_PEAK,
+    budgets,
+  };
+}
+
+function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void {
+  const higher = (peak: Peak, value: number): Peak => (value > peak.value ? { value, shardId } : peak);
+  led.shards += 1;
+  led.rows += figures.rows;
+  led.unfilled += figures.unfilled;
+  led.leftOut += figures.leftOut;
+  led.alarms += figures.alarms;
+  led.messages += figures.messages;
+  led.timers += figures.timers;
+  led.effects += figures.effects;
+  led.runningEffects += figures.runningEffects;
+  led.waitingMs = higher(led.waitingMs, figures.waitingMs);
+  for (const name of Object.keys(led.budgets) as ShardBudget[]) {
+    led.budgets[name] = higher(led.budgets[name], figures.budgets[name]);
+  }
+}
+
+function addTaken(table: Table<TimedRuns>, keyspace: string, { runs }: TakenRuns): void {
+  for (const [type, methods] of runs) {
+    for (const [name, counts] of methods) {
+      const row = table.row(keyspace, type, name || "alarm");
+      addRuns(row, counts);
+      row.sumMs += counts.sumMs;
+    }
+  }
+}
+
+/** Adds up the rows of each object, and keeps those with most runs. */
+function hottest(rows: readonly KeyRow[]): KeyRow[] {
+  const sums = new Map<string, KeyRow>();
+  for (const row of rows) {
+    const id = `${row.keyspace} ${row.type} ${row.key}`;
+    sums.set(id, { ...row, runs: row.runs + (sums.get(id)?.runs ?? 0) });
+  }
+  return [...sums.values()].sort((a, b) => b.runs - a.runs).slice(0, HOT_KEYS_MAX);
+}

@@ -1,0 +1,109 @@
+/**
+ * The metrics of a host's objects. Gauges cover the shards that the host leads, so their sum over all hosts is right.
+ *
+ * Invariant: labels hold names of keyspaces, types and methods, never keys.
+ */
+import type { MetricFamily, MetricLabels, MetricSample } from "../../../shared/env/env.js";
+import { MS_PER_SECOND } from "../../../shared/env/metric-units.js";
+import { DURATION_BOUNDS_MS, RUN_OUTCOMES } from "../../../shared/types/object-reports.js";
+import type { TimedRuns } from "../run/method-counters.js";
+import type { LedShards, Measurement, Row } from "./keyspace-meter.js";
+
+const DATA_GAUGES = [
+  ["object_rows", "rows", "Rows of collections, with removed ones that are not freed yet, by keyspace"],
+  ["object_index_unfilled", "unfilled", "Objects that the fill of new indexes has not reached yet, by keyspace"],
+  [
+    "object_index_left_out",
+    "leftOut",
+    "Objects that the last fill of indexes left out because they threw, by keyspace",
+  ],
+  ["object_timers", "timers", "Timers and times of expiry that are set, by keyspace"],
+  ["object_effects", "effects", "Effects that wait or run, or whose done or failed has not run yet, by keyspace"],
+  ["object_effects_running", "runningEffects", "Attempts of effects that run, by keyspace"],
+] as const;
+
+/** All metrics, also those without any series. */
+export function objectMetrics({ keyspaces, objects, failing, runs }: Measurement): MetricFamily[] {
+  const gauge = (name: string, help: string, samples: readonly MetricSample[]): MetricFamily => {
+    return { name: `drumline_${name}`, help, kind: "gauge", samples };
+  };
+  const ofKeyspaces = (read: (led: LedShards) => number): MetricSample[] =>
+    [...keyspaces].map(([keyspace, led]) => ({ labels: { keyspace }, value: read(led) }));
+  return [
+    gauge(
+      "objects",
+      "Objects, by keyspace and type",
+      objects.map(({ keyspace, type, count }) => ({ labels: { keyspace, type }, value: count })),
+    ),
+    ...DATA_GAUGES.map(([name, field, help]) =>
+      gauge(
+        name,
+        help,
+        ofKeyspaces((led) => led[field]),
+      ),
+    ),
+    gauge(
+      "object_alarms",
+      "Alarms that are set, by keyspace",
+      ofKeyspaces(({ alarms }) => alarms),
+    ),
+    gauge(
+      "object_messages",
+      "Messages that wait to be delivered or to run, failing ones included, by keyspace",
+      ofKeyspaces(({ messages }) => messages),
+    ),
+    gauge(
+      "object_failing",
+      "Alarms, messages, timers and effects whose last run has thrown, by keyspace, type and method",
+      failing.map((row) => ({ labels: labelsOf(row), value: row.count })),
+    ),
+    gauge(
+      "object_stopped",
+      "Failing tasks that have ended hosts and are not tried again, by keyspace, type and method",
+      failing.map((row) => ({ labels: labelsOf(row), value: row.stopped })),
+    ),
+    gauge(
+      "object_waiting_seconds",
+      "Longest time for which an alarm, message, timer or effect has been overdue, by keyspace",
+      ofKeyspaces(({ waitingMs }) => waitingMs.value / MS_PER_SECOND),
+    ),
+    gauge(
+      "object_budget_ratio",
+      "Used share of a budget in the fullest shard, by keyspace and budget: answers, inbox, outbox, failed or effects",
+      [...keyspaces].flatMap(([keyspace, { budgets }]) =>
+        Object.entries(budgets).map(([budget, { value }]) => ({ labels: { keyspace, budget }, value })),
+      ),
+    ),
+    {
+      name: "drumline_object_runs_total",
+      help: "Runs of commands, queries, alarms and effects, by keyspace, type, method and outcome: returned, refused, failed or rejected",
+      kind: "counter",
+      samples: runs.flatMap((row) =>
+        RUN_OUTCOMES.map((outcome, at) => ({ labels: { ...labelsOf(row), outcome }, value: row.outcomes[at] ?? 0 })),
+      ),
+    },
+    {
+      name: "drumline_object_run_seconds",
+      help: "Time from the arrival of a call, or the turn of an alarm or message, to its answer, by keyspace, type and method",
+      kind: "histogram",
+      samples: runs.flatMap(histogramOf),
+    },
+  ];
+}
+
+function labelsOf({ keyspace, type, method }: Row<object>): MetricLabels {
+  return { keyspace, type, method };
+}
+
+function histogramOf(row: Row<TimedRuns>): MetricSample[] {
+  const labels = labelsOf(row);
+  let count = 0;
+  const buckets = row.durations.map((runs, at) => {
+    const bound = DURATION_BOUNDS_MS[at];
+    count += runs;
+    const le = bound === undefined ? "+Inf" : String(bound / MS_PER_SECOND);
+    return { suffix: "_bucket", labels: { ...labels, le }, value: count };
+  });
+  const sum = { suffix: "_sum", labels, value: row.sumMs / MS_PER_SECOND };
+  return [...buckets, sum, { suffix: "_count", labels, value: count }];
+}

@@ -1,0 +1,122 @@
+/** Measures the objects and the open work of a shard on its leader. It reads only totals, never all objects or tasks. */
+import { isOpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { FailingCounts, MethodName, ShardBudget } from "../../../shared/types/object-reports.js";
+import type { EffectRunner } from "../effects/runner.js";
+import type { WaitList } from "../run/backpressure.js";
+import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { sentAtMs } from "../state/outbox.js";
+import { isPaused } from "../state/pause.js";
+import type { Courier } from "../tasks/courier.js";
+import type { Scheduler } from "../tasks/scheduler.js";
+
+export interface ShardFigures {
+  /** Number of objects, by type. */
+  readonly objects: ReadonlyMap<string, number>;
+  readonly rows: number;
+  /** Objects that the fill of indexes has not reached yet, and those that it has left out. */
+  readonly unfilled: number;
+  readonly leftOut: number;
+  readonly alarms: number;
+  readonly messages: number;
+  readonly timers: number;
+  /** Effects that have not finished, and the attempts that run on this host. */
+  readonly effects: number;
+  readonly runningEffects: number;
+  readonly failing: readonly (MethodName & FailingCounts)[];
+  /** How long the oldest task has been overdue. Failing ones are not due until their next run. */
+  readonly waitingMs: number;
+  /** The used share of each budget. At 1 the shard begins to refuse work. */
+  readonly budgets: Readonly<Record<ShardBudget, number>>;
+}
+
+interface Workers {
+  readonly scheduler: Pick<Scheduler, "nextDueMs">;
+  readonly courier: Pick<Courier, "fullness">;
+  readonly effects: Pick<EffectRunner, "running" | "oldestDueMs">;
+  readonly waiting: Pick<WaitList, "objects" | "bytes">;
+}
+
+/** Work that is younger than this only waits for its turn. */
+const OVERDUE_MS = 1_000;
+
+export class ShardGauge {
+  readonly #replica: ReplicaPort;
+  readonly #workers: Workers;
+  /** Since this time of the host, every measurement has found overdue work. */
+  #overdueSinceMs: number | undefined;
+
+  constructor(replica: ReplicaPort, workers: Workers) {
+    this.#replica = replica;
+    this.#workers = workers;
+  }
+
+  /** Undefined unless this replica leads, so that the sum over all hosts counts each shard once. */
+  measure(): ShardFigures | undefined {
+    if (!this.#leads()) {
+      this.#overdueSinceMs = undefined;
+      return undefined;
+    }
+    const { machine } = this.#replica;
+    const { tasks, outbox, answers } = machine;
+    const { courier, waiting } = this.#workers;
+    const objects = machine.counts();
+    let unfilled = 0;
+    let leftOut = 0;
+    for (const [type, { next, filled, failed }] of machine.data.indexes) {
+      if (next !== undefined) unfilled += Math.max(1, (objects.get(type) ?? 0) - filled);
+      leftOut += failed;
+    }
+    return {
+      objects,
+      rows: machine.data.rowCounts().rows,
+      unfilled,
+      leftOut,
+      alarms: tasks.alarms,
+      messages: tasks.messages + outbox.all.size,
+      timers: machine.data.timers.count + tasks.timers,
+      effects: tasks.effects,
+      runningEffects: this.#workers.effects.running,
+      // Nothing runs in a paused copy, so what had failed before its backup is no reason for an alert.
+      failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
+        return { type, method: name || "alarm", count: all.size, stopped };
+      }),
+      waitingMs: this.#waitingMs(),
+      budgets: {
+        answers: answers.bytes / LIMITS.objectAnswersBytesMax,
+        inbox: Math.max(tasks.messageBytes - waiting.bytes, waiting.bytes) / LIMITS.objectMessagesBytesMax,
+        outbox: courier.fullness,
+        failed: tasks.parkedBytes / LIMITS.objectParkedBytesMax,
+        effects: tasks.effectBudget.bytes / LIMITS.shardEffectsBytesMax,
+      },
+    };
+  }
+
+  #leads(): boolean {
+    try {
+      return this.#replica.leader()?.leaderId === this.#replica.machine.replicaId;
+    } catch (error) {
+      if (isOpError(error)) return false;
+      throw error;
+    }
+  }
+
+  /**
+   * The time of a task alone would exaggerate: an alarm may be set in the past, and a message gets the time of its
+   * shard's last command. So work has waited at most for as long as this replica has seen some.
+   */
+  #waitingMs(): number {
+    const { machine, env } = this.#replica;
+    const now = shardTime(this.#replica);
+    const [sent] = machine.outbox.all.values();
+    let oldestMs = Math.min(this.#workers.scheduler.nextDueMs ?? now, sent === undefined ? now : sentAtMs(sent));
+    oldestMs = Math.min(oldestMs, this.#workers.effects.oldestDueMs);
+    for (const { tasks } of this.#workers.waiting.objects) oldestMs = Math.min(oldestMs, tasks[0]?.dueMs ?? now);
+    if (now - oldestMs < OVERDUE_MS || isPaused(machine)) {
+      this.#overdueSinceMs = undefined;
+      return 0;
+    }
+    this.#overdueSinceMs ??= env.now();
+    return Math.round(Math.min(now - oldestMs, env.now() - this.#overdueSinceMs));
+  }
+}

@@ -1,0 +1,331 @@
+/**
+ * Runs the application's code: commands, queries, alarms, indexes, `authorize` and `migrate`. States stay as they are,
+ * because a command works on a draft and returns its changes. No exception of the application leaves this file.
+ */
+
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import type { Env } from "../../../shared/env/env.js";
+import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { isError } from "../../../shared/kinds.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { isRefusal, type ObjectDefinition, storedForm } from "../../../shared/objects/define.js";
+import { encodeIndexValue } from "../../../shared/objects/order.js";
+import { isPromised, WrongArguments } from "../../../shared/objects/schemas.js";
+import { copyValue, isExactAt, type Tree, ValueWriter } from "../../../shared/objects/value.js";
+import { placeOf } from "../../../shared/objects/value-kinds.js";
+import type { Declaration, Indexed } from "../state/data-changes.js";
+import { applyChanges, Draft } from "../state/draft.js";
+import { Mistake } from "../state/draft-part.js";
+import { LEVEL_3 } from "../state/entry.js";
+import type { ShardMachine } from "../state/machine.js";
+import { type Answer, AnswerKind } from "../state/outcome.js";
+import type { Stored } from "../state/stored-object.js";
+import { collectionsOf } from "./collections.js";
+import { commandContext, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, within } from "./context.js";
+import { EffectHost, type EffectHostOptions } from "./effect-host.js";
+import { detailsOf, ERROR_CHARS_MAX, Failures, textOf } from "./failures.js";
+import {
+  argumentsOf,
+  type Invocation,
+  type Method,
+  type Methods,
+  methodsOf,
+  type Ran,
+  type Subject,
+} from "./method.js";
+import type { Watchdog } from "./watchdog.js";
+
+const NOTHING = new Uint8Array(0);
+const NO_COLLECTIONS = Object.freeze({});
+/** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */
+const QUERIES_PER_CHECK = 100;
+
+export interface ApplicationOptions {
+  /** Tells callers the text of the application's exceptions. For development. Default false. */
+  readonly showErrors?: boolean;
+  readonly watchdog?: Pick<Watchdog, "begin" | "end" | "close"> | undefined;
+  /** The host, which failures name. */
+  readonly hostId?: string;
+  /** Replicas count the runs of single objects. Default false. */
+  readonly countsKeys?: boolean;
+  readonly effects?: EffectHostOptions;
+}
+
+/** `authorize` has thrown. The answer is a private field, so that nothing passes its details on to the caller. */
+export class AuthorizeFailure extends OpError {
+  readonly #answer: Answer;
+
+  constructor(answer: Answer) {
+    super("DL_ERR_COMMAND_FAILED", answer.code);
+    this.#answer = answer;
+  }
+
+  get answer(): Answer {
+    return this.#answer;
+  }
+}
+
+/** The answer of a task that has nothing to do. */
+export const NO_ANSWER: Answer = { kind: AnswerKind.Returned, code: "", value: NOTHING };
+
+export class Application {
+  readonly failures: Failures;
+  readonly countsKeys: boolean;
+  readonly effects: EffectHost;
+  readonly #env: Pick<Env, "random" | "logger">;
+  readonly #options: ApplicationOptions;
+  readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
+  /** Runs of each query; -1 once it was found to change the state. */
+  readonly #queryRuns = new Map<Method, number>();
+  readonly #methods = new Map<ObjectDefinition, Methods>();
+
+  constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
+    this.#env = env;
+    this.#options = options;
+    this.failures = new Failures(options.hostId ?? "");
+    this.effects = new EffectHost(options.effects ?? {});
+    this.countsKeys = options.countsKeys === true;
+  }
+
+  methods(definition: ObjectDefinition): Methods {
+    let methods = this.#methods.get(definition);
+    if (methods === undefined) {
+      methods = methodsOf(definition);
+      this.#methods.set(definition, methods);
+    }
+    return methods;
+  }
+
+  /** Throws DL_ERR_NOT_AUTHORIZED, or DL_ERR_COMMAND_FAILED if `authorize` throws. */
+  authorize(definition: ObjectDefinition, caller: string | undefined, key: string, name: string): void {
+    if (definition.authorize === undefined) return;
+    const what = `${definition.name}.authorize`;
+    this.#options.watchdog?.begin(what);
+    try {
+      if (atOnce(definition.authorize(caller, key, name), what) === true) return;
+    } catch (error) {
+      if (!isRefusal(error)) throw new AuthorizeFailure(this.failed(error, what, key));
+    } finally {
+      this.#options.watchdog?.end();
+    }
+    const who = caller ?? "callers without a name";
+    throw new OpError("DL_ERR_NOT_AUTHORIZED", `${what} refuses ${name} of ${JSON.stringify(key)} to ${who}`);
+  }
+
+  /** `refusalOfSend` says why there is no room for a message. */
+  run(method: Method, invocation: Invocation, subject: Subject, refusalOfSend?: Running["refusalOfSend"]): Ran {
+    const { key, caller } = invocation;
+    const { what, kind } = method;
+    const ran = answered(NO_ANSWER);
+    let running: Running | undefined;
+    const inherited = inheritedKeys();
+    this.#options.watchdog?.begin(what, "dueMs" in invocation);
+    try {
+      const given = argumentsOf(invocation, method);
+      const state = subject.state(method.definition);
+      const draft = new Draft(state, kind !== "query");
+      const rows = method.definition.collections === undefined ? undefined : subject.rows();
+      const { random } = this.#env;
+      running = {
+        method,
+        invocation,
+        subject,
+        draft,
+        rows,
+        ran,
+        random,
+        refusalOfSend,
+        atRemoval: undefined,
+        hasEnded: false,
+      };
+      const seen = { state: draft.state, collections: collectionsIn(running), key, now: subject.now, caller };
+      const context = kind === "query" ? seen : commandContext(seen, running);
+      const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
+      const writer = this.#writer.begin(`the answer of ${what}`, { exact: false, strict: false, draft });
+      const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
+      ran.answer = { kind: AnswerKind.Returned, code: "", value: within(bytesMax, writer.value(value)) };
+      draft.close();
+      running.hasEnded = true;
+      const polluted = restorePrototype(inherited);
+      if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
+      if (kind === "query") this.#checkQuery(method, draft);
+      else ran.changes = finalChanges(context.state, running, this.#writer);
+      ran.rowBytes = rows?.bytes ?? 0;
+      if (method.definition.indexes !== undefined && subject.machine.level >= LEVEL_3 && writesState(ran)) {
+        ran.indexed = indexedOf(
+          method.definition,
+          ran.changes === undefined ? state : applyChanges(state, ran.changes),
+        );
+      }
+      return ran;
+    } catch (error) {
+      running?.draft.close();
+      if (running !== undefined) running.hasEnded = true;
+      restorePrototype(inherited);
+      return answered(this.failed(error, what, key));
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
+  /** The index values of a state that no command has written, or the text of the failure. */
+  indexed(definition: ObjectDefinition, key: string, state: () => Tree): Indexed | string {
+    const what = `${definition.name}.indexes`;
+    this.#options.watchdog?.begin(what);
+    try {
+      return indexedOf(definition, state());
+    } catch (error) {
+      return this.failed(error, what, key).code || what;
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
+  /** Such a query is not refused, because its answer is right if it only sorts a list in a Map, for example. */
+  #checkQuery(method: Method, draft: Draft): void {
+    const runs = this.#queryRuns.get(method) ?? 0;
+    if (runs === -1) return;
+    const hasChanged = runs % QUERIES_PER_CHECK === 0 && draft.hasChangedCopies();
+    this.#queryRuns.set(method, hasChanged ? -1 : runs + 1);
+    if (!hasChanged) return;
+    const message = "a query changes a Map, Set or Uint8Array of the state, which is not stored: use a command";
+    this.#env.logger.warn({ method: method.what }, message);
+  }
+
+  /** The answer for something that the application has thrown. An exception is logged, unless the caller does that. */
+  failed(error: unknown, what: string, key: string, logs = true): Answer {
+    if (isRefusal(error)) {
+      try {
+        const value = encoded(error.data, `the data of refusal ${error.code}`, this.#writer);
+        return { kind: AnswerKind.Refused, code: error.code, value };
+      } catch (cause) {
+        return this.failed(cause, what, key, logs);
+      }
+    }
+    if (error instanceof WrongArguments) {
+      const text = "cause" in error ? `${error.message}, ${this.#logged(error.cause, what, key)}` : error.message;
+      return {
+        ...failure(text, AnswerKind.WrongArguments),
+        ...("cause" in error && { thrown: detailsOf(error.cause) }),
+      };
+    }
+    if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
+      return failure(errorText(error));
+    const isClone = isError(error) && error.name === "DataCloneError";
+    const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
+    return { ...failure(`${what}, ${this.#logged(error, what, key, logs)}${hint}`), thrown: detailsOf(error) };
+  }
+
+  /** Logs an exception of the application, and returns what its caller may know of it. */
+  #logged(error: unknown, what: string, key: string, logs = true): string {
+    const errorId = this.#env.random.hex(4);
+    if (logs) this.#env.logger.error({ errorId, method: what, key, err: error }, "a command or query failed");
+    return this.#options.showErrors === true ? `${errorId}: ${textOf(error)}` : errorId;
+  }
+}
+
+export function failure(text: string, kind: number = AnswerKind.Failed): Answer {
+  return { kind, code: text.slice(0, ERROR_CHARS_MAX).toWellFormed(), value: NOTHING };
+}
+
+/** A run without any change. */
+export function answered(answer: Answer): Ran {
+  return {
+    answer,
+    changes: undefined,
+    rowBytes: 0,
+    indexed: undefined,
+    removed: false,
+    alarmMs: undefined,
+    sent: undefined,
+    sentBytes: 0,
+    work: undefined,
+    startedBytes: 0,
+    isAwaited: false,
+  };
+}
+
+/** An object with an alarm, rows or other open work exists, even if it has its initial state. */
+export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: Ran): boolean {
+  return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");
+}
+
+export function declarationOf({ version, indexes = {} }: ObjectDefinition): Declaration {
+  return { version, names: Object.keys(indexes).sort() };
+}
+
+function indexedOf(definition: ObjectDefinition, state: Tree): Indexed {
+  const { version, names } = declarationOf(definition);
+  const values = names.map((name) => {
+    const what = `the value of index ${definition.name}.${name}`;
+    const draft = new Draft(state, false, "an index function");
+    const value = atOnce(definition.indexes?.[name]?.(draft.state as never), what);
+    return value === undefined ? "" : encodeIndexValue(value, what);
+  });
+  return { version, names, values };
+}
+
+function collectionsIn(running: Running): object {
+  const { method, subject, draft, rows, ran } = running;
+  if (rows === undefined) return NO_COLLECTIONS;
+  const check = (what: string, writes: boolean): void => {
+    if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
+    if (!writes) return;
+    if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
+    if (ran.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
+    if (subject.machine.level >= LEVEL_3) return;
+    throw new Mistake(`${what} needs feature level ${LEVEL_3}: install version 0.3 on all hosts and masters`);
+  };
+  return collectionsOf(method.definition, { rows, draft, check });
+}
+
+/** The enumerable keys of `Object.prototype`. Usually there are none. */
+function inheritedKeys(): readonly string[] {
+  const keys: string[] = [];
+  for (const key in {}) keys.push(key);
+  return keys;
+}
+
+/**
+ * Removes what was added to `Object.prototype`, and names it. Keys of callers lead there through an object in a Map, or
+ * through `constructor`, also where the application made a dictionary: version 0.2 has stored those with a prototype.
+ */
+function restorePrototype(before: readonly string[]): string | undefined {
+  let added: string | undefined;
+  for (const key in {}) {
+    if (before.includes(key)) continue;
+    Reflect.deleteProperty(Object.prototype, key);
+    added = `Object.prototype${placeOf([key])}`;
+  }
+  return added;
+}
+
+function atOnce(value: unknown, what: string): unknown {
+  if (!isPromised(value)) return value;
+  throw new Mistake(`${what} returned a promise, but commands and queries run at once`);
+}
+
+/** Returns an error text if a newer version wrote the state, because older code must never run on it. */
+export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefinition): string | undefined {
+  if (stored === undefined || stored.version <= version) return undefined;
+  return `version ${stored.version} wrote ${name} ${JSON.stringify(stored.key)}, and this host has version ${version}`;
+}
+
+/** Returns an error text if the shard's indexes are of a newer version, because this code could not keep them. */
+export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
+  const needed = data.indexes.get(name)?.version ?? 0;
+  if (needed <= version) return undefined;
+  return `version ${needed} made the indexes of ${name}, and this host has version ${version}`;
+}
+
+/** The state of an object in the form of the definition's version. For `Subject.state`. */
+export function stateOf(stored: Stored | undefined, definition: ObjectDefinition, level: number): Tree {
+  const { name, version, initial, migrate } = definition;
+  const exact = isExactAt(level);
+  // `defineObject` has warned if the initial state would fail the strict check.
+  if (stored === undefined) return storedForm(initial(), `${name}: the initial state`, { exact, strict: false });
+  if (stored.version === version || migrate === undefined) return stored.state;
+  const copy = copyValue(stored.state);
+  const migrated = atOnce(Reflect.apply(migrate, undefined, [copy, stored.version]), `${name}.migrate`);
+  return storedForm(migrated, `${name}: the migrated state`, { exact, strict: true });
+}

@@ -1,0 +1,67 @@
+/** Runs a background job of a replica when it is woken or due, never twice at the same time. */
+import type { TimerHandle } from "../../../shared/env/env.js";
+import { errorText } from "../../../shared/errors.js";
+import type { ReplicaPort } from "./replica-port.js";
+
+/** Pause after a failure. It doubles with each one. */
+const BACKOFF_MS = 50;
+const BACKOFF_MAX_MS = 1_000;
+/** A job that fails during an election is not worth a log line. */
+const FAILURES_PER_LINE = 30;
+
+/** Resolves to the milliseconds until its next run, or to undefined if it waits for `wake`. */
+type Job = () => Promise<number | undefined>;
+
+export class BackgroundJob {
+  readonly #replica: Pick<ReplicaPort, "env" | "shardId">;
+  readonly #problem: string;
+  readonly #job: Job;
+  #state: "idle" | "due" | "running" | "woken" | "stopped" = "idle";
+  #timer: TimerHandle | undefined;
+  #failures = 0;
+
+  /** `problem` is logged while the job keeps failing. */
+  constructor(replica: Pick<ReplicaPort, "env" | "shardId">, problem: string, job: Job) {
+    this.#replica = replica;
+    this.#problem = problem;
+    this.#job = job;
+  }
+
+  /** Runs the job soon, or after its present run or backoff. */
+  wake(): void {
+    if (this.#state === "running") this.#state = "woken";
+    if (this.#state !== "idle") return;
+    this.#state = "due";
+    this.#timer?.cancel();
+    this.#timer = this.#replica.env.timers.soon(this.#run);
+  }
+
+  stop(): void {
+    this.#state = "stopped";
+    this.#timer?.cancel();
+  }
+
+  readonly #run = (): void => {
+    if (this.#state === "stopped") return;
+    this.#state = "running";
+    this.#job().then(this.#onDone, this.#onFailure);
+  };
+
+  readonly #onDone = (delayMs: number | undefined): void => {
+    if (this.#state === "stopped") return;
+    const isDue = this.#state === "woken" || delayMs === 0;
+    this.#state = "idle";
+    this.#failures = 0;
+    if (isDue) this.wake();
+    else if (delayMs !== undefined) this.#timer = this.#replica.env.timers.after(delayMs, this.#run);
+  };
+
+  readonly #onFailure = (error: unknown): void => {
+    if (this.#state === "stopped") return;
+    const { env, shardId } = this.#replica;
+    this.#state = "due";
+    this.#timer = env.timers.after(Math.min(BACKOFF_MS * 2 ** this.#failures, BACKOFF_MAX_MS), this.#run);
+    this.#failures += 1;
+    if (this.#failures % FAILURES_PER_LINE === 0) env.logger.warn({ shardId, error: errorText(error) }, this.#problem);
+  };
+}

@@ -1,0 +1,137 @@
+/**
+ * The collections that commands and queries get. They check and encode what the application gives, and leave the rows
+ * to a RowDraft.
+ *
+ * Invariant: a method that throws has changed nothing, so a command may catch the error and go on.
+ */
+import { LIMITS } from "../../../shared/limits.js";
+import { type Collection, countOf, flagOf, optionsOf, type Row } from "../../../shared/objects/collection.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import {
+  decodeRowKey,
+  encodeRowKey,
+  justAfter,
+  type KeyRange,
+  narrowed,
+  shown,
+  startingWith,
+} from "../../../shared/objects/order.js";
+import { decodeValue, type Encoding, ValueWriter } from "../../../shared/objects/value.js";
+import { Mistake } from "../state/draft-part.js";
+import { bytesOfRow, latin1Of } from "../state/stored-object.js";
+import type { RowDraft } from "./row-draft.js";
+
+const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
+
+/** One run of a command or query. */
+export interface CollectionOwner {
+  readonly rows: RowDraft;
+  readonly draft: Encoding["draft"];
+  /** Throws if the run has ended, or if it `writes` and must not. `what` names the method of the collection. */
+  check(what: string, writes: boolean): void;
+}
+
+export function collectionsOf(definition: ObjectDefinition, owner: CollectionOwner): Record<string, Collection> {
+  const collections: Record<string, Collection> = {};
+  for (const name of Object.keys(definition.collections ?? {})) collections[name] = new OpenCollection(name, owner);
+  return Object.freeze(collections);
+}
+
+class OpenCollection implements Collection {
+  readonly #name: string;
+  readonly #owner: CollectionOwner;
+
+  constructor(name: string, owner: CollectionOwner) {
+    this.#name = name;
+    this.#owner = owner;
+  }
+
+  get size(): number {
+    this.#begin("size", false);
+    return this.#owner.rows.head(this.#name).size;
+  }
+
+  get(key: unknown): unknown {
+    const row = this.#owner.rows.get(this.#name, encodeRowKey(key, `the key of ${this.#begin("get", false)}`));
+    return row === undefined ? undefined : decodeValue(bytesOfRow(row));
+  }
+
+  list(options: unknown = {}): Row[] {
+    const what = this.#begin("list", false);
+    const { rows } = this.#owner;
+    const { limit, ...conditions } = optionsOf(options, what, LIST_OPTIONS);
+    const count = countOf(limit, `limit of ${what}`, LIMITS.objectListRowsMax);
+    let bytes = 0;
+    return rows.keys(this.#name, rangeOf(conditions, what), count).map((key) => {
+      const row = rows.get(this.#name, key) ?? "";
+      bytes += row.length;
+      if (bytes <= LIMITS.objectListBytesMax) return { key: decodeRowKey(key), value: decodeValue(bytesOfRow(row)) };
+      throw new Mistake(`${what} reads more than ${LIMITS.objectListBytesMax} bytes: give a smaller limit`);
+    });
+  }
+
+  set(key: unknown, value: unknown): void {
+    const what = this.#begin("set", true);
+    this.#put(encodeRowKey(key, `the key of ${what}`), this.#encoded(value, what));
+  }
+
+  append(value: unknown): number {
+    const what = this.#begin("append", true);
+    // Encoding may run code of the application, so the key is chosen afterwards.
+    const row = this.#encoded(value, what);
+    const key = this.#owner.rows.head(this.#name).last + 1;
+    if (!Number.isSafeInteger(key)) throw new Mistake(`${what} has no key left after ${key - 1}`);
+    this.#put(encodeRowKey(key, what), row);
+    return key;
+  }
+
+  delete(key: unknown): boolean {
+    return this.#put(encodeRowKey(key, `the key of ${this.#begin("delete", true)}`), "");
+  }
+
+  clear(): void {
+    this.#begin("clear", true);
+    this.#owner.rows.clear(this.#name);
+  }
+
+  /** Returns the name of the method, for messages. */
+  #begin(method: string, writes: boolean): string {
+    const what = `${this.#name}.${method}`;
+    this.#owner.check(what, writes);
+    return what;
+  }
+
+  /** The exact size of the outcome is checked at the end. This stops an endless loop before it costs much memory. */
+  #put(key: string, row: string): boolean {
+    const { rows } = this.#owner;
+    if (rows.bytes <= LIMITS.objectOutcomeBytesMax) return rows.set(this.#name, key, row);
+    throw new Mistake(outcomeTooLarge(`the command that changes ${this.#name}`));
+  }
+
+  #encoded(value: unknown, what: string): string {
+    return encodeRow(value, `the row of ${what}`, this.#owner.draft);
+  }
+}
+
+export function outcomeTooLarge(what: string): string {
+  return `${what} writes more than ${LIMITS.objectOutcomeBytesMax} bytes: write the rest in a later command`;
+}
+
+function encodeRow(value: unknown, what: string, draft: Encoding["draft"]): string {
+  if (value === undefined) throw new Mistake(`${what} is undefined: store null, or delete the row`);
+  const writer = new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(what, { exact: true, strict: true, draft });
+  const bytes = writer.value(value).finish();
+  if (bytes.length <= LIMITS.objectRowBytesMax) return latin1Of(bytes);
+  throw new Mistake(`${what} has ${bytes.length} bytes, at most ${LIMITS.objectRowBytesMax}`);
+}
+
+function rangeOf({ after, before, prefix, reverse }: Readonly<Record<string, unknown>>, what: string): KeyRange {
+  const range = {
+    from: after === undefined ? undefined : justAfter(encodeRowKey(after, `after of ${what}`)),
+    to: before === undefined ? undefined : encodeRowKey(before, `before of ${what}`),
+    reverse: flagOf(reverse, `reverse of ${what}`),
+  };
+  if (prefix === undefined) return range;
+  if (typeof prefix !== "string") throw new Mistake(`prefix of ${what} is ${shown(prefix)}, expected a string`);
+  return narrowed(range, startingWith(encodeRowKey(prefix, `prefix of ${what}`)));
+}

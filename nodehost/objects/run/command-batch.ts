@@ -1,0 +1,207 @@
+/** Collects consecutive commands of one object into one outcome. Each runs on the state that the one before it left. */
+import { LIMITS } from "../../../shared/limits.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
+import type { DataChanges, Indexed } from "../state/data-changes.js";
+import { applyChanges } from "../state/draft.js";
+import { TASK_FACTOR } from "../state/effect-budget.js";
+import type { ShardMachine } from "../state/machine.js";
+import { type Answer, AnswerKind, type CallResult, EffectKind, type Outcome } from "../state/outcome.js";
+import type { Stored } from "../state/stored-object.js";
+import { type Letter, TaskKind } from "../state/task.js";
+import type { WorkChange } from "../state/task-changes.js";
+import { ALARM, effectNameOf, retryAt, type Task, type TaskResult } from "../state/task-store.js";
+import { failure, stateOf, writesState } from "./application.js";
+import { outcomeTooLarge } from "./collections.js";
+import type { Ran, Subject } from "./method.js";
+import { RowDraft } from "./row-draft.js";
+
+/** Approximate size of a call in an entry, besides its answer. */
+const CALL_BYTES = 100;
+const RETRY_MAX_MS = 3_600_000;
+
+export class CommandBatch implements Subject {
+  readonly machine: ShardMachine;
+  readonly now: number;
+  readonly stored: Stored | undefined;
+  readonly #type: string;
+  readonly #key: string;
+  readonly #calls: CallResult[] = [];
+  readonly #tasks: TaskResult[] = [];
+  #sent: Letter[] = [];
+  #work: WorkChange[] | undefined;
+  #startedBytes = 0;
+  readonly #changes: Uint8Array[] = [];
+  #effect: number = EffectKind.None;
+  #alarmMs: number | null | undefined;
+  #version = 0;
+  /** The state of the last run. */
+  #state: Tree = [];
+  #hasState = false;
+  /** Changes that `#state` lacks. Most objects get one command per entry, and never need their next state here. */
+  #unapplied: Uint8Array | undefined;
+  #rows: RowDraft | undefined;
+  #indexed: Indexed | undefined;
+  /** A command has removed the object, so its stored rows are gone. */
+  #wasRemoved = false;
+  #size: number;
+  #bytes = 0;
+
+  constructor(machine: ShardMachine, { type, key }: Pick<Stored, "type" | "key">, now: number) {
+    this.machine = machine;
+    this.now = now;
+    this.#type = type;
+    this.#key = key;
+    this.stored = machine.find(type, key);
+    this.#size = this.stored?.size ?? 0;
+  }
+
+  /** Approximate size of the outcome. */
+  get bytes(): number {
+    return this.#bytes + (this.#effect === EffectKind.Whole ? this.#size : 0);
+  }
+
+  /** True if an earlier command of this outcome has made the task stale: replaced it, or removed its object. */
+  cancels({ name, detail }: Task): boolean {
+    if (detail === undefined) return name === ALARM && this.#alarmMs !== undefined;
+    if (detail.kind === TaskKind.Ask) return false;
+    if (this.#wasRemoved) return true;
+    const isTimer = detail.kind === TaskKind.Timer || detail.kind === TaskKind.Expiry;
+    return (
+      isTimer && this.#work?.some(({ kind, label }) => kind !== TaskKind.Effect && label === detail.label) === true
+    );
+  }
+
+  refusalOfStart(effect: Letter, bytes: number, isTask: boolean): string | undefined {
+    const life = this.#wasRemoved ? 0 : (this.stored?.extra?.life ?? 0);
+    const { effectBudget } = this.machine.tasks;
+    return effectBudget.refusalOf(life, effectNameOf(effect), this.#startedBytes + bytes, isTask ? TASK_FACTOR : 1);
+  }
+
+  state(definition: ObjectDefinition): Tree {
+    if (!this.#hasState) {
+      const { level } = this.machine;
+      this.#state = stateOf(this.#effect === EffectKind.Removed ? undefined : this.stored, definition, level);
+      this.#hasState = true;
+      this.#version = definition.version;
+    }
+    return this.#current();
+  }
+
+  rows(): RowDraft {
+    this.#rows ??= new RowDraft(this.machine.data, this.#wasRemoved ? undefined : this.stored);
+    this.#rows.rollBack();
+    return this.#rows;
+  }
+
+  /** Takes the effects of a run and returns its answer, which is a failure if the state or outcome would be too big. */
+  keep(ran: Ran): Answer {
+    const { answer, removed, alarmMs, sent, sentBytes, work } = ran;
+    if (removed) {
+      this.#effect = EffectKind.Removed;
+      this.#hasState = false;
+      this.#alarmMs = null;
+      this.#wasRemoved = true;
+      this.#rows = undefined;
+      this.#work = undefined;
+      // An expiry runs no code of any version, and must fit whichever has made the indexes.
+      this.#version ||= this.machine.data.indexes.get(this.#type)?.version ?? 0;
+    } else {
+      const refusal = writesState(ran) ? this.#change(ran) : undefined;
+      if (refusal !== undefined) return refusal;
+      if (alarmMs !== undefined) this.#alarmMs = alarmMs;
+      if (work !== undefined) this.#work = this.#work?.concat(work) ?? work;
+      this.#startedBytes += ran.startedBytes;
+    }
+    if (sent !== undefined) this.#sent.push(...sent);
+    // The object may be made again in this outcome, and must not get the replies of the removed one.
+    if (removed) this.#sent = this.#sent.map((one) => (one.detail?.asker ? { ...one, detail: undefined } : one));
+    this.#bytes += sentBytes;
+    return answer;
+  }
+
+  addCall(call: CallResult): void {
+    const { answer } = call;
+    this.#calls.push(call);
+    this.#bytes += CALL_BYTES + answer.value.length + answer.code.length;
+  }
+
+  /** A task is done if it returned or refused. Otherwise it keeps `error`. */
+  addTask({ id, failures }: Task, { kind }: Answer, error: string): void {
+    const isDone = kind === AnswerKind.Returned || kind === AnswerKind.Refused;
+    const retryMs = retryAt(this.now, failures, RETRY_MAX_MS);
+    this.#tasks.push(isDone ? { id, retryMs: 0, error: "" } : { id, retryMs, error });
+    this.#bytes += CALL_BYTES + error.length;
+  }
+
+  outcome(): Outcome {
+    const effect = this.#effect;
+    const whole = effect === EffectKind.Whole ? encodeWith(this.#current(), "state", EXACT) : undefined;
+    return {
+      type: this.#type,
+      key: this.#key,
+      revision: this.stored?.revision ?? 0,
+      version: this.#version,
+      calls: this.#calls,
+      tasks: this.#tasks,
+      sent: this.#sent,
+      alarmMs: this.#alarmMs,
+      data: effect === EffectKind.None || effect === EffectKind.Removed ? undefined : this.#data(),
+      work: this.#work,
+      effect,
+      size: whole?.length ?? this.#size,
+      bytes: effect === EffectKind.Changed ? this.#changes : whole === undefined ? [] : [whole],
+    };
+  }
+
+  #data(): DataChanges | undefined {
+    const isReset = this.#wasRemoved && this.stored?.extra !== undefined;
+    if (!isReset && this.#rows === undefined && this.#indexed === undefined) return undefined;
+    const collections = this.#rows?.changes() ?? [];
+    if (!isReset && collections.length === 0 && this.#indexed === undefined) return undefined;
+    return { isReset, collections, indexed: this.#indexed };
+  }
+
+  #current(): Tree {
+    if (this.#unapplied !== undefined) this.#state = applyChanges(this.#state, this.#unapplied);
+    this.#unapplied = undefined;
+    return this.#state;
+  }
+
+  #change({ changes, rowBytes, indexed, sentBytes, answer }: Ran): Answer | undefined {
+    // Replicas have neither an initial nor a migrated state, so these are written whole.
+    const isNew =
+      this.#effect === EffectKind.None ? this.#state !== this.stored?.state : this.#effect === EffectKind.Removed;
+    let size = this.#size + (changes?.length ?? 0);
+    // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
+    if (isNew || size > LIMITS.objectStateBytesMax) {
+      const next = changes === undefined ? this.#state : applyChanges(this.#state, changes);
+      size = encodeWith(next, "state", EXACT).length;
+    }
+    if (size > LIMITS.objectStateBytesMax) {
+      return failure(`${this.#type}: the state would have ${size} bytes, at most ${LIMITS.objectStateBytesMax}`);
+    }
+    const isWhole = isNew || this.#effect === EffectKind.Whole;
+    if (rowBytes > 0) {
+      const bytes = rowBytes + (isWhole ? size : (changes?.length ?? 0)) + sentBytes + answer.value.length;
+      if (bytes > LIMITS.objectOutcomeBytesMax) return failure(outcomeTooLarge(`a command of ${this.#type}`));
+      this.#rows?.commit();
+    }
+    // Only the last values are written.
+    this.#bytes += rowBytes + indexedBytes(indexed) - indexedBytes(this.#indexed);
+    this.#indexed = indexed;
+    this.#effect = isWhole ? EffectKind.Whole : EffectKind.Changed;
+    this.#size = size;
+    this.#unapplied = changes;
+    if (changes !== undefined) this.#changes.push(changes);
+    this.#bytes += changes?.length ?? 0;
+    return undefined;
+  }
+}
+
+/** Upper bound of their size in an entry. */
+export function indexedBytes(indexed: Indexed | undefined): number {
+  return indexed === undefined
+    ? 0
+    : [...indexed.names, ...indexed.values].reduce((sum, text) => sum + 3 * text.length + 3, 0);
+}

@@ -1,0 +1,266 @@
+/**
+ * The functions in the context of a command. They only record what the command wants, in its `Ran`. Each checks all
+ * that can be known now, because later nobody would get the error.
+ */
+import type { Random } from "../../../shared/env/env.js";
+import { LIMITS } from "../../../shared/limits.js";
+import {
+  checkKey,
+  invalid,
+  isObjectDefinition,
+  type ObjectDefinition,
+  TIME_MAX_MS,
+} from "../../../shared/objects/define.js";
+import { shown } from "../../../shared/objects/order.js";
+import { checkArguments } from "../../../shared/objects/schemas.js";
+import { isExactAt, ValueWriter } from "../../../shared/objects/value.js";
+import type { Draft } from "../state/draft.js";
+import { Mistake } from "../state/draft-part.js";
+import { LEVEL_3 } from "../state/entry.js";
+import { EXPIRY, type Letter, TaskKind } from "../state/task.js";
+import { bytesOf } from "../state/task-store.js";
+import { textOf } from "./failures.js";
+import type { Invocation, Method, Ran, Subject } from "./method.js";
+import type { RowDraft } from "./row-draft.js";
+
+const NOTHING = new Uint8Array(0);
+/** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
+export const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
+
+/** A method while it runs. */
+export interface Running {
+  readonly method: Method;
+  readonly invocation: Invocation;
+  readonly subject: Subject;
+  readonly draft: Draft;
+  /** Undefined if the type has no collections. */
+  readonly rows: RowDraft | undefined;
+  readonly ran: Ran;
+  readonly random: Pick<Random, "uuid">;
+  readonly refusalOfSend: ((message: Letter) => string | undefined) | undefined;
+  /** The changes that the command had made when it called `remove`. */
+  atRemoval: Uint8Array | undefined;
+  hasEnded: boolean;
+}
+
+/** `seen` has the parts that a query gets, too. */
+export function commandContext(seen: Record<string, unknown>, running: Running): { state: unknown } {
+  const { state, collections, key, now, caller } = seen;
+  const context = {
+    state,
+    collections,
+    key,
+    now,
+    caller,
+    remove: () => remove(running),
+    wakeAt: (timeMs: unknown) => wakeAt(running, timeMs),
+    send: (...given: unknown[]) => send(running, messageOf(running, "send", given)),
+    ask: (reply: unknown, ...given: unknown[]) => ask(running, reply, given),
+    start: (effect: unknown, ...args: unknown[]) => start(running, effect, args),
+    schedule: (...given: unknown[]) => schedule(running, given),
+    unschedule: (name: unknown) => cancel(running, "unschedule", timerName(name)),
+    expireAt: (timeMs: unknown) => expireAt(running, timeMs),
+  };
+  return running.method.kind === "result" ? Object.assign(context, { id: running.invocation.detail?.label }) : context;
+}
+
+function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
+  return draft.changes(writer, `after ${method.what}, state`, isExactAt(subject.machine.level));
+}
+
+/** `state` is what the context holds at the end. Throws if the command has done something that would be lost. */
+export function finalChanges(state: unknown, running: Running, writer: ValueWriter): Uint8Array | undefined {
+  const { method, draft, ran, atRemoval } = running;
+  if (state !== draft.state) {
+    throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
+  }
+  const changes = changesOf(running, writer);
+  // The proxies refuse changes after `remove`, but Maps, Sets, bytes and new objects have none.
+  if (!ran.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
+  throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
+}
+
+function remove(running: Running): void {
+  const { method, draft, ran } = running;
+  draft.checkOpen();
+  if (ran.startedBytes > 0) {
+    throw new Mistake(
+      `${method.what} calls start and remove(), but a removed object has no effects: remove it in done`,
+    );
+  }
+  if (!ran.removed) running.atRemoval = changesOf(running, new ValueWriter(WRITTEN_BYTES_MAX));
+  ran.removed = true;
+  draft.remove();
+}
+
+function wakeAt({ method, draft, ran }: Running, timeMs: unknown): void {
+  draft.checkOpen();
+  const alarmMs = alarmOf(timeMs, method.definition);
+  if (ran.removed && alarmMs !== null) {
+    throw new Mistake(`${method.what} calls wakeAt after remove(), but a removed object has no alarm`);
+  }
+  ran.alarmMs = alarmMs;
+}
+
+/** Checks the time of an alarm. Throws DL_ERR_INVALID_ARGUMENT. */
+export function alarmOf(timeMs: unknown, { name, alarm }: ObjectDefinition): number | null {
+  if (timeMs === undefined) return null;
+  if (alarm === undefined) throw invalid(`wakeAt needs a function alarm in the definition of ${name}`);
+  return timeOf(timeMs, "wakeAt", ", or undefined");
+}
+
+/** Checks a time, and rounds it up. Throws DL_ERR_INVALID_ARGUMENT. */
+export function timeOf(timeMs: unknown, what: string, otherwise = ""): number {
+  if (typeof timeMs === "number" && timeMs <= TIME_MAX_MS) return Math.max(0, Math.ceil(timeMs));
+  throw invalid(`the time of ${what} is ${textOf(timeMs)}, expected a number of milliseconds since 1970${otherwise}`);
+}
+
+function send(running: Running, message: Letter): void {
+  const refusal = running.refusalOfSend?.(message);
+  if (refusal !== undefined)
+    throw new Mistake(`${message.detail ? "ask" : "send"}: ${refusal}; see drumline object status`);
+  charge(running, message);
+  running.ran.sent ??= [];
+  running.ran.sent.push(message);
+}
+
+function ask(running: Running, reply: unknown, given: readonly unknown[]): void {
+  const { method, invocation, ran } = running;
+  checkAwaits(running, "ask");
+  const label = commandOf(method.definition, reply, "ask, for the reply");
+  const schemas = Object.hasOwn(method.definition.args, label) ? method.definition.args[label] : undefined;
+  if (schemas !== undefined && (schemas.length < 2 || schemas.slice(0, 2).some((one) => !("~standard" in one)))) {
+    throw new Mistake(`ask: a reply is two objects, which args.${label} of "${method.type}" can never accept`);
+  }
+  const { type, key, name, args } = messageOf(running, "ask", given);
+  const asker = { type: method.type, key: invocation.key };
+  send(running, { type, key, name, args, detail: { kind: TaskKind.Ask, life: 0, label, asker } });
+  ran.isAwaited = true;
+}
+
+function start(running: Running, effect: unknown, args: readonly unknown[]): void {
+  const { method, invocation, subject, ran } = running;
+  const { type, definition } = method;
+  checkAwaits(running, "start");
+  const { effects = {} } = definition;
+  if (typeof effect !== "string" || !Object.hasOwn(effects, effect)) {
+    const names = Object.keys(effects).join(", ");
+    const expected = names === "" ? "add it to effects" : `expected one of ${names}`;
+    throw new Mistake(`start: "${type}" has no effect "${textOf(effect)}", ${expected}`);
+  }
+  const detail = { kind: TaskKind.Effect, life: 0, label: running.random.uuid() };
+  const schemas = effects[effect]?.args;
+  const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
+  const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`);
+  const task = { type, key: invocation.key, name: `${effect}.run`, args: bytes, detail };
+  const startedBytes = ran.startedBytes + bytesOf(task);
+  const refusal = subject.refusalOfStart?.(task, startedBytes, "dueMs" in invocation);
+  if (refusal !== undefined) throw new Mistake(`start: ${refusal}; see drumline object status`);
+  addWork(running, task, subject.now);
+  ran.startedBytes = startedBytes;
+}
+
+function schedule(running: Running, [timer, timeMs, command, ...args]: readonly unknown[]): void {
+  const { definition } = running.method;
+  checkAwaits(running, "schedule");
+  const label = timerName(timer);
+  const dueMs = timeOf(timeMs, "schedule");
+  const name = commandOf(definition, command, "schedule");
+  const bytes = checkedArguments(definition, name, args, "schedule of");
+  addWork(running, { name, args: bytes, detail: { kind: TaskKind.Timer, life: 0, label } }, dueMs);
+}
+
+function expireAt(running: Running, timeMs: unknown): void {
+  if (timeMs === undefined) {
+    cancel(running, "expireAt", "");
+    return;
+  }
+  checkAwaits(running, "expireAt");
+  const detail = { kind: TaskKind.Expiry, life: 0, label: "" };
+  addWork(running, { name: EXPIRY, args: NOTHING, detail }, timeOf(timeMs, "expireAt", ", or undefined"));
+}
+
+/** Below feature level 3 there is no timer to cancel. */
+function cancel(running: Running, what: string, label: string): void {
+  running.draft.checkOpen();
+  if (running.subject.machine.level < LEVEL_3) return;
+  addWork(running, { name: what, args: NOTHING, detail: { kind: TaskKind.Timer, life: 0, label } }, null);
+}
+
+type OwnTask = Pick<Letter, "name" | "args"> & { readonly detail: NonNullable<Letter["detail"]> };
+
+function addWork(running: Running, { name, args, detail }: OwnTask, timeMs: number | null): void {
+  const { method, invocation, subject, ran } = running;
+  charge(running, { type: method.type, key: invocation.key, name, args, detail });
+  // A time in the past counts as now, or an object that keeps setting such timers would go before all others.
+  const dueMs = timeMs === null ? null : Math.max(timeMs, subject.now);
+  ran.work ??= [];
+  ran.work.push({ kind: detail.kind, label: detail.label, dueMs, name, args });
+  if (dueMs !== null) ran.isAwaited = true;
+}
+
+function charge({ method, ran }: Running, task: Letter): void {
+  const bytes = ran.sentBytes + bytesOf(task);
+  if (bytes > LIMITS.objectSentBytesMax) {
+    const kinds = task.detail === undefined ? "" : " of messages, timers and effects";
+    throw new Mistake(`${method.what} sends more than ${LIMITS.objectSentBytesMax} bytes${kinds}: send the rest later`);
+  }
+  ran.sentBytes = bytes;
+}
+
+/** Throws unless something may come back to the object later. */
+function checkAwaits({ method, subject, draft, ran }: Running, what: string): void {
+  draft.checkOpen();
+  if (ran.removed)
+    throw new Mistake(`${method.what} calls ${what} after remove(), but nothing reaches a removed object`);
+  if (subject.machine.level >= LEVEL_3) return;
+  throw new Mistake(`${what} needs feature level ${LEVEL_3}: install version 0.3 on all hosts and masters`);
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function timerName(name: unknown): string {
+  const charsMax = LIMITS.objectOrderedCharsMax;
+  if (typeof name === "string" && name !== "" && name.length <= charsMax && name.isWellFormed()) return name;
+  throw invalid(`the name of a timer is ${shown(name)}, expected a string of 1 to ${charsMax} characters`);
+}
+
+function messageOf(
+  { draft, subject }: Running,
+  what: string,
+  [target, key, command, ...args]: readonly unknown[],
+): Letter {
+  draft.checkOpen();
+  if (!isObjectDefinition(target)) {
+    throw new Mistake(`the ${what === "ask" ? "second" : "first"} argument of ${what} is no definition of an object`);
+  }
+  const type = target.name;
+  if (!subject.machine.definitions.has(type)) {
+    throw new Mistake(`${what}: the app has no object "${type}": export its definition`);
+  }
+  checkKey(key);
+  const name = commandOf(target, command, what);
+  return { type, key, name, args: checkedArguments(target, name, args, what === "ask" ? "ask of" : "send to") };
+}
+
+function commandOf({ name: type, commands }: ObjectDefinition, name: unknown, what: string): string {
+  if (typeof name === "string" && Object.hasOwn(commands, name)) return name;
+  const names = Object.keys(commands).join(", ");
+  throw new Mistake(`${what}: "${type}" has no command "${textOf(name)}", expected one of ${names}`);
+}
+
+function checkedArguments(target: ObjectDefinition, name: string, args: readonly unknown[], what: string): Uint8Array {
+  const schemas = Object.hasOwn(target.args, name) ? target.args[name] : undefined;
+  if (schemas !== undefined) checkArguments(args, schemas, `${what} ${target.name}.${name}`);
+  return encoded(args, `the arguments of ${target.name}.${name}`);
+}
+
+/** Throws if the value is too large for a message or an answer. */
+export function encoded(value: unknown, what: string, writer = new ValueWriter(WRITTEN_BYTES_MAX)): Uint8Array {
+  return within(LIMITS.objectCallBytesMax, writer.begin(what).value(value));
+}
+
+/** Takes the bytes of the writer, or throws if they are too many. */
+export function within(bytesMax: number, writer: ValueWriter): Uint8Array {
+  if (writer.length <= bytesMax) return writer.take();
+  throw new Mistake(`${writer.what} has ${writer.length} bytes, at most ${bytesMax}`);
+}

@@ -1,0 +1,126 @@
+/**
+ * Stops tasks that end their host. A task is in the log, unlike a call, so it would end one host after the
+ * other for ever. A restarted host reports the task of its note (crash-marker.ts) in the shard's log, which spares the
+ * other hosts. A task that did not return is stopped at once. After any other end it is only a suspect, because the
+ * process may have been killed from outside, and it keeps its place in the order. The report of a second process stops
+ * it.
+ *
+ * A stopped task runs again after `object retry`, or on a host whose definition of the type has other code.
+ */
+import { crc32 } from "node:zlib";
+import { hex32 } from "../../../shared/codec/mix.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { amendEntry, LEVEL_3, suspectEntry } from "../state/entry.js";
+import { isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
+import { BackgroundJob } from "./background-job.js";
+import type { CrashMarker, Note } from "./crash-marker.js";
+import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
+
+/** With this many stopped tasks, the other tasks of the same method fail without running: each could end two hosts. */
+const STOPPED_OF_OBJECT = 2;
+const STOPPED_OF_METHOD = 5;
+const LEVEL_POLL_MS = 1_000;
+
+export class CrashGuard {
+  readonly #replica: ReplicaPort;
+  readonly #note: CrashMarker | undefined;
+  readonly #onReported: () => void;
+  readonly #codes = new Map<string, number>();
+  /** The note of the previous process, if it names this shard, until it is in the log. */
+  #unreported: Note | undefined;
+  readonly loop: BackgroundJob;
+
+  constructor(replica: ReplicaPort, note: CrashMarker | undefined, onReported: () => void) {
+    this.#replica = replica;
+    this.#note = note;
+    this.#onReported = onReported;
+    this.#unreported = note?.found?.shardId === replica.shardId ? note.found : undefined;
+    this.loop = new BackgroundJob(replica, "a task that may have ended this host cannot be reported", () =>
+      this.#report(),
+    );
+    if (this.#unreported !== undefined) this.loop.wake();
+  }
+
+  /** No task may run on this replica meanwhile. */
+  get isReporting(): boolean {
+    return this.#unreported !== undefined && this.#replica.machine.level >= LEVEL_3;
+  }
+
+  /** The task with the time at which this host runs it. */
+  scheduled(task: Task): Task {
+    return this.#isCorrected(task) ? { ...task, dueMs: shardTime(this.#replica) } : task;
+  }
+
+  /** True if the task was stopped with other code than this host has. */
+  #isCorrected(task: Task): boolean {
+    return isStopped(task) && !task.error.endsWith(markOf(this.#codeOf(task.type)));
+  }
+
+  /** Says why the task must not run; undefined if it may. */
+  refusalOf(task: Task): string | undefined {
+    // Below feature level 3 nothing can be reported, and each host has to find out for itself.
+    const note = this.#unreported;
+    if (note?.taskId === task.id && note.hasHung && note.code === this.#codeOf(task.type)) return verdictOf(task, note);
+    const { stopped } = this.#replica.machine.tasks;
+    if (stopped.size === 0) return undefined;
+    const alike = [...stopped].filter((other) => methodOf(other) === methodOf(task) && !this.#isCorrected(other));
+    const ofObject = alike.filter(({ key }) => key === task.key).length;
+    if (ofObject < STOPPED_OF_OBJECT && alike.length < STOPPED_OF_METHOD) return undefined;
+    return `not run, because ${alike.length} other runs of ${methodOf(task)} have ended hosts: correct or drop them`;
+  }
+
+  /** Call it just before the task runs. */
+  begin(task: Task): void {
+    this.#note?.begin(this.#replica.shardId, task.id, this.#codeOf(task.type));
+  }
+
+  /** Call it when the outcomes of all tasks that have begun are applied, or given up. */
+  end(): void {
+    this.#note?.end(this.#replica.shardId);
+  }
+
+  async #report(): Promise<number | undefined> {
+    const note = this.#unreported;
+    if (note === undefined) return undefined;
+    const { machine, env, shardId } = this.#replica;
+    await this.#replica.readPoint(OWN_REQUEST);
+    this.#replica.checkReadable();
+    const task = machine.tasks.all.get(note.taskId);
+    if (task !== undefined) {
+      if (machine.level < LEVEL_3) return LEVEL_POLL_MS;
+      if (!note.hasHung) await commit(this.#replica, suspectEntry(task.id, note.processId));
+      if (note.hasHung || (machine.tasks.suspects.get(task.id) ?? note.processId) !== note.processId) {
+        const error = verdictOf(task, note);
+        await commit(this.#replica, amendEntry([{ id: task.id, retryMs: NEVER_MS, error }], []));
+        env.logger.error({ shardId, type: task.type, key: task.key, reason: error }, "a task is stopped");
+      }
+    }
+    this.#unreported = undefined;
+    this.#onReported();
+    return undefined;
+  }
+
+  #codeOf(type: string): number {
+    let code = this.#codes.get(type);
+    if (code === undefined) {
+      code = checksumOf(this.#replica.machine.definitions.get(type));
+      this.#codes.set(type, code);
+    }
+    return code;
+  }
+}
+
+function checksumOf(definition: ObjectDefinition | undefined): number {
+  const { version, initial, migrate, alarm, commands = {}, effects = {} } = definition ?? {};
+  const ofEffects = Object.values(effects).flatMap(({ run, done, failed }) => [run, done, failed]);
+  return crc32([version, initial, migrate, alarm, ...Object.values(commands), ...ofEffects].join("\n"));
+}
+
+function markOf(code: number): string {
+  return `(code ${hex32(code)})`;
+}
+
+function verdictOf(task: Task, { hasHung, code }: Note): string {
+  const what = hasHung ? "did not return and ended a host" : "was running when two host processes ended";
+  return `${methodOf(task)} ${what}: correct it, or use object retry or object drop ${markOf(code)}`;
+}

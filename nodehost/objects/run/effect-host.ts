@@ -1,0 +1,114 @@
+/**
+ * Limits how many effects run at once on a host, over all its shards, and lets them finish when the host stops. An
+ * attempt holds its slot from its claim until it ends or times out. Shards that wait for a slot get one in turn.
+ */
+import type { Timers } from "../../../shared/env/env.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { EffectDefinition } from "../../../shared/objects/definition.js";
+import type { BackgroundJob } from "./background-job.js";
+import type { EffectScopes } from "./effect-scope.js";
+
+/** One object gets this part of the slots of an effect, so that its hanging effects leave room for other objects. */
+const OBJECT_SHARE = 1 / 8;
+
+/** Effects retry by themselves, so a provider that is down could fill the log. Each may write this many lines. */
+const LOGGED = { lines: 20, perMs: 10_000 };
+
+export interface EffectHostOptions {
+  readonly max?: number | undefined;
+  readonly eachMax?: number | undefined;
+  /** Without it, what an effect leaves unhandled reaches the process, as a test wants it. */
+  readonly scopes?: EffectScopes;
+  /** For the timeouts of attempts. Default: those of the replica. */
+  readonly timers?: Pick<Timers, "after">;
+  /** Functions that run instead of the definitions', by type and name. */
+  readonly replaced?: ReadonlyMap<string, EffectDefinition["run"]>;
+}
+
+type Waiter = Pick<BackgroundJob, "wake">;
+
+export class EffectHost {
+  readonly options: EffectHostOptions;
+  /** Number of attempts of one effect that one object may have. */
+  readonly objectMax: number;
+  readonly #max: number;
+  readonly #eachMax: number;
+  /** Slots in use, by type and name. */
+  readonly #slots = new Map<string, number>();
+  /** The shard that got a slot last is the last one here. */
+  readonly #waiters = new Set<Waiter>();
+  /** The present period of each effect's log lines. */
+  readonly #logged = new Map<string, { endMs: number; lines: number; leftOut: number }>();
+  #running = 0;
+  /** Attempts that run, or whose end is not committed yet. */
+  #open = 0;
+  readonly #onIdle: (() => void)[] = [];
+  #isFinishing = false;
+
+  constructor(options: EffectHostOptions) {
+    this.options = options;
+    this.#max = options.max ?? LIMITS.objectRunningEffects;
+    this.#eachMax = options.eachMax ?? LIMITS.objectRunningEffectsEach;
+    this.objectMax = Math.ceil(Math.min(this.#max, this.#eachMax) * OBJECT_SHARE);
+  }
+
+  hasSlot(effect: string): boolean {
+    return !this.#isFinishing && this.#running < this.#max && (this.#slots.get(effect) ?? 0) < this.#eachMax;
+  }
+
+  /** `release` and `close` must follow, once each. */
+  take(effect: string, taker: Waiter): void {
+    this.#slots.set(effect, (this.#slots.get(effect) ?? 0) + 1);
+    this.#running += 1;
+    this.#open += 1;
+    this.#waiters.delete(taker);
+    this.options.scopes?.watch(this.#isBusy);
+  }
+
+  release(effect: string): void {
+    this.#slots.set(effect, (this.#slots.get(effect) ?? 0) - 1);
+    this.#running -= 1;
+    for (const waiter of this.#waiters) waiter.wake();
+  }
+
+  /** The end of an attempt is committed, or never will be. */
+  close(): void {
+    this.#open -= 1;
+    if (this.#open === 0) for (const resolve of this.#onIdle.splice(0)) resolve();
+  }
+
+  /** A waiter is woken whenever a slot becomes free. */
+  setWaiting(waiter: Waiter, waits: boolean): void {
+    if (waits) this.#waiters.add(waiter);
+    else this.#waiters.delete(waiter);
+  }
+
+  /** Undefined if the effect must not log now. Otherwise the number of its lines that were left out before this one. */
+  takeLogLine(what: string, nowMs: number): number | undefined {
+    const period = this.#logged.get(what) ?? { endMs: 0, lines: 0, leftOut: 0 };
+    this.#logged.set(what, period);
+    if (nowMs >= period.endMs) Object.assign(period, { endMs: nowMs + LOGGED.perMs, lines: 0 });
+    period.lines += 1;
+    const { leftOut } = period;
+    period.leftOut = period.lines > LOGGED.lines ? leftOut + 1 : 0;
+    return period.lines > LOGGED.lines ? undefined : leftOut;
+  }
+
+  /** Resolves when no attempt is open. Undefined if none is. */
+  idle(): Promise<void> | undefined {
+    return this.#open === 0 ? undefined : new Promise((resolve) => this.#onIdle.push(resolve));
+  }
+
+  /** Like `idle`, for at most `timeoutMs`, and no attempt begins any more. For a host that stops. */
+  finish(timers: Pick<Timers, "after">, timeoutMs: number): Promise<void> | undefined {
+    this.#isFinishing = true;
+    const idle = this.idle();
+    if (idle === undefined) return undefined;
+    return new Promise((resolve) => {
+      const timer = timers.after(timeoutMs, resolve);
+      void idle.then(resolve).then(() => timer.cancel());
+    });
+  }
+
+  readonly #isBusy = (): boolean => this.#running > 0;
+}

@@ -1,0 +1,438 @@
+/**
+ * Runs the commands, alarms and messages of one shard.
+ *
+ * Commands that arrive together run one after the other, each on the state that the one before it left, and their
+ * outcomes are proposed as one log entry. While an object has outcomes that are not applied yet, its next commands
+ * wait. So no answer leaves before everything it rests on is committed: answers, refusals and failures alike are part
+ * of the entry. If an outcome does not fit any more, because another leader was faster, its commands run again.
+ */
+
+import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { checkNotTooFar } from "../../../shared/objects/deadline.js";
+import { invalid } from "../../../shared/objects/define.js";
+import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
+import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import type { CallOptions } from "../../api/call-options.js";
+import type { RequestResult } from "../../engine/index.js";
+import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "../state/answers.js";
+import { LEVEL_3 } from "../state/entry.js";
+import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
+import type { Letter } from "../state/task.js";
+import type { Task } from "../state/task-store.js";
+import { type Application, tooNew, tooOld } from "./application.js";
+import { type Obstacle, Sender } from "./backpressure.js";
+import { CommandBatch } from "./command-batch.js";
+import type { Method } from "./method.js";
+import type { MethodCounters } from "./method-counters.js";
+import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
+import { hasFailed, runTask, type TaskParts } from "./run-task.js";
+import type { RunnerElection } from "./runner-election.js";
+
+/** Time for commands between two turns of the event loop. */
+const TURN_MS = 5;
+/** An entry is proposed when its outcomes reach this size. */
+const ENTRY_BYTES = 256 * 1024;
+/** Maximum number of commands of one object in one entry. */
+const CALLS_MAX = 512;
+/**
+ * Maximum runs of a command whose outcome the state machine rejects as stale. The second run normally succeeds, so
+ * reaching this limit points to a bug.
+ */
+const RUNS_MAX = 20;
+const SWEEP_MS = 100;
+const TIMEOUT_MS = 10_000;
+const IDLE_QUEUES = 1024;
+/** The result of a task, which nobody reads. */
+const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
+
+interface Command {
+  readonly call: ObjectCall;
+  readonly id: CallId;
+  readonly method: Method;
+  readonly binding: Binding;
+  readonly arrivedMs: number;
+}
+
+export interface ExecutorParts extends TaskParts {
+  readonly role: RunnerElection;
+  readonly meter: Pick<MethodCounters, "count">;
+}
+
+/** A command or task that waits, or whose outcome is proposed. */
+interface Pending {
+  readonly work: Command | Task;
+  readonly deadlineMs: number;
+  readonly resolve: (answer: ObjectAnswer) => void;
+  readonly reject: (error: OpError) => void;
+  /** False once it is settled: answered, failed, canceled or timed out. */
+  open: boolean;
+  /** Set while its outcome is proposed. */
+  answer: Answer | undefined;
+  runs: number;
+  /** Stops listening to the caller's signal. */
+  unlisten: (() => void) | undefined;
+}
+
+/** The work of one object, in the order of its arrival. */
+interface Queue {
+  readonly type: string;
+  readonly key: string;
+  waiting: Pending[];
+  /** It has outcomes that are not applied yet, or is in `#ready`. */
+  busy: boolean;
+}
+
+interface Group {
+  readonly queue: Queue;
+  readonly outcome: Outcome;
+  readonly calls: readonly Pending[];
+  readonly bytes: number;
+}
+
+export class Executor {
+  readonly #replica: ReplicaPort;
+  readonly #role: RunnerElection;
+  readonly #application: Application;
+  readonly #courier: ExecutorParts["courier"];
+  readonly #parts: ExecutorParts;
+  readonly #meter: ExecutorParts["meter"];
+  /** Tasks of the present slice that found no room for their messages, or come after such a task. */
+  #obstacles = new Map<Task, Obstacle>();
+  /** By type and key. Idle ones stay for a while: removing each at once costs more memory management than it saves. */
+  #queues = new Map<string, Queue>();
+  #queuesMax = IDLE_QUEUES;
+  /** Queues whose commands run in the next turn. */
+  #ready: Queue[] = [];
+  readonly #proposed = new Set<readonly Group[]>();
+  #openCount = 0;
+  #sweeping = false;
+
+  constructor(replica: ReplicaPort, parts: ExecutorParts) {
+    const { role, application, courier, meter } = parts;
+    this.#replica = replica;
+    this.#role = role;
+    this.#application = application;
+    this.#courier = courier;
+    this.#parts = parts;
+    this.#meter = meter;
+  }
+
+  /** Throws an OpError if the command is not accepted. */
+  command(call: ObjectCall, method: Method, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Promise<ObjectAnswer> {
+    const { id, shardId } = call;
+    if (id === undefined) throw invalid(`${method.what} is a command: it needs a call id, and POST over HTTP`);
+    checkId(id);
+    const now = shardTime(this.#replica);
+    checkNotTooFar(id, now);
+    if (this.#openCount >= LIMITS.objectCallsMax) {
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId}`);
+    }
+    const arrivedMs = this.#replica.env.now();
+    const command = { call, id, method, binding: bindingOf(call, id, now), arrivedMs };
+    return this.#enqueue(this.#queueOf(call), command, arrivedMs + timeoutMs, signal);
+  }
+
+  /**
+   * Settles when all tasks have settled, and resolves to those that must wait for room. Rejects if the outcome of any
+   * task may not have been applied.
+   */
+  async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Obstacle>> {
+    this.#obstacles = new Map();
+    // All tasks share one deadline, so that a message cannot run after an earlier one has timed out.
+    const deadlineMs = this.#replica.env.now() + OWN_REQUEST.timeoutMs;
+    const results = await Promise.allSettled(tasks.map((task) => this.#enqueue(this.#queueOf(task), task, deadlineMs)));
+    for (const result of results) if (result.status === "rejected") throw result.reason;
+    return this.#obstacles;
+  }
+
+  /** Ends all open calls. */
+  close(code: ErrorCode): void {
+    for (const pending of this.#open()) this.#giveUp(pending, code);
+  }
+
+  #queueOf({ type, key }: Pick<Queue, "type" | "key">): Queue {
+    const name = `${type} ${key}`;
+    let queue = this.#queues.get(name);
+    if (queue === undefined) {
+      if (this.#queues.size >= this.#queuesMax) {
+        this.#queues = new Map([...this.#queues].filter(([, { busy }]) => busy));
+        this.#queuesMax = 2 * this.#queues.size + IDLE_QUEUES;
+      }
+      queue = { type, key, waiting: [], busy: false };
+      this.#queues.set(name, queue);
+    }
+    return queue;
+  }
+
+  #enqueue(queue: Queue, work: Command | Task, deadlineMs: number, signal?: AbortSignal): Promise<ObjectAnswer> {
+    return new Promise((resolve, reject) => {
+      const pending = {
+        work,
+        deadlineMs,
+        resolve,
+        reject,
+        open: true,
+        answer: undefined,
+        runs: 0,
+        unlisten: undefined,
+      };
+      this.#openCount += 1;
+      queue.waiting.push(pending);
+      if (!queue.busy) this.#runSoon(queue);
+      if (signal !== undefined) this.#cancelWith(signal, pending);
+      this.#sweepLater();
+    });
+  }
+
+  #cancelWith(signal: AbortSignal, pending: Pending): void {
+    const abort = (): void => this.#giveUp(pending, "DL_ERR_CANCELED");
+    signal.addEventListener("abort", abort);
+    pending.unlisten = () => signal.removeEventListener("abort", abort);
+    if (signal.aborted) abort();
+  }
+
+  #runSoon(queue: Queue): void {
+    queue.busy = true;
+    this.#ready.push(queue);
+    if (this.#ready.length === 1) this.#replica.env.timers.soon(() => this.#turn());
+  }
+
+  /** Runs the waiting commands of all objects that have no outcome under way, and proposes the outcomes. */
+  #turn(): void {
+    const ready = this.#ready;
+    this.#ready = [];
+    try {
+      this.#replica.checkReadable();
+      if (!this.#role.check()) throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun");
+    } catch (error) {
+      const refusal = isOpError(error) ? error : new OpError("DL_ERR_INTERNAL", undefined, { cause: error });
+      for (const queue of ready) {
+        queue.busy = false;
+        for (const pending of queue.waiting.splice(0)) this.#settle(pending, refusal);
+      }
+      return;
+    }
+    const { env } = this.#replica;
+    const now = shardTime(this.#replica);
+    const endMs = env.now() + TURN_MS;
+    let groups: Group[] = [];
+    let bytes = 0;
+    for (const queue of ready) {
+      if (env.now() > endMs) {
+        this.#runSoon(queue);
+        continue;
+      }
+      const group = this.#runUnlessDamaged(queue, now, endMs);
+      if (group === undefined) {
+        queue.busy = false;
+        continue;
+      }
+      groups.push(group);
+      bytes += group.bytes;
+      if (bytes < ENTRY_BYTES && groups.length < OUTCOMES_MAX) continue;
+      this.#propose(groups, now);
+      groups = [];
+      bytes = 0;
+    }
+    if (groups.length > 0) this.#propose(groups, now);
+  }
+
+  /** An outcome must not rest on a read of a damaged table, also if the command has caught the error. */
+  #runUnlessDamaged(queue: Queue, now: number, endMs: number): Group | undefined {
+    let group: Group | undefined;
+    try {
+      group = this.#runQueue(queue, now, endMs);
+      this.#replica.machine.checkSound();
+      return group;
+    } catch (error) {
+      if (!isOpError(error) || error.code !== "DL_ERR_LOGDB_CORRUPT") throw error;
+      for (const pending of [...(group?.calls ?? []), ...queue.waiting.splice(0)]) this.#settle(pending, error);
+      return undefined;
+    }
+  }
+
+  /** Runs commands of one object until their outcomes fill an entry, or `endMs`. Undefined if none had to run. */
+  #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
+    const { machine, env } = this.#replica;
+    const run = new CommandBatch(machine, queue, now);
+    const calls: Pending[] = [];
+    let taken = 0;
+    for (const pending of queue.waiting) {
+      const { work } = pending;
+      const isFull = run.bytes >= ENTRY_BYTES || calls.length === CALLS_MAX;
+      if (calls.length > 0 && (isFull || env.now() > endMs || isRepeated(work, calls))) break;
+      taken += 1;
+      if (!pending.open) continue;
+      const known = "call" in work ? this.#knownResult(work, run) : this.#isGone(work, run) ? DONE : undefined;
+      if (known !== undefined) {
+        this.#settle(pending, known);
+        continue;
+      }
+      pending.runs += 1;
+      pending.answer = "call" in work ? this.#runCommand(work, run) : this.#runTask(work, run);
+      if (pending.answer !== undefined) calls.push(pending);
+      else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#obstacles.get(work));
+    }
+    queue.waiting = queue.waiting.slice(taken);
+    return calls.length === 0 ? undefined : { queue, outcome: run.outcome(), calls, bytes: run.bytes };
+  }
+
+  /** The result of a call that has run already, or must not run. */
+  #knownResult(command: Command, { machine, now, stored }: CommandBatch): ObjectAnswer | OpError | undefined {
+    const known = storedResult(machine.answers, command, command.method.what, now);
+    if (known !== undefined) return known;
+    const refusal = tooNew(stored, command.method.definition) ?? tooOld(machine, command.method.definition);
+    return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
+  }
+
+  /** Gives the tasks among these back to the scheduler, so that none overtakes the first. */
+  #defer(rest: readonly Pending[], obstacle: Obstacle | undefined): void {
+    for (const pending of rest) {
+      if ("call" in pending.work || !pending.open) continue;
+      if (obstacle !== undefined) this.#obstacles.set(pending.work, obstacle);
+      this.#settle(pending, DONE);
+    }
+  }
+
+  #isGone(task: Task, run: CommandBatch): boolean {
+    return !run.machine.tasks.all.has(task.id) || run.cancels(task);
+  }
+
+  #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
+    const { answers, level } = this.#replica.machine;
+    const shortage = answers.shortage(call, id, level >= LEVEL_3 ? binding : undefined);
+    if (shortage === undefined) return undefined;
+    // Stored answers expire only when an entry advances the shard's time, and all commands may be refused.
+    if (this.#proposed.size === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
+    return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage} (shard ${call.shardId})`);
+  }
+
+  #runCommand({ call, id, method, binding }: Command, run: CommandBatch): Answer {
+    const answer = run.keep(this.#application.run(method, call, run, this.#refusalOfSend));
+    // The caller may correct the request and keep its idempotency key.
+    if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
+    run.addCall({ id, answer, binding: run.machine.level >= LEVEL_3 ? binding : undefined });
+    return answer;
+  }
+
+  readonly #refusalOfSend = (message: Letter): string | undefined => this.#courier.refusalOf(message, Sender.Caller);
+
+  /** Undefined if the task must wait for room. */
+  #runTask(task: Task, run: CommandBatch): Answer | undefined {
+    const ended = runTask(task, run, this.#parts);
+    if (typeof ended !== "function") return ended;
+    this.#obstacles.set(task, ended);
+    return undefined;
+  }
+
+  #propose(groups: readonly Group[], timeMs: number): void {
+    this.#proposed.add(groups);
+    const outcomes = groups.map(({ outcome }) => outcome);
+    const nowMs = this.#replica.env.now();
+    let endMs = nowMs + OWN_REQUEST.timeoutMs;
+    for (const { calls } of groups) for (const { deadlineMs } of calls) endMs = Math.max(endMs, deadlineMs);
+    this.#replica.propose(encodeEntry(timeMs, outcomes), endMs - nowMs, (result) => {
+      this.#proposed.delete(groups);
+      this.#applied(groups, result);
+      for (const { queue } of groups) {
+        if (queue.waiting.length === 0) queue.busy = false;
+        else this.#runSoon(queue);
+      }
+    });
+  }
+
+  #applied(groups: readonly Group[], settled: RequestResult): void {
+    const result = appliedOf(settled);
+    const nowMs = this.#replica.env.now();
+    for (const [position, group] of groups.entries()) {
+      if (result instanceof OpError) this.#fail(group, result);
+      else if (result.value > 0 && result.data?.includes(position) === true) this.#again(group);
+      else for (const pending of group.calls) this.#answer(pending, settled.index, nowMs);
+    }
+  }
+
+  #answer(pending: Pending, index: number, nowMs: number): void {
+    const { work, answer } = pending;
+    if (answer === undefined) return;
+    this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
+    if ("call" in work) this.#meter.count(work.method, work.call.key, answer.kind, nowMs - work.arrivedMs);
+    else {
+      // Nobody can correct the arguments of a message, so wrong ones are a failure like any other.
+      const kind = hasFailed(answer) ? AnswerKind.Failed : answer.kind;
+      this.#meter.count(work, work.key, kind, nowMs - (pending.deadlineMs - OWN_REQUEST.timeoutMs));
+    }
+    if (answer.kind !== AnswerKind.Returned) this.#report(work, answer);
+  }
+
+  #report(work: Command | Task, answer: Answer): void {
+    const { shardId, machine } = this.#replica;
+    const isRemembered =
+      "call" in work ? answer.kind === AnswerKind.Failed : hasFailed(answer) && machine.level < LEVEL_3;
+    if (isRemembered) {
+      this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
+    }
+    // The asker gets the refusal of an ask.
+    if ("call" in work || (work.detail?.asker !== undefined && !hasFailed(answer))) return;
+    const what = answer.kind === AnswerKind.Refused ? "was refused, and is done" : "failed, and runs again later";
+    const fields = { type: work.type, key: work.key, command: work.name || "alarm", reason: answer.code };
+    this.#replica.env.logger.warn(fields, `a task ${what}`);
+  }
+
+  /** Requeues the commands of a stale outcome ahead of later ones, or fails them after `RUNS_MAX` runs. */
+  #again(group: Group): void {
+    const { calls, queue } = group;
+    for (const pending of calls) pending.answer = undefined;
+    if (calls.every(({ runs }) => runs < RUNS_MAX)) queue.waiting.unshift(...calls);
+    else this.#fail(group, new OpError("DL_ERR_DROPPED", `the outcome did not fit ${RUNS_MAX} times`));
+  }
+
+  /** The waiting tasks of the object fail too, or a message would overtake one of this group. */
+  #fail({ calls, queue }: Group, error: OpError): void {
+    for (const pending of calls) this.#settle(pending, error);
+    for (const pending of queue.waiting) if (!("call" in pending.work)) this.#settle(pending, error);
+  }
+
+  #settle(pending: Pending, result: ObjectAnswer | OpError): void {
+    if (!pending.open) return;
+    pending.open = false;
+    pending.unlisten?.();
+    this.#openCount -= 1;
+    if (result instanceof OpError) pending.reject(result);
+    else pending.resolve(result);
+  }
+
+  /** Ends a call before its answer. A command that has not been proposed never will be. */
+  #giveUp(pending: Pending, code: ErrorCode): void {
+    const { work, answer, open } = pending;
+    const outcome = answer === undefined ? "rejected" : "unknown";
+    if (open) this.#settle(pending, new OpError(code, "call" in work ? work.method.what : work.type, { outcome }));
+  }
+
+  /** Commands and tasks that are queued or proposed. Some may be settled already. */
+  *#open(): Iterable<Pending> {
+    for (const { waiting } of this.#ready) yield* waiting;
+    for (const groups of this.#proposed) for (const { calls, queue } of groups) yield* [...calls, ...queue.waiting];
+  }
+
+  #sweepLater(): void {
+    if (this.#sweeping) return;
+    this.#sweeping = true;
+    this.#replica.env.timers.after(SWEEP_MS, () => {
+      this.#sweeping = false;
+      const nowMs = this.#replica.env.now();
+      for (const pending of this.#open()) if (pending.deadlineMs <= nowMs) this.#giveUp(pending, "DL_ERR_TIMEOUT");
+      if (this.#openCount > 0) this.#sweepLater();
+    });
+  }
+}
+
+/** A second attempt of a call waits until the first one is applied, and gets its answer. */
+function isRepeated(next: Command | Task, calls: readonly Pending[]): boolean {
+  if (!("call" in next)) return false;
+  const { number, client, alias } = next.id;
+  return calls.some(
+    ({ work }) =>
+      "call" in work && work.id.number === number && (work.id.client === client || work.id.client === alias),
+  );
+}

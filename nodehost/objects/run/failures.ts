@@ -1,0 +1,117 @@
+/**
+ * Keeps what an operator needs to know about a run that has thrown. Callers only learn the id of an exception.
+ *
+ * A failing alarm or message carries these details in its own text, in the shard's state, so that they outlive the host
+ * that ran it. Failed calls change no state: each host remembers its last ones in memory.
+ *
+ * Invariant: details leave a host only through operations that need role admin. They are stored from feature level 3
+ * on, because a host of version 0.2 shows the whole text of a task to role operate.
+ */
+
+import { isError } from "../../../shared/kinds.js";
+import type { Message } from "../../../shared/objects/message.js";
+import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { Answer } from "../state/outcome.js";
+
+/** JSON never holds this character, so the last one in a text begins the details. */
+const SEPARATOR = "\0";
+/** A shard may have hundreds of thousands of failing messages, so they keep little. The host's log has everything. */
+const TASK_TEXT_CHARS = 300;
+const TASK_STACK_CHARS = 200;
+const CALL_ARGUMENTS_BYTES = 4096;
+/** Length of the text of a failure. */
+export const ERROR_CHARS_MAX = 1000;
+const STACK_CHARS_MAX = 2000;
+/** The files that call the application. */
+const RUN_URL = new URL("./application.js", import.meta.url).href;
+const ATTEMPT_URL = new URL("../effects/attempt.js", import.meta.url).href;
+
+/** A run that has failed. */
+export interface FailedRun extends Message {
+  readonly caller?: string | undefined;
+}
+
+export class Failures {
+  readonly #hostId: string;
+  readonly #recent: EncodedFailure[] = [];
+
+  constructor(hostId: string) {
+    this.#hostId = hostId;
+  }
+
+  /** The text to store with a task that has failed with this answer. */
+  textOfTask({ code, thrown }: Answer, timeMs: number): string {
+    const [frame = ""] = thrown?.stack.split("\n") ?? [];
+    const details = [timeMs, this.#hostId, cut(thrown?.text ?? "", TASK_TEXT_CHARS), cut(frame, TASK_STACK_CHARS)];
+    return `${code}${SEPARATOR}${JSON.stringify(details)}`;
+  }
+
+  remember(shardId: ShardId, run: FailedRun, { code, thrown }: Answer, timeMs: number): void {
+    const { type, key, name, caller } = run;
+    // A copy, because the arguments may be a view of a large network buffer.
+    const args = run.args.length <= CALL_ARGUMENTS_BYTES ? new Uint8Array(run.args) : undefined;
+    const kind = "dueMs" in run ? (name === "" ? "alarm" : "message") : "call";
+    const details = { timeMs, hostId: this.#hostId, text: thrown?.text ?? "", stack: thrown?.stack ?? "" };
+    this.#recent.push({ kind, shardId, type, key, name: name || "alarm", args, caller, error: code, ...details });
+    if (this.#recent.length > FAILED_CALLS_KEPT) this.#recent.shift();
+  }
+
+  /** The remembered failures of these shards, oldest first. */
+  recent(shardIds: readonly unknown[]): readonly EncodedFailure[] {
+    return this.#recent.filter(({ shardId }) => shardIds.includes(shardId));
+  }
+}
+
+/** Splits the stored text of a task into what its caller would have been told, and the details if it has any. */
+export function readTaskError(stored: string): { readonly error: string } & Partial<FailureDetails> {
+  const at = stored.lastIndexOf(SEPARATOR);
+  const [timeMs, hostId, text, stack] = at < 0 ? [] : listOf(stored.slice(at + 1));
+  if (
+    typeof timeMs !== "number" ||
+    typeof hostId !== "string" ||
+    typeof text !== "string" ||
+    typeof stack !== "string"
+  ) {
+    return { error: stored };
+  }
+  return { error: stored.slice(0, at), timeMs, hostId, text, stack };
+}
+
+function listOf(json: string): readonly unknown[] {
+  try {
+    const value: unknown = JSON.parse(json);
+    return Array.isArray(value) ? value : [];
+  } catch {
+    return [];
+  }
+}
+
+/** Shortens a text, and marks the cut. */
+export function cut(text: string, charsMax: number): string {
+  return (text.length <= charsMax ? text : `${text.slice(0, charsMax - 1)}…`).toWellFormed();
+}
+
+/** `String` throws for some values that an application may throw, such as objects without a prototype. */
+export function textOf(thrown: unknown): string {
+  try {
+    return String(thrown);
+  } catch {
+    return "a value without a text";
+  }
+}
+
+/** The text of an exception and the application's frames of its stack, both cut. */
+export function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
+  const text = cut(textOf(thrown), ERROR_CHARS_MAX);
+  try {
+    const frames = (isError(thrown) ? String(thrown.stack) : "").match(/(?<=^ +)at .*/gm) ?? [];
+    // The frames from here on are those of the host.
+    const own = frames.findIndex(
+      (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
+    );
+    return { text, stack: cut(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX) };
+  } catch {
+    return { text, stack: "" };
+  }
+}

@@ -1,0 +1,76 @@
+/**
+ * Counts the runs of one replica's methods, until the host takes the counts (keyspace-meter.ts). Every call passes
+ * through here, so a run costs two lookups and three additions, and allocates nothing.
+ */
+import { DURATION_BOUNDS_MS, type HotKey, noRuns, type RunCounts } from "../../../shared/types/object-reports.js";
+
+/** Runs of one method, with the sum of their durations. */
+export interface TimedRuns extends RunCounts {
+  sumMs: number;
+}
+
+/** What a replica has run since the last `take`. */
+export interface TakenRuns {
+  /** By type and name. */
+  readonly runs: ReadonlyMap<string, ReadonlyMap<string, TimedRuns>>;
+  readonly hotKeys: readonly HotKey[];
+}
+
+/** An object with more than one in this many runs of its replica is certain to be noticed. */
+const COUNTED_KEYS = 64;
+
+/** Counts without any run. */
+export function noTimedRuns(): TimedRuns {
+  const { outcomes, durations } = noRuns();
+  return { outcomes, durations, sumMs: 0 };
+}
+
+export class MethodCounters {
+  #runs = new Map<string, Map<string, TimedRuns>>();
+  /** By type and key. Undefined unless keys may be shown. */
+  readonly #keys: Map<string, { readonly type: string; readonly key: string; runs: number }> | undefined;
+
+  constructor(countsKeys: boolean) {
+    this.#keys = countsKeys ? new Map() : undefined;
+  }
+
+  /** `kind` is an `AnswerKind`, whose values are the positions in `RUN_OUTCOMES`. */
+  count({ type, name }: { readonly type: string; readonly name: string }, key: string, kind: number, ms: number): void {
+    const runs = this.#runs.get(type)?.get(name) ?? this.#begin(type, name);
+    let at = 0;
+    while (at < DURATION_BOUNDS_MS.length && ms > (DURATION_BOUNDS_MS[at] ?? 0)) at += 1;
+    runs.durations[at] = (runs.durations[at] ?? 0) + 1;
+    runs.outcomes[kind] = (runs.outcomes[kind] ?? 0) + 1;
+    runs.sumMs += ms;
+    if (this.#keys !== undefined) this.#countKey(type, key);
+  }
+
+  take(): TakenRuns {
+    const taken = { runs: this.#runs, hotKeys: [...(this.#keys?.values() ?? [])] };
+    this.#runs = new Map();
+    this.#keys?.clear();
+    return taken;
+  }
+
+  #begin(type: string, name: string): TimedRuns {
+    const runs = noTimedRuns();
+    this.#runs.set(type, (this.#runs.get(type) ?? new Map<string, TimedRuns>()).set(name, runs));
+    return runs;
+  }
+
+  /** The algorithm of Misra and Gries: when there is no room for a key, all counts go down by one. */
+  #countKey(type: string, key: string): void {
+    const keys = this.#keys;
+    if (keys === undefined) return;
+    const object = `${type} ${key}`;
+    const known = keys.get(object);
+    if (known !== undefined) known.runs += 1;
+    else if (keys.size < COUNTED_KEYS) keys.set(object, { type, key, runs: 1 });
+    else {
+      for (const [name, other] of keys) {
+        other.runs -= 1;
+        if (other.runs === 0) keys.delete(name);
+      }
+    }
+  }
+}

@@ -1,0 +1,126 @@
+/** The functions of a definition that run on an object, what they are called with, and what a run leaves. */
+import { type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
+import type { EffectError, Reply } from "../../../shared/objects/definition.js";
+import { type ArgumentSchema, checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";
+import { decodeValue, isPlain, type Tree } from "../../../shared/objects/value.js";
+import type { Indexed } from "../state/data-changes.js";
+import type { ShardMachine } from "../state/machine.js";
+import type { Answer } from "../state/outcome.js";
+import { type Detail, type Letter, TaskKind, type Verdict, VerdictKind } from "../state/task.js";
+import type { WorkChange } from "../state/task-changes.js";
+import { ALARM } from "../state/task-store.js";
+import type { RowDraft } from "./row-draft.js";
+
+export interface Method {
+  readonly definition: ObjectDefinition;
+  readonly type: string;
+  readonly name: string;
+  /** Type and name, for messages. */
+  readonly what: string;
+  readonly run: (...args: never[]) => unknown;
+  readonly kind: "command" | "query" | "alarm" | "result";
+  /** Only the application's own messages, timers and effects may run it. */
+  readonly isInternal: boolean;
+  readonly schemas: readonly ArgumentSchema[] | undefined;
+}
+
+export interface Invocation {
+  readonly key: string;
+  readonly args: Uint8Array;
+  readonly caller?: string | undefined;
+  readonly detail?: Detail | undefined;
+}
+
+/** The object on which a method runs, and its shard. */
+export interface Subject {
+  readonly machine: Pick<ShardMachine, "definitions" | "level">;
+  readonly now: number;
+  /** May throw, because `initial` and `migrate` are the application's. */
+  state(definition: ObjectDefinition): Tree;
+  /** Its rows, without tentative changes. */
+  rows(): RowDraft;
+  /** Says why there is no room for effects of this size; undefined if there is. */
+  refusalOfStart?(effect: Letter, bytes: number, isTask: boolean): string | undefined;
+}
+
+/** The answer of one run, and all that it has changed. */
+export interface Ran {
+  answer: Answer;
+  /** Undefined if nothing changed. */
+  changes: Uint8Array | undefined;
+  /** Size of the tentative changes in the subject's rows; 0 if none count. */
+  rowBytes: number;
+  /** The values of the next state, if it is written and its type has indexes. */
+  indexed: Indexed | undefined;
+  removed: boolean;
+  /** `null` clears the alarm, `undefined` leaves it. */
+  alarmMs: number | null | undefined;
+  sent: Letter[] | undefined;
+  /** Size of its messages, timers and effects, and of the effects alone. */
+  sentBytes: number;
+  startedBytes: number;
+  work: WorkChange[] | undefined;
+  /** A timer, effect or reply will come back to the object. */
+  isAwaited: boolean;
+}
+
+/** The methods of one type. */
+export interface Methods {
+  /** Commands and queries by name, and the alarm under `ALARM`. */
+  readonly named: ReadonlyMap<string, Method>;
+  /** `done` and `failed` of its effects, by the names of their tasks. No call looks here. */
+  readonly results: ReadonlyMap<string, Method>;
+}
+
+export function methodsOf(definition: ObjectDefinition): Methods {
+  const { name: type, commands, queries, alarm, args, effects = {}, internal = [] } = definition;
+  const named = new Map<string, Method>();
+  const results = new Map<string, Method>();
+  const add = (kind: Method["kind"], name: string, run: Method["run"] | undefined): void => {
+    if (run === undefined) return;
+    const schemas = kind !== "result" && Object.hasOwn(args, name) ? args[name] : undefined;
+    const isInternal = internal.includes(name);
+    const method = { definition, type, name, what: `${type}.${name || kind}`, run, kind, isInternal, schemas };
+    (kind === "result" ? results : named).set(name, method);
+  };
+  for (const [name, run] of Object.entries(commands)) add("command", name, run);
+  for (const [name, run] of Object.entries(queries)) add("query", name, run);
+  add("alarm", ALARM, alarm);
+  for (const [name, { done, failed }] of Object.entries(effects)) {
+    add("result", `${name}.done`, done);
+    add("result", `${name}.failed`, failed);
+  }
+  return { named, results };
+}
+
+/** The names of the commands and queries that callers may use. */
+export function publicNames({ commands, queries, internal = [] }: ObjectDefinition): string[] {
+  return Object.keys({ ...commands, ...queries }).filter((name) => !internal.includes(name));
+}
+
+/** The arguments after the context. Throws WrongArguments or MalformedError. */
+export function argumentsOf({ args: bytes, detail }: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
+  let args = kind === "alarm" ? [] : decodeValue(bytes);
+  if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} are no array`);
+  if (detail?.verdict !== undefined) {
+    if (detail.kind === TaskKind.Result) return [resultOf(detail.verdict), ...args];
+    args = [replyOf(detail.verdict), { key: detail.label, args }];
+  }
+  return schemas === undefined ? (args as unknown[]) : checkArguments(args as unknown[], schemas, what);
+}
+
+function replyOf({ kind, code, value: bytes }: Verdict): Reply {
+  const value = decodeValue(bytes);
+  return kind === VerdictKind.Returned ? { value } : { refusal: code, data: isPlain(value) ? value : {} };
+}
+
+/** The second argument of `done` or `failed`. */
+function resultOf({ kind, code, value: bytes }: Verdict): unknown {
+  const value = decodeValue(bytes);
+  if (kind === VerdictKind.Returned) return value;
+  const error: EffectError =
+    kind === VerdictKind.Refused
+      ? Object.assign(new Refusal(code, isPlain(value) ? value : {}), { outcome: "rejected" as const })
+      : Object.assign(new Error(String(value)), { outcome: "unknown" as const, code, data: {} });
+  return error;
+}

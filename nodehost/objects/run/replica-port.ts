@@ -1,0 +1,83 @@
+/** The functions that objects need of their host. host.ts provides them from a NodeHost, testing.ts without one. */
+import type { Env } from "../../../shared/env/env.js";
+import { OpError } from "../../../shared/errors.js";
+import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
+import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import type { WatchedValue } from "../../../shared/types/watched-value.js";
+import type { CallOptions } from "../../api/call-options.js";
+import type { RequestResult } from "../../engine/index.js";
+import type { Result } from "../../rsm/state-machine.js";
+import { LEVEL_3, levelEntry } from "../state/entry.js";
+import type { ShardMachine } from "../state/machine.js";
+
+/** Time limit of the requests that a replica makes by itself, and repeats. */
+export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
+
+/** Finds and calls the other shards of a keyspace, for `send`. */
+export interface ObjectPeers {
+  /** The shard that has this key in the keyspace of shard `from`. Undefined while that is not known. */
+  shardOf(from: ShardId, key: string): ShardId | undefined;
+  /** Passes the call to any host with a replica of its shard. */
+  call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+}
+
+/** One replica of an object shard. */
+export interface ReplicaPort {
+  readonly env: Pick<Env, "now" | "timers" | "logger">;
+  readonly shardId: ShardId;
+  readonly machine: ShardMachine;
+  readonly peers: ObjectPeers;
+  /** Whole milliseconds since 1970. */
+  time(): number;
+  /** The feature level that all replicas of the shard are known to support. */
+  level(): number;
+  /** Tells the host that the shard has reached a level, so that no older version opens its directory. */
+  keepLevel(level: number): void;
+  /** False while the host waits to learn the time of the deployment. */
+  knowsTime(): boolean;
+  /** Throws an OpError if the machine cannot be read, for example while it restores a snapshot. */
+  checkReadable(): void;
+  /** Throws an OpError if the replica does not work. */
+  leader(): { readonly leaderId: number; readonly term: number } | undefined;
+  propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void): void;
+  /** Resolves when the machine has everything that was acknowledged before the call. */
+  readPoint(options: CallOptions): Promise<void>;
+  /** Calls `query` after a read point and after changes of the state, and yields each new answer. */
+  watch(
+    query: (machine: ShardMachine) => Uint8Array,
+    options: ObjectWatchOptions,
+  ): AsyncIterable<WatchedValue<unknown>>;
+}
+
+/** The time that commands see. It never goes back within a shard. */
+export function shardTime(replica: ReplicaPort): number {
+  return Math.max(replica.time(), replica.machine.answers.timeMs);
+}
+
+/** The result of an applied entry, or why there is none. */
+export function appliedOf({ result, error }: RequestResult): Result | OpError {
+  if (result !== undefined && result.value <= OUTCOMES_MAX) return result;
+  return error ?? new OpError("DL_ERR_INTERNAL", "the shard could not read an entry", { outcome: "unknown" });
+}
+
+/** Resolves when the entry is applied. */
+export async function commit(
+  replica: ReplicaPort,
+  entry: Uint8Array,
+  timeoutMs = OWN_REQUEST.timeoutMs,
+): Promise<Result> {
+  const result = appliedOf(await new Promise((resolve) => replica.propose(entry, timeoutMs, resolve)));
+  if (result instanceof OpError) throw result;
+  return result;
+}
+
+/** Raises the shard to feature level 3, or throws DL_ERR_VERSION. */
+export async function demandLevel(replica: ReplicaPort, { timeoutMs }: CallOptions = {}): Promise<void> {
+  if (replica.machine.level >= LEVEL_3) return;
+  if (replica.level() < LEVEL_3) {
+    const what = `shard ${replica.shardId} is below feature level ${LEVEL_3}: all hosts and masters need version 0.3`;
+    throw new OpError("DL_ERR_VERSION", what);
+  }
+  await commit(replica, levelEntry(LEVEL_3), timeoutMs);
+}

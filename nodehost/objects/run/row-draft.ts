@@ -1,0 +1,126 @@
+/**
+ * The rows of one object as its commands see them: the stored ones, under the changes of the commands that share an
+ * outcome. The changes of the last command are tentative until `commit`.
+ */
+
+import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
+import { type KeyRange, lastAfter } from "../../../shared/objects/order.js";
+import type { CollectionChange } from "../state/data-changes.js";
+import type { ShardData } from "../state/shard-data.js";
+import { collectionOf, type Stored } from "../state/stored-object.js";
+
+/** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
+const ROW_BYTES = 8;
+const COLLECTION_BYTES = 96;
+
+interface Pending {
+  /** Number of the stored rows that lie below the changes; undefined if there are none, or after `clear`. */
+  readonly id: number | undefined;
+  /** An empty value is a deleted row. */
+  readonly rows: Map<string, string>;
+  readonly order: SortedKeys;
+  size: number;
+  last: number;
+}
+
+export type StoredRows = Pick<ShardData, "row" | "rowKeys">;
+
+export class RowDraft {
+  readonly #data: StoredRows;
+  readonly #stored: Stored | undefined;
+  readonly #pending = new Map<string, Pending>();
+  #undo: (() => void)[] = [];
+  #bytes = 0;
+
+  constructor(data: StoredRows, stored: Stored | undefined) {
+    this.#data = data;
+    this.#stored = stored;
+  }
+
+  /** Upper bound of the size of the tentative changes in an entry; 0 if there are none. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  head(name: string): Pick<Pending, "id" | "size" | "last"> {
+    return this.#pending.get(name) ?? collectionOf(this.#stored, name) ?? { id: undefined, size: 0, last: 0 };
+  }
+
+  get(name: string, key: string): string | undefined {
+    const changed = this.#pending.get(name)?.rows.get(key);
+    if (changed !== undefined) return changed || undefined;
+    const { id } = this.head(name);
+    return id === undefined ? undefined : this.#data.row(id, key);
+  }
+
+  keys(name: string, range: KeyRange, limit: number): string[] {
+    const pending = this.#pending.get(name);
+    const stored = this.#storedKeys(this.head(name).id, range, limit);
+    if (pending === undefined) return firstOf(stored, limit);
+    const all = merged(stored, pending.order.within(range), range.reverse);
+    return firstOf(all, limit, (key) => pending.rows.get(key) !== "");
+  }
+
+  /** An empty value deletes the row. Returns true if it existed. */
+  set(name: string, key: string, value: string): boolean {
+    const head = this.head(name);
+    const last = value === "" ? head.last : lastAfter(head.last, key);
+    const existed = last === head.last && this.get(name, key) !== undefined;
+    if (value === "" && !existed) return false;
+    const pending = this.#pending.get(name) ?? this.#begin(name, head);
+    const { rows, order, size: oldSize, last: oldLast } = pending;
+    const old = rows.get(key);
+    this.#undo.push(() => {
+      Object.assign(pending, { size: oldSize, last: oldLast });
+      if (old !== undefined) rows.set(key, old);
+      else if (rows.delete(key)) order.delete(key);
+    });
+    if (old === undefined) order.add(key);
+    rows.set(key, value);
+    pending.size += Number(value !== "") - Number(existed);
+    pending.last = last;
+    this.#bytes += ROW_BYTES + Buffer.byteLength(key) + value.length;
+    return existed;
+  }
+
+  clear(name: string): void {
+    const { size, last } = this.head(name);
+    if (size > 0) this.#begin(name, { id: undefined, size: 0, last });
+  }
+
+  commit(): void {
+    this.#undo = [];
+    this.#bytes = 0;
+  }
+
+  rollBack(): void {
+    for (const undo of this.#undo.reverse()) undo();
+    this.commit();
+  }
+
+  /** The committed changes. */
+  changes(): CollectionChange[] {
+    this.rollBack();
+    return [...this.#pending].map(([name, { id, last, rows }]) => {
+      return { name, isCleared: id === undefined, last, staged: undefined, rows: [...rows] };
+    });
+  }
+
+  #begin(name: string, { id, size, last }: Pick<Pending, "id" | "size" | "last">): Pending {
+    const old = this.#pending.get(name);
+    const pending = { id, size, last, rows: new Map(), order: new SortedKeys() };
+    this.#undo.push(() => (old === undefined ? this.#pending.delete(name) : this.#pending.set(name, old)));
+    this.#pending.set(name, pending);
+    this.#bytes += COLLECTION_BYTES;
+    return pending;
+  }
+
+  /** Reads in growing pages, because an unknown number of the rows may be deleted. */
+  *#storedKeys(id: number | undefined, range: KeyRange, limit: number): Generator<string> {
+    for (let skip = 0, count = limit; id !== undefined; skip = count, count *= 2) {
+      const keys = this.#data.rowKeys(id, range, count);
+      yield* keys.slice(skip);
+      if (keys.length < count) return;
+    }
+  }
+}

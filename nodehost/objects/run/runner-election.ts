@@ -1,0 +1,195 @@
+/**
+ * Decides whether this replica runs the commands of its shard. That is the leader, unless another replica has an older
+ * version of the objects: then that one runs them, so that no state is migrated while the upgrade can be rolled back.
+ * Leadership itself stays free for the masters to balance.
+ *
+ * Replicas announce their versions in the log. One that stands in for the leader repeats that every second, and the
+ * leader removes an announcement that is not repeated. Two runners at a time are safe: only one outcome fits.
+ * The last old replica withdraws its announcement when its host closes, so that commands need not wait for that.
+ *
+ * The runner also raises the shard's feature level as soon as its host may, before it runs another command.
+ */
+import { pause } from "../../../shared/env/env.js";
+import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import type { CallOptions } from "../../api/call-options.js";
+import { LEVEL_3, levelEntry, type Versions, versionsEntry } from "../state/entry.js";
+import { BackgroundJob } from "./background-job.js";
+import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
+
+const ROUND_MS = 1_000;
+/**
+ * Rounds without an announcement after which the leader drops a replica's versions. Counting rounds instead of time
+ * keeps a stalled leader or a lost quorum from ending the chance to roll back.
+ */
+const MISSED_ROUNDS_MAX = 5;
+const TIME_POLL_MS = 50;
+/**
+ * How long the last old replica goes on before it withdraws. If all hosts are being stopped, for example to roll back,
+ * the others are gone by then, and migrate nothing.
+ */
+const LINGER_MS = 2_000;
+/** The longest time that a withdrawal takes after the host's effects have ended. */
+export const WITHDRAW_MS = LINGER_MS + OWN_REQUEST.timeoutMs;
+
+export class RunnerElection {
+  readonly #replica: ReplicaPort;
+  readonly #own: Versions;
+  readonly #loop: BackgroundJob;
+  readonly #onChange: () => void;
+  /** The machine has everything that was committed before this term. */
+  #caughtUpTerm = -1;
+  /** Replicas that run commands rather than this one, and those for which this one runs them. */
+  #preferred: readonly number[] = [];
+  #standsInFor: readonly number[] = [];
+  /** Rounds without a new announcement, by log index of the last one. */
+  #missed = new Map<number, number>();
+  #nextRoundMs = 0;
+  #isClosing = false;
+
+  /** `onChange` is called whenever this replica may have become the runner. */
+  constructor(replica: ReplicaPort, onChange: () => void) {
+    this.#replica = replica;
+    this.#onChange = onChange;
+    this.#own = new Map([...replica.machine.definitions].map(([type, { version }]) => [type, version]));
+    this.#loop = new BackgroundJob(replica, "the versions of objects cannot be announced", () => this.#step());
+  }
+
+  /** Call it after each change of the leader or of the shard's versions. */
+  review(): void {
+    const { announced, written, replicaId } = this.#replica.machine;
+    const others = [...announced].filter(([id]) => id !== replicaId);
+    const preferred = others.filter(([, other]) => goesFirst(other.versions, this.#own, written)).map(([id]) => id);
+    // A host that closes may be about to be rolled back, so it does not begin to migrate.
+    if (preferred.length > 0 || !this.#isClosing) this.#preferred = preferred;
+    this.#standsInFor = others.filter(([, other]) => goesFirst(this.#own, other.versions, written)).map(([id]) => id);
+    this.#replica.keepLevel(this.#replica.machine.level);
+    this.#loop.wake();
+  }
+
+  /** Throws an OpError unless this replica is to run commands. Returns false if it must `catchUp` first. */
+  check(): boolean {
+    const leader = this.#replica.leader();
+    if (leader === undefined) throw new OpError("DL_ERR_NOT_LEADER", "no leader is known");
+    const { leaderId, term } = leader;
+    if (leaderId !== this.#replica.machine.replicaId) {
+      if (!this.#standsInFor.includes(leaderId)) throw new OpError("DL_ERR_NOT_LEADER", `replica ${leaderId} leads`);
+    } else if (this.#preferred.length > 0) {
+      const what = `replica ${this.#preferred.join(" or ")} runs the commands while the versions of objects differ`;
+      throw new OpError("DL_ERR_NOT_LEADER", what);
+    }
+    // A clock that is ahead would advance the shard's time for good.
+    if (!this.#replica.knowsTime())
+      throw new OpError("DL_ERR_SHARD_NOT_READY", "this host asks the masters for the time");
+    return term === this.#caughtUpTerm && !this.#canRaise();
+  }
+
+  get isRunner(): boolean {
+    try {
+      return this.check();
+    } catch (error) {
+      if (isOpError(error)) return false;
+      throw error;
+    }
+  }
+
+  async catchUp(options: CallOptions): Promise<void> {
+    const term = this.#replica.leader()?.term ?? -1;
+    await this.#replica.readPoint(options);
+    if (this.#canRaise()) await commit(this.#replica, levelEntry(LEVEL_3), options.timeoutMs);
+    this.#caughtUpTerm = Math.max(this.#caughtUpTerm, term);
+  }
+
+  #canRaise(): boolean {
+    return this.#replica.machine.level < LEVEL_3 && this.#replica.level() >= LEVEL_3;
+  }
+
+  /**
+   * Call it when the host begins to close. The last old replica then lets the new version take over, once `effects` have
+   * ended. Undefined for any other replica. Never rejects.
+   */
+  withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
+    this.#isClosing = true;
+    return this.#isLastOld() ? this.#withdraw(effects) : undefined;
+  }
+
+  #isLastOld(): boolean {
+    const { announced, replicaId } = this.#replica.machine;
+    const others = [...announced.keys()].filter((id) => id !== replicaId);
+    return others.length > 0 && others.every((id) => this.#standsInFor.includes(id));
+  }
+
+  async #withdraw(effects: Promise<void> | undefined): Promise<void> {
+    const { env, machine, shardId } = this.#replica;
+    await Promise.all([pause(env.timers, LINGER_MS), effects]);
+    if (!this.#isLastOld()) return;
+    this.#loop.stop();
+    try {
+      await commit(this.#replica, versionsEntry(machine.replicaId, new Map()));
+    } catch (error) {
+      // The leader drops the announcement by itself, later.
+      env.logger.debug({ shardId, error: errorText(error) }, "the versions of objects were not withdrawn");
+    }
+  }
+
+  stop(): void {
+    this.#loop.stop();
+  }
+
+  async #step(): Promise<number | undefined> {
+    const { machine, env } = this.#replica;
+    const leader = this.#replica.leader();
+    if (leader === undefined) return undefined;
+    if (leader.term !== this.#caughtUpTerm || this.#canRaise()) await this.catchUp(OWN_REQUEST);
+    this.#onChange();
+    if (!isEqual(machine.announced.get(machine.replicaId)?.versions ?? new Map(), this.#own)) await this.#announce();
+    const isWaiting = leader.leaderId === machine.replicaId && this.#preferred.length > 0;
+    const isMixed = isWaiting || this.#standsInFor.includes(leader.leaderId);
+    if (!isWaiting) this.#missed.clear();
+    if (isMixed && env.now() >= this.#nextRoundMs) {
+      await (isWaiting ? this.#forgetSilent() : this.#announce());
+      this.#nextRoundMs = env.now() + ROUND_MS;
+    }
+    if (!this.#replica.knowsTime()) return TIME_POLL_MS;
+    this.#onChange();
+    if (isMixed) return Math.max(1, this.#nextRoundMs - env.now());
+    return machine.level < LEVEL_3 ? ROUND_MS : undefined;
+  }
+
+  async #announce(): Promise<void> {
+    await commit(this.#replica, versionsEntry(this.#replica.machine.replicaId, this.#own));
+  }
+
+  async #forgetSilent(): Promise<void> {
+    const { machine, env, shardId } = this.#replica;
+    await this.#replica.readPoint(OWN_REQUEST);
+    const before = this.#missed;
+    this.#missed = new Map();
+    for (const replicaId of this.#preferred) {
+      const index = machine.announced.get(replicaId)?.index ?? 0;
+      const missed = before.get(index) ?? 0;
+      this.#missed.set(index, missed + 1);
+      if (missed < MISSED_ROUNDS_MAX) continue;
+      await commit(this.#replica, versionsEntry(replicaId, new Map()));
+      env.logger.info(
+        { shardId, replicaId },
+        "a replica with other versions of the objects is silent, and is not waited for",
+      );
+    }
+  }
+}
+
+/**
+ * True if code with versions `a` takes precedence over code with `b` as the runner: `a` can read all written states,
+ * and `b` either cannot or is newer.
+ */
+function goesFirst(a: Versions, b: Versions, written: Versions): boolean {
+  return !hasLower(a, written) && (hasLower(b, written) || (hasLower(a, b) && !hasLower(b, a)));
+}
+
+function hasLower(versions: Versions, others: Versions): boolean {
+  return [...versions].some(([type, version]) => version < (others.get(type) ?? 0));
+}
+
+function isEqual(a: Versions, b: Versions): boolean {
+  return a.size === b.size && [...a].every(([type, version]) => b.get(type) === version);
+}

@@ -1,0 +1,247 @@
+/** Values that a state cannot hold as they are, and values of other realms and other copies of the package. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { format, inspect } from "node:util";
+import { runInNewContext } from "node:vm";
+import { z } from "zod";
+import { exportShard, importRecords, type Operate } from "../../../shared/client/objects/transfer.js";
+import { silentLogger } from "../../../shared/env/env.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
+import { type CommandContext, defineObject, isRefusal, Refusal } from "../../../shared/objects/define.js";
+import { valueToJson } from "../../../shared/objects/json.js";
+import { copyValue, decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
+import { TestObjects } from "../../testkit/test-objects.js";
+import { ObjectMachine } from "../state/machine.js";
+import { Application } from "./application.js";
+import { CommandBatch } from "./command-batch.js";
+
+interface State {
+  n: number;
+  list: unknown[];
+  by: Record<string, unknown>;
+  map: Map<string, Record<string, unknown>>;
+}
+type Code = (context: CommandContext<State>) => unknown;
+
+const initial = (): State => ({ n: 0, list: [null], by: {}, map: new Map([["a", {}]]) });
+
+/** Runs the code as the first command of an object. */
+function run(code: Code): Promise<unknown> {
+  const T = defineObject("t", { initial, commands: { c: (context) => code(context) as undefined }, alarm() {} });
+  return new TestObjects([T]).object(T, "k").c();
+}
+
+const FAILURES: readonly (readonly [RegExp, Code])[] = [
+  [/state\.list\["-1"\] is a property of an array/, ({ state }) => (state.list[-1] = 1)],
+  [/state\.list would have 1000000001 elements/, ({ state }) => (state.list[1e9] = 1)],
+  [/state\.by\.x makes it larger than/, ({ state }) => void Object.assign(state.by, { x: new Array(1e9) })],
+  [/the answer of t\.c makes it larger than/, () => new Array(1e9)],
+  [/state\.map\.x is a property of a Map/, ({ state }) => void Object.assign(state.map, { x: 1 })],
+  [/state\.by\.__proto__ cannot be part/, ({ state }) => Object.assign(state.by, JSON.parse('{"__proto__":{}}'))],
+  [/state\.by cannot be frozen/, ({ state }) => Object.freeze(state.by)],
+  [/state\.by\.self refers to a value that contains it/, ({ state }) => void Object.assign(state.by, { self: state })],
+  [/t\.c replaces context\.state/, (context) => void Object.assign(context, { state: initial() })],
+  [/state\.n is changed after remove\(\)/, ({ state, remove }) => [remove(), Object.assign(state, { n: 7 })]],
+  [/t\.c changes the state after remove\(\)/, ({ state, remove }) => [remove(), state.map.clear()]],
+  [/t\.c calls wakeAt after remove\(\)/, ({ remove, wakeAt }) => [remove(), wakeAt(1)]],
+  [/copy it with copyValue/, ({ state }) => structuredClone(state)],
+  [/t\.c returned a promise/, () => runInNewContext("Promise.reject(new Error('late'))")],
+];
+
+test("a command whose effect cannot be stored fails, and names the place", async () => {
+  for (const [message, code] of FAILURES) await assert.rejects(run(code), { code: "DL_ERR_COMMAND_FAILED", message });
+});
+
+test("a long place does not push the reason out of the message", async () => {
+  let deep: unknown = 1;
+  for (let level = 0; level < 200; level++) deep = { ["k".repeat(500)]: deep };
+  await assert.rejects(
+    run(({ state }) => state.list.push(deep)),
+    /state\.list\[1\].*….* is nested deeper than 100/,
+  );
+});
+
+test("parts that repeat each other fail before they fill the memory", async () => {
+  let twice: unknown = "x".repeat(1000);
+  for (let level = 0; level < 60; level++) twice = [twice, twice];
+  await assert.rejects(
+    run(({ state }) => state.list.push(twice)),
+    /makes it larger than/,
+  );
+});
+
+test("a command may read, clear the alarm and send after remove()", async () => {
+  const T = defineObject("t", {
+    initial,
+    commands: {
+      add: ({ state }, n: number) => (state.n += n),
+      move({ state, remove, wakeAt, send }): number {
+        state.map.clear();
+        remove();
+        wakeAt(undefined);
+        send(T, "b", "add", state.n);
+        return state.map.size;
+      },
+    },
+  });
+  const objects = new TestObjects([T]);
+  await objects.object(T, "a").add(5);
+  assert.equal(await objects.object(T, "a").move(), 0);
+  assert.deepEqual([objects.keys(T), await objects.object(T, "b").add(0)], [["b"], 5]);
+});
+
+test("keys of callers do not change Object.prototype", async () => {
+  const visit = (start: unknown, ...keys: string[]): void => {
+    const last = keys.reduce((owner, key) => (owner[key] ??= {}), Object(start));
+    last.visited = true;
+  };
+  const codes: readonly Code[] = [
+    ({ state }) => visit(state.by, "__proto__"),
+    ({ state }) => visit(state.by, "constructor", "prototype"),
+    ({ state }) => visit(state.map.get("a"), "__proto__"),
+  ];
+  for (const code of codes) {
+    await assert.rejects(run(code), /__proto__ cannot be part|has set Object\.prototype\.visited/);
+    assert.equal("visited" in {}, false);
+  }
+});
+
+test("the state prints as it is now, and copyValue copies it", async () => {
+  const change = (state: State): State => {
+    state.list.push({ a: 1 });
+    state.by["d"] = Object.create(null);
+    state.map.delete("a");
+    return state;
+  };
+  const plain = change(initial());
+  const printed = await run(({ state }) => {
+    const copy = copyValue(change(state));
+    assert.deepEqual(copy, plain);
+    copy.list.length = 0;
+    return [format(state), inspect(state.list)];
+  });
+  assert.deepEqual(printed, [format(plain), inspect(plain.list)]);
+});
+
+test("a getter in the initial state causes a warning", (t) => {
+  const emit = t.mock.method(process, "emitWarning", () => {});
+  const total = Object.defineProperty({}, "total", { get: () => 0, enumerable: true });
+  defineObject("t", { initial: () => total, commands: {} });
+  assert.match(String(emit.mock.calls[0]?.arguments[0]), /t: the initial state\.total is a getter/);
+});
+
+test("a query that changes a Map is answered, and logged once", (t) => {
+  const T = defineObject("t", {
+    initial,
+    commands: {},
+    queries: { read: ({ state }) => state.map.size, take: ({ state }) => state.map.delete("a") },
+  });
+  const warn = t.mock.fn();
+  const logger = Object.assign(Object.create(silentLogger), { warn });
+  const application = new Application({ random: seededRandom(1), logger }, {});
+  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  const subject = new CommandBatch(machine, { type: "t", key: "k" }, 0);
+  const answers = ["read", "take", "take", "read"].map((name) => {
+    const method = application.methods(T).named.get(name) ?? assert.fail();
+    return decodeValue(application.run(method, { key: "k", args: encodeValue([], "") }, subject).answer.value);
+  });
+  assert.deepEqual(answers, [1, true, true, 1]);
+  assert.deepEqual(
+    warn.mock.calls.map((call) => call.arguments[0]),
+    [{ method: "t.take" }],
+  );
+});
+
+test("a schema that throws is not called asynchronous", async () => {
+  const json = z.string().transform((text) => JSON.parse(text));
+  const late = z.string().refine(async () => true);
+  const T = defineObject("t", { initial, args: { a: [json], b: [late] }, commands: { a: () => 1, b: () => 1 } });
+  const object = new TestObjects([T]).object(T, "k");
+  const code = "DL_ERR_INVALID_ARGUMENT";
+  await assert.rejects(object.a("{"), {
+    code,
+    message: /t\.a, argument 1: its schema threw an exception.*SyntaxError/,
+  });
+  await assert.rejects(object.b("x"), { code, message: /its schema is asynchronous/ });
+});
+
+test("a definition of another realm works", async () => {
+  const source = `({ initial: () => ({ map: new Map([[1, new Set([new Uint8Array(1)])]]) }), args: { c: [Number] },
+    commands: { c: ({ state }, n) => ({ n, map: state.map }) } })`;
+  const T = defineObject<object, { c: (context: unknown, n: unknown) => object }>("t", runInNewContext(source));
+  const object = new TestObjects([T]).object(T, "k");
+  assert.deepEqual(await object.c(1), { n: 1, map: new Map([[1, new Set([new Uint8Array(1)])]]) });
+  await assert.rejects(object.c("1"), /expected number/);
+  assert.equal(valueToJson(T.initial()), '{"map":{"$map":[[1,{"$set":[{"$bytes":"AA=="}]}]]}}');
+});
+
+test("refusals and errors of another copy of the package count, and errors that resemble them do not", async () => {
+  const copy: { Refusal: typeof Refusal } = await import(
+    new URL("../../../shared/objects/define.js?copy", import.meta.url).href
+  );
+  class Locked extends copy.Refusal {
+    override message = "it is locked";
+  }
+  const of02 = runInNewContext(
+    'Object.assign(new Error("refused: no"), { name: "Refusal", code: "no", data: { n: 1 } })',
+  );
+  for (const refusal of [new copy.Refusal("no", { n: 1 }), new Locked("no", { n: 1 }), of02]) {
+    assert.ok(refusal instanceof Refusal);
+    const refuse = (): never => {
+      throw refusal;
+    };
+    await assert.rejects(run(refuse), (error) => isRefusal(error, "no") && error.data["n"] === 1);
+  }
+  assert.equal(new Refusal("no") instanceof Locked, false);
+  assert.equal(isRefusal(Object.assign(new Error("secret"), { code: "E1", data: {} })), false);
+
+  const errors: { OpError: typeof OpError } = await import(
+    new URL("../../../shared/errors.js?copy", import.meta.url).href
+  );
+  assert.ok(errors.OpError !== OpError && isOpError(new errors.OpError("DL_ERR_TIMEOUT")));
+  assert.equal(isOpError(Object.assign(new Error("x"), { code: "DL_ERR_TIMEOUT" })), false);
+});
+
+const Words = defineObject("words", {
+  initial: (): { counts: Record<string, number>; sparse: number[] } => ({ counts: Object.create(null), sparse: [] }),
+  commands: {
+    put({ state }, at: number) {
+      state.sparse[at] = 1;
+      return state;
+    },
+  },
+  queries: { kinds: ({ state }) => ["constructor" in state.counts, 0 in state.sparse] },
+});
+const PORTABLE = { counts: {}, sparse: [undefined, 1] };
+
+test("dictionaries and holes stay from feature level 3 on, and answers hold neither", async () => {
+  for (const level of [2, 3]) {
+    const shards = new ObjectShards([Words]);
+    shards.level = level;
+    assert.deepEqual(await shards.call("a", "put", [1]), PORTABLE);
+    await shards.restart();
+    assert.deepEqual(await shards.call("a", "kinds"), [level === 2, level === 2]);
+    assert.deepEqual(await shards.call("new", "kinds"), [level === 2, false]);
+  }
+});
+
+test("export and import keep dictionaries and holes, and version 0.2 gets neither", async () => {
+  const state = Words.initial();
+  state.sparse[1] = 1;
+  for (const level of [2, 3]) {
+    const shards = new ObjectShards([Words]);
+    shards.level = level;
+    const operate: Operate = (shardId, name, argument) => shards.operate(shardId, name, argument);
+    const write: Parameters<typeof importRecords>[1]["write"] = (shardId, records) => {
+      assert.deepEqual(decodeValue(records[0]?.state ?? assert.fail()), PORTABLE, "what an old host reads");
+      return operate(shardId, "import", { records, replace: true });
+    };
+    await importRecords([{ type: "words", key: "a", state }], { shardOf: async () => 1, write, operate });
+    const { value } = await exportShard(operate, 1, "words").next();
+    assert.deepEqual(value, { type: "words", key: "a", version: 1, state: level === 3 ? state : PORTABLE });
+    const [old] = await operate(1, "export", { type: "words", after: undefined });
+    assert.deepEqual(decodeValue(old?.state ?? assert.fail()), PORTABLE, "what an old client reads");
+  }
+});

@@ -1,0 +1,109 @@
+/**
+ * Ends the process if a command or query does not return. It blocks the event loop, so the host could not even say that
+ * it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to stderr and kills
+ * the process, so that other hosts take over. A call is in no log, so it does not come back with a restart. Alarms
+ * and messages do, so the thread also marks their note (crash-marker.ts).
+ *
+ * An effect may block after any of its `await`s, where nothing marks its beginning. So while effects run, the event loop
+ * gives signs of life. If they stop, the thread interrupts the process and lets effect-scope.ts name the effect.
+ */
+import { Worker } from "node:worker_threads";
+
+/** Positions in the shared memory, as int32. The names follow: each a byte for its length, then UTF-8. */
+export const Shared = { Closed: 0, Running: 1, Runs: 2, IsTask: 3, Beats: 4, NamesAt: 20 } as const;
+export const FIELDS = Shared.NamesAt / 4;
+/** Checks per time limit. Counting checks instead of time keeps a suspended process from looking hung. */
+export const LOOKS = 10;
+/** Name of the symbol under which `process` has the storage of effect-scope.ts. */
+export const EFFECT_STORAGE = "drumline.effects";
+const MEMORY_BYTES = 64 * 1024;
+const NAME_BYTES_MAX = 255;
+
+export interface WatchdogData {
+  readonly memory: SharedArrayBuffer;
+  readonly limitMs: number;
+  /** Descriptor of the note. */
+  readonly fd: number;
+}
+
+export class Watchdog {
+  readonly #fd: number;
+  readonly #limitMs: number;
+  readonly #memory = new SharedArrayBuffer(MEMORY_BYTES);
+  readonly #fields = new Int32Array(this.#memory, 0, FIELDS);
+  /** Position of each command's name. */
+  readonly #names = new Map<string, number>();
+  #end: number = Shared.NamesAt;
+  /** Name of the last task of this turn of the event loop, or 0. */
+  #lastTask = 0;
+  #worker: Worker | undefined;
+
+  constructor(limitMs: number, fd: number) {
+    this.#limitMs = limitMs;
+    this.#fd = fd;
+  }
+
+  begin(what: string, isTask = false): void {
+    const name = this.#names.get(what) ?? this.#add(what);
+    this.#fields[Shared.Runs] = ((this.#fields[Shared.Runs] ?? 0) + 1) | 0;
+    this.#fields[Shared.IsTask] = isTask ? 1 : 0;
+    Atomics.store(this.#fields, Shared.Running, name);
+    if (!isTask) return;
+    // A task may start a chain of promises that never ends, so the watch goes on until the event loop has turned.
+    if (this.#lastTask === 0) setImmediate(this.#afterTurn);
+    this.#lastTask = name;
+  }
+
+  end(): void {
+    this.#fields[Shared.IsTask] = 0;
+    Atomics.store(this.#fields, Shared.Running, this.#lastTask);
+  }
+
+  readonly #afterTurn = (): void => {
+    this.#lastTask = 0;
+    this.end();
+  };
+
+  /** Interval at which `beat` must be called while effects run. */
+  get beatMs(): number {
+    return Math.ceil(this.#limitMs / LOOKS / 2);
+  }
+
+  /** The event loop turns. With `false`, no further beats are expected. */
+  beat(goesOn: boolean): void {
+    Atomics.store(this.#fields, Shared.Beats, goesOn ? ((this.#fields[Shared.Beats] ?? 0) % 2 ** 30) + 1 : 0);
+  }
+
+  close(): void {
+    Atomics.store(this.#fields, Shared.Closed, 1);
+    Atomics.notify(this.#fields, Shared.Closed);
+  }
+
+  #add(what: string): number {
+    this.#worker ??= this.#start();
+    const bytes = Buffer.from(what).subarray(0, NAME_BYTES_MAX);
+    const at = this.#end;
+    // The shared memory is full, which takes thousands of names. Report further commands under the last name.
+    if (at + 1 + bytes.length > MEMORY_BYTES) return [...this.#names.values()].at(-1) ?? 0;
+    const memory = new Uint8Array(this.#memory);
+    memory[at] = bytes.length;
+    memory.set(bytes, at + 1);
+    this.#end = at + 1 + bytes.length;
+    this.#names.set(what, at);
+    return at;
+  }
+
+  /**
+   * A thread runs the preloads in NODE_OPTIONS again, and one that listens on a port would fail and end the process. So
+   * the thread gets them only if it cannot start without, because they may also be what finds its file.
+   */
+  #start(hasPreloads = false): Worker {
+    const workerData: WatchdogData = { memory: this.#memory, limitMs: this.#limitMs, fd: this.#fd };
+    const { NODE_OPTIONS, ...others } = process.env;
+    const env = hasPreloads ? process.env : others;
+    const worker = new Worker(new URL("./watchdog-thread.js", import.meta.url), { workerData, execArgv: [], env });
+    if (NODE_OPTIONS && !hasPreloads) worker.once("error", () => this.#start(true));
+    worker.unref();
+    return worker;
+  }
+}

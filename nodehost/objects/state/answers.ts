@@ -1,0 +1,280 @@
+/**
+ * The answers of recent commands, so that a repeated call gets its first answer. Part of a shard's replicated state.
+ *
+ * Invariants: an answer is kept until its client has confirmed it or its latest time has passed. After that the call is
+ * refused, so no attempt, however late, runs a command a second time. An answer that is bound to a caller is found only
+ * by that caller. Answers of feature level 2 are unbound, and every caller finds them until they expire.
+ */
+
+import { crc32 } from "node:zlib";
+import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { tooLate } from "../../../shared/objects/deadline.js";
+import { invalid } from "../../../shared/objects/define.js";
+import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { isSafeUint } from "../../../shared/types/ids.js";
+import type { AnsweredCall } from "./outcome.js";
+import { answerOfCall, type Binding, resultOf } from "./outcome.js";
+
+/** Answers whose time has passed are removed at these intervals of the shard's time. */
+export const SWEEP_MS = 10_000;
+/** Memory of a stored answer besides its value. */
+const ANSWER_BYTES = 200;
+/** Clients that confirm their answers choose a latest time of at most 270 s; an Idempotency-Key needs 300 s. */
+const KEYED_MS = 285_000;
+/** A fingerprint has 30 bits, because V8 stores such a number without an allocation. */
+const FINGERPRINT_MASK = 2 ** 30 - 1;
+/** Once the budget is used up, a client, an object or a caller with more than this is refused. */
+const SHARE_BYTES = 1024 * 1024;
+const CALLER_BYTES = 8 * 1024 * 1024;
+
+interface Client {
+  confirmed: number;
+  /** Highest `latestMs` of this client's calls. Until that time `confirmed` is needed to refuse late attempts. */
+  latestMs: number;
+  /** By rising number. Most calls come in this order, which makes an array cheaper than a map. */
+  answers: AnsweredCall[];
+  /** Type and key of the object whose budget pays for keyed answers; "" if the client's own budget pays. */
+  readonly object: string;
+  bytes: number;
+}
+
+/** The clients of one caller, and the memory of their answers. */
+class Account {
+  readonly clients = new Map<string, Client>();
+  readonly keyedByObject = new Map<string, number>();
+  keyedBytes = 0;
+  unconfirmedBytes = 0;
+
+  find({ client, number }: Pick<CallId, "client" | "number">): AnsweredCall | "late" | undefined {
+    const known = this.clients.get(client);
+    if (known === undefined) return undefined;
+    if (number <= known.confirmed) return "late";
+    const found = known.answers[placeOf(number, known.answers)];
+    return found?.number === number ? found : undefined;
+  }
+
+  charge(client: Client, bytes: number): void {
+    client.bytes += bytes;
+    if (client.object === "") {
+      this.unconfirmedBytes += bytes;
+      return;
+    }
+    this.keyedBytes += bytes;
+    const sum = (this.keyedByObject.get(client.object) ?? 0) + bytes;
+    if (sum === 0) this.keyedByObject.delete(client.object);
+    else this.keyedByObject.set(client.object, sum);
+  }
+}
+
+/** A client at one moment, for a snapshot. */
+export interface ClientView extends Omit<Client, "answers" | "bytes"> {
+  readonly name: string;
+  /** Undefined if its answers are unbound. */
+  readonly caller: string | undefined;
+  readonly answers: readonly AnsweredCall[];
+}
+
+export class Answers {
+  /** By caller; `undefined` has the unbound answers. */
+  readonly #accounts = new Map<string | undefined, Account>();
+  #timeMs = 0;
+  #bytes = 0;
+
+  /** Time of the shard in milliseconds since 1970. It never goes back. */
+  get timeMs(): number {
+    return this.#timeMs;
+  }
+
+  /** Approximate memory of all stored answers. */
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** The first answer of the call; "late" if it must not run any more; undefined if it has not run. */
+  find(id: Omit<CallId, "confirmed">, caller?: string): AnsweredCall | "late" | undefined {
+    if (id.latestMs < this.#timeMs) return "late";
+    const bound = caller === undefined ? undefined : this.#accounts.get(caller)?.find(id);
+    return bound ?? this.#accounts.get(undefined)?.find(id);
+  }
+
+  /**
+   * Says why there is no room for another answer of this call. Above the budget, the largest users are refused first:
+   * one object or client, then its caller, and everybody only at twice the budget.
+   */
+  shortage({ type, key }: Pick<ObjectCall, "type" | "key">, id: CallId, binding?: Binding): string | undefined {
+    const budget = LIMITS.objectAnswersBytesMax;
+    if (this.#bytes <= budget) return undefined;
+    if (this.#bytes > 2 * budget) return "clients have not confirmed enough answers";
+    const account = this.#accounts.get(binding?.caller);
+    if (account === undefined) return undefined;
+    const isTight = this.#bytes > 1.5 * budget;
+    if (binding?.isKeyed === true) {
+      const isLarge = (account.keyedByObject.get(`${type} ${key}`) ?? 0) > SHARE_BYTES;
+      if (!isLarge && !(isTight && account.keyedBytes > CALLER_BYTES)) return undefined;
+      return "too many answers are kept for this caller's idempotency keys, each for five minutes";
+    }
+    const isLarge = (account.clients.get(id.client)?.bytes ?? 0) > SHARE_BYTES;
+    if (!isLarge && !(isTight && account.unconfirmedBytes > CALLER_BYTES)) return undefined;
+    return "clients of this caller have not confirmed enough answers";
+  }
+
+  advance(timeMs: number): void {
+    if (timeMs <= this.#timeMs) return;
+    const due = Math.floor(timeMs / SWEEP_MS) > Math.floor(this.#timeMs / SWEEP_MS);
+    this.#timeMs = timeMs;
+    if (due) this.#sweep();
+  }
+
+  #sweep(): void {
+    for (const [caller, account] of this.#accounts) {
+      for (const [name, client] of account.clients) {
+        client.answers = client.answers.filter((answer) => {
+          const isKept = answer.latestMs >= this.#timeMs;
+          if (!isKept) this.#charge(account, client, -sizeOf(answer));
+          return isKept;
+        });
+        if (client.latestMs < this.#timeMs) account.clients.delete(name);
+      }
+      if (account.clients.size === 0) this.#accounts.delete(caller);
+    }
+  }
+
+  /** `type` and `key` name the object that answered. */
+  store(call: AnsweredCall, { type, key }: Pick<ObjectCall, "type" | "key">): void {
+    const account = this.#account(call.caller);
+    let client = account.clients.get(call.client);
+    if (client === undefined) {
+      client = { confirmed: 0, latestMs: 0, answers: [], object: call.isKeyed ? `${type} ${key}` : "", bytes: 0 };
+      account.clients.set(call.client, client);
+    }
+    client.latestMs = Math.max(client.latestMs, call.latestMs);
+    const { answers } = client;
+    const place = placeOf(call.number, answers);
+    if (place === answers.length) answers.push(call);
+    else answers.splice(place, 0, call);
+    this.#charge(account, client, sizeOf(call));
+    if (call.confirmed <= client.confirmed) return;
+    client.confirmed = call.confirmed;
+    for (let first = answers[0]; first !== undefined && first.number <= call.confirmed; first = answers[0]) {
+      answers.shift();
+      this.#charge(account, client, -sizeOf(first));
+    }
+  }
+
+  #account(caller: string | undefined): Account {
+    let account = this.#accounts.get(caller);
+    if (account === undefined) {
+      account = new Account();
+      this.#accounts.set(caller, account);
+    }
+    return account;
+  }
+
+  #charge(account: Account, client: Client, bytes: number): void {
+    account.charge(client, bytes);
+    this.#bytes += bytes;
+  }
+
+  /** Sets the time of a restored state. Expired answers stay, so that the state equals that of other replicas. */
+  startAt(timeMs: number): void {
+    this.#timeMs = timeMs;
+  }
+
+  view(): readonly ClientView[] {
+    return [...this.#accounts].flatMap(([caller, { clients }]) =>
+      [...clients].map(([name, { confirmed, latestMs, answers, object }]) => {
+        return { name, caller, object, confirmed, latestMs, answers: [...answers] };
+      }),
+    );
+  }
+
+  /** Adds one client of a snapshot of this version. */
+  restore(r: ValueReader, version: number): void {
+    const name = r.text();
+    const caller = version > 1 && r.u8() === 1 ? r.text() : undefined;
+    const object = caller === undefined ? "" : r.text();
+    const client: Client = { confirmed: r.varint(), latestMs: r.varint(), answers: [], object, bytes: 0 };
+    const account = this.#account(caller);
+    account.clients.set(name, client);
+    for (let left = r.varint(); left > 0; left--) {
+      const id = { client: name, number: r.varint(), latestMs: r.varint(), confirmed: 0 };
+      const binding = { caller, isKeyed: object !== "", fingerprint: caller === undefined ? 0 : r.varint() };
+      const answer = { ...id, ...binding, index: r.varint(), kind: r.u8(), code: r.text(), value: r.latin1() };
+      client.answers.push(answer);
+      this.#charge(account, client, sizeOf(answer));
+    }
+  }
+}
+
+export function bindingOf(call: ObjectCall, id: CallId, nowMs: number): Binding {
+  const isKeyed = id.number === 1 && id.latestMs - nowMs > KEYED_MS;
+  return { caller: call.caller ?? "", fingerprint: fingerprintOf(call), isKeyed };
+}
+
+/** Tells calls apart that share an id by mistake. It need not resist an attacker, who could only mislead itself. */
+export function fingerprintOf({ type, key, name, args }: Pick<ObjectCall, "type" | "key" | "name" | "args">): number {
+  return crc32(args, crc32(`${type} ${name} ${key}`)) & FINGERPRINT_MASK;
+}
+
+function sizeOf({ value }: AnsweredCall): number {
+  return value.length + ANSWER_BYTES;
+}
+
+/** Index of the first answer whose number is not lower. */
+function placeOf(number: number, answers: readonly AnsweredCall[]): number {
+  let high = answers.length;
+  if ((answers[high - 1]?.number ?? 0) < number) return high;
+  let low = 0;
+  while (low < high) {
+    const middle = (low + high) >>> 1;
+    if ((answers[middle]?.number ?? 0) < number) low = middle + 1;
+    else high = middle;
+  }
+  return low;
+}
+
+/**
+ * Writes what `restore` reads: text name; from version 2 on u8 1, text caller and text object, or u8 0 if unbound;
+ * varint confirmed, varint latest time; varint count, each: varint number, varint latest time, if bound varint
+ * fingerprint, varint log index, answer (outcome.ts).
+ */
+export function writeClient(w: ValueWriter, client: ClientView, version: number): void {
+  const { name, caller, object, confirmed, latestMs, answers } = client;
+  w.text(name);
+  if (caller !== undefined) w.u8(1).text(caller).text(object);
+  else if (version > 1) w.u8(0);
+  w.varint(confirmed).varint(latestMs).varint(answers.length);
+  for (const { number, latestMs: latest, fingerprint, index, kind, code, value } of answers) {
+    w.varint(number).varint(latest);
+    if (caller !== undefined) w.varint(fingerprint);
+    w.varint(index).u8(kind).text(code).blob(Buffer.from(value, "latin1"));
+  }
+}
+
+const CLIENT_CHARS_MAX = 64;
+
+/** The stored answer of a call, or the reason why it must not run. Undefined if it has not run and still may. */
+export function storedResult(
+  answers: Pick<Answers, "find">,
+  { id, binding }: { readonly id: CallId; readonly binding: Binding },
+  what: string,
+  now: number,
+): ObjectAnswer | OpError | undefined {
+  const known =
+    answers.find(id, binding.caller) ??
+    (id.alias ? answers.find({ ...id, client: id.alias }, binding.caller) : undefined);
+  if (known !== undefined && known !== "late") {
+    const isOther = known.caller !== undefined && known.fingerprint !== binding.fingerprint;
+    return isOther ? new OpError("DL_ERR_CALL_ID_REUSED", what) : resultOf(answerOfCall(known), known.index);
+  }
+  if (id.latestMs < now) return tooLate(what, id, now);
+  return known && new OpError("DL_ERR_CALL_EXPIRED", `${what}, call ${id.number}: its answer was confirmed`);
+}
+
+export function checkId({ client, number, latestMs, confirmed }: CallId): void {
+  const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
+  if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;
+  throw invalid(`call id ${JSON.stringify({ client, number, latestMs, confirmed })}`);
+}

@@ -1,0 +1,148 @@
+/**
+ * Changes of collections and indexes in the log: the data of an outcome (outcome.ts), and three kinds of entries.
+ *
+ *   data        u8 1 if the object first loses its collections; varint count, each a collection; indexed
+ *   collection  text name, u8 1 if it first loses its rows, varint last key of append, text id of staged rows that it
+ *               takes ("": none), varint number of their parts; rows
+ *   rows        varint count, each a text key (order.ts) and the bytes of the value; no bytes delete the row
+ *   indexed     varint version of the definition (0: it has no indexes); varint count, each a text name and a text
+ *               value (order.ts; "": the object is not in this index)
+ *   fill        text type, varint version, varint count and texts of the names; varint id of the indexes (0: the entry
+ *               only declares them), text first key of the page, text first key of the next page ("": none); varint
+ *               count, each a text key, varint revision, text of the failure, varint count and texts of the values
+ *   stage       varint time, text id, varint number of the part from 0; rows
+ *   sweep       varint count, texts with the ids of staged rows to discard. It also removes a slice of the garbage
+ */
+import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { beginEntry, EntryKind } from "./entry.js";
+import { bytesOfRow } from "./stored-object.js";
+
+/** An encoded key, and the value with one character per byte. An empty value deletes the row. */
+export type RowChange = readonly [key: string, value: string];
+
+export interface CollectionChange {
+  readonly name: string;
+  readonly isCleared: boolean;
+  readonly last: number;
+  /** Rows that an import has sent ahead. They replace those of the collection. */
+  readonly staged: { readonly id: string; readonly parts: number } | undefined;
+  readonly rows: readonly RowChange[];
+}
+
+/** The indexes of one version of a type. */
+export interface Declaration {
+  readonly version: number;
+  /** Sorted. */
+  readonly names: readonly string[];
+}
+
+/** The values of one object, in the order of `names`. */
+export interface Indexed extends Declaration {
+  readonly values: readonly string[];
+}
+
+export interface DataChanges {
+  /** The object was removed and made again, or replaced by an import. */
+  readonly isReset: boolean;
+  readonly collections: readonly CollectionChange[];
+  readonly indexed: Indexed | undefined;
+}
+
+export interface FilledObject {
+  readonly key: string;
+  readonly revision: number;
+  /** Not empty if the values could not be calculated. */
+  readonly error: string;
+  readonly values: readonly string[];
+}
+
+export interface Fill extends Declaration {
+  readonly type: string;
+  readonly id: number;
+  readonly from: string;
+  readonly next: string;
+  readonly objects: readonly FilledObject[];
+}
+
+export interface Stage {
+  readonly timeMs: number;
+  readonly id: string;
+  readonly part: number;
+  readonly rows: readonly RowChange[];
+}
+
+const NO_DATA: DataChanges = { isReset: false, collections: [], indexed: undefined };
+
+export function writeData(w: ValueWriter, { isReset, collections, indexed }: DataChanges = NO_DATA): void {
+  w.u8(Number(isReset)).varint(collections.length);
+  for (const { name, isCleared, last, staged, rows } of collections) {
+    w.text(name).u8(Number(isCleared)).varint(last);
+    writeRows(w.text(staged?.id ?? "").varint(staged?.parts ?? 0), rows);
+  }
+  const { version = 0, names = [], values = [] } = indexed ?? {};
+  w.varint(version).varint(names.length);
+  for (const [at, name] of names.entries()) w.text(name).text(values[at] ?? "");
+}
+
+export function readData(r: ValueReader): DataChanges {
+  const isReset = r.u8() === 1;
+  const collections = r.items(readCollection);
+  const version = r.varint();
+  const values: string[] = [];
+  const names = r.items(() => {
+    const name = r.text();
+    values.push(r.text());
+    return name;
+  });
+  return { isReset, collections, indexed: version === 0 ? undefined : { version, names, values } };
+}
+
+function readCollection(r: ValueReader): CollectionChange {
+  const [name, isCleared, last, id, parts] = [r.text(), r.u8() === 1, r.varint(), r.text(), r.varint()];
+  return { name, isCleared, last, staged: id === "" ? undefined : { id, parts }, rows: r.items(readRow) };
+}
+
+function writeRows(w: ValueWriter, rows: readonly RowChange[]): ValueWriter {
+  w.varint(rows.length);
+  for (const [key, value] of rows) w.text(key).blob(bytesOfRow(value));
+  return w;
+}
+
+function readRow(r: ValueReader): RowChange {
+  return [r.text(), r.latin1()];
+}
+
+function writeTexts(w: ValueWriter, texts: readonly string[]): ValueWriter {
+  w.varint(texts.length);
+  for (const text of texts) w.text(text);
+  return w;
+}
+
+export function readTexts(r: ValueReader): string[] {
+  return r.items(() => r.text());
+}
+
+export function fillEntry({ type, version, names, id, from, next, objects }: Fill): Uint8Array {
+  const w = writeTexts(beginEntry(EntryKind.Fill).text(type).varint(version), names);
+  w.varint(id).text(from).text(next).varint(objects.length);
+  for (const { key, revision, error, values } of objects) writeTexts(w.text(key).varint(revision).text(error), values);
+  return w.finish();
+}
+
+export function readFill(r: ValueReader): Fill {
+  const head = { type: r.text(), version: r.varint(), names: readTexts(r), id: r.varint(), from: r.text() };
+  const object = (): FilledObject => ({ key: r.text(), revision: r.varint(), error: r.text(), values: readTexts(r) });
+  return { ...head, next: r.text(), objects: r.items(object) };
+}
+
+export function stageEntry({ timeMs, id, part, rows }: Stage): Uint8Array {
+  return writeRows(beginEntry(EntryKind.Stage).varint(timeMs).text(id).varint(part), rows).finish();
+}
+
+export function readStage(r: ValueReader): Stage {
+  return { timeMs: r.varint(), id: r.text(), part: r.varint(), rows: r.items(readRow) };
+}
+
+export function sweepEntry(stagedIds: readonly string[]): Uint8Array {
+  return writeTexts(beginEntry(EntryKind.Sweep), stagedIds).finish();
+}

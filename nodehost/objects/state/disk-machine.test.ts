@@ -1,0 +1,181 @@
+/** Object shards on disk: the same state as in memory, crashes, damage, and the way from memory to disk and back. */
+import assert from "node:assert/strict";
+import { cpSync, existsSync, readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { open as openLmdb } from "lmdb";
+import { lmdbOptions, walkLmdb } from "../../../shared/lmdb/index.js";
+import { ObjectHosts } from "../../../test/kit/object-hosts.js";
+import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { tempDir } from "../../../test/kit/temp.js";
+import { eventually } from "../../../test/kit/wait.js";
+import { collection, defineObject } from "../../objects.js";
+import { SlotCache } from "../table/slot-cache.js";
+import { DiskObjectMachine } from "./disk-machine.js";
+import { ObjectMachine, type ShardMachine } from "./machine.js";
+
+const NEVER = new AbortController().signal;
+const giveWay = async (): Promise<void> => {};
+
+const Note = defineObject("note", {
+  initial: () => ({ text: "" }),
+  collections: { lines: collection<string>() },
+  indexes: { length: (state) => state.text.length },
+  commands: {
+    write({ state, collections, wakeAt, send, now }, text: string, lines = 1) {
+      state.text = text;
+      for (let i = 0; i < lines; i++) collections.lines.append(text.padEnd(2_000));
+      wakeAt(now + 1e9);
+      // Shard 2 is away, so the message stays in the outbox.
+      send(Note, "2", "erase");
+    },
+    erase: ({ remove }) => remove(),
+    copy({ state, collections }) {
+      try {
+        state.text = collections.lines.get(1)?.trim() ?? "";
+      } catch {
+        state.text = "lost";
+      }
+    },
+  },
+  queries: { read: ({ state }) => state.text },
+  alarm() {},
+});
+
+async function opened(t: TestContext, directory: string): Promise<DiskObjectMachine> {
+  const machine = new DiskObjectMachine(1, new Map(), { giveWay, directory, cache: new SlotCache(20_000) });
+  t.after(() => machine.close());
+  await machine.open(NEVER);
+  return machine;
+}
+
+/** The log of a shard with objects, rows, answers of many clients, alarms and messages. It begins at level 2. */
+async function logOf(t: TestContext, commands: number) {
+  const shards = new ObjectShards([Note]);
+  shards.away.add(2);
+  shards.level = 2;
+  const update = t.mock.method(shards.machine(), "update");
+  for (let n = 0; n < commands; n++) {
+    if (n === 8) shards.level = 3;
+    if (n % 40 === 39) shards.aheadMs += 60_000;
+    const id = { client: `client ${n % 13}`, number: n + 1, latestMs: shards.now + 40_000, confirmed: n >> 1 };
+    const [name, ...args] = n % 7 === 6 ? ["erase"] : ["write", `text ${n}`, n < 8 ? 0 : n % 25];
+    await shards.call(`k${n % 20}`, String(name), args, { id });
+  }
+  return update.mock.calls.flatMap((call) => call.arguments[0]);
+}
+
+/** Everything that a machine holds, in a form that does not depend on its storage. */
+async function contentOf(machine: ShardMachine): Promise<unknown> {
+  const copy = new ObjectMachine(1, new Map(), { giveWay });
+  await copy.recoverFromSnapshot(snapshotOf(machine), NEVER);
+  const { answers, tasks, sent } = copy.prepareSnapshot();
+  const clients = answers.map((client) => JSON.stringify(client)).sort();
+  return { hashes: [await machine.getHash(), await copy.getHash()], clients, tasks, sent };
+}
+
+async function* snapshotOf(machine: ShardMachine, failsAfter = Number.POSITIVE_INFINITY): AsyncGenerator<Uint8Array> {
+  const chunks: Uint8Array[] = [];
+  await machine.saveSnapshot(machine.prepareSnapshot(), { write: async (bytes) => void chunks.push(bytes) }, NEVER);
+  yield* chunks.slice(0, failsAfter);
+  if (chunks.length > failsAfter) throw new Error("the source broke off");
+}
+
+test("after each restart, clean or not, a machine on disk has the state that one in memory has", async (t) => {
+  const log = await logOf(t, 200);
+  const memory = new ObjectMachine(1, new Map(), { giveWay });
+  let directory = await tempDir();
+  let disk = await opened(t, directory);
+  for (const [at, entry] of log.entries()) {
+    assert.deepEqual(await disk.update([entry]), memory.update([entry]));
+    if (at % 23 === 5) await disk.sync();
+    if (at % 70 === 69) {
+      // The files of a table that was not closed, which the next start checks.
+      const crashed = await tempDir();
+      await disk.sync();
+      cpSync(directory, crashed, { recursive: true });
+      directory = crashed;
+    } else if (at % 35 !== 7) continue;
+    await disk.close();
+    disk = await opened(t, directory);
+    assert.equal(disk.index, entry.index);
+    assert.deepEqual(await contentOf(disk), await contentOf(memory), `at entry ${at}`);
+  }
+});
+
+test("a snapshot from memory replaces a state on disk, and one that breaks off leaves an empty machine", async (t) => {
+  const log = await logOf(t, 100);
+  const memory = new ObjectMachine(1, new Map(), { giveWay });
+  memory.update(log);
+  const directory = await tempDir();
+  let disk = await opened(t, directory);
+  await disk.update(log.slice(0, 40));
+  await assert.rejects(disk.recoverFromSnapshot(snapshotOf(memory, 10), NEVER), /broke off/);
+  await disk.close();
+  disk = await opened(t, directory);
+  assert.deepEqual([disk.index, disk.counts().size], [0, 0]);
+  await disk.update(log.slice(0, 60));
+  await disk.recoverFromSnapshot(snapshotOf(memory), NEVER);
+  await disk.close();
+  assert.deepEqual(await contentOf(await opened(t, directory)), await contentOf(memory));
+});
+
+test("a record that is missing after a crash is found at the start, and a clean start reads none", async (t) => {
+  const directory = await tempDir();
+  const disk = await opened(t, directory);
+  await disk.update(await logOf(t, 20));
+  await disk.close();
+  const db = openLmdb<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary" });
+  for (const key of [...db.getKeys({ start: Buffer.of(1), limit: 1 })]) await db.remove(key);
+  await db.close();
+  const clean = await opened(t, directory);
+  await assert.rejects(contentOf(clean), { code: "DL_ERR_LOGDB_CORRUPT" }, "no snapshot spreads the loss");
+  await clean.close();
+  assert.ok(existsSync(join(directory, "in-use")));
+  await assert.rejects(opened(t, directory), { code: "DL_ERR_LOGDB_CORRUPT", message: /records are missing/ });
+});
+
+test("a damaged page of a table is an error after a crash, and does not end the process", async (t) => {
+  const directory = await tempDir();
+  const disk = await opened(t, directory);
+  await disk.update(await logOf(t, 60));
+  await disk.close();
+  writeFileSync(join(directory, "in-use"), "");
+  const file = join(directory, "data.mdb");
+  const sound = readFileSync(file);
+  await walkLmdb(directory);
+  const db = openLmdb<Buffer, Buffer>({ ...lmdbOptions(directory), keyEncoding: "binary", readOnly: true });
+  const keys = [...db.getKeys()];
+  await db.close();
+  // A page in the middle, with its older copies: a check that reads no record still passes the first or the last one.
+  const middle = keys[keys.length >> 1] ?? assert.fail();
+  const pages = Array.from({ length: sound.length / 4096 }, (_, page) => page * 4096);
+  const isLeaf = (at: number): boolean => sound.readUInt16LE(at + 18) === 2;
+  const leaves = pages.filter((at) => isLeaf(at) && sound.subarray(at, at + 4096).includes(middle));
+  for (const byte of [0, 0xff]) {
+    const damaged = Buffer.from(sound);
+    for (const at of leaves) damaged.fill(byte, at, at + 4096);
+    writeFileSync(file, damaged);
+    await assert.rejects(opened(t, directory), { code: "DL_ERR_LOGDB_CORRUPT", message: /LMDB damaged/ });
+  }
+});
+
+test("a damaged row fences its replica, and a command that catches the error runs again elsewhere", async (t) => {
+  const objects = await ObjectHosts.open(t, Note, "disk");
+  await objects.call("a", "write", "a precious text");
+  await objects.call("a", "write", "another");
+  await objects.settle([2]);
+  await objects.stop(0);
+  const file = objects.tableFile(0, 2);
+  writeFileSync(file, readFileSync(file, "latin1").replaceAll("a precious text  ", "a damaged text!  "), "latin1");
+  await objects.restart(0);
+  await eventually("the damaged replica leads", async () => {
+    const leader = await objects.hosts.leader(2);
+    objects.hosts.host(leader).requestLeaderTransfer(2, 1);
+    return leader === 0;
+  });
+  await objects.call("a", "copy");
+  assert.equal(await objects.call("a", "read"), "a precious text");
+  const fault = () => objects.hosts.host(0).getShardInfo(2, { skipStateHash: true }).fault;
+  await eventually("the replica is fenced", () => /checksum/.test(fault()));
+});

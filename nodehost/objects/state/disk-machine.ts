@@ -1,0 +1,138 @@
+/**
+ * The state machine of an object shard with its table on disk. It applies the same entries and writes the same
+ * snapshots as in memory. Answers, alarms and messages stay in memory, and a third sheet has a copy of them.
+ *
+ * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. Once a read has
+ * found damage, the machine answers nothing and fails at the next entry, so its replica is fenced and replaced.
+ */
+import { isDiskFull } from "../../../shared/errors.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import type { OnDiskStateMachine, Result, SmEntry, SnapshotSource } from "../../rsm/state-machine.js";
+import { DiskTable } from "../table/disk-table.js";
+import type { SlotCache } from "../table/slot-cache.js";
+import { WorkCopy } from "./disk-mirror.js";
+import { ShardMachine } from "./machine.js";
+import type { Table } from "./shard-data.js";
+import type { MachineOptions } from "./snapshot.js";
+import { objectKind, ROW_KIND } from "./stored-object.js";
+
+/** Changes are written when their memory reaches this, so that one transaction blocks this thread only briefly. */
+const WRITE_BYTES = 2 * 1024 * 1024;
+
+export interface DiskOptions extends MachineOptions {
+  readonly directory: string;
+  readonly cache: SlotCache;
+}
+
+interface Opened {
+  readonly disk: DiskTable;
+  readonly table: Table;
+  readonly work: WorkCopy;
+}
+
+export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
+  readonly #options: DiskOptions;
+  #disk: DiskTable | undefined;
+  /** Undefined unless the state is complete. */
+  #work: WorkCopy | undefined;
+  #durableIndex = 0;
+  #writing: Promise<void> | undefined;
+
+  constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: DiskOptions) {
+    super(replicaId, definitions, options);
+    this.#options = options;
+  }
+
+  async open(signal: AbortSignal): Promise<number> {
+    const { directory, cache } = this.#options;
+    this.#disk = await DiskTable.open(directory, cache, () => this.listener?.onDamaged());
+    const { table, work } = this.#sheets();
+    await this.recoverInto(table, work.snapshot(this.smallParts()), signal);
+    work.adopt(this.smallParts());
+    this.#work = work;
+    this.#durableIndex = this.index;
+    return this.index;
+  }
+
+  update(entries: readonly SmEntry[]): readonly Result[] | Promise<readonly Result[]> {
+    const disk = this.#sound();
+    const results = this.applyAll(entries);
+    if (disk.changedBytes < WRITE_BYTES) return results;
+    if (this.#writing !== undefined && disk.changedBytes < 2 * WRITE_BYTES) return results;
+    const waits = this.#writing !== undefined;
+    // A full disk must not fail the machine: the host stops accepting proposals by itself.
+    const written = this.#write().catch((error: unknown) => (isDiskFull(error) ? undefined : Promise.reject(error)));
+    if (waits) return written.then(() => results);
+    // `sync` writes again, and gets the error there.
+    written.catch(() => {});
+    return results;
+  }
+
+  override checkSound(): void {
+    this.#sound();
+  }
+
+  override lookup(query: unknown): unknown {
+    this.#sound();
+    return super.lookup(query);
+  }
+
+  async sync(): Promise<void> {
+    for (const wanted = this.index; this.#durableIndex < wanted; ) await this.#write();
+  }
+
+  async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
+    await this.#writing?.catch(() => {});
+    this.#work = undefined;
+    this.clear();
+    await this.#sound().clear();
+    const { disk, table, work } = this.#sheets();
+    async function* paced(): SnapshotSource {
+      for await (const chunk of source) {
+        yield chunk;
+        if (disk.changedBytes >= WRITE_BYTES) await disk.write(false);
+      }
+    }
+    await this.recoverInto(table, paced(), signal);
+    this.#work = work;
+    await this.#write();
+  }
+
+  /** Writes the last changes, so that the next start has nothing to replay. */
+  override async close(): Promise<void> {
+    await this.#writing?.catch(() => {});
+    if (this.#work !== undefined) await this.sync().catch(() => {});
+    this.#work = undefined;
+    super.close();
+    await this.#disk?.close();
+  }
+
+  #sheets(): Opened {
+    const disk = this.#sound();
+    const table = { objects: disk.sheet(objectKind()), rows: disk.sheet(ROW_KIND) };
+    return { disk, table, work: new WorkCopy(disk.sheet(ROW_KIND)) };
+  }
+
+  #sound(): DiskTable {
+    if (this.#disk === undefined) throw new Error("the table of objects is not open");
+    if (this.#disk.damage !== undefined) throw this.#disk.damage;
+    return this.#disk;
+  }
+
+  /** Returns the write that is under way, or begins one. */
+  #write(): Promise<void> {
+    this.#writing ??= this.#writeOnce().finally(() => {
+      this.#writing = undefined;
+    });
+    return this.#writing;
+  }
+
+  async #writeOnce(): Promise<void> {
+    const disk = this.#sound();
+    const { index } = this;
+    if (this.#work === undefined) throw new Error("the table of objects is not complete");
+    this.#work.update(this.smallParts());
+    await disk.write();
+    this.#durableIndex = index;
+  }
+}

@@ -1,0 +1,108 @@
+/**
+ * Keeps a copy of everything that a machine has outside its table in a sheet: the head, answers, tasks and sent
+ * messages. Each is stored as its frame of a snapshot (snapshot.ts), and only those that have changed are written.
+ */
+import { encodeNumber } from "../../../shared/objects/order.js";
+import { ValueWriter } from "../../../shared/objects/value.js";
+import type { Sheet } from "../table/port.js";
+import { type ClientView, writeClient } from "./answers.js";
+import { writeSent } from "./outbox.js";
+import { type SmallParts, versionOf, writeHead } from "./snapshot.js";
+import { bytesOfRow, latin1Of } from "./stored-object.js";
+import { writeTask } from "./task-store.js";
+
+/** In the order of a snapshot. */
+const SPACES = ["head", "clients", "tasks", "sent"];
+const NONE = { objects: { length: 0 }, rows: { length: 0 } };
+
+export class WorkCopy {
+  readonly #sheet: Sheet<string>;
+  readonly #writer = new ValueWriter();
+  /** What the sheet has. */
+  #copied: SmallParts | undefined;
+
+  constructor(sheet: Sheet<string>) {
+    this.#sheet = sheet;
+  }
+
+  /** The copy as a snapshot without objects and rows. `initial` stands in for an empty sheet. */
+  async *snapshot(initial: SmallParts): AsyncGenerator<Uint8Array> {
+    if (this.#sheet.get("head", "") === undefined) yield bytesOfRow(this.#frame(writeHead, { ...initial, ...NONE }));
+    for (const space of SPACES) {
+      for (const key of this.#sheet.keys(space, {}, Number.POSITIVE_INFINITY)) {
+        yield bytesOfRow(this.#sheet.get(space, key) ?? "");
+      }
+    }
+  }
+
+  /** The machine has read these parts from the copy. */
+  adopt(parts: SmallParts): void {
+    this.#copied = parts;
+  }
+
+  update(parts: SmallParts): void {
+    const { tasks = [], sent = [] } = this.#copied ?? {};
+    this.#sheet.set("head", "", this.#frame(writeHead, { ...parts, ...NONE }));
+    this.#updateClients(parts);
+    this.#updateList("tasks", [tasks, parts.tasks], ({ id }) => id, writeTask);
+    this.#updateList("sent", [sent, parts.sent], ({ number }) => number, writeSent);
+    this.#copied = parts;
+  }
+
+  #updateClients(parts: SmallParts): void {
+    const version = versionOf({ ...parts, ...NONE });
+    const hasSameForm = this.#copied?.level === parts.level;
+    const gone = new Map(this.#copied?.answers.map((client) => [keyOf(client), client]));
+    for (const client of parts.answers) {
+      const key = keyOf(client);
+      const old = gone.get(key);
+      gone.delete(key);
+      if (hasSameForm && old !== undefined && isSame(old, client)) continue;
+      this.#sheet.set(
+        "clients",
+        key,
+        this.#frame((w) => writeClient(w, client, version), client),
+      );
+    }
+    for (const key of gone.keys()) this.#sheet.delete("clients", key);
+  }
+
+  /** Both lists rise by number. A changed item is another object, and a new one has a higher number than all before. */
+  #updateList<Item>(
+    space: string,
+    [before, after]: readonly [readonly Item[], readonly Item[]],
+    numberOf: (item: Item) => number,
+    write: (w: ValueWriter, item: Item) => unknown,
+  ): void {
+    let kept = 0;
+    for (const item of before) {
+      const now = after[kept];
+      if (now === item) kept += 1;
+      else if (now === undefined || numberOf(now) !== numberOf(item))
+        this.#sheet.delete(space, encodeNumber(numberOf(item)));
+      else {
+        this.#sheet.set(space, encodeNumber(numberOf(now)), this.#frame(write, now));
+        kept += 1;
+      }
+    }
+    for (const item of after.slice(kept))
+      this.#sheet.set(space, encodeNumber(numberOf(item)), this.#frame(write, item));
+  }
+
+  #frame<Item>(write: (w: ValueWriter, item: Item) => unknown, item: Item): string {
+    const w = this.#writer.begin("a frame");
+    const start = w.beginFrame();
+    write(w, item);
+    w.endFrame(start);
+    return latin1Of(w.since(0));
+  }
+}
+
+function keyOf({ caller, name }: ClientView): string {
+  return `${caller?.length ?? "-"} ${caller ?? ""}${name}`;
+}
+
+function isSame(a: ClientView, b: ClientView): boolean {
+  const hasSameAnswers = a.answers.length === b.answers.length && a.answers.every((one, at) => one === b.answers[at]);
+  return hasSameAnswers && a.confirmed === b.confirmed && a.latestMs === b.latestMs && a.object === b.object;
+}

@@ -1,0 +1,185 @@
+/**
+ * The proxy of one object or array of a draft (draft.ts). It reads the original until the first change, and a shallow
+ * copy from then on. A change that no state can hold throws a `Mistake` with its place.
+ */
+import { inspect } from "node:util";
+import { LIMITS } from "../../../shared/limits.js";
+import { isDictionary, isIndex, type Plain, placeOf, type Tree } from "../../../shared/objects/value-kinds.js";
+
+/** An error of a call whose text may be shown to the caller, because the application did not write it. */
+export class Mistake extends TypeError {}
+
+export interface PartOwner {
+  /** Throws if the part may not be changed now. */
+  checkWrite(part: Part, key: string | symbol | undefined): void;
+  /** What the command gets for an object that it reads from `parent`. */
+  shown(value: object, parent: Part, key: string): unknown;
+  /** The command puts this value into the state. */
+  put(value: unknown): void;
+}
+
+/** Each element takes at least one byte. A longer array would cost its memory before the size of the state is known. */
+const LENGTH_MAX = LIMITS.objectStateBytesMax;
+
+/**
+ * `util.inspect` looks at the target of a proxy without asking the handler, and calls the function that it finds there
+ * with the proxy. `console.dir` calls no such function, and prints the note.
+ */
+const PRINTED = {
+  note: { configurable: true, enumerable: true, value: "a proxy: print it with console.log, or print copyValue(it)" },
+  [inspect.custom]: {
+    configurable: true,
+    value(this: Tree): Tree {
+      return Array.isArray(this) ? Object.assign(new Array(this.length), this) : shallowCopy(this);
+    },
+  },
+};
+/** The targets of all proxies. No trap reads or changes them. */
+const OBJECT_TARGET: Tree = Object.defineProperties({}, PRINTED);
+const ARRAY_TARGET: Tree = Object.defineProperties([], PRINTED);
+
+export function shallowCopy(object: Plain): Plain {
+  return isDictionary(object) ? Object.assign(Object.create(null), object) : { ...object };
+}
+
+export class Part implements ProxyHandler<Tree> {
+  readonly original: Tree;
+  readonly proxy: Tree;
+  /** Made before the first change. Its untouched values are those of `original`. */
+  copy: Tree | undefined;
+  /** Keys whose values the command has read, and so may have modified in place. */
+  read: Set<string> | undefined;
+  /** Keys of an object that the command has deleted, also if it has set them again. */
+  deleted: Set<unknown> | undefined;
+  /** An array got a property that is no element. It may be deleted again. */
+  hasExtra = false;
+  readonly #owner: PartOwner;
+  /** Where the command first found the part, for errors. */
+  readonly #parent: Part | undefined;
+  readonly #key: string;
+
+  constructor(owner: PartOwner, original: Tree, parent: Part | undefined, key: string) {
+    this.#owner = owner;
+    this.#parent = parent;
+    this.#key = key;
+    this.original = original;
+    this.proxy = new Proxy(Array.isArray(original) ? ARRAY_TARGET : OBJECT_TARGET, this);
+  }
+
+  get content(): Tree {
+    return this.copy ?? this.original;
+  }
+
+  /** The place of the part, or of one of its properties. */
+  placeOf(key: string | symbol | undefined): string {
+    return `state${placeOf(this.#keysTo(key))}`;
+  }
+
+  #keysTo(key: string | symbol | undefined): unknown[] {
+    const keys = this.#parent === undefined ? [] : this.#parent.#keysTo(this.#key);
+    if (key === undefined) return keys;
+    return [...keys, Array.isArray(this.original) && typeof key === "string" && isIndex(key) ? Number(key) : key];
+  }
+
+  #changed(key: string | symbol | undefined): Tree {
+    this.#owner.checkWrite(this, key);
+    this.copy ??= Array.isArray(this.original) ? this.original.slice() : shallowCopy(this.original);
+    return this.copy;
+  }
+
+  get(_: Tree, key: string | symbol): unknown {
+    const from = this.copy ?? this.original;
+    const value = (from as Record<string | symbol, unknown>)[key];
+    if (typeof value === "function" && Array.isArray(from)) return this.#quick(key) ?? value;
+    if (typeof value !== "object" || value === null || typeof key === "symbol") return value;
+    // The key `__proto__` from a caller must not lead to the prototype of all objects of the host.
+    if (!Object.hasOwn(from, key)) return undefined;
+    if (this.copy === undefined) {
+      this.read ??= new Set();
+      this.read.add(key);
+    }
+    return this.#owner.shown(value, this, key);
+  }
+
+  /** Fast `shift`, `unshift` and `splice`, which bypass the proxy's traps: a queue in a state may be long. */
+  #quick(key: string | symbol): unknown {
+    if (key !== "shift" && key !== "unshift" && key !== "splice") return undefined;
+    const part = this;
+    const shown = (value: unknown): unknown =>
+      typeof value === "object" && value !== null ? this.#owner.shown(value, this, `${key}()`) : value;
+    return function (this: unknown, ...args: unknown[]): unknown {
+      if (this !== part.proxy) return Reflect.apply(Array.prototype[key], this, args);
+      const list = part.#changed(undefined);
+      for (const value of args) part.#owner.put(value);
+      const result = Reflect.apply(Array.prototype[key], list, args);
+      return key === "splice" ? result.map(shown) : shown(result);
+    };
+  }
+
+  set(_: Tree, key: string | symbol, value: unknown, receiver: unknown): boolean {
+    // The receiver inherits from the part, or is a proxy of the application around it.
+    if (receiver !== this.proxy) return Reflect.set(Object.create(null), key, value, receiver);
+    return this.#assign(key, value);
+  }
+
+  #assign(key: string | symbol, value: unknown): boolean {
+    if (typeof key === "symbol" || key === "__proto__") {
+      throw new Mistake(`${this.placeOf(key)} cannot be part of a state: use another key, or a Map`);
+    }
+    const copy = this.#changed(key);
+    if (Array.isArray(copy)) {
+      const length = key === "length" ? Number(value) : isIndex(key) ? Number(key) + 1 : undefined;
+      if (length === undefined) this.hasExtra = true;
+      else if (length > LENGTH_MAX) {
+        const what = `would have ${length} elements, but a state has at most ${LENGTH_MAX} bytes`;
+        throw new Mistake(`${this.placeOf(undefined)} ${what}: for large ids use an object or a Map`);
+      }
+    }
+    this.#owner.put(value);
+    (copy as Plain)[key] = value;
+    return true;
+  }
+
+  deleteProperty(_: Tree, key: string | symbol): boolean {
+    const copy = this.#changed(key);
+    if (!Array.isArray(copy)) {
+      this.deleted ??= new Set();
+      this.deleted.add(key);
+    }
+    return Reflect.deleteProperty(copy, key);
+  }
+
+  has(_: Tree, key: string | symbol): boolean {
+    return key !== "__proto__" && Reflect.has(this.content, key);
+  }
+
+  ownKeys(): (string | symbol)[] {
+    return Reflect.ownKeys(this.content);
+  }
+
+  getOwnPropertyDescriptor(target: Tree, key: string | symbol): PropertyDescriptor | undefined {
+    const found = Reflect.getOwnPropertyDescriptor(this.content, key);
+    if (found !== undefined) found.value = this.get(target, key);
+    return found;
+  }
+
+  /** Accepts a definition that has the effect of an assignment. */
+  defineProperty(_: Tree, key: string | symbol, property: PropertyDescriptor): boolean {
+    const exists = Object.hasOwn(this.content, key);
+    const { writable = exists, enumerable = exists, configurable = exists } = property;
+    if ("value" in property && writable && enumerable && configurable) return this.#assign(key, property.value);
+    throw new Mistake(`${this.placeOf(key)} can only be a plain property: assign the value`);
+  }
+
+  getPrototypeOf(): object | null {
+    return Object.getPrototypeOf(this.original);
+  }
+
+  setPrototypeOf(): boolean {
+    throw new Mistake(`${this.placeOf(undefined)} cannot get another prototype: assign a new object`);
+  }
+
+  preventExtensions(): boolean {
+    throw new Mistake(`${this.placeOf(undefined)} cannot be frozen or sealed: freeze a copy made by copyValue`);
+  }
+}

@@ -1,0 +1,314 @@
+/**
+ * A draft is what a command changes: it looks like the state and behaves like it, but records changes instead of
+ * making them. `changes` returns them as bytes, and `applyChanges` makes the next state from the previous one and these
+ * bytes, on every replica. States themselves are never changed, so a snapshot or the next command may go on using one.
+ *
+ *   changes   operations, then u8 0. A part is named by its position among the keys of the old object, or by its index
+ *             in the array: set (u8 1): varint position, value · delete (2): varint position · into (3): varint
+ *             position, changes of the part · add (4): text key, value · order (5, first in an array): the runs of the
+ *             new array, then u8 0: copied (u8 1): varint start, varint count · new (u8 2): value
+ *
+ * Map, Set and Uint8Array are copied when a command reads them, and written as a whole if they have changed.
+ *
+ * Invariants: the next state equals what the same code leaves in a plain value, or the command fails and names the
+ * place. The state is a tree as `decodeValue` makes it: no part is in it twice. The command never gets one of its
+ * objects, only proxies and copies.
+ */
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import {
+  decodeValue,
+  EXACT,
+  encodeWith,
+  isPlain,
+  type Plain,
+  type Tree,
+  ValueReader,
+  ValueWriter,
+} from "../../../shared/objects/value.js";
+import { Mistake, Part, type PartOwner, shallowCopy } from "./draft-part.js";
+
+const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
+const Run = { End: 0, Copy: 1, Value: 2 } as const;
+
+/** How far the elements of an array may have moved between two changes, to be found again. */
+const WINDOW = 16;
+
+/** What a command got for a Map, Set or Uint8Array. */
+interface Copy {
+  readonly value: object;
+  /** The encoded original. */
+  readonly before: Uint8Array;
+}
+
+export class Draft implements PartOwner {
+  /** All parts that the command has seen, but the root, by their originals and by their proxies. */
+  readonly #parts = new Map<unknown, Part>();
+  /** By their originals. */
+  #copies: Map<object, Copy> | undefined;
+  /** Objects that the command made and put into the state. */
+  #fresh: Set<unknown> | undefined;
+  readonly #root: Part;
+  /** Why nothing may be changed; undefined if it may. */
+  #closed: string | undefined;
+  #isRemoved = false;
+
+  /** With `writable` false every change throws a TypeError that names the `reader`. */
+  constructor(state: Tree, writable: boolean, reader = "a query") {
+    this.#closed = writable ? undefined : `${reader} cannot change the state`;
+    this.#root = new Part(this, state, undefined, "");
+  }
+
+  get state(): Tree {
+    return this.#root.proxy;
+  }
+
+  /** Later changes throw a TypeError. */
+  close(): void {
+    this.#closed ??= "the command has ended, so it cannot change the state";
+  }
+
+  /** The command has removed its object. Later changes throw a TypeError, because they would be lost. */
+  remove(): void {
+    this.#isRemoved = true;
+  }
+
+  /** The changes so far; undefined if there are none. `what` names the state in errors, `exact` is as in value.ts. */
+  changes(writer: ValueWriter, what = "state", exact = false): Uint8Array | undefined {
+    return this.#write(writer.begin(what, { exact, strict: true, draft: this }), this.#root)
+      ? writer.take()
+      : undefined;
+  }
+
+  /** Throws a TypeError in a query, and after the end of the command. */
+  checkOpen(): void {
+    if (this.#closed !== undefined) throw new TypeError(this.#closed);
+  }
+
+  checkWrite(part: Part, key: string | symbol | undefined): void {
+    if (this.#closed !== undefined) throw new TypeError(`${this.#closed} (${part.placeOf(key)})`);
+    if (this.#isRemoved) throw new Mistake(`${part.placeOf(key)} is changed after remove(): call remove() last`);
+  }
+
+  shown(value: object, parent: Part, key: string): unknown {
+    if (this.#fresh?.has(value) === true || value === this.#root.proxy) return value;
+    const known = this.#parts.get(value);
+    if (known !== undefined) return known.proxy;
+    if (Array.isArray(value) || isPlain(value)) {
+      const part = new Part(this, value, parent, key);
+      this.#parts.set(value, part).set(part.proxy, part);
+      return part.proxy;
+    }
+    this.#copies ??= new Map();
+    let copy = this.#copies.get(value);
+    if (copy === undefined) {
+      const before = encodeWith(value, "state", EXACT);
+      copy = { value: decodeValue(before) as object, before };
+      this.#copies.set(value, copy);
+    }
+    return copy.value;
+  }
+
+  put(value: unknown): void {
+    if (typeof value !== "object" || value === null || this.#parts.has(value)) return;
+    this.#fresh ??= new Set();
+    this.#fresh.add(value);
+  }
+
+  /** An object as the command has left it. Its parts may be proxies or originals again. */
+  contentOf(value: object): object {
+    const part = value === this.#root.proxy ? this.#root : this.#parts.get(value);
+    return part?.content ?? this.#copies?.get(value)?.value ?? value;
+  }
+
+  /** True if a Map, Set or Uint8Array was changed in place. No proxy guards these against a query. */
+  hasChangedCopies(): boolean {
+    for (const { value, before } of this.#copies?.values() ?? []) {
+      try {
+        if (Buffer.compare(new ValueWriter(2 * before.length).begin("", EXACT).value(value).finish(), before))
+          return true;
+      } catch {
+        return true;
+      }
+    }
+    return false;
+  }
+
+  /** True if both are the same part of the state, apart from changes within it. */
+  #same(value: unknown, original: unknown): boolean {
+    if (Object.is(value, original)) return true;
+    const part = typeof value === "object" ? this.#parts.get(value) : undefined;
+    return part !== undefined && part.original === original;
+  }
+
+  /** Writes the changes of a part. Returns false, and writes nothing, if there are none. */
+  #write(writer: ValueWriter, part: Part): boolean {
+    const { original, copy, read } = part;
+    const start = writer.length;
+    if (part.hasExtra) writer.checkWhole(part.content);
+    writer.enter(part.content);
+    if (Array.isArray(original)) {
+      if (copy !== undefined) this.#writeArray(writer, original, copy as unknown[]);
+      else for (const key of read ?? []) this.#into(writer.at(Number(key)), Number(key), original[Number(key)]);
+    } else if (copy !== undefined) this.#writeObject(writer, original, copy as Plain, part.deleted);
+    else if (read !== undefined) {
+      const keys = Object.keys(original);
+      for (let position = 0; position < keys.length; position++) {
+        const key = keys[position] ?? "";
+        if (read.has(key)) this.#into(writer.at(key), position, original[key]);
+      }
+    }
+    writer.leave();
+    if (writer.length === start) return false;
+    writer.u8(Op.End);
+    return true;
+  }
+
+  /** A key that was deleted and set again is deleted and added, which makes it the last one. */
+  #writeObject(writer: ValueWriter, original: Plain, copy: Plain, deleted: ReadonlySet<unknown> | undefined): void {
+    const keys = Object.keys(original);
+    let kept = 0;
+    for (let position = 0; position < keys.length; position++) {
+      const key = keys[position] ?? "";
+      if (deleted?.has(key) === true) {
+        writer.u8(Op.Delete).varint(position);
+        continue;
+      }
+      kept += 1;
+      const value = copy[key];
+      writer.at(key);
+      if (this.#same(value, original[key])) this.#into(writer, position, original[key]);
+      else writer.u8(Op.Set).varint(position).value(value);
+    }
+    const now = Object.keys(copy);
+    if (now.length === kept) return;
+    for (const key of now) {
+      if (deleted?.has(key) === true || !Object.hasOwn(original, key))
+        writer.at(key).u8(Op.Add).key(key).value(copy[key]);
+    }
+  }
+
+  /** Writes the changes within one value, which stays where it is. */
+  #into(writer: ValueWriter, position: number, original: unknown): void {
+    if (typeof original !== "object" || original === null) return;
+    const start = writer.length;
+    const copy = this.#copies?.get(original);
+    if (copy !== undefined) {
+      const valueStart = writer.u8(Op.Set).varint(position).length;
+      if (Buffer.compare(writer.value(copy.value).since(valueStart), copy.before) === 0) writer.cut(start);
+      return;
+    }
+    const part = this.#parts.get(original);
+    if (part === undefined) return;
+    writer.u8(Op.Into).varint(position);
+    if (!this.#write(writer, part)) writer.cut(start);
+  }
+
+  /** Describes the new array as runs of the old one and new values, then writes the changes within old elements. */
+  #writeArray(writer: ValueWriter, original: readonly unknown[], copy: readonly unknown[]): void {
+    const sources = this.#sources(original, copy);
+    if (copy.length !== original.length || sources.some((source, i) => source !== i)) {
+      writer.u8(Op.Order);
+      for (let i = 0; i < copy.length; i++) {
+        const start = sources[i] ?? -1;
+        if (start === -1) {
+          writer.at(i).u8(Run.Value).element(copy, i);
+          continue;
+        }
+        let count = 1;
+        while (sources[i + 1] === start + count) {
+          count += 1;
+          i += 1;
+        }
+        writer.u8(Run.Copy).varint(start).varint(count);
+      }
+      writer.u8(Run.End);
+    }
+    for (const [index, source] of sources.entries()) {
+      if (source !== -1) this.#into(writer.at(index), index, original[source]);
+    }
+  }
+
+  /**
+   * For each element of the new array its index in the old one; -1 if it is new, or has moved far. The indexes rise, so
+   * a state never grows by more than the size of its changes.
+   */
+  #sources(original: readonly unknown[], copy: readonly unknown[]): number[] {
+    const moved = original.length - copy.length;
+    let tail = Math.min(original.length, copy.length);
+    for (let i = 1; i <= tail; i++) {
+      if (!this.#sameElement(copy, copy.length - i, original, original.length - i)) tail = i - 1;
+    }
+    const sources: number[] = [];
+    let next = 0;
+    for (let i = 0; i < copy.length; i++) {
+      let source = i < copy.length - tail ? -1 : i + moved;
+      const end = Math.min(original.length - tail, next + WINDOW);
+      for (let at = next; source === -1 && at < end; at++) if (this.#sameElement(copy, i, original, at)) source = at;
+      sources.push(source);
+      if (source !== -1) next = source + 1;
+    }
+    return sources;
+  }
+
+  /** A hole is not the same as undefined. */
+  #sameElement(copy: readonly unknown[], index: number, original: readonly unknown[], source: number): boolean {
+    const value = copy[index];
+    return this.#same(value, original[source]) && (value !== undefined || index in copy === source in original);
+  }
+}
+
+/** Returns the next state. Throws MalformedError, also if the changes do not fit the state. */
+export function applyChanges(state: Tree, bytes: Uint8Array): Tree {
+  const reader = new ValueReader(bytes);
+  const next = readChanges(state, reader);
+  reader.end();
+  return next;
+}
+
+/** Like `applyChanges`, but reads the changes from where the reader is. */
+export function readChanges(tree: unknown, reader: ValueReader): Tree {
+  if (Array.isArray(tree)) return changedArray(tree, reader);
+  if (!isPlain(tree)) throw new MalformedError("changes of a value that has no parts");
+  const next = shallowCopy(tree);
+  const keys = Object.keys(tree);
+  for (let op = reader.u8(); op !== Op.End; op = reader.u8()) {
+    const key = op === Op.Add ? reader.key() : keys[reader.varint()];
+    if (key === undefined) throw new MalformedError("a change of a part that does not exist");
+    if (op === Op.Set || op === Op.Add) next[key] = reader.value();
+    else if (op === Op.Delete) delete next[key];
+    else if (op === Op.Into) next[key] = readChanges(next[key], reader);
+    else throw new MalformedError(`change ${op} of ${key}`);
+  }
+  return next;
+}
+
+function changedArray(list: readonly unknown[], reader: ValueReader): unknown[] {
+  let op = reader.u8();
+  const next = op === Op.Order ? reordered(list, reader) : list.slice();
+  if (op === Op.Order) op = reader.u8();
+  for (; op !== Op.End; op = reader.u8()) {
+    const index = reader.varint();
+    if (index >= next.length) throw new MalformedError(`a change of element ${index} of ${next.length}`);
+    if (op === Op.Set) next[index] = reader.value();
+    else if (op === Op.Into) next[index] = readChanges(next[index], reader);
+    else throw new MalformedError(`change ${op} of an array`);
+  }
+  return next;
+}
+
+function reordered(list: readonly unknown[], reader: ValueReader): unknown[] {
+  const next: unknown[] = [];
+  for (let run = reader.u8(); run !== Run.End; run = reader.u8()) {
+    if (run === Run.Value) reader.element(next);
+    else if (run === Run.Copy) {
+      const start = reader.varint();
+      const end = start + reader.varint();
+      if (end > list.length) throw new MalformedError(`elements up to ${end} of ${list.length}`);
+      for (let i = start; i < end; i++) {
+        if (list[i] !== undefined || i in list) next.push(list[i]);
+        else next.length += 1;
+      }
+    } else throw new MalformedError(`run ${run} of an array`);
+  }
+  return next;
+}

@@ -1,0 +1,60 @@
+/**
+ * Bounds the memory of a shard's unfinished effects, with their results that wait for `done`. An object has a limit of
+ * its own. Above the shard's budget the largest users are refused first: objects, then effects of one name, and
+ * everybody only at twice the budget.
+ */
+import { LIMITS } from "../../../shared/limits.js";
+
+/** Above the budget, an object or an effect with more than this is refused. */
+const OBJECT_SHARE_BYTES = 1024 * 1024;
+const EFFECT_SHARE_BYTES = LIMITS.shardEffectsBytesMax / 4;
+/** No further attempt begins for an object or an effect with more results than this. */
+const OBJECT_RESULTS_BYTES = 8 * 1024 * 1024;
+const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
+/** Tasks may go further than callers, so that a `done` can start the next effect while callers are refused. */
+export const TASK_FACTOR = 1.25;
+
+export class EffectBudget {
+  /** By the life of an object, and by type and name of an effect. */
+  readonly #used = new Map<number | string, { bytes: number; resultBytes: number }>();
+  #bytes = 0;
+
+  get bytes(): number {
+    return this.#bytes;
+  }
+
+  /** Negative sizes give memory back. */
+  charge(life: number, effect: string, bytes: number, resultBytes: number): void {
+    this.#bytes += bytes;
+    this.#add(life, bytes, resultBytes);
+    this.#add(effect, bytes, resultBytes);
+  }
+
+  /** Says why there is no room for `bytes` more; undefined if there is. */
+  refusalOf(life: number, effect: string, bytes: number, factor: number): string | undefined {
+    const ofObject = (this.#used.get(life)?.bytes ?? 0) + bytes;
+    const fullness = (this.#bytes + bytes) / (factor * LIMITS.shardEffectsBytesMax);
+    if (ofObject > (fullness > 1 ? OBJECT_SHARE_BYTES : factor * LIMITS.objectEffectsBytesMax)) {
+      return "too many effects of this object are unfinished";
+    }
+    if (fullness > 2) return "too many effects of this shard are unfinished";
+    const isLarge = fullness > 1.5 && (this.#used.get(effect)?.bytes ?? 0) > EFFECT_SHARE_BYTES;
+    return isLarge ? "too many effects of this name are unfinished" : undefined;
+  }
+
+  /** True if the results of this object or effect are piling up, for example because `done` throws. */
+  isCongested(user: number | string): boolean {
+    const bytesMax = typeof user === "number" ? OBJECT_RESULTS_BYTES : EFFECT_RESULTS_BYTES;
+    return (this.#used.get(user)?.resultBytes ?? 0) > bytesMax;
+  }
+
+  #add(user: number | string, bytes: number, resultBytes: number): void {
+    const used = this.#used.get(user);
+    if (used === undefined) this.#used.set(user, { bytes, resultBytes });
+    else if (used.bytes + bytes === 0) this.#used.delete(user);
+    else {
+      used.bytes += bytes;
+      used.resultBytes += resultBytes;
+    }
+  }
+}

@@ -1,0 +1,142 @@
+/**
+ * The log entries of an object shard. Replicas apply them without the application.
+ *
+ *   entry      u8 version (1), u8 kind, then by kind:
+ *   outcomes   (0) what commands have done: outcome.ts
+ *   messages   (1) varint sending shard; varint count, each a varint number and a message
+ *   delivered  (2) varint count, numbers of messages that leave the outbox
+ *   versions   (3) varint replica; varint count, each a text type and a varint version. Count 0 forgets the replica
+ *   level      (4) varint feature level. The following kinds need level 3, because 0.2 would skip them
+ *   bound      (5) outcomes whose answers are bound to their callers: outcome.ts
+ *   hold       (6) text id, varint end time, u8 state (holds.ts)
+ *   rewind     (7) varint sending shard, varint its last number here, varint the lower number that replaces it
+ *   suspect    (8) varint task, varint id of the process that ended while the task ran (crash-guard.ts)
+ *   amend      (9) varint count, tasks as in an outcome, where an empty text keeps the failures as they are; varint
+ *              count, each a text type and a text key of an object to remove
+ *   data       (10) bound outcomes, each with the changes of its collections and indexes: outcome.ts
+ *   fill       (11) indexes of a type, and their values for a page of objects: data-changes.ts, as are the next two
+ *   stage      (12) rows that an import sends ahead of their object
+ *   sweep      (13) removes rows that nothing leads to
+ *   work       (14) outcomes with data, each also with its timers and effects, and with letters for messages: outcome.ts
+ *   letters    (15) as messages, each a varint number and a letter (task.ts)
+ *   fire       (16) makes tasks of timers that are due: task-changes.ts, as is the next one
+ *   effects    (17) attempts of effects that a replica claims, or that have ended
+ *   message    text type, text key, text command, bytes of the arguments
+ */
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import type { Message } from "../../../shared/objects/message.js";
+import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { FEATURES } from "../../../shared/types/features.js";
+import { type Hold, writeHold } from "./holds.js";
+import { type SentMessage, writeSent } from "./outbox.js";
+import { readLetter, writeLetter } from "./task.js";
+import type { TaskResult } from "./task-store.js";
+
+const VERSION = 1;
+
+export const EntryKind = {
+  Outcomes: 0,
+  Messages: 1,
+  Delivered: 2,
+  Versions: 3,
+  Level: 4,
+  BoundOutcomes: 5,
+  Hold: 6,
+  Rewind: 7,
+  Suspect: 8,
+  Amend: 9,
+  DataOutcomes: 10,
+  Fill: 11,
+  Stage: 12,
+  Sweep: 13,
+  WorkOutcomes: 14,
+  Letters: 15,
+  Fire: 16,
+  Effects: 17,
+} as const;
+
+/** The feature level of a shard without an entry that raises it, and the highest one that this version knows. */
+export const FIRST_LEVEL: number = FEATURES.createKeyspace;
+export const LEVEL_3: number = FEATURES.objectsOf03;
+
+/** Versions of objects, by type. */
+export type Versions = ReadonlyMap<string, number>;
+
+export function beginEntry(kind: number): ValueWriter {
+  return new ValueWriter().u8(VERSION).u8(kind);
+}
+
+/** Throws MalformedError. */
+export function readKind(r: ValueReader): number {
+  const version = r.u8();
+  if (version !== VERSION) throw new MalformedError(`an entry of version ${version}, expected ${VERSION}`);
+  return r.u8();
+}
+
+export function messagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
+  const isPlain = messages.every(({ detail }) => detail === undefined);
+  const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Letters);
+  w.varint(fromShardId).varint(messages.length);
+  for (const message of messages) {
+    if (isPlain) writeSent(w, message);
+    else writeLetter(w.varint(message.number), message);
+  }
+  return w.finish();
+}
+
+export function readSentLetter(r: ValueReader): SentMessage {
+  return { number: r.varint(), ...readLetter(r) };
+}
+
+export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {
+  const w = beginEntry(EntryKind.Delivered).varint(messages.length);
+  for (const { number } of messages) w.varint(number);
+  return w.finish();
+}
+
+export function versionsEntry(replicaId: number, versions: Versions): Uint8Array {
+  return writeVersions(beginEntry(EntryKind.Versions).varint(replicaId), versions).finish();
+}
+
+export function levelEntry(level: number): Uint8Array {
+  return beginEntry(EntryKind.Level).varint(level).finish();
+}
+
+export function readLevel(r: ValueReader): number {
+  const level = r.varint();
+  r.end();
+  return level;
+}
+
+export function holdEntry(hold: Hold): Uint8Array {
+  return writeHold(beginEntry(EntryKind.Hold), hold).finish();
+}
+
+export function rewindEntry(fromShardId: number, last: number, lower: number): Uint8Array {
+  return beginEntry(EntryKind.Rewind).varint(fromShardId).varint(last).varint(lower).finish();
+}
+
+export function suspectEntry(taskId: number, processId: number): Uint8Array {
+  return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
+}
+
+export function amendEntry(
+  tasks: readonly TaskResult[],
+  removed: readonly Pick<Message, "type" | "key">[],
+): Uint8Array {
+  const w = beginEntry(EntryKind.Amend).varint(tasks.length);
+  for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
+  w.varint(removed.length);
+  for (const { type, key } of removed) w.text(type).text(key);
+  return w.finish();
+}
+
+export function writeVersions(w: ValueWriter, versions: Versions): ValueWriter {
+  w.varint(versions.size);
+  for (const [type, version] of versions) w.text(type).varint(version);
+  return w;
+}
+
+export function readVersions(r: ValueReader): Map<string, number> {
+  return new Map(r.items(() => [r.text(), r.varint()]));
+}

@@ -1,0 +1,19 @@
+/** Tests the hold in the state machine. master/loop/backup/keyspace-cut.test.ts tests whole backups. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { encodeValue } from "../../../shared/objects/value.js";
+import { holdEntry, LEVEL_3, levelEntry, messagesEntry } from "./entry.js";
+import { HoldState } from "./holds.js";
+import { HELD, ObjectMachine } from "./machine.js";
+
+test("a delivery from a replica that did not know the hold yet is refused when it is applied", () => {
+  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }])[0];
+  const message = { number: 1, type: "account", key: "a", name: "deposit", args: encodeValue([], "arguments") };
+  const hold = { id: "backup", untilMs: 1_000 };
+  apply(levelEntry(LEVEL_3));
+  apply(holdEntry({ ...hold, state: HoldState.Active }));
+  assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [HELD, 0]);
+  apply(holdEntry({ ...hold, state: HoldState.Released }));
+  assert.deepEqual([apply(messagesEntry(2, [message])), machine.tasks.all.size], [{ value: 0 }, 1]);
+});

@@ -1,0 +1,46 @@
+/**
+ * A backup holds all shards of a keyspace, so that no message moves between them while their snapshots are pinned. A
+ * shard that holds refuses deliveries from other shards, and they wait in their outboxes. Part of the shard's
+ * replicated state.
+ *
+ * Invariant: a hold is `Released` only if the shard refused every delivery from its beginning to its release. Ended
+ * holds are remembered, so that a repeated request neither begins one again nor gets another answer.
+ */
+import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+
+export const HoldState = { Active: 0, Released: 1, Broken: 2 } as const;
+const REMEMBERED = 16;
+
+export interface Hold {
+  readonly id: string;
+  /** From this time on any replica may break it. */
+  readonly untilMs: number;
+  readonly state: number;
+}
+
+/** The most recent holds, oldest first. Only the last one can be active. */
+export type Holds = readonly Hold[];
+
+export function activeHold(holds: Holds): Hold | undefined {
+  const last = holds.at(-1);
+  return last?.state === HoldState.Active ? last : undefined;
+}
+
+/** Begins a hold, which breaks the active one, or ends the active one. */
+export function withHold(holds: Holds, hold: Hold): Holds {
+  const active = activeHold(holds);
+  if (hold.state !== HoldState.Active) {
+    return active?.id === hold.id ? [...holds.slice(0, -1), { ...active, state: hold.state }] : holds;
+  }
+  if (holds.some(({ id }) => id === hold.id)) return holds;
+  const ended = active === undefined ? holds : withHold(holds, { ...active, state: HoldState.Broken });
+  return [...ended, hold].slice(-REMEMBERED);
+}
+
+export function writeHold(w: ValueWriter, { id, untilMs, state }: Hold): ValueWriter {
+  return w.text(id).varint(untilMs).u8(state);
+}
+
+export function readHold(r: ValueReader): Hold {
+  return { id: r.text(), untilMs: r.varint(), state: r.u8() };
+}

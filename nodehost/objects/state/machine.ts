@@ -1,0 +1,474 @@
+/**
+ * The state machine of an object shard: its objects with their rows (shard-data.ts), the answers of recent calls, and its
+ * open work (apply-tasks.ts). It applies entries (entry.ts) and never runs code of the application.
+ *
+ * Invariants: an outcome changes something only if its object still has the revision on which the commands ran, none
+ * of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last change,
+ * so an object that was removed and made again never has an old one. States are never changed in place.
+ */
+
+import { crc32 } from "node:zlib";
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { hex32, mix32 } from "../../../shared/codec/mix.js";
+import { OpError } from "../../../shared/errors.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
+import { justAfter } from "../../../shared/objects/order.js";
+import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
+import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { versionOfLevel } from "../../../shared/types/features.js";
+import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
+import { Answers } from "./answers.js";
+import {
+  amendWork,
+  applyEffectNews,
+  changeWork,
+  fire,
+  needsLife,
+  receive,
+  send,
+  type WorkParts,
+} from "./apply-tasks.js";
+import { readFill, readStage, readTexts } from "./data-changes.js";
+import { readChanges } from "./draft.js";
+import {
+  EntryKind,
+  FIRST_LEVEL,
+  LEVEL_3,
+  readKind,
+  readLevel,
+  readSentLetter,
+  readVersions,
+  type Versions,
+} from "./entry.js";
+import { activeHold, type Holds, readHold, withHold } from "./holds.js";
+import { Outbox, readSent, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
+import { type AppliedOutcome, type ApplyOutcome, EffectKind, EntryReader } from "./outcome.js";
+import { memoryTable, ShardData, type Table } from "./shard-data.js";
+import {
+  type Announcement,
+  type MachineOptions,
+  type MachineView,
+  readRow,
+  readSnapshot,
+  type SmallParts,
+  type SnapshotHead,
+  writeHead,
+  writeSnapshot,
+} from "./snapshot.js";
+import { readObject, type Stored } from "./stored-object.js";
+import { readEffectNews } from "./task-changes.js";
+import { readTaskResult, type TaskListener, Tasks, writeTask } from "./task-store.js";
+
+/** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
+const ALL_APPLIED: Result = { value: 0 };
+/** The result of a delivery to a shard that holds. */
+export const HELD: Result = { value: 1 };
+const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
+
+/** Observes the local state machine. Its methods run while an entry is applied, so they must only record work. */
+export interface MachineListener extends TaskListener {
+  onTimer(dueMs: number): void;
+  onSent(message: SentMessage): void;
+  /** Called when `announced`, `written` or `level` has changed. */
+  onVersions(): void;
+  /** Called when there are indexes to fill, or rows to remove. */
+  onChore(): void;
+  /** Called when a snapshot has replaced the whole state. */
+  onRestored(): void;
+  /** Called when a read has found the disk damaged. The machine fails at the next entry. */
+  onDamaged(): void;
+  onClosed(): void;
+}
+
+const OUTCOME_KINDS: readonly number[] = [
+  EntryKind.Outcomes,
+  EntryKind.BoundOutcomes,
+  EntryKind.DataOutcomes,
+  EntryKind.WorkOutcomes,
+];
+
+/** Bytes that are hashed between two turns of the event loop. */
+const SLICE_BYTES = 256 * 1024;
+
+/** Everything but the place of the table. */
+export abstract class ShardMachine {
+  readonly [HOLDS_OBJECTS] = true;
+  readonly replicaId: number;
+  readonly definitions: ReadonlyMap<string, ObjectDefinition>;
+  listener: MachineListener | undefined;
+  readonly #options: MachineOptions;
+  #data: ShardData;
+  #answers = new Answers();
+  #tasks = this.#newTasks();
+  #outbox = new Outbox();
+  #received = new Map<number, number>();
+  #written = new Map<string, number>();
+  #announced = new Map<number, Announcement>();
+  #index = 0;
+  #level = FIRST_LEVEL;
+  #holds: Holds = [];
+
+  constructor(replicaId: number, definitions: ReadonlyMap<string, ObjectDefinition>, options: MachineOptions) {
+    this.replicaId = replicaId;
+    this.definitions = definitions;
+    this.#options = options;
+    this.#data = this.#dataIn(memoryTable(options.giveWay));
+  }
+
+  /** Log index of the last applied entry. */
+  get index(): number {
+    return this.#index;
+  }
+
+  /** The feature level of the shard. Nothing of a higher level may be written to its log or into a state. */
+  get level(): number {
+    return this.#level;
+  }
+
+  get holds(): Holds {
+    return this.#holds;
+  }
+
+  get data(): Omit<ShardData, "put" | "remove" | "fill" | "stage" | "sweep"> {
+    return this.#data;
+  }
+
+  get answers(): Pick<Answers, "find" | "shortage" | "timeMs" | "bytes"> {
+    return this.#answers;
+  }
+
+  get tasks(): Readonly<Omit<Tasks, "add" | "renew" | "replace" | "remove" | "restore" | "setAlarm" | "suspect">> {
+    return this.#tasks;
+  }
+
+  get outbox(): Pick<Outbox, "all" | "bytes" | "lastNumber"> {
+    return this.#outbox;
+  }
+
+  /** Number of the last accepted message, by sending shard. */
+  get received(): ReadonlyMap<number, number> {
+    return this.#received;
+  }
+
+  /** The highest versions that have written a state. */
+  get written(): Versions {
+    return this.#written;
+  }
+
+  /** The versions that the code of each replica has. */
+  get announced(): ReadonlyMap<number, Announcement> {
+    return this.#announced;
+  }
+
+  /** Number of objects, by type. */
+  counts(): Map<string, number> {
+    return this.#data.table.objects.counts();
+  }
+
+  find(type: string, key: string): Stored | undefined {
+    return this.#data.table.objects.get(type, key);
+  }
+
+  /** Up to `limit` keys after `after`. */
+  keys(type: string, after: string | undefined, limit: number): readonly string[] {
+    return this.#data.table.objects.keys(type, { from: after === undefined ? "" : justAfter(after) }, limit);
+  }
+
+  protected applyAll(entries: readonly SmEntry[]): readonly Result[] {
+    return entries.map((entry) => this.#apply(entry));
+  }
+
+  #apply({ index, cmd }: SmEntry): Result {
+    this.#index = index;
+    try {
+      const r = new ValueReader(cmd);
+      const kind = readKind(r);
+      if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
+      if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind));
+      if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
+      if (kind === EntryKind.Letters) return this.#receive(r.varint(), r.items(readSentLetter));
+      if (kind === EntryKind.Amend)
+        return { value: amendWork(this.#work(), r.items(readTaskResult), r.items(readNamed)) };
+      if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
+      else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
+      else if (kind === EntryKind.Level) this.#raise(readLevel(r));
+      else if (kind === EntryKind.Hold) this.#holds = withHold(this.#holds, readHold(r));
+      else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
+      else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
+      else if (kind === EntryKind.Fire) fire(this.#work(), r.varint());
+      else if (kind === EntryKind.Effects) applyEffectNews(this.#work(), readEffectNews(r));
+      else if (kind === EntryKind.Fill) this.#data.fill(readFill(r));
+      else if (kind === EntryKind.Stage) this.#data.stage(readStage(r));
+      else if (kind === EntryKind.Sweep) this.#data.sweep(readTexts(r));
+      else return MALFORMED;
+      return ALL_APPLIED;
+    } catch (error) {
+      if (error instanceof MalformedError) return MALFORMED;
+      throw error;
+    }
+  }
+
+  #applyOutcomes(entry: EntryReader): Result {
+    const refused: number[] = [];
+    this.#answers.advance(entry.timeMs);
+    for (let position = 0; position < entry.count; position++) {
+      if (!entry.next(this.#perform)) refused.push(position);
+    }
+    return refused.length === 0 ? ALL_APPLIED : { value: refused.length, data: Uint8Array.from(refused) };
+  }
+
+  #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
+    if (activeHold(this.#holds) !== undefined) return HELD;
+    const work = this.#work();
+    for (const message of messages) {
+      if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
+      this.#received.set(fromShardId, message.number);
+      receive(work, message);
+    }
+    return ALL_APPLIED;
+  }
+
+  #work(): WorkParts {
+    const { timeMs } = this.#answers;
+    return { data: this.#data, tasks: this.#tasks, outbox: this.#outbox, timeMs, listener: this.listener };
+  }
+
+  #rewind(fromShardId: number, last: number, lower: number): void {
+    if (this.#received.get(fromShardId) === last) this.#received.set(fromShardId, lower);
+  }
+
+  /** A replica stops at a level that it does not know. If it skipped such entries, it could lead with a stale state. */
+  #raise(level: number): void {
+    if (level > LEVEL_3) {
+      const what = `the shard is at feature level ${level}: install version ${versionOfLevel(level)} or later`;
+      throw new OpError("DL_ERR_VERSION", what);
+    }
+    if (level <= this.#level) return;
+    this.#level = level;
+    this.listener?.onVersions();
+  }
+
+  #announce(replicaId: number, versions: Versions): void {
+    if (versions.size === 0) this.#announced.delete(replicaId);
+    else this.#announced.set(replicaId, { index: this.#index, versions });
+    this.listener?.onVersions();
+  }
+
+  /** Returns false, and changes nothing, if the outcome does not fit. */
+  readonly #perform: ApplyOutcome = (outcome, reader, end) => {
+    const { type, key, revision, calls, tasks, sent, alarmMs, work } = outcome;
+    const before = this.find(type, key);
+    if ((before?.revision ?? 0) !== revision) return false;
+    for (const call of calls) {
+      // An unbound call cannot find a bound answer, so one that was proposed just before the level rose must run again.
+      if (call.caller === undefined && this.#level >= LEVEL_3) return false;
+      if (this.#answers.find(call, call.caller) !== undefined) return false;
+    }
+    for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;
+    if (outcome.effect !== EffectKind.None) {
+      if (!this.#data.fits(type, outcome.version, outcome.data)) return false;
+      const lives = work !== undefined && needsLife(work, sent);
+      if (outcome.effect === EffectKind.Removed) this.#data.remove(before);
+      else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data, lives);
+    }
+    for (const call of calls) this.#answers.store(call, outcome);
+    for (const { id, retryMs, error } of tasks) {
+      const task = this.#tasks.remove(id);
+      if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
+    }
+    if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs);
+    if (work !== undefined && work.length > 0) changeWork(this.#work(), outcome, work);
+    for (const message of sent) send(this.#work(), message);
+    return true;
+  };
+
+  #after(
+    { type, key, version, effect, size }: AppliedOutcome,
+    before: Stored | undefined,
+    reader: ValueReader,
+    end: number,
+  ): Stored {
+    const state = readState(effect, before, reader, end);
+    if (version !== before?.version) this.#noteWritten(type, version);
+    // Reuse the existing strings for type and key, to save memory.
+    const names = before ?? { type: this.#shared(type), key };
+    return {
+      type: names.type,
+      key: names.key,
+      state,
+      revision: this.#index,
+      version,
+      size,
+      extra: undefined,
+      hash: undefined,
+    };
+  }
+
+  #noteWritten(type: string, version: number): void {
+    if (version <= (this.#written.get(type) ?? 0)) return;
+    this.#written.set(type, version);
+    this.listener?.onVersions();
+  }
+
+  readonly #shared = (type: string): string => this.definitions.get(type)?.name ?? type;
+
+  #dataIn(table: Table): ShardData {
+    return new ShardData(table, {
+      onDeclared: (type, version) => this.#noteWritten(type, version),
+      onChore: () => this.listener?.onChore(),
+      onEnded: (life) => {
+        for (const { id } of this.#tasks.ownedBy(life)) this.#tasks.remove(id);
+      },
+    });
+  }
+
+  /** Throws DL_ERR_LOGDB_CORRUPT once a read has found the table damaged. */
+  checkSound(): void {}
+
+  /** A query is a function of the same process, which runs while the state may be read. */
+  lookup(query: unknown): unknown {
+    if (typeof query === "function") return query(this);
+    throw new OpError("DL_ERR_INVALID_OPERATION", "this shard holds objects: call their queries");
+  }
+
+  prepareSnapshot(): MachineView {
+    const { objects, rows } = this.#data.table;
+    return { ...this.smallParts(), objects: objects.view(), rows: rows.view() };
+  }
+
+  protected smallParts(): SmallParts {
+    return {
+      index: this.#index,
+      timeMs: this.#answers.timeMs,
+      answers: this.#answers.view(),
+      tasks: [...this.#tasks.all.values()],
+      lastTaskId: this.#tasks.lastId,
+      sent: [...this.#outbox.all.values()],
+      lastNumber: this.#outbox.lastNumber,
+      received: new Map(this.#received),
+      written: new Map(this.#written),
+      announced: new Map(this.#announced),
+      level: this.#level,
+      holds: this.#holds,
+      suspects: new Map(this.#tasks.suspects),
+    };
+  }
+
+  async saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void> {
+    const view = prepared as MachineView;
+    try {
+      await writeSnapshot(view, sink, { signal, giveWay: this.#options.giveWay });
+    } finally {
+      view.objects.close();
+      view.rows.close();
+    }
+  }
+
+  /** Replaces the state by that of a snapshot, whose objects and rows are added to `table`. */
+  protected async recoverInto(table: Table, source: SnapshotSource, signal: AbortSignal): Promise<void> {
+    this.clear();
+    const head = await readSnapshot(source, signal, {
+      object: (r) => {
+        const stored = readObject(r, this.#shared);
+        table.objects.set(stored.type, stored.key, stored);
+      },
+      row: (r) => {
+        const { space, key, value } = readRow(r);
+        table.rows.set(space, key, value);
+      },
+      client: (r, version) => this.#answers.restore(r, version),
+      task: (r) => this.#tasks.restore(r),
+      sent: (r) => this.#outbox.put(readSentFrame(r)),
+    });
+    this.#restore(head, table);
+  }
+
+  #restore(head: SnapshotHead, table: Table): void {
+    this.#data = this.#dataIn(table);
+    this.#index = head.index;
+    this.#answers.startAt(head.timeMs);
+    this.#tasks.lastId = head.lastTaskId;
+    this.#outbox.lastNumber = head.lastNumber;
+    this.#received = new Map(head.received);
+    this.#written = new Map(head.written);
+    this.#announced = new Map(head.announced);
+    this.#holds = head.holds;
+    this.#tasks.suspects = new Map(head.suspects);
+    this.#level = FIRST_LEVEL;
+    this.#raise(head.level);
+    this.listener?.onRestored();
+  }
+
+  protected clear(): void {
+    this.#data = this.#dataIn(memoryTable(this.#options.giveWay));
+    this.#answers = new Answers();
+    this.#tasks = this.#newTasks();
+    this.#outbox = new Outbox();
+  }
+
+  #newTasks(): Tasks {
+    return new Tasks({
+      onTask: (task) => this.listener?.onTask(task),
+      onEffectGone: (task) => this.listener?.onEffectGone(task),
+    });
+  }
+
+  close(): void {
+    this.clear();
+    this.listener?.onClosed();
+  }
+
+  /** The sum of the hashes of all parts. */
+  async getHash(): Promise<string> {
+    const { objects, rows } = this.#data.table;
+    const view = { ...this.smallParts(), objects: sizeOf(objects), rows: sizeOf(rows) };
+    const sheets = await Promise.all([objects.hash(), rows.hash()]);
+    const w = new ValueWriter();
+    let sum = 0;
+    let bytes = 0;
+    const hashOf = <T>(write: (w: ValueWriter, item: T) => ValueWriter, item: T): number => {
+      bytes += write(w.begin("state"), item).length;
+      return mix32(crc32(w.since(0)));
+    };
+    const add = async <T>(items: readonly T[], hash: (item: T) => number): Promise<void> => {
+      for (const item of items) {
+        sum = (sum + hash(item)) | 0;
+        if (bytes < SLICE_BYTES) continue;
+        await this.#options.giveWay();
+        bytes = 0;
+      }
+    };
+    sum = (hashOf(writeHead, view) + sheets[0] + sheets[1]) | 0;
+    await add(view.tasks, (task) => hashOf(writeTask, task));
+    await add(view.sent, (message) => hashOf(writeSent, message));
+    return `${view.objects.length}:${hex32(sum)}`;
+  }
+}
+
+export class ObjectMachine extends ShardMachine implements ConcurrentStateMachine {
+  update(entries: readonly SmEntry[]): readonly Result[] {
+    return this.applyAll(entries);
+  }
+
+  async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
+    this.clear();
+    await this.recoverInto(this.data.table, source, signal);
+  }
+}
+
+function readNamed(r: ValueReader): Pick<Stored, "type" | "key"> {
+  return { type: r.text(), key: r.text() };
+}
+
+function readState(effect: number, before: Stored | undefined, reader: ValueReader, end: number): Tree {
+  if (effect === EffectKind.Whole) return readTree(reader);
+  if (effect !== EffectKind.Changed || before === undefined) throw new MalformedError(`effect ${effect}`);
+  let { state } = before;
+  while (reader.offset < end) state = readChanges(state, reader);
+  return state;
+}
+
+function sizeOf(sheet: Table[keyof Table]): { readonly length: number } {
+  return { length: [...sheet.counts().values()].reduce((sum, count) => sum + count, 0) };
+}

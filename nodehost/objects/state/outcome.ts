@@ -1,0 +1,207 @@
+/**
+ * The log entry with the outcomes of commands that have run: answers, changes of the states, alarms and messages.
+ *
+ *   outcomes varint time, varint count, each an outcome
+ *   outcome  text type, text key, varint revision, varint version; varint count, calls; varint count, tasks; varint
+ *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); in an
+ *            entry of data outcomes, data (data-changes.ts); in one of work outcomes, data and work
+ *            (task-changes.ts), and its sent messages are letters (task.ts); effect
+ *   task     varint id, varint time of the next run (0: done), text of the failure
+ *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
+ *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
+ *            keyed; then comes a varint fingerprint (answers.ts), and the rest of the call
+ *   answer   u8 kind, text code, bytes of the value
+ *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
+ */
+import { OpError } from "../../../shared/errors.js";
+import { readMessage, writeMessage } from "../../../shared/objects/message.js";
+import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
+import type { ValueReader } from "../../../shared/objects/value.js";
+import { type DataChanges, readData, writeData } from "./data-changes.js";
+import { beginEntry, EntryKind } from "./entry.js";
+import { type Letter, readLetter, writeLetter } from "./task.js";
+import { readWorkChange, type WorkChange, writeWork } from "./task-changes.js";
+import { readTaskResult, type TaskResult } from "./task-store.js";
+
+export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
+export const EffectKind = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
+
+export interface Answer {
+  readonly kind: number;
+  /** Code of a refusal, or the text of a failure. */
+  readonly code: string;
+  readonly value: Uint8Array;
+  /** The exception of the application, for operators. It is no part of an entry. */
+  readonly thrown?: { readonly text: string; readonly stack: string };
+}
+
+/** A command that has run. */
+export interface CallResult {
+  readonly id: CallId;
+  readonly answer: Answer;
+  /** From feature level 3 on. Either all calls of an entry have one, or none. */
+  readonly binding?: Binding | undefined;
+}
+
+/** The outcomes of consecutive commands on one object. They apply together or not at all. */
+export interface Outcome {
+  readonly type: string;
+  readonly key: string;
+  /** The revision on which the first command ran; 0 if the object did not exist. */
+  readonly revision: number;
+  /** Version of the definition that ran. */
+  readonly version: number;
+  readonly calls: readonly CallResult[];
+  readonly tasks: readonly TaskResult[];
+  readonly sent: readonly Letter[];
+  /** The new alarm. `null` clears it, `undefined` leaves it. */
+  readonly alarmMs: number | null | undefined;
+  /** From feature level 3 on, and only together with an effect. */
+  readonly data?: DataChanges | undefined;
+  /** Its timers and effects. From feature level 3 on. */
+  readonly work?: readonly WorkChange[] | undefined;
+  readonly effect: number;
+  /** Upper bound of the encoded state, in bytes. */
+  readonly size: number;
+  readonly bytes: readonly Uint8Array[];
+}
+
+/** A call of an applied entry, with its answer. `value` has one character per byte: a text costs less than an array. */
+export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
+  /** Undefined if the answer is unbound. */
+  readonly caller: string | undefined;
+  readonly kind: number;
+  readonly code: string;
+  readonly value: string;
+  /** Log index of the entry. */
+  readonly index: number;
+}
+
+export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
+  const isBound = outcomes.some(({ calls }) => calls[0]?.binding !== undefined);
+  const hasWork = outcomes.some(({ work, sent }) => work !== undefined || sent.some(({ detail }) => detail));
+  const hasData = hasWork || outcomes.some(({ data }) => data !== undefined);
+  const plainKind = isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes;
+  const w = beginEntry(hasWork ? EntryKind.WorkOutcomes : hasData ? EntryKind.DataOutcomes : plainKind);
+  w.varint(timeMs).varint(outcomes.length);
+  let last: CallResult | undefined;
+  for (const outcome of outcomes) {
+    const { type, key, revision, version, calls, tasks, sent, alarmMs, data, work, effect, size, bytes } = outcome;
+    w.text(type).text(key).varint(revision).varint(version).varint(calls.length);
+    for (const call of calls) {
+      const { id, answer, binding } = call;
+      const isSame = id.client === last?.id.client && binding?.caller === last.binding?.caller;
+      w.text(isSame ? "" : id.client);
+      last = call;
+      if (binding !== undefined) {
+        if (!isSame) w.text(binding.caller).u8(binding.isKeyed ? 1 : 0);
+        w.varint(binding.fingerprint);
+      }
+      w.varint(id.number).varint(id.latestMs).varint(id.confirmed);
+      w.u8(answer.kind).text(answer.code).blob(answer.value);
+    }
+    w.varint(tasks.length);
+    for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
+    w.varint(sent.length);
+    for (const message of sent) (hasWork ? writeLetter : writeMessage)(w, message);
+    w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
+    if (hasData) writeData(w, data);
+    if (hasWork) writeWork(w, work);
+    w.u8(effect).varint(size).blobs(bytes);
+  }
+  return w.finish();
+}
+
+/** Reads an entry from the log, one outcome after the other. The methods throw MalformedError. */
+export class EntryReader {
+  readonly #reader: ValueReader;
+  readonly #index: number;
+  readonly #hasData: boolean;
+  readonly #hasWork: boolean;
+  #client = "";
+  #caller: string | undefined;
+  #isKeyed = false;
+  readonly timeMs: number;
+  readonly count: number;
+
+  constructor(r: ValueReader, index: number, kind: number) {
+    this.#reader = r;
+    this.#caller = kind === EntryKind.Outcomes ? undefined : "";
+    this.#hasWork = kind === EntryKind.WorkOutcomes;
+    this.#hasData = this.#hasWork || kind === EntryKind.DataOutcomes;
+    this.#index = index;
+    this.timeMs = r.varint();
+    this.count = r.varint();
+  }
+
+  next(apply: ApplyOutcome): boolean {
+    const r = this.#reader;
+    const type = r.text();
+    const key = r.text();
+    const revision = r.varint();
+    const version = r.varint();
+    const calls = r.items(this.#call);
+    const tasks = r.items(readTaskResult);
+    const sent = r.items(this.#hasWork ? readLetter : readMessage);
+    const alarm = r.varint();
+    const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
+    const data = this.#hasData ? readData(r) : undefined;
+    const work = this.#hasWork ? r.items(readWorkChange) : undefined;
+    const effect = r.u8();
+    const size = r.varint();
+    const end = r.varint() + r.offset;
+    const outcome = { type, key, revision, version, calls, tasks, sent, alarmMs, data, work, effect, size };
+    const applied = apply(outcome, r, end);
+    r.seek(end);
+    return applied;
+  }
+
+  readonly #call = (r: ValueReader): AnsweredCall => {
+    const client = r.text();
+    const isBound = this.#caller !== undefined;
+    if (client !== "") this.#client = client;
+    if (client !== "" && isBound) {
+      this.#caller = r.text();
+      this.#isKeyed = r.u8() === 1;
+    }
+    return {
+      client: this.#client,
+      caller: this.#caller,
+      isKeyed: this.#isKeyed,
+      fingerprint: isBound ? r.varint() : 0,
+      number: r.varint(),
+      latestMs: r.varint(),
+      confirmed: r.varint(),
+      kind: r.u8(),
+      code: r.text(),
+      value: r.latin1(),
+      index: this.#index,
+    };
+  };
+}
+
+export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
+
+/** May read the bytes of the effect, up to `end`. Returns false if the outcome does not fit. */
+export type ApplyOutcome = (outcome: AppliedOutcome, reader: ValueReader, end: number) => boolean;
+
+/** An answer as the executor passes it on. */
+export function answerOfCall({ kind, code, value }: AnsweredCall): Answer {
+  return { kind, code, value: Buffer.from(value, "latin1") };
+}
+
+/** Turns an answer into the result of its call. */
+export function resultOf({ kind, code, value }: Answer, index: number): ObjectAnswer | OpError {
+  if (kind === AnswerKind.Returned) return { value, index };
+  if (kind === AnswerKind.Refused) return { value, refusal: code, index };
+  return new OpError(kind === AnswerKind.Failed ? "DL_ERR_COMMAND_FAILED" : "DL_ERR_INVALID_ARGUMENT", code);
+}
+
+/** Ties an answer to its caller and its call. */
+export interface Binding {
+  /** "" for callers without a name. */
+  readonly caller: string;
+  readonly fingerprint: number;
+  /** The answer is never confirmed and stays for minutes, as for an Idempotency-Key. */
+  readonly isKeyed: boolean;
+}

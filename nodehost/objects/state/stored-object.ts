@@ -1,0 +1,118 @@
+/**
+ * One object in the table and in a snapshot.
+ *
+ *   object  text type, text key, body
+ *   body    varint revision, varint version, varint size, state; if it has an extra: varint count, each a text name
+ *           and varints id, born, size and last; varint count, each the text of an index entry; varint life, if any
+ */
+import { crc32 } from "node:zlib";
+import { mix32 } from "../../../shared/codec/mix.js";
+import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import type { ValueKind } from "../table/port.js";
+
+/** One object at one revision. Never changed, apart from the cached hash. */
+export interface Stored {
+  readonly type: string;
+  readonly key: string;
+  readonly state: Tree;
+  readonly revision: number;
+  /** Version of the definition that wrote the state. */
+  readonly version: number;
+  /** Upper bound of the encoded state, in bytes. */
+  readonly size: number;
+  /** Undefined if it has no collections, index entries or life, as always below feature level 3. */
+  readonly extra: Extra | undefined;
+  hash: number | undefined;
+}
+
+/** Leads to the rows of an object, so that a replica can remove them without the application. */
+export interface Extra {
+  readonly collections: readonly CollectionHead[];
+  /** The keys of its index entries, without the object's key at their end. */
+  readonly entries: readonly string[];
+  /**
+   * The number under which its timers, effects and replies are kept; 0 until it needs one. An object that is removed
+   * and made again gets another number, so nothing reaches it that was meant for the earlier one.
+   */
+  readonly life: number;
+}
+
+export interface CollectionHead {
+  readonly name: string;
+  /** The keys of its rows begin with this number. `clear` takes a new one. */
+  readonly id: number;
+  /** Log index of its first change. */
+  readonly born: number;
+  /** Number of rows. */
+  readonly size: number;
+  /** The last key that `append` must not use. */
+  readonly last: number;
+}
+
+export function collectionOf(stored: Stored | undefined, name: string): CollectionHead | undefined {
+  return stored?.extra?.collections.find((head) => head.name === name);
+}
+
+export function writeObject(w: ValueWriter, stored: Stored): ValueWriter {
+  return writeBody(w.text(stored.type).text(stored.key), stored);
+}
+
+function writeBody(w: ValueWriter, { revision, version, size, state, extra }: Stored): ValueWriter {
+  w.varint(revision).varint(version).varint(size).exact(state);
+  if (extra === undefined) return w;
+  w.varint(extra.collections.length);
+  for (const head of extra.collections) {
+    w.text(head.name).varint(head.id).varint(head.born).varint(head.size).varint(head.last);
+  }
+  w.varint(extra.entries.length);
+  for (const entry of extra.entries) w.text(entry);
+  return extra.life === 0 ? w : w.varint(extra.life);
+}
+
+/** The object must be the rest of the input. `shared` returns one copy of a type's name for all its objects. */
+export function readObject(r: ValueReader, shared: (type: string) => string): Stored {
+  return readBody(r, shared(r.text()), r.text());
+}
+
+function readBody(r: ValueReader, type: string, key: string): Stored {
+  const [revision, version, size] = [r.varint(), r.varint(), r.varint()];
+  const state = readTree(r);
+  const extra = r.isAtEnd ? undefined : readExtra(r);
+  return { type, key, state, revision, version, size, extra, hash: undefined };
+}
+
+function readExtra(r: ValueReader): Extra {
+  return { collections: r.items(readHead), entries: r.items(() => r.text()), life: r.isAtEnd ? 0 : r.varint() };
+}
+
+function readHead(r: ValueReader): CollectionHead {
+  return { name: r.text(), id: r.varint(), born: r.varint(), size: r.varint(), last: r.varint() };
+}
+
+/** The hash of an object is calculated once for each revision that is asked for. */
+export function objectKind(): ValueKind<Stored> {
+  const w = new ValueWriter();
+  return {
+    hash: (_type, _key, stored) => (stored.hash ??= mix32(crc32(writeObject(w.begin("state"), stored).since(0)))),
+    encode: (stored) => writeBody(w.begin("state"), stored).since(0),
+    decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
+    sizeOf: ({ size, extra }) => size + (extra?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
+    hashCost: ({ hash, size, key }) => (hash === undefined ? size + key.length : 0),
+  };
+}
+
+/** The value of a row has one character per byte, because a string costs less memory than an array. */
+export const ROW_KIND: ValueKind<string> = {
+  hash: (space, key, value) => mix32(crc32(value, crc32(`${space} ${key.length} ${key}`))),
+  encode: bytesOfRow,
+  decode: (_space, _key, bytes) => latin1Of(bytes),
+  sizeOf: ({ length }) => length,
+};
+
+export function latin1Of(bytes: Uint8Array): string {
+  return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString("latin1");
+}
+
+export function bytesOfRow(value: string): Uint8Array {
+  return Buffer.from(value, "latin1");
+}

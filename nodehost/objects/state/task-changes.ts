@@ -1,0 +1,93 @@
+/**
+ * Timers and effects in the log: the work of an outcome (outcome.ts), and two kinds of entries.
+ *
+ *   work     varint count, each a u8 kind (task.ts), text label, varint time (0: cancels the timer, otherwise
+ *            its time + 1), text name of the task, bytes of the arguments
+ *   fire     varint time. The first timers that are due then become tasks
+ *   effects  varint replica; varint count, claims; varint count, reports
+ *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
+ *   report   as a claim, then u8 0: the effect has ended, and nothing takes its verdict · u8 1: verdict · u8 2: varint
+ *            time of the next attempt, text of the failure
+ */
+import { MalformedError } from "../../../shared/codec/bytes.js";
+import { TIME_MAX_MS } from "../../../shared/objects/define.js";
+import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { beginEntry, EntryKind } from "./entry.js";
+import { readVerdict, TaskKind, type Verdict, writeVerdict } from "./task.js";
+
+/** A timer that is set or canceled, or an effect that is started. */
+export interface WorkChange {
+  readonly kind: number;
+  /** The name of the timer, or the id of the effect. */
+  readonly label: string;
+  /** `null` cancels. */
+  readonly dueMs: number | null;
+  readonly name: string;
+  readonly args: Uint8Array;
+}
+
+/** One attempt of an effect. */
+export interface Claim {
+  readonly id: number;
+  readonly attempt: number;
+}
+
+/** How an attempt has ended. With neither field, the effect is over and the application wants no verdict. */
+export interface Report extends Claim {
+  readonly verdict?: Verdict | undefined;
+  readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
+}
+
+/** One entry of effects: the attempts that a replica claims, and the results of those that have ended. */
+export interface EffectNews {
+  readonly replicaId: number;
+  readonly claims: readonly Claim[];
+  readonly reports: readonly Report[];
+}
+
+export function writeWork(w: ValueWriter, work: readonly WorkChange[] = []): void {
+  w.varint(work.length);
+  for (const { kind, label, dueMs, name, args } of work) {
+    w.u8(kind).text(label);
+    w.varint(dueMs === null ? 0 : dueMs + 1);
+    w.text(name).blob(args);
+  }
+}
+
+export function readWorkChange(r: ValueReader): WorkChange {
+  const [kind, label, time, name] = [r.u8(), r.text(), r.varint(), r.text()];
+  if (kind < TaskKind.Timer || kind > TaskKind.Effect || name === "" || time > TIME_MAX_MS + 1) {
+    throw new MalformedError(`work of kind ${kind} at time ${time}`);
+  }
+  return { kind, label, dueMs: time === 0 ? null : time - 1, name, args: new Uint8Array(r.blob()) };
+}
+
+export function fireEntry(timeMs: number): Uint8Array {
+  return beginEntry(EntryKind.Fire).varint(timeMs).finish();
+}
+
+export function effectsEntry({ replicaId, claims, reports }: EffectNews): Uint8Array {
+  const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
+  for (const { id, attempt } of claims) w.varint(id).varint(attempt);
+  w.varint(reports.length);
+  for (const { id, attempt, verdict, retry } of reports) {
+    w.varint(id).varint(attempt);
+    if (verdict !== undefined) writeVerdict(w.u8(1), verdict);
+    else if (retry !== undefined) w.u8(2).varint(retry.dueMs).text(retry.error);
+    else w.u8(0);
+  }
+  return w.finish();
+}
+
+export function readEffectNews(r: ValueReader): EffectNews {
+  const replicaId = r.varint();
+  const claims = r.items(() => ({ id: r.varint(), attempt: r.varint() }));
+  return { replicaId, claims, reports: r.items(readReport) };
+}
+
+function readReport(r: ValueReader): Report {
+  const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
+  if (form > 2) throw new MalformedError(`a report of form ${form}`);
+  const verdict = form === 1 ? readVerdict(r) : undefined;
+  return { id, attempt, verdict, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
+}

@@ -1,0 +1,93 @@
+/**
+ * The timers that are not due yet, as rows of the shard's table. So they cost no work until their time, and on disk no
+ * memory. A timer that is due leaves the table and becomes a task (apply-tasks.ts).
+ *
+ *   timers  life of the object, name → varint time, message (entry.ts)
+ *   due     time, life, name → nothing
+ */
+import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
+import { decodeNumber, encodeNumber, justAfter, NUMBER_CHARS, under } from "../../../shared/objects/order.js";
+import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import type { Sheet } from "../table/port.js";
+import { bytesOfRow, latin1Of } from "./stored-object.js";
+
+export const TIMERS = "timers";
+
+/** A command that runs later. The timer of `expireAt` has the label "". */
+export interface Timer extends Message {
+  readonly life: number;
+  /** The name that `schedule` has given it. */
+  readonly label: string;
+  readonly dueMs: number;
+}
+
+export class TimerRows {
+  readonly #rows: Sheet<string>;
+  readonly #writer = new ValueWriter();
+
+  constructor(rows: Sheet<string>) {
+    this.#rows = rows;
+  }
+
+  /** With those of removed objects that are not freed yet. */
+  get count(): number {
+    return this.#rows.counts().get(TIMERS) ?? 0;
+  }
+
+  /** Time of the next timer; infinite if there is none. */
+  get firstDueMs(): number {
+    const [first] = this.#rows.keys("due", {}, 1);
+    return first === undefined ? Number.POSITIVE_INFINITY : decodeNumber(first, 0);
+  }
+
+  /** The timers of one object in the order of their names, after the one named `after`. */
+  *of(life: number, limit: number, after?: string): Iterable<Timer> {
+    const range = under(encodeNumber(life), { from: after === undefined ? "" : justAfter(after) });
+    for (const key of this.#rows.keys(TIMERS, range, limit)) yield readTimer(key, this.#rows.get(TIMERS, key) ?? "");
+  }
+
+  set(timer: Timer): void {
+    const key = encodeNumber(timer.life) + timer.label;
+    this.deleteRow(key);
+    this.#rows.set(
+      TIMERS,
+      key,
+      latin1Of(writeMessage(this.#writer.begin("a timer").varint(timer.dueMs), timer).since(0)),
+    );
+    this.#rows.set("due", encodeNumber(timer.dueMs) + key, "");
+  }
+
+  delete(life: number, label: string): void {
+    this.deleteRow(encodeNumber(life) + label);
+  }
+
+  /** Takes a key of the space `timers`, and returns the timer that it had. */
+  deleteRow(key: string): Timer | undefined {
+    const timer = this.#read(key);
+    if (timer === undefined) return undefined;
+    this.#rows.delete(TIMERS, key);
+    this.#rows.delete("due", encodeNumber(timer.dueMs) + key);
+    return timer;
+  }
+
+  /** Yields up to `limit` timers that are due, the earliest first, and removes each as it is yielded. */
+  *takeDue(timeMs: number, limit: number): Iterable<Timer> {
+    for (const key of this.#rows.keys("due", { to: encodeNumber(timeMs + 1) }, limit)) {
+      const timer = this.deleteRow(key.slice(NUMBER_CHARS));
+      if (timer !== undefined) yield timer;
+    }
+  }
+
+  #read(key: string): Timer | undefined {
+    const row = this.#rows.get(TIMERS, key);
+    return row === undefined ? undefined : readTimer(key, row);
+  }
+}
+
+/** Decodes a row of the space `timers`. Throws MalformedError. */
+export function readTimer(rowKey: string, row: string): Timer {
+  const r = new ValueReader(bytesOfRow(row));
+  const dueMs = r.varint();
+  const { type, key, name, args } = readMessage(r);
+  return { type, key, name, args, life: decodeNumber(rowKey, 0), label: rowKey.slice(NUMBER_CHARS), dueMs };
+}

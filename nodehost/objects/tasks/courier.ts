@@ -1,0 +1,198 @@
+/**
+ * Carries the messages of a shard's outbox to the shards of their targets, on the replica that runs commands. Each
+ * target shard has a queue and a budget of its own, so one that is down delays no other.
+ *
+ * Invariant: a batch begins with the oldest message that its target may lack, and has no gaps. The target ignores
+ * numbers below its last one, so a message that was overtaken would be lost.
+ */
+import { errorText, OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { Receipt } from "../../../shared/objects/operations.js";
+import { type Closure, type Delay, operationCall } from "../../../shared/objects/operations.js";
+import { decodeValue } from "../../../shared/objects/value.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { BackgroundJob } from "../run/background-job.js";
+import { refusalOf, Sender } from "../run/backpressure.js";
+import { commit, OWN_REQUEST, type ReplicaPort } from "../run/replica-port.js";
+import type { RunnerElection } from "../run/runner-election.js";
+import { deliveredEntry, messagesEntry, rewindEntry } from "../state/entry.js";
+import type { SentMessage } from "../state/outbox.js";
+import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
+import type { Letter } from "../state/task.js";
+import { bytesOf } from "../state/task-store.js";
+import type { Inbox } from "./inbox.js";
+
+/** A batch never has more. One message is always smaller. */
+const BATCH_BYTES = 256 * 1024;
+/** Interval at which a target with closed objects is asked whether they are open again. */
+const PROBE_MS = 500;
+/** Tasks may fill a link further than callers, so that they drain while callers are refused. */
+const TASK_FACTOR = 1.5;
+/** Replies have room that asks cannot take, so two shards that ask each other go on answering. */
+const REPLY_FACTOR = 2;
+/** When the whole outbox has the budget of this many links, each link gets only `SMALL_BYTES`. */
+const FULL_LINKS_MAX = 4;
+const SMALL_BYTES = 1024 * 1024;
+const NO_RECEIPT: Receipt = { closed: [], last: 0 };
+
+interface Link {
+  readonly target: ShardId;
+  readonly queue: SentMessage[];
+  readonly loop: BackgroundJob;
+  bytes: number;
+  closed: readonly Closure[];
+  /** Why the last delivery failed; "" if it did not. */
+  error: string;
+}
+
+export class Courier {
+  readonly #replica: ReplicaPort;
+  readonly #role: RunnerElection;
+  readonly #inbox: Inbox;
+  readonly loop: BackgroundJob;
+  readonly #links = new Map<ShardId, Link>();
+  /** Messages that are in no queue yet. Undefined unless this replica is the runner. */
+  #unrouted: SentMessage[] | undefined;
+  /** The last message number from before this replica became the runner. */
+  #inherited = 0;
+
+  constructor(replica: ReplicaPort, role: RunnerElection, inbox: Inbox) {
+    this.#replica = replica;
+    this.#role = role;
+    this.#inbox = inbox;
+    this.loop = new BackgroundJob(replica, "messages of objects wait for their keyspace", async () => this.#route());
+  }
+
+  onSent(message: SentMessage): void {
+    if (this.#unrouted === undefined) return;
+    this.#unrouted.push(message);
+    this.loop.wake();
+  }
+
+  /** Stops all deliveries. The next step reads the outbox from the machine again. */
+  reset(): void {
+    for (const { loop } of this.#links.values()) loop.stop();
+    this.#links.clear();
+    this.#unrouted = undefined;
+  }
+
+  /** Says why there is no room for this message of a kind of `Sender`; undefined if there is. */
+  refusalOf(message: Letter, sender: number): string | undefined {
+    const { machine, peers, shardId } = this.#replica;
+    const factor = sender === Sender.Caller ? 1 : sender === Sender.Reply ? REPLY_FACTOR : TASK_FACTOR;
+    const budget = LIMITS.objectMessagesBytesMax * factor;
+    const asker = message.detail?.asker;
+    // Nothing holds replies back, so an object that does not get through them must not ask for more. A task is not
+    // stopped by messages that wait, because they may wait for this task.
+    const closed =
+      asker && this.#inbox.closed().filter(({ stops }) => sender === Sender.Caller || stops === Sender.Task);
+    const own = closed && refusalOf(closed, asker, sender);
+    if (own !== undefined) return own;
+    const target = peers.shardOf(shardId, message.key);
+    if (target === undefined || this.#unrouted === undefined) {
+      return machine.outbox.bytes > budget ? "too many messages of this shard wait for delivery" : undefined;
+    }
+    const link = this.#links.get(target);
+    if (link === undefined) return undefined;
+    if (link.bytes > (machine.outbox.bytes > FULL_LINKS_MAX * budget ? SMALL_BYTES : budget)) {
+      return `too many messages of this shard wait for delivery to shard ${target}`;
+    }
+    return refusalOf(link.closed, message, sender);
+  }
+
+  /** The used share of the budget for callers' messages, of the fullest link or of the whole outbox. */
+  get fullness(): number {
+    const { bytes } = this.#replica.machine.outbox;
+    let most = this.#links.size === 0 ? bytes : bytes / FULL_LINKS_MAX;
+    for (const link of this.#links.values()) most = Math.max(most, link.bytes);
+    return most / LIMITS.objectMessagesBytesMax;
+  }
+
+  /** The links whose last delivery failed. */
+  *delays(): Iterable<Delay> {
+    for (const { target, queue, error } of this.#links.values()) {
+      if (error !== "" && queue.length > 0) yield { what: `to shard ${target}`, messages: queue.length, reason: error };
+    }
+  }
+
+  #route(): number | undefined {
+    if (!this.#role.isRunner) return void this.reset();
+    const { machine, peers, shardId } = this.#replica;
+    this.#replica.checkReadable();
+    if (isPaused(machine)) return PAUSE_POLL_MS;
+    if (this.#unrouted === undefined) {
+      this.#unrouted = [...machine.outbox.all.values()];
+      this.#inherited = machine.outbox.lastNumber;
+    }
+    let routed = 0;
+    for (const message of this.#unrouted) {
+      const target = peers.shardOf(shardId, message.key);
+      if (target === undefined) break;
+      const link = this.#link(target);
+      link.queue.push(message);
+      link.bytes += bytesOf(message);
+      link.loop.wake();
+      routed += 1;
+    }
+    this.#unrouted.splice(0, routed);
+    if (this.#unrouted.length > 0) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `that of shard ${shardId}`);
+    return undefined;
+  }
+
+  #link(target: ShardId): Link {
+    const known = this.#links.get(target);
+    if (known !== undefined) return known;
+    const loop = new BackgroundJob(this.#replica, `messages of objects wait for shard ${target}`, () =>
+      this.#carry(link).catch((error: unknown) => {
+        link.error = errorText(error);
+        throw error;
+      }),
+    );
+    const link: Link = { target, queue: [], loop, bytes: 0, closed: [], error: "" };
+    this.#links.set(target, link);
+    return link;
+  }
+
+  async #carry(link: Link): Promise<number | undefined> {
+    const { shardId } = this.#replica;
+    const batch: SentMessage[] = [];
+    let bytes = 0;
+    for (const message of link.queue) {
+      if (batch.length > 0 && bytes + bytesOf(message) > BATCH_BYTES) break;
+      batch.push(message);
+      bytes += bytesOf(message);
+    }
+    if (batch.length === 0 && link.closed.length === 0) return undefined;
+    const inherited = this.#inherited;
+    const { closed, last } = await this.#deliver(link.target, messagesEntry(shardId, batch));
+    link.closed = closed;
+    link.error = "";
+    if (batch.length === 0) return PROBE_MS;
+    if (await this.#wasNeverSent(last)) {
+      // This shard was restored from a backup, and the target has ignored the batch. The inherited messages stay
+      // ignored, because it got them before the restore.
+      await this.#deliver(link.target, rewindEntry(shardId, last, inherited));
+      return 0;
+    }
+    await commit(this.#replica, deliveredEntry(batch));
+    link.queue.splice(0, batch.length);
+    link.bytes -= bytes;
+    return 0;
+  }
+
+  async #wasNeverSent(number: number): Promise<boolean> {
+    const { machine } = this.#replica;
+    if (number <= machine.outbox.lastNumber) return false;
+    // Another runner may have sent it, which this replica does not know yet.
+    await this.#replica.readPoint(OWN_REQUEST);
+    this.#replica.checkReadable();
+    return number > machine.outbox.lastNumber;
+  }
+
+  async #deliver(target: ShardId, entry: Uint8Array): Promise<Receipt> {
+    const { shardId, peers } = this.#replica;
+    if (target === shardId) return await this.#inbox.deliver(entry);
+    const { value } = await peers.call(operationCall(target, "deliver", entry), OWN_REQUEST);
+    return (decodeValue(value) as Receipt | undefined) ?? NO_RECEIPT;
+  }
+}

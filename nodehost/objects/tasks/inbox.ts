@@ -1,0 +1,82 @@
+/** Accepts the messages that couriers bring to a shard, unless it is full or a backup holds it. Any replica can. */
+
+import { OpError } from "../../../shared/errors.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { invalid } from "../../../shared/objects/define.js";
+import type { Closure, Receipt } from "../../../shared/objects/operations.js";
+import { ValueReader } from "../../../shared/objects/value.js";
+import { closuresOf, Sender, type WaitList } from "../run/backpressure.js";
+import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { EntryKind, holdEntry, LEVEL_3, readKind } from "../state/entry.js";
+import { activeHold, HoldState } from "../state/holds.js";
+import { HELD } from "../state/machine.js";
+import { isMessage } from "../state/task-store.js";
+
+/** Finding the closed objects reads all tasks, so the result is used for this long. */
+const CLOSURES_MS = 500;
+/** Senders learn of a closed object late, and those of 0.2 never. At this size the shard refuses all deliveries. */
+const BACKLOG_BYTES_MAX = 3 * LIMITS.objectParkedBytesMax;
+
+export class Inbox {
+  readonly #replica: ReplicaPort;
+  readonly #waiting: WaitList;
+  #closed: readonly Closure[] = [];
+  #closedUntilMs = Number.NEGATIVE_INFINITY;
+
+  constructor(replica: ReplicaPort, waiting: WaitList) {
+    this.#replica = replica;
+    this.#waiting = waiting;
+  }
+
+  /** Stores an entry of messages, or a rewind. Idempotent. A delivery without messages only asks for the receipt. */
+  async deliver(entry: Uint8Array): Promise<Receipt> {
+    const { machine } = this.#replica;
+    const r = new ValueReader(entry);
+    const kind = readKind(r);
+    // The sender's shard may have raised its level before this one.
+    if (kind === EntryKind.Letters) await demandLevel(this.#replica);
+    else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind) throw invalid("the delivery holds no messages");
+    const from = r.varint();
+    if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
+    else if (r.varint() > 0) await this.#store(entry);
+    return { closed: this.closed(), last: machine.level >= LEVEL_3 ? (machine.received.get(from) ?? 0) : 0 };
+  }
+
+  /** The objects that take no more messages. */
+  closed(): readonly Closure[] {
+    const { machine, env } = this.#replica;
+    const isParkedFull = machine.tasks.parkedBytes > LIMITS.objectParkedBytesMax;
+    const waitingBytes = this.#waiting.bytes;
+    if (!isParkedFull && waitingBytes <= LIMITS.objectMessagesBytesMax) {
+      this.#closedUntilMs = Number.NEGATIVE_INFINITY;
+      return [];
+    }
+    if (env.now() < this.#closedUntilMs) return this.#closed;
+    const parked = isParkedFull ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessage(t)) : [];
+    const waiting = waitingBytes > LIMITS.objectMessagesBytesMax ? [...this.#waiting.objects] : [];
+    // Tasks that multiply, such as a message that sends itself twice, are stopped only after the callers.
+    const stops = waitingBytes > LIMITS.objectParkedBytesMax ? Sender.GrowingTask : Sender.Caller;
+    const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
+    this.#closed = [...closuresOf(parked, Sender.Task), ...closuresOf(waitingTasks, stops)];
+    this.#closedUntilMs = env.now() + CLOSURES_MS;
+    return this.#closed;
+  }
+
+  async #store(entry: Uint8Array): Promise<void> {
+    const { machine, shardId } = this.#replica;
+    const { messageBytes, parkedBytes } = machine.tasks;
+    const waitingBytes = this.#waiting.bytes;
+    if (messageBytes - waitingBytes > LIMITS.objectMessagesBytesMax) {
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many messages wait to run in shard ${shardId}`);
+    }
+    if (parkedBytes + waitingBytes > BACKLOG_BYTES_MAX) {
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many messages have failed or cannot send in shard ${shardId}`);
+    }
+    const hold = activeHold(machine.holds);
+    const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);
+    if (isOver) await commit(this.#replica, holdEntry({ ...hold, state: HoldState.Broken }));
+    if ((hold !== undefined && !isOver) || (await commit(this.#replica, entry)).value === HELD.value) {
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup holds shard ${shardId}`);
+    }
+  }
+}

@@ -1,0 +1,69 @@
+/**
+ * Keeps the time of a shard running while it is ahead of the hosts' time, as it is after wrong clocks were corrected.
+ * It cannot go back, and if it stood still until the hosts caught up, no alarm would run and no answer would expire. So
+ * it advances a little slower than real time, and the hosts catch up slowly.
+ *
+ * Invariant: the clock continues only from committed times. So it forgets the time of a host that was briefly wrong,
+ * and each command sees a time at or after that of all earlier ones, whichever host ran them.
+ */
+
+import { BackgroundJob } from "../run/background-job.js";
+import { commit, type ReplicaPort } from "../run/replica-port.js";
+import type { RunnerElection } from "../run/runner-election.js";
+import { encodeEntry } from "../state/outcome.js";
+
+/** Speed of a shard that is ahead, relative to real time. */
+const RATE = 0.9;
+/** A shard that is ahead commits its time at this interval, for queries and for the next runner. */
+const COMMIT_MS = 1_000;
+/** Interval at which the runner of an idle shard looks whether the hosts' time has gone back. */
+const POLL_MS = 5_000;
+/** A shard that is further ahead says so in the log and in its status. */
+export const NOTABLE_AHEAD_MS = 10_000;
+const WARN_EVERY_MS = 3_600_000;
+
+/** How far the committed time of the shard is ahead of this host's; 0 if it is not. */
+export function aheadMs(replica: Pick<ReplicaPort, "machine" | "time">): number {
+  return Math.max(0, replica.machine.answers.timeMs - replica.time());
+}
+
+export class ShardClock {
+  readonly #replica: ReplicaPort;
+  readonly #role: Pick<RunnerElection, "isRunner">;
+  readonly loop: BackgroundJob;
+  /** The highest committed time, continued at `RATE` until `#readMs` on the monotonic clock. */
+  #slowMs = 0;
+  #readMs: number;
+  #nextWarningMs = 0;
+
+  constructor(replica: ReplicaPort, role: Pick<RunnerElection, "isRunner">) {
+    this.#replica = replica;
+    this.#role = role;
+    this.#readMs = replica.env.now();
+    this.loop = new BackgroundJob(replica, "the time of objects cannot advance", () => this.#step());
+  }
+
+  /** The time for work whose outcome is committed with it. Not for queries: the next runner may be behind it. */
+  now(): number {
+    const { env, machine } = this.#replica;
+    const nowMs = env.now();
+    this.#slowMs = Math.max(machine.answers.timeMs, this.#slowMs + RATE * (nowMs - this.#readMs));
+    this.#readMs = nowMs;
+    return Math.max(this.#replica.time(), Math.floor(this.#slowMs));
+  }
+
+  async #step(): Promise<number | undefined> {
+    if (!this.#role.isRunner) return undefined;
+    const { env, machine, shardId } = this.#replica;
+    const now = this.now();
+    const ahead = aheadMs(this.#replica);
+    if (ahead <= COMMIT_MS) return POLL_MS;
+    if (ahead > NOTABLE_AHEAD_MS && env.now() >= this.#nextWarningMs) {
+      this.#nextWarningMs = env.now() + WARN_EVERY_MS;
+      const text = "the time of a shard's objects is ahead of the hosts, and runs slower until they have caught up";
+      env.logger.warn({ shardId, aheadMs: ahead }, text);
+    }
+    if (now - machine.answers.timeMs >= COMMIT_MS / 2) await commit(this.#replica, encodeEntry(now, []));
+    return COMMIT_MS;
+  }
+}

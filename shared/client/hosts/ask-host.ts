@@ -1,0 +1,41 @@
+/** Asks a host which replicas it runs, directly or through another host. Each question has its own connection. */
+import { type Access, GrpcClient } from "../../access/index.js";
+import { isOpError, OpError } from "../../errors.js";
+import { type HostAnswer, hostAnswerOf } from "../../types/host-answer.js";
+import type { HostId } from "../../types/ids.js";
+import { callUnary, NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
+
+/** A machine that is off does not refuse connections, so each question about one takes this long. */
+export const ASK_MS = 3_000;
+/** The additional time of a question that goes through another host. */
+export const RELAY_MS = 1_000;
+
+export interface HostQuestion {
+  readonly apiAddress: string;
+  /** The host that the one at `apiAddress` is to ask. Default: it answers for itself. */
+  readonly about?: HostId | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/**
+ * The caller must compare the ids in the answer, because another host may have the address by now. A host before version
+ * 0.4 answers for itself, but rejects a question about another one with DL_ERR_NOT_IMPLEMENTED.
+ */
+export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
+  if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "it has no API port");
+  const client = new GrpcClient(apiAddress, access);
+  const limit = { timeoutMs: about === undefined ? ASK_MS : ASK_MS + RELAY_MS, ...(signal && { signal }) };
+  try {
+    const reply = await callUnary(client, NODE_HOST_SERVICE.askHost, { hostId: about ?? "" }, limit);
+    const replicas = reply.replicas.map(({ shardId, replicaId, isLeader }) => {
+      return { shardId: shardId ?? 0, replicaId: replicaId ?? 0, isLeader: isLeader === true };
+    });
+    return { deploymentId: reply.deploymentId, hostId: reply.hostId, dataSetId: reply.dataSetId, replicas };
+  } catch (error) {
+    if (about !== undefined || !isOpError(error) || error.code !== "DL_ERR_NOT_IMPLEMENTED") throw error;
+    const info = await callUnary(client, NODE_HOST_SERVICE.getNodeHostInfo, { skipLogInfo: true }, limit);
+    return hostAnswerOf(nodeHostInfoFromWire(info));
+  } finally {
+    client.close();
+  }
+}

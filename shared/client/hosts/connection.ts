@@ -1,0 +1,83 @@
+/** The gRPC channel of this process to one host, and whether the host is heard on it. HostLinks can share one. */
+import { type Access, GrpcClient } from "../../access/index.js";
+import { isOpError, OpError } from "../../errors.js";
+import { callUnary, connectionProblem, NODE_HOST_SERVICE } from "../../wire/index.js";
+import { Liveness } from "./liveness.js";
+
+/** Time limit for connecting. A host whose machine is down does not refuse connections, it just does not respond. */
+export const CONNECT_MS = 3_000;
+const PING_MS = 5_000;
+
+/** A call was not sent, or a watch has ended, because its host does not even answer pings. */
+export class SilentHostError extends OpError {
+  constructor(address: string) {
+    super("DL_ERR_UNREACHABLE", `${address} does not answer`, { outcome: "rejected" });
+  }
+}
+
+export class Connection {
+  readonly address: string;
+  readonly client: GrpcClient;
+  readonly liveness: Liveness;
+  /** The caller has other hosts, so it does not wait for a silent one. */
+  readonly leavesSilent: boolean;
+  readonly #closed = new AbortController();
+  #silence: SilentHostError | undefined;
+
+  /** Connects at the first call. Give `onSilent` if calls can go to other hosts. */
+  constructor(address: string, access: Access, onSilent?: () => void) {
+    this.address = address;
+    this.client = new GrpcClient(address, access);
+    this.liveness = new Liveness(() => this.#ping(), onSilent);
+    this.leavesSilent = onSilent !== undefined;
+  }
+
+  get isClosed(): boolean {
+    return this.#closed.signal.aborted;
+  }
+
+  get isConnected(): boolean {
+    return this.client.isConnected;
+  }
+
+  /** The error for calls while the host is silent. They share it, because an error costs more than a whole call. */
+  silence(): SilentHostError | undefined {
+    if (!this.liveness.isSilent()) return undefined;
+    this.#silence ??= new SilentHostError(this.address);
+    return this.#silence;
+  }
+
+  /** Throws unless there is a connection. */
+  async ready(timeoutMs: number): Promise<void> {
+    if (this.isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+    if (this.isConnected) return;
+    const problem = await this.awaiting(connectionProblem(this.client, Math.min(timeoutMs, CONNECT_MS)));
+    if (problem === undefined) return;
+    // The call was not sent, so even a write can safely go to another host.
+    const what = problem.code === "DL_ERR_TIMEOUT" ? this.address : `${this.address}: ${problem.message}`;
+    throw new OpError("DL_ERR_UNREACHABLE", what, { outcome: "rejected", cause: problem });
+  }
+
+  /** Checks that the host is heard until `answer` settles. */
+  awaiting<T>(answer: Promise<T>): Promise<T> {
+    return answer.finally(this.liveness.add({ isWaiting: () => true, onSilent: () => {} }));
+  }
+
+  close(): void {
+    if (this.isClosed) return;
+    this.#closed.abort();
+    // An orderly end waits for the host.
+    if (this.liveness.isSilent()) this.client.destroy();
+    else this.client.close();
+  }
+
+  /** A refusal is an answer, too. */
+  async #ping(): Promise<boolean> {
+    try {
+      await callUnary(this.client, NODE_HOST_SERVICE.ping, {}, { timeoutMs: PING_MS, signal: this.#closed.signal });
+      return true;
+    } catch (error) {
+      return isOpError(error) && error.code !== "DL_ERR_TIMEOUT" && error.code !== "DL_ERR_UNREACHABLE";
+    }
+  }
+}

@@ -1,0 +1,51 @@
+/** The calls with which backups take exports from one host, and restores bring them there. They need role admin. */
+import { Access, type ClientAccess } from "../../access/index.js";
+import type { Index, ReplicaId, ShardId } from "../../types/ids.js";
+import { NODE_HOST_SERVICE } from "../../wire/index.js";
+import { Connection } from "./connection.js";
+import { HostLink, limitOf } from "./host-link.js";
+
+/** See proto/backups.proto for the requests. */
+export class ExportClient {
+  readonly #link: HostLink;
+
+  /** Connects at the first call. */
+  constructor(address: string, access: ClientAccess | Access) {
+    this.#link = new HostLink(new Connection(address, Access.of(access)));
+  }
+
+  /** Yields an export of the pinned state, or with `pinnedIndex` 0 of the present one. */
+  stream(
+    shardId: ShardId,
+    pinnedIndex: Index,
+    signal?: AbortSignal,
+  ): AsyncIterable<Readonly<{ description: string; data: Uint8Array }>> {
+    return this.#link.follow(NODE_HOST_SERVICE.streamExport, { shardId, pinnedIndex }, signal);
+  }
+
+  /** Stores a piece of an export on the host. */
+  async upload(
+    piece: Readonly<{ shardId: ShardId; offset: number; data: Uint8Array; description: string }>,
+    timeoutMs: number,
+  ): Promise<void> {
+    await this.#link.call(NODE_HOST_SERVICE.uploadExport, piece, limitOf(timeoutMs));
+  }
+
+  /** Starts the first replica of a copy from its upload. */
+  async import(
+    request: Readonly<{
+      shardId: ShardId;
+      replicaId: ReplicaId;
+      dataSetId: string;
+      app: string;
+      holdsObjects: boolean;
+    }>,
+    timeoutMs: number,
+  ): Promise<void> {
+    await this.#link.call(NODE_HOST_SERVICE.importUpload, request, limitOf(timeoutMs));
+  }
+
+  close(): void {
+    this.#link.close();
+  }
+}

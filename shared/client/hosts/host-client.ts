@@ -1,0 +1,590 @@
+/**
+ * HostClient: calls one NodeHost over gRPC. A failed call rejects with an OpError whose `outcome` says whether it had
+ * an effect. It never retries; ShardClient does, where that is safe.
+ */
+import { Access, type ClientAccess } from "../../access/index.js";
+import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
+import { type BytesInput, inputBytes, inputList } from "../../codec/input-bytes.js";
+import { OpError } from "../../errors.js";
+import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
+import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
+import { type Index, isSafeUint, type ReplicaId, type ShardId, type Target, type Term } from "../../types/ids.js";
+import type { Membership } from "../../types/membership.js";
+import type { ReplicaConfig } from "../../types/replica-config.js";
+import type { SessionState } from "../../types/session.js";
+import type { WatchedValue } from "../../types/watched-value.js";
+import {
+  type AnswerSent,
+  membershipFromWire,
+  NODE_HOST_SERVICE,
+  nodeHostInfoFromWire,
+  registryChangeFromWire,
+} from "../../wire/index.js";
+import { Connection } from "./connection.js";
+import { type ClientCallOptions, checkUint, DEFAULT_TIMEOUT_MS, HostLink, limitOf } from "./host-link.js";
+
+export type { ClientCallOptions } from "./host-link.js";
+
+/** Options of a proposal. */
+export interface ProposeOptions extends ClientCallOptions {
+  /**
+   * Session of the proposal. Default: none; a command that is retried after an unknown outcome may then apply twice.
+   */
+  readonly session?: SessionState;
+}
+
+/** Result of a committed proposal. */
+export interface CommitAnswer {
+  /** Log index of the entry. */
+  readonly index: number;
+  /** The leader of the shard, as far as the answering host knows. Absent if it knows none. */
+  readonly leader?: { readonly replicaId: ReplicaId; readonly term: Term };
+}
+
+/** Result of an applied proposal. */
+export interface ProposeAnswer extends CommitAnswer {
+  /** Result of the state machine. */
+  readonly value: number;
+  readonly data: Uint8Array;
+}
+
+/** An entry of a shard's log. */
+export interface LogEntry {
+  readonly index: Index;
+  readonly term: Term;
+  /** 0 no-op, 1 application, 2 config change, 3 metadata. */
+  readonly type: number;
+  readonly command: Uint8Array;
+  /** Client id of the session, "" if the proposal had none. */
+  readonly clientId: string;
+  readonly seriesId: number;
+}
+
+/** Result of `queryRaftLog`. */
+export interface LogAnswer {
+  /**
+   * "outOfRange": the log does not have all requested entries, because they are compacted or not committed yet.
+   * `entries` is empty then.
+   */
+  readonly code: "completed" | "outOfRange";
+  readonly entries: readonly LogEntry[];
+  /** The log has the entries from `firstIndex` (inclusive) to `lastIndex` (exclusive). */
+  readonly firstIndex: Index;
+  readonly lastIndex: Index;
+}
+
+interface Change {
+  readonly shardId: ShardId;
+  readonly replicaId: ReplicaId;
+  readonly target: Target;
+  readonly configChangeIndex: Index;
+}
+
+const PROPOSE_OPTIONS = { ...CALL_OPTIONS, session: true } as const;
+const READ_OPTIONS = { ...CALL_OPTIONS, stale: true, maxAgeMs: true } as const;
+const WATCH_OPTIONS = { ...CALL_OPTIONS, after: true } as const;
+
+type ChangeMethod = typeof NODE_HOST_SERVICE.requestAddReplica;
+
+/**
+ * Calls one host over gRPC. Rejects with the OpErrors of the host, and with DL_ERR_UNREACHABLE if the host cannot be
+ * reached; then the outcome is `rejected` if the call was certainly not sent.
+ */
+export class HostClient {
+  readonly address: string;
+  readonly #link: HostLink;
+  readonly #check = new OptionCheck("HostClient");
+
+  /** Connects at the first call. Throws DL_ERR_INVALID_CONFIG if the certificate files cannot be used. */
+  constructor(address: string, access?: ClientAccess | Access);
+  /** @internal */
+  constructor(address: string, access: Access, link: HostLink);
+  constructor(address: string, access: ClientAccess | Access = {}, link?: HostLink) {
+    this.address = address;
+    this.#link = link ?? new HostLink(new Connection(address, Access.of(access)));
+  }
+
+  /** @internal */
+  get connection(): Connection {
+    return this.#link.connection;
+  }
+
+  /**
+   * Proposes bytes, or a string, which is encoded as UTF-8. Resolves when the command is applied on this host. Within a
+   * session, each series is applied once.
+   */
+  propose(shardId: ShardId, command: BytesInput, options?: ProposeOptions): Promise<ProposeAnswer> {
+    return this.#propose(shardId, command, options, false);
+  }
+
+  /**
+   * Proposes a command, and resolves to its log index as soon as it is committed: it then cannot be lost, and is
+   * applied soon. This does not wait for the state machine, and does not return its result.
+   */
+  async commit(shardId: ShardId, command: BytesInput, options?: ClientCallOptions): Promise<CommitAnswer> {
+    const { value, data, ...answer } = await this.#propose(shardId, command, options, true);
+    return answer;
+  }
+
+  #propose(
+    shardId: ShardId,
+    command: BytesInput,
+    options: ProposeOptions | undefined,
+    atCommit: boolean,
+  ): Promise<ProposeAnswer> {
+    try {
+      const timeoutMs = this.#timeoutOf(options, PROPOSE_OPTIONS);
+      const session = options?.session ?? null;
+      const propose = { shardId, command: inputBytes(command, "command"), timeoutMs, session, atCommit };
+      return this.#link.askFor(shardId, { propose }, limitOf(timeoutMs, options?.signal), proposeAnswerOf);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /**
+   * Proposes commands in order, without a session; returns one answer for each. On outcome `unknown`, any prefix of
+   * them may be applied.
+   */
+  async proposeBatch(
+    shardId: ShardId,
+    commands: readonly BytesInput[],
+    options?: ClientCallOptions,
+  ): Promise<readonly ProposeAnswer[]> {
+    const timeoutMs = this.#timeoutOf(options);
+    const request = { shardId, commands: inputList(commands, "commands"), timeoutMs };
+    const limit = limitOf(timeoutMs, options?.signal);
+    const { proposeBatch: reply } = await this.#link.ask(shardId, { proposeBatch: request }, limit);
+    return (reply?.results ?? []).map((r) => ({ value: r.value ?? 0, data: ownBytes(r.data), index: r.index ?? 0 }));
+  }
+
+  /**
+   * Queries the state machine. The answer has every write that was acknowledged before the read, or `maxAgeMs` before
+   * it; with `stale` it may be arbitrarily old. Undefined if the app's lookup returned nothing.
+   */
+  read(
+    shardId: ShardId,
+    query: BytesInput,
+    options?: ClientCallOptions & { readonly stale?: boolean; readonly maxAgeMs?: number },
+  ): Promise<Uint8Array | undefined> {
+    try {
+      const timeoutMs = this.#timeoutOf(options, READ_OPTIONS);
+      const { stale = false, maxAgeMs = 0 } = options ?? {};
+      checkUint("maxAgeMs", maxAgeMs);
+      if (stale && maxAgeMs > 0) this.#check.ignores("maxAgeMs beside stale, which allows any age: leave out stale");
+      const read = { shardId, query: inputBytes(query, "query"), timeoutMs, consistency: stale ? 2 : 1, maxAgeMs };
+      return this.#link.askFor(shardId, { read }, limitOf(timeoutMs, options?.signal), readAnswerOf);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** Calls a command or query of an object; see ObjectClient. With `address`, this host forwards it. @internal */
+  callObject(
+    request: ObjectCall,
+    options?: ClientCallOptions,
+    address?: string,
+  ): Promise<ObjectAnswer & Pick<ProposeAnswer, "leader">> {
+    try {
+      const timeoutMs = this.#timeoutOf(options);
+      const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = request;
+      const objectCall = { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs };
+      const question = address === undefined ? { objectCall } : { forward: { address, objectCall } };
+      return this.#link.askFor(shardId, question, limitOf(timeoutMs, options?.signal), objectAnswerOf);
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** Returns keys of a shard's objects. With `address`, this host forwards the call. @internal */
+  async listObjects(
+    { shardId, ...listing }: ObjectListing,
+    options?: ClientCallOptions,
+    address?: string,
+  ): Promise<readonly string[]> {
+    const timeoutMs = this.#timeoutOf(options);
+    const objectList = { ...listing, shardId, timeoutMs };
+    const question = address === undefined ? { objectList } : { forward: { address, objectList } };
+    const { objectList: reply } = await this.#link.ask(shardId, question, limitOf(timeoutMs, options?.signal));
+    return reply?.keys ?? [];
+  }
+
+  /**
+   * Queries the state machine now and whenever the state changes, for `for await`. The first value is a linearizable
+   * read. Later ones follow each change of the answer; a slow reader only gets the newest one. `timeoutMs` limits the
+   * time until the first value. Throws when the host loses the leader of the shard, or is not reached. Then watch
+   * again, on any host, with `after`: the index of the last value. ShardClient does that by itself.
+   */
+  watch(
+    shardId: ShardId,
+    query: BytesInput,
+    options?: ClientCallOptions & { readonly after?: Index },
+  ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
+    return this.openWatch(shardId, query, options, false);
+  }
+
+  /** With `leavesSilent` the watch also throws when the host falls silent. @internal */
+  async *openWatch(
+    shardId: ShardId,
+    query: BytesInput,
+    options: (ClientCallOptions & { readonly after?: Index }) | undefined,
+    leavesSilent: boolean,
+  ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
+    const timeoutMs = this.#timeoutOf(options, WATCH_OPTIONS);
+    checkUint("shardId", shardId);
+    const request = { shardId, query: inputBytes(query, "query"), afterIndex: options?.after ?? 0, timeoutMs };
+    const replies = this.#link.newest(
+      NODE_HOST_SERVICE.watch,
+      request,
+      limitOf(timeoutMs, options?.signal),
+      leavesSilent,
+    );
+    for await (const { found, data, index } of replies) yield { value: found ? ownBytes(data) : undefined, index };
+  }
+
+  /** Opens a session. The returned state is ready for the first proposal. */
+  async openSession(shardId: ShardId, options?: ClientCallOptions): Promise<SessionState> {
+    const timeoutMs = this.#timeoutOf(options);
+    return await this.#link.call(
+      NODE_HOST_SERVICE.openSession,
+      { shardId, timeoutMs },
+      limitOf(timeoutMs, options?.signal),
+    );
+  }
+
+  /** Closes a session. Rejects with DL_ERR_SESSION_NOT_FOUND if it is already closed or evicted. */
+  async closeSession(session: SessionState, options?: ClientCallOptions): Promise<void> {
+    const timeoutMs = this.#timeoutOf(options);
+    await this.#link.call(NODE_HOST_SERVICE.closeSession, { session, timeoutMs }, limitOf(timeoutMs, options?.signal));
+  }
+
+  /** The host's report about itself and its replicas. */
+  async info(options?: ClientCallOptions): Promise<NodeHostInfo> {
+    const call = limitOf(this.#timeoutOf(options), options?.signal);
+    return nodeHostInfoFromWire(await this.#link.call(NODE_HOST_SERVICE.getNodeHostInfo, {}, call));
+  }
+
+  /** Linearizable read of the shard's membership. */
+  async membership(shardId: ShardId, options?: ClientCallOptions): Promise<Membership> {
+    const timeoutMs = this.#timeoutOf(options);
+    checkUint("shardId", shardId);
+    const request = { shardId, timeoutMs };
+    const limit = limitOf(timeoutMs, options?.signal);
+    return membershipFromWire(await this.#link.call(NODE_HOST_SERVICE.getShardMembership, request, limit));
+  }
+
+  // Each change resolves to the new config change index when the host has applied it. It is rejected unless
+  // `configChangeIndex` is the current one; 0 disables the check.
+
+  /** Adds a voter, or promotes a non-voting member; see NodeHost.requestAddReplica. */
+  requestAddReplica(
+    shardId: ShardId,
+    replicaId: ReplicaId,
+    target: Target,
+    configChangeIndex: Index,
+    options?: ClientCallOptions,
+  ): Promise<Index> {
+    const change = { shardId, replicaId, target, configChangeIndex };
+    return this.#change(NODE_HOST_SERVICE.requestAddReplica, change, options);
+  }
+
+  /** Adds a non-voting member. */
+  requestAddNonVoting(
+    shardId: ShardId,
+    replicaId: ReplicaId,
+    target: Target,
+    configChangeIndex: Index,
+    options?: ClientCallOptions,
+  ): Promise<Index> {
+    const change = { shardId, replicaId, target, configChangeIndex };
+    return this.#change(NODE_HOST_SERVICE.requestAddNonVoting, change, options);
+  }
+
+  /** Adds a witness; see NodeHost.requestAddWitness. */
+  requestAddWitness(
+    shardId: ShardId,
+    replicaId: ReplicaId,
+    target: Target,
+    configChangeIndex: Index,
+    options?: ClientCallOptions,
+  ): Promise<Index> {
+    const change = { shardId, replicaId, target, configChangeIndex };
+    return this.#change(NODE_HOST_SERVICE.requestAddWitness, change, options);
+  }
+
+  /** Removes a member of any kind. Its replica id can never be used again. */
+  requestDeleteReplica(
+    shardId: ShardId,
+    replicaId: ReplicaId,
+    configChangeIndex: Index,
+    options?: ClientCallOptions,
+  ): Promise<Index> {
+    const change = { shardId, replicaId, target: "", configChangeIndex };
+    return this.#change(NODE_HOST_SERVICE.requestDeleteReplica, change, options);
+  }
+
+  /** Same as `requestAddWitness`. */
+  addWitness(
+    shardId: ShardId,
+    replicaId: ReplicaId,
+    target: Target,
+    options?: ClientCallOptions & { readonly configChangeIndex?: number },
+  ): Promise<number> {
+    const { configChangeIndex, ...rest } = options ?? {};
+    return this.requestAddWitness(shardId, replicaId, target, configChangeIndex ?? 0, rest);
+  }
+
+  /** Transfers leadership of the shard to another voter. This host must be the leader's. Resolves to the new leader. */
+  async transferLeader(
+    shardId: ShardId,
+    targetReplicaId: ReplicaId,
+    options?: ClientCallOptions,
+  ): Promise<{ readonly leaderId: ReplicaId; readonly term: Term }> {
+    const timeoutMs = this.#timeoutOf(options);
+    checkUint("shardId", shardId);
+    checkUint("targetReplicaId", targetReplicaId);
+    const request = { shardId, targetReplicaId, timeoutMs };
+    const limit = limitOf(timeoutMs, options?.signal);
+    const reply = await this.#link.call(NODE_HOST_SERVICE.requestLeaderTransfer, request, limit);
+    return { leaderId: reply.leaderId ?? 0, term: reply.term ?? 0 };
+  }
+
+  /**
+   * Starts a replica on the host, with the state machine of `app`, which the host must offer. A witness has no app. The
+   * three forms are those of NodeHost.startReplica: with all initial members and `join` false, the first start of a new
+   * shard; without members and `join` true, the first start of a member that was added later; without members and
+   * `join` false, a restart.
+   *
+   * There is no time limit without `timeoutMs`. After a timeout that the host reports (outcome `rejected`) the replica
+   * does not run.
+   */
+  async startReplica(
+    initialMembers: ReadonlyMap<ReplicaId, Target>,
+    join: boolean,
+    app: string | undefined,
+    config: ReplicaConfig,
+    options?: ClientCallOptions,
+  ): Promise<void> {
+    this.#check.names(options);
+    const { shardId, replicaId, isWitness = false, ...settings } = config;
+    checkUint("shardId", shardId);
+    checkUint("replicaId", replicaId);
+    const initial = [...initialMembers].map(([id, target]) => ({ replicaId: id, target }));
+    for (const { replicaId: id } of initial) checkUint("replicaId", id);
+    const request = {
+      ...{ shardId, replicaId, app: app ?? "", initial, join, witness: isWitness },
+      // Hosts of version 0.1 read only these four settings, and take 0 to mean the default.
+      settings: {
+        electionTicks: uintOrNone(settings.electionTicks),
+        heartbeatTicks: uintOrNone(settings.heartbeatTicks),
+        snapshotEntries: uintOrNone(settings.snapshotEntries),
+        compactionOverhead: uintOrNone(settings.compactionOverhead),
+      },
+      config: JSON.stringify(settings),
+      timeoutMs: options?.timeoutMs ?? 0,
+    };
+    await this.#link.call(NODE_HOST_SERVICE.startReplica, request, unlimited(options));
+  }
+
+  /**
+   * Stops a replica of the host. Resolves when nothing of it runs any more. After a timeout or cancellation (outcome
+   * `unknown`) the replica continues to stop.
+   */
+  async stopReplica(shardId: ShardId, replicaId: ReplicaId, options?: ClientCallOptions): Promise<void> {
+    checkUint("shardId", shardId);
+    checkUint("replicaId", replicaId);
+    this.#check.names(options);
+    const request = { shardId, replicaId, timeoutMs: options?.timeoutMs ?? 0 };
+    await this.#link.call(NODE_HOST_SERVICE.stopReplica, request, unlimited(options));
+  }
+
+  /**
+   * Saves a snapshot and resolves to its index. `exportPath` also exports it: an absolute path on the host's machine
+   * that must not exist. Increase `timeoutMs` for large snapshots.
+   */
+  async requestSnapshot(
+    shardId: ShardId,
+    snapshot: { readonly exportPath?: string; readonly compactionOverhead?: number },
+    options?: ClientCallOptions,
+  ): Promise<number> {
+    const timeoutMs = this.#timeoutOf(options);
+    this.#check.names(snapshot, { exportPath: true, compactionOverhead: true });
+    if (snapshot.exportPath === "") this.#check.ignores("an empty exportPath: nothing is exported");
+    if (snapshot.compactionOverhead === 0) this.#check.ignores("compactionOverhead 0: the replica's setting applies");
+    const { exportPath = "", compactionOverhead = 0 } = snapshot;
+    const request = { shardId, exportPath, compactionOverhead, timeoutMs };
+    const reply = await this.#link.call(
+      NODE_HOST_SERVICE.requestSnapshot,
+      request,
+      limitOf(timeoutMs, options?.signal),
+    );
+    return reply.index ?? 0;
+  }
+
+  /**
+   * Reads the committed entries [firstIndex, lastIndex) from the log of the host's replica; see NodeHost.queryRaftLog.
+   */
+  async queryRaftLog(
+    shardId: ShardId,
+    range: { readonly firstIndex: Index; readonly lastIndex: Index; readonly maxBytes?: number },
+    options?: ClientCallOptions,
+  ): Promise<LogAnswer> {
+    const timeoutMs = this.#timeoutOf(options);
+    this.#check.names(range, { firstIndex: true, lastIndex: true, maxBytes: true });
+    const { firstIndex, lastIndex, maxBytes = 0 } = range;
+    const request = { shardId, firstIndex, lastIndex, maxBytes, timeoutMs };
+    const reply = await this.#link.call(NODE_HOST_SERVICE.queryRaftLog, request, limitOf(timeoutMs, options?.signal));
+    return {
+      code: reply.outOfRange === true ? "outOfRange" : "completed",
+      firstIndex: reply.firstIndex ?? 0,
+      lastIndex: reply.lastIndex ?? 0,
+      entries: (reply.entries ?? []).map((entry) => ({
+        index: entry.index ?? 0,
+        term: entry.term ?? 0,
+        type: entry.type ?? 0,
+        command: entry.command ?? new Uint8Array(0),
+        clientId: entry.clientId ?? "",
+        seriesId: entry.seriesId ?? 0,
+      })),
+    };
+  }
+
+  /** Makes the host keep the present state of an object shard until `close` is called. @internal */
+  async pinState(
+    shardId: ShardId,
+    { timeoutMs }: { readonly timeoutMs: number },
+  ): Promise<{ readonly index: Index; readonly close: () => void }> {
+    const replies = this.#link.newest(
+      NODE_HOST_SERVICE.pinState,
+      { shardId, timeoutMs },
+      limitOf(timeoutMs, undefined),
+    );
+    const { done, value } = await replies.next();
+    if (done === true) throw new OpError("DL_ERR_UNREACHABLE", `${this.address} has ended the call`);
+    return { index: value.index, close: () => void replies.return(undefined) };
+  }
+
+  /** Exports the state that `pinState` keeps. @internal */
+  async exportPinned(
+    request: { readonly shardId: ShardId; readonly index: Index; readonly exportPath: string },
+    { timeoutMs }: { readonly timeoutMs: number },
+  ): Promise<void> {
+    await this.#link.call(NODE_HOST_SERVICE.exportPinned, request, limitOf(timeoutMs, undefined));
+  }
+
+  /** Lets every replica hash its state at a new log entry; see NodeHost.markState. */
+  async markState(shardId: ShardId, options?: ClientCallOptions): Promise<Index> {
+    const timeoutMs = this.#timeoutOf(options);
+    const reply = await this.#link.call(
+      NODE_HOST_SERVICE.markState,
+      { shardId, timeoutMs },
+      limitOf(timeoutMs, options?.signal),
+    );
+    return reply.index ?? 0;
+  }
+
+  /** State hash of the host's replica at a mark; see NodeHost.stateAt. */
+  async stateAt(
+    shardId: ShardId,
+    index: Index,
+    options?: ClientCallOptions,
+  ): Promise<{ readonly replicaId: ReplicaId; readonly state: string; readonly hash: string }> {
+    const call = limitOf(this.#timeoutOf(options), options?.signal);
+    const reply = await this.#link.call(NODE_HOST_SERVICE.getStateHash, { shardId, index }, call);
+    return { replicaId: reply.replicaId ?? 0, state: reply.state ?? "", hash: reply.hash ?? "" };
+  }
+
+  /** Measures the round trip time to the host, in milliseconds. */
+  ping(options?: ClientCallOptions): Promise<number> {
+    this.#check.names(options);
+    return this.#link.ping(options);
+  }
+
+  /**
+   * Follows the hosts and shards of the deployment, as this host knows them: the whole state first, then the changes.
+   * Throws when the connection to the host is lost; end it with `break`. ShardRegistry also moves on to other hosts.
+   */
+  async *watchRegistry(options?: { readonly signal?: AbortSignal }): AsyncGenerator<RegistryChange> {
+    this.#check.names(options, { signal: true });
+    const changes = this.#link.follow(NODE_HOST_SERVICE.watchRegistry, {}, options?.signal);
+    for await (const change of changes) yield registryChangeFromWire(change);
+  }
+
+  /**
+   * Follows who leads the shards of this host: one item for each replica first, then one for each change. `replicaId`
+   * is the replica on this host, and `leaderId` is 0 while it knows no leader. Throws when the connection is lost.
+   */
+  async *watchLeaders(options?: { readonly signal?: AbortSignal }): AsyncGenerator<{
+    readonly shardId: ShardId;
+    readonly replicaId: ReplicaId;
+    readonly leaderId: ReplicaId;
+    readonly term: Term;
+  }> {
+    this.#check.names(options, { signal: true });
+    const updates = this.#link.follow(NODE_HOST_SERVICE.leaderUpdates, { shardId: 0 }, options?.signal);
+    for await (const { shardId, replicaId, leaderId, term } of updates) yield { shardId, replicaId, leaderId, term };
+  }
+
+  /** Closes the connection. Open calls end with outcome `unknown`. */
+  close(): void {
+    this.#link.close();
+  }
+
+  #timeoutOf(options: ClientCallOptions | undefined, names?: Readonly<Record<string, true>>): number {
+    this.#check.names(options, names);
+    return options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+  }
+
+  async #change(method: ChangeMethod, change: Change, options: ClientCallOptions | undefined): Promise<Index> {
+    const { shardId, replicaId, configChangeIndex } = change;
+    checkUint("shardId", shardId);
+    checkUint("replicaId", replicaId, 1);
+    checkUint("configChangeIndex", configChangeIndex);
+    const timeoutMs = this.#timeoutOf(options);
+    const reply = await this.#link.call(method, { ...change, timeoutMs }, limitOf(timeoutMs, options?.signal));
+    return reply.configChangeIndex ?? 0;
+  }
+}
+
+function objectAnswerOf({ objectCall: reply }: AnswerSent): ObjectAnswer & Pick<ProposeAnswer, "leader"> {
+  const value = ownBytes(reply?.value);
+  const index = reply?.index ?? 0;
+  const answer = reply?.leaderReplicaId
+    ? { value, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm ?? 0 } }
+    : { value, index };
+  return reply?.refusal ? { refusal: reply.refusal, ...answer } : answer;
+}
+
+function proposeAnswerOf({ propose: reply }: AnswerSent): ProposeAnswer {
+  const value = reply?.value ?? 0;
+  const data = ownBytes(reply?.data);
+  const index = reply?.index ?? 0;
+  if (!reply?.leaderReplicaId) return { value, data, index };
+  return { value, data, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm ?? 0 } };
+}
+
+function readAnswerOf({ read: reply }: AnswerSent): Uint8Array | undefined {
+  return reply?.found === true ? ownBytes(reply.data) : undefined;
+}
+
+const NOTHING = Buffer.alloc(0);
+
+/** Returns a copy. `bytes` may be part of a message with many answers, and would keep all of it in memory. */
+function ownBytes(bytes: Uint8Array | null | undefined): Buffer {
+  if (!bytes?.length) return NOTHING;
+  const copy = Buffer.allocUnsafe(bytes.length);
+  copy.set(bytes);
+  return copy;
+}
+
+/** Starting and stopping a replica may take long, so these calls have no time limit by default. */
+function unlimited(options: ClientCallOptions | undefined): ReturnType<typeof limitOf> {
+  return limitOf(options?.timeoutMs ?? Number.POSITIVE_INFINITY, options?.signal);
+}
+
+/**
+ * Returns 0 for a missing or invalid value. The host still sees an invalid one in the JSON `config`, and refuses it.
+ */
+function uintOrNone(value: number | undefined): number {
+  return isSafeUint(value) ? value : 0;
+}

@@ -1,0 +1,121 @@
+/** Which deployment a client talks to. */
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { NodeHost } from "../../../nodehost/index.js";
+import { CutHosts } from "../../../test/kit/cut-hosts.js";
+import { Hosts, kvPut, SHARD } from "../../../test/kit/hosts.js";
+import { createSteadyEnv } from "../../../test/kit/steady.js";
+import { tempDir } from "../../../test/kit/temp.js";
+import { eventually, HANG_MS } from "../../../test/kit/wait.js";
+import { OpError } from "../../errors.js";
+import { ShardClient, ShardRegistry } from "../index.js";
+import { HostFinder } from "./host-finder.js";
+
+const PATIENT = { timeoutMs: HANG_MS };
+
+/** What each address answers: a deployment, 0 for none, or nothing at once ("down") or ever ("silent"). */
+type World = Record<string, number | "down" | "silent">;
+
+function finderOf(world: World, seeds = Object.keys(world)) {
+  const warnings: string[] = [];
+  const told: string[] = [];
+  const finder = new HostFinder(seeds, {
+    ask: async (address) => {
+      const answer = world[address] ?? "down";
+      if (answer === "down") throw new OpError("DL_ERR_UNREACHABLE", address);
+      return answer === "silent" ? await new Promise(() => {}) : answer;
+    },
+    known: () => Object.keys(world),
+    onError: () => {},
+    onDeployment: (deploymentId, isMove) => told.push(`${deploymentId}${isMove ? " moved" : ""}`),
+    warn: (text) => warnings.push(text),
+  });
+  const round = async (): Promise<string> => {
+    const found: string[] = [];
+    for await (const address of finder.candidates()) found.push(address);
+    return found.sort().join("");
+  };
+  return { finder, round, warnings, told };
+}
+
+test("the client follows most seeds and warns once of the others; a host that names no deployment passes", async () => {
+  const { round, warnings, told } = finderOf({ a: 7, b: 7, c: 9, d: 0, e: "down" });
+  assert.deepEqual([await round(), await round(), told], ["abd", "abd", ["7"]]);
+  assert.equal(warnings.length, 1);
+  assert.match(warnings[0] ?? "", /does not use c: it belongs to deployment 9, and the client talks to deployment 7/);
+});
+
+test("without a majority it fails with both ids, and a seed that is named twice has one vote", async () => {
+  const { round, told } = finderOf({ a: 7, b: "down", c: 9 }, ["a", "b", "c", "c"]);
+  const message = /a belongs to deployment 7, c belongs to deployment 9/;
+  await assert.rejects(round(), { code: "DL_ERR_DEPLOYMENT_MISMATCH", message });
+  assert.deepEqual(told, []);
+});
+
+test("a silent seed is waited for only for a while", async () => {
+  const { finder } = finderOf({ a: 7, b: "silent" });
+  assert.deepEqual([(await finder.candidates().next()).value, finder.deploymentId], ["a", 7]);
+});
+
+test("it moves only when no host of its deployment answers, and most of all seeds name one new one", async () => {
+  const world: World = { a: 7, b: 7, c: 7, x: 7 };
+  const { round, warnings, told } = finderOf(world, ["a", "b", "c"]);
+  await round();
+  const roundWith = (change: World): Promise<string> => {
+    Object.assign(world, change);
+    return round();
+  };
+  assert.equal(await roundWith({ a: 9, b: 9, c: 9 }), "x", "a host that is no seed still answers");
+  assert.equal(await roundWith({ b: "down", c: "down", x: "down" }), "", "one stranger, while the others are off");
+  assert.equal(await roundWith({ b: 8 }), "");
+  assert.equal(await roundWith({ c: 9 }), "ac");
+  assert.deepEqual(told, ["7", "9 moved"]);
+  assert.match(warnings.at(-1) ?? "", /no host of deployment 7 answers, and most seeds belong to deployment 9/);
+});
+
+async function openHost(t: TestContext, deploymentId: number, apiAddress = "127.0.0.1:0"): Promise<NodeHost> {
+  const options = { raftAddress: "127.0.0.1:0", dataDir: await tempDir(), env: createSteadyEnv() };
+  const host = await NodeHost.open({ ...options, apiAddress, deploymentId });
+  t.after(() => host.close());
+  return host;
+}
+
+test("seeds of two deployments are refused, but not a host that may still adopt one", async (t) => {
+  const [own, stranger, unused] = await Promise.all([openHost(t, 7), openHost(t, 9), openHost(t, 1)]);
+  const opening = ShardRegistry.open([own.apiAddress, stranger.apiAddress], {}, PATIENT);
+  await assert.rejects(opening, { code: "DL_ERR_DEPLOYMENT_MISMATCH", message: /deployment 7.*9|deployment 9.*7/ });
+  (await ShardRegistry.open([own.apiAddress, unused.apiAddress], {}, PATIENT)).close();
+});
+
+test("a stranger at the address of a replica takes no write of a running client", async (t) => {
+  const world = await CutHosts.open(t);
+  const shards = new ShardClient(await world.registry());
+  t.after(() => shards.close());
+  const { apiAddress } = world.hosts.host(0);
+  await world.hosts.host(0).close();
+  const stranger = await Hosts.open(t, 1, { apiAddress, deploymentId: 9 });
+  await stranger.startKv(1);
+  await stranger.put(0, "a", "own");
+  const write = shards.host(world.front(0).address).propose(SHARD, kvPut("a", "lost"), PATIENT);
+  await assert.rejects(write, { code: "DL_ERR_DEPLOYMENT_MISMATCH", outcome: "rejected" });
+  await assert.rejects(shards.propose(SHARD, kvPut("a", "lost"), { timeoutMs: 300 }));
+  assert.equal(await stranger.get(0, "a"), "own");
+});
+
+test("after a restore the client moves with a warning, forgets the old shards, and its open calls end unknown", async (t) => {
+  const warnings = t.mock.method(process, "emitWarning", () => {});
+  const world = await CutHosts.open(t);
+  const registry = await world.registry();
+  const shards = new ShardClient(registry);
+  t.after(() => shards.close());
+  const ended = { code: "DL_ERR_DEPLOYMENT_MISMATCH", outcome: "unknown" };
+  const open = [shards.propose(SHARD, "x", PATIENT), shards.watch(SHARD, "x", PATIENT).next()];
+  const rejections = open.map((call) => assert.rejects(call, ended));
+  const { apiAddress } = world.outsider;
+  await Promise.all([world.outsider.close(), world.hosts.close()]);
+  await openHost(t, 9, apiAddress);
+  await Promise.all(rejections);
+  assert.equal(registry.shards.size, 0);
+  assert.match(String(warnings.mock.calls.at(-1)?.arguments[0]), /moves to another deployment/);
+  await eventually("the new deployment answers", () => shards.host(apiAddress).info(PATIENT));
+});

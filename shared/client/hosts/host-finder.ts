@@ -1,0 +1,167 @@
+/**
+ * Finds the hosts that a ShardRegistry may follow, and so decides which deployment a client talks to. Hosts are asked
+ * together, so silent ones do not add up.
+ *
+ * Invariants:
+ * - The first deployment is the one that most of the answering seeds name. A host that names none passes.
+ * - The client moves to another one only if no host of its own answers, and most of all seeds name the same new one.
+ */
+import { isOpError, OpError } from "../../errors.js";
+import { shuffled } from "./host-order.js";
+import { pause } from "./pause.js";
+
+/** How long after the first answer the other seeds can still take part in the first choice. */
+const SILENT_SEED_MS = 1_000;
+/** Hosts that are asked at once, beside the seeds. */
+const GROUP_HOSTS = 16;
+
+export interface HostFinderOptions {
+  /** Resolves to the deployment of a host, 0 if it names none. Rejects if the host does not answer. */
+  ask(address: string): Promise<number>;
+  /** The addresses in the registry. */
+  known(): readonly string[];
+  onError(error: OpError): void;
+  /** `isMove`: the client had another deployment before. */
+  onDeployment(deploymentId: number, isMove: boolean): void;
+  warn(text: string): void;
+}
+
+/** The deployments that hosts have named, by address, in the order of their answers. */
+type Answers = Map<string, number>;
+
+export class HostFinder {
+  readonly #seeds: readonly string[];
+  readonly #options: HostFinderOptions;
+  /** The deployment of each stranger that a warning has named. */
+  readonly #warned: Answers = new Map();
+  #deploymentId = 0;
+
+  constructor(seeds: readonly string[], options: HostFinderOptions) {
+    this.#seeds = [...new Set(seeds)];
+    this.#options = options;
+  }
+
+  /** 0 while no host has named one. */
+  get deploymentId(): number {
+    return this.#deploymentId;
+  }
+
+  /** False if a followed host that names this deployment must be left. */
+  accepts(deploymentId: number): boolean {
+    if (this.#deploymentId === 0 && deploymentId !== 0) this.#take(deploymentId);
+    return deploymentId === 0 || deploymentId === this.#deploymentId;
+  }
+
+  /**
+   * One round: yields the hosts of the client's deployment that answer, seeds first. Throws DL_ERR_DEPLOYMENT_MISMATCH if
+   * the first choice has no majority.
+   */
+  async *candidates(): AsyncGenerator<string> {
+    const seeds = this.#seeds;
+    const others = shuffled(this.#options.known().filter((address) => !seeds.includes(address)));
+    if (this.#deploymentId === 0 && seeds.length === 1 && others.length === 0) return yield* seeds;
+    const ofSeeds = this.#survey(seeds);
+    if (this.#deploymentId === 0) await this.#choose(ofSeeds);
+    let isAnswered = false;
+    for (let survey = ofSeeds; ; survey = this.#survey(others.splice(0, GROUP_HOSTS))) {
+      for await (const address of survey.addresses()) {
+        if (!this.accepts(survey.answers.get(address) ?? 0)) continue;
+        isAnswered = true;
+        yield address;
+      }
+      if (others.length === 0) break;
+    }
+    const next = majorityOf(ofSeeds.answers, seeds.length);
+    if (isAnswered || next === undefined) return;
+    const why = `no host of deployment ${this.#deploymentId} answers, and most seeds belong to deployment ${next}`;
+    this.#options.warn(`The client moves to another deployment, as after a restore: ${why}`);
+    this.#take(next);
+    for (const [address, deploymentId] of ofSeeds.answers) if (deploymentId === next) yield address;
+  }
+
+  async #choose(survey: Survey): Promise<void> {
+    const { answers } = survey;
+    await survey.until(() => answers.size > 0);
+    const done = new AbortController();
+    const isDecided = (): boolean => majorityOf(answers, this.#seeds.length) !== undefined;
+    await Promise.race([survey.until(isDecided), pause(SILENT_SEED_MS, done.signal)]);
+    done.abort();
+    const named = [...answers].filter(([, deploymentId]) => deploymentId !== 0);
+    if (named.length === 0) return;
+    const chosen = majorityOf(answers, named.length);
+    if (chosen === undefined) {
+      const list = named.map(([address, deploymentId]) => `${address} belongs to deployment ${deploymentId}`);
+      throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", `${list.sort().join(", ")}: give only hosts of one deployment`);
+    }
+    this.#take(chosen);
+    for (const [address, deploymentId] of named) this.#warnOfStranger(address, deploymentId);
+  }
+
+  #survey(addresses: readonly string[]): Survey {
+    return new Survey(addresses, async (address) => {
+      try {
+        const deploymentId = await this.#options.ask(address);
+        this.#warnOfStranger(address, deploymentId);
+        return deploymentId;
+      } catch (error) {
+        this.#options.onError(isOpError(error) ? error : new OpError("DL_ERR_MALFORMED", address, { cause: error }));
+        return undefined;
+      }
+    });
+  }
+
+  #take(deploymentId: number): void {
+    const isMove = this.#deploymentId !== 0;
+    this.#deploymentId = deploymentId;
+    this.#options.onDeployment(deploymentId, isMove);
+  }
+
+  #warnOfStranger(address: string, deploymentId: number): void {
+    const own = this.#deploymentId;
+    if (own === 0 || deploymentId === 0 || deploymentId === own || this.#warned.get(address) === deploymentId) return;
+    this.#warned.set(address, deploymentId);
+    const what = `it belongs to deployment ${deploymentId}, and the client talks to deployment ${own}`;
+    this.#options.warn(`The client does not use ${address}: ${what}. Was that machine reinstalled?`);
+  }
+}
+
+/** The question to some hosts, and their answers so far. */
+class Survey {
+  readonly answers: Answers = new Map();
+  #open: number;
+  #waiting: (() => void)[] = [];
+
+  /** `ask` resolves to undefined if the host does not answer. */
+  constructor(addresses: readonly string[], ask: (address: string) => Promise<number | undefined>) {
+    this.#open = addresses.length;
+    // The first to answer is followed, so the random order spreads the applications over the hosts.
+    for (const address of shuffled(addresses)) {
+      void ask(address).then((deploymentId) => {
+        if (deploymentId !== undefined) this.answers.set(address, deploymentId);
+        this.#open -= 1;
+        for (const wake of this.#waiting.splice(0)) wake();
+      });
+    }
+  }
+
+  /** Also resolves when no more answers can come. */
+  async until(isMet: () => boolean): Promise<void> {
+    while (this.#open > 0 && !isMet()) await new Promise<void>((wake) => this.#waiting.push(wake));
+  }
+
+  /** Yields each host as soon as it has answered. */
+  async *addresses(): AsyncGenerator<string> {
+    for (let i = 0; ; i++) {
+      await this.until(() => this.answers.size > i);
+      const address = [...this.answers.keys()][i];
+      if (address === undefined) return;
+      yield address;
+    }
+  }
+}
+
+/** The deployment that more than half of `count` hosts name. */
+function majorityOf(answers: Answers, count: number): number | undefined {
+  const named = [...answers.values()].filter((deploymentId) => deploymentId !== 0);
+  return named.find((deploymentId) => 2 * named.filter((other) => other === deploymentId).length > count);
+}

@@ -1,0 +1,260 @@
+/**
+ * The calls of one caller to one host: proposals, reads and calls of objects on a call stream, everything else as
+ * separate gRPC calls. It never retries.
+ *
+ * Invariant: a call that was certainly not sent ends `rejected`.
+ */
+import { connectivityState, Metadata } from "@grpc/grpc-js";
+import { isOpError, OpError } from "../../errors.js";
+import { LIMITS } from "../../limits.js";
+import { isSafeUint, type ShardId } from "../../types/ids.js";
+import {
+  type AnswerSent,
+  bytesOf,
+  callStream,
+  callUnary,
+  errorWithOutcome,
+  type Method,
+  NODE_HOST_SERVICE,
+} from "../../wire/index.js";
+import { type CallLimit, CallStream, type Question } from "./call-stream.js";
+import { CONNECT_MS, type Connection } from "./connection.js";
+import { Newest } from "./newest.js";
+
+export const DEFAULT_TIMEOUT_MS = 10_000;
+/** Margin of the client's deadline over the server's, so that the server's more specific error arrives first. */
+export const GRACE_MS = 250;
+/** Longer timers would fire at once. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
+/**
+ * Larger commands and queries are separate gRPC calls, because they would delay the calls behind them in the stream.
+ * Calls of objects have no such method, and use the stream at any size.
+ */
+const STREAMED_BYTES_MAX = 256 * 1024;
+
+export class HostLink {
+  readonly address: string;
+  readonly connection: Connection;
+  readonly #metadata: Metadata;
+  /** Carries proposals and reads. */
+  #stream: CallStream | undefined;
+  #opening: Promise<CallStream | undefined> | undefined;
+  /** The host has version 0.1, so each call is a separate gRPC call. */
+  #hasNoStreams = false;
+
+  /** `metadata` is sent with every call. */
+  constructor(connection: Connection, metadata = new Metadata()) {
+    this.address = connection.address;
+    this.connection = connection;
+    this.#metadata = metadata;
+  }
+
+  /** Sends a call that a call stream can carry, and resolves to the answer of the same kind. Mutates `question`. */
+  async ask(shardId: ShardId, question: Question, limit: CallLimit): Promise<AnswerSent> {
+    return await this.askFor(shardId, question, limit, unchanged);
+  }
+
+  /** Like `ask`, with a single promise for the converted answer. Throws DL_ERR_INVALID_ARGUMENT. */
+  askFor<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
+    // The wire format would silently alter an invalid id, and the call would reach another shard.
+    checkUint("shardId", shardId);
+    const bytes = bytesOf(question);
+    if (bytes > STREAMED_BYTES_MAX) {
+      const objectCall = question.objectCall ?? question.forward?.objectCall;
+      if (!objectCall) return this.#askUnary(question, limit).then(convert);
+      // No host accepts it, and a message beyond the limit of gRPC would end the stream with all its other calls.
+      if (bytes > LIMITS.commandBytesMax) {
+        const what = `${bytes} bytes of arguments of ${objectCall.name}`;
+        return Promise.reject(
+          new OpError("DL_ERR_PAYLOAD_TOO_BIG", `${what}, at most ${LIMITS.objectArgumentBytesMax}`),
+        );
+      }
+    }
+    if (this.#stream?.isEnded === false) return this.#stream.ask(shardId, question, limit, convert);
+    return this.#openStream(limit).then(
+      (stream) => stream?.ask(shardId, question, limit, convert) ?? this.#askUnary(question, limit).then(convert),
+    );
+  }
+
+  /** Opens the call stream, or throws with the outcome `rejected`. The attempt goes on after `limit`. */
+  async prepare(limit: CallLimit): Promise<void> {
+    if (this.#stream?.isEnded !== false) await this.#openStream(limit);
+  }
+
+  async #askUnary(question: Question, limit: CallLimit): Promise<AnswerSent> {
+    const { propose, proposeBatch, read } = question;
+    if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };
+    if (proposeBatch) return { proposeBatch: await this.call(NODE_HOST_SERVICE.proposeBatch, proposeBatch, limit) };
+    if (read) return { read: await this.call(NODE_HOST_SERVICE.read, read, limit) };
+    // Calls of objects have no unary gRPC method, so they need a call stream.
+    throw new OpError("DL_ERR_NOT_IMPLEMENTED", `${this.address} has a version without objects`);
+  }
+
+  /** Makes a separate gRPC call. */
+  async call<Request, Reply>(
+    method: Method<Request, unknown, never, Reply, false>,
+    request: Request,
+    limit: CallLimit,
+  ): Promise<Reply> {
+    const { connection } = this;
+    await connection.ready(limit.timeoutMs);
+    const options = { ...limit, metadata: this.#metadata.clone() };
+    const answer = callUnary(connection.client, method, request, options);
+    const reply = await (connection.leavesSilent ? connection.awaiting(answer) : answer);
+    connection.liveness.onHeard();
+    return reply;
+  }
+
+  /** Calls a method with many replies. Ends when `signal` aborts; leaving the loop cancels the call. */
+  async *follow<Request, Reply>(
+    method: Method<Request, unknown, never, Reply, true>,
+    request: Request,
+    signal?: AbortSignal,
+  ): AsyncGenerator<Reply> {
+    await this.connection.ready(DEFAULT_TIMEOUT_MS);
+    const options = { metadata: this.#metadata.clone(), ...(signal === undefined ? {} : { signal }) };
+    yield* callStream(this.connection.client, method, request, options);
+  }
+
+  /**
+   * Like `follow`, but reads the replies as fast as they come, and yields only the newest one. So a slow reader never
+   * gets an old reply while there is a newer one. `timeoutMs` limits the time until the first reply. With
+   * `leavesSilent` it throws a SilentHostError if the host falls silent after that.
+   */
+  async *newest<Request, Reply>(
+    method: Method<Request, unknown, never, Reply, true>,
+    request: Request,
+    { timeoutMs, signal }: CallLimit,
+    leavesSilent = false,
+  ): AsyncGenerator<Reply> {
+    const { connection } = this;
+    const stop = new AbortController();
+    const leave = (): void => stop.abort();
+    signal?.addEventListener("abort", leave, { once: true });
+    if (signal?.aborted === true) leave();
+    const replies = new Newest<Reply>();
+    const timer = setTimeout(
+      () => {
+        replies.end(new OpError("DL_ERR_TIMEOUT", `no answer of ${this.address}`, { outcome: "rejected" }));
+      },
+      Math.min(timeoutMs, TIMER_MS_MAX),
+    );
+    let isAnswered = false;
+    const release = connection.liveness.add({
+      isWaiting: () => leavesSilent && !stop.signal.aborted,
+      onSilent: () => {
+        if (leavesSilent && isAnswered) replies.end(connection.silence());
+      },
+    });
+    const read = async (): Promise<void> => {
+      for await (const reply of this.follow(method, request, stop.signal)) {
+        clearTimeout(timer);
+        isAnswered = true;
+        connection.liveness.onHeard();
+        replies.put(reply);
+      }
+    };
+    read()
+      .finally(release)
+      .then(
+        () => replies.end(),
+        (error: unknown) => replies.end(error),
+      );
+    try {
+      yield* replies.read();
+    } finally {
+      clearTimeout(timer);
+      signal?.removeEventListener("abort", leave);
+      leave();
+    }
+  }
+
+  /** Measures the round trip time to the host, in milliseconds. */
+  async ping(options?: ClientCallOptions): Promise<number> {
+    const limit = limitOf(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS, options?.signal);
+    await this.connection.ready(limit.timeoutMs);
+    const startMs = performance.now();
+    await this.call(NODE_HOST_SERVICE.ping, {}, limit);
+    return performance.now() - startMs;
+  }
+
+  /** Closes the connection. Open calls end with outcome `unknown`. */
+  close(): void {
+    this.#stream?.close();
+    this.connection.close();
+  }
+
+  /** Undefined if the host has no call streams. All calls of a burst wait for the same attempt to connect. */
+  #openStream({ timeoutMs, signal }: CallLimit): Promise<CallStream | undefined> {
+    if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
+    this.#opening ??= this.#newStream().finally(() => {
+      this.#opening = undefined;
+    });
+    const opening = this.#opening;
+    return new Promise((resolve, reject) => {
+      const release = (): void => {
+        clearTimeout(timer);
+        signal?.removeEventListener("abort", giveUp);
+      };
+      const giveUp = (): void => {
+        release();
+        reject(signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : this.#silence());
+      };
+      const timer = setTimeout(giveUp, Math.min(timeoutMs, TIMER_MS_MAX));
+      signal?.addEventListener("abort", giveUp);
+      void opening.then(resolve, reject).then(release);
+    });
+  }
+
+  #silence(): OpError {
+    return this.connection.isConnected
+      ? new OpError("DL_ERR_TIMEOUT", "the host does not answer", { outcome: "rejected" })
+      : new OpError("DL_ERR_UNREACHABLE", this.address, { outcome: "rejected" });
+  }
+
+  async #newStream(): Promise<CallStream | undefined> {
+    const { connection } = this;
+    await connection.ready(CONNECT_MS);
+    if (this.#hasNoStreams) return undefined;
+    try {
+      const stream = await CallStream.open(connection, this.#metadata.clone());
+      if (connection.isClosed) stream.close();
+      this.#stream = stream;
+      return stream;
+    } catch (error) {
+      if (!isOpError(error)) throw error;
+      // No call has been sent yet.
+      if (error.code !== "DL_ERR_NOT_IMPLEMENTED") throw errorWithOutcome(error, "rejected");
+      this.#hasNoStreams = true;
+      // After the next connect, try a stream again: the host may have been upgraded.
+      connection.client.getChannel().watchConnectivityState(connectivityState.READY, Number.POSITIVE_INFINITY, () => {
+        this.#hasNoStreams = false;
+      });
+      return undefined;
+    }
+  }
+}
+
+function unchanged(answer: AnswerSent): AnswerSent {
+  return answer;
+}
+
+/** Timeout and cancellation of one call. */
+export interface ClientCallOptions {
+  /** Time limit in milliseconds. Default 10,000. */
+  readonly timeoutMs?: number;
+  readonly signal?: AbortSignal;
+}
+
+/** Limits of a call that the server ends after `timeoutMs`. */
+export function limitOf(timeoutMs: number, signal?: AbortSignal): CallLimit {
+  if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
+  const limitMs = timeoutMs + GRACE_MS;
+  return signal === undefined ? { timeoutMs: limitMs } : { timeoutMs: limitMs, signal };
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT for a number that the wire format cannot carry, or that is below `least`. */
+export function checkUint(name: string, value: number, least = 0): void {
+  if (isSafeUint(value) && value >= least) return;
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${String(value)}, expected an integer from ${least}`);
+}

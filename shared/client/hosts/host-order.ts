@@ -1,0 +1,111 @@
+/**
+ * Sorts the hosts that a ShardClient tries for a call: the leader's host first, the nearest one first, or randomly.
+ * Hosts that were recently unreachable come last, because trying a dead machine takes seconds. So does a replica on
+ * which a call has timed out, whose state machine may hang. Distances are measured in the background and never delay a
+ * call.
+ */
+import type { ShardId } from "../../types/ids.js";
+import type { ClientCallOptions } from "./host-client.js";
+
+/** The replica that is tried first. The others follow if it does not answer. */
+export type ReadFrom = "leader" | "nearest" | "random";
+
+/** Age at which a measurement is repeated. It varies by ± 25 %, so that clients do not measure at the same time. */
+const REFRESH_MS = 10_000;
+const PING_TIMEOUT_MS = 2_000;
+/** Weight of a new measurement in the moving average, so that one slow answer changes little. */
+const NEWEST = 0.3;
+/** How long an unreachable host is tried last. */
+const AVOID_MS = 5_000;
+/** How long a replica is tried last after a timeout. Finding out that it still hangs costs a caller seconds. */
+const LATE_MS = 30_000;
+
+/** The part of HostClient that is needed here. */
+interface Host {
+  readonly address: string;
+  ping(options: ClientCallOptions): Promise<number>;
+}
+
+interface Distance {
+  /** Moving average; undefined before the first answer. */
+  readonly roundTripMs: number | undefined;
+  /** Time of the next measurement. */
+  readonly dueMs: number;
+}
+
+export class HostOrder {
+  readonly #distances = new Map<string, Distance>();
+  readonly #avoidedUntilMs = new Map<string, number>();
+  /** Replicas on which a call has timed out: until when each is avoided, by shard and address. */
+  readonly #late = new Map<ShardId, Map<string, number>>();
+
+  /** Returns all of `hosts`, in the order in which to try them. The leader's must be the first of `hosts`. */
+  of<H extends Host>(hosts: readonly H[], from: ReadFrom, shardId: ShardId = 0): readonly H[] {
+    const wanted = from === "nearest" ? this.#byDistance(hosts) : from === "random" ? shuffled(hosts) : hosts;
+    const late = this.#late.get(shardId);
+    if (this.#avoidedUntilMs.size === 0 && late === undefined) return wanted;
+    const nowMs = performance.now();
+    for (const [address, untilMs] of late ?? []) if (untilMs <= nowMs) this.#forgetTimeout(address, shardId);
+    const rank = ({ address }: Host): number => late?.get(address) ?? (this.isAvoided(address) ? 1 : 0);
+    return [...wanted].sort((a, b) => rank(a) - rank(b));
+  }
+
+  /** True if the host was recently unreachable. */
+  isAvoided(address: string): boolean {
+    return (this.#avoidedUntilMs.get(address) ?? 0) > performance.now();
+  }
+
+  onAnswer(address: string, shardId: ShardId = 0): void {
+    this.#avoidedUntilMs.delete(address);
+    this.#forgetTimeout(address, shardId);
+  }
+
+  onTimeout(address: string, shardId: ShardId): void {
+    const late = this.#late.get(shardId) ?? new Map<string, number>();
+    this.#late.set(shardId, late.set(address, performance.now() + LATE_MS));
+  }
+
+  onUnreachable(address: string): void {
+    this.#avoidedUntilMs.set(address, performance.now() + AVOID_MS);
+  }
+
+  #forgetTimeout(address: string, shardId: ShardId): void {
+    const late = this.#late.get(shardId);
+    if (late?.delete(address) === true && late.size === 0) this.#late.delete(shardId);
+  }
+
+  /** Hosts without a measurement come last, in random order. */
+  #byDistance<H extends Host>(hosts: readonly H[]): H[] {
+    for (const host of hosts) this.#refresh(host);
+    const far = ({ address }: Host): number => this.#distances.get(address)?.roundTripMs ?? Number.MAX_VALUE;
+    return shuffled(hosts).sort((a, b) => far(a) - far(b));
+  }
+
+  #refresh(host: Host): void {
+    const { address } = host;
+    const known = this.#distances.get(address);
+    const nowMs = performance.now();
+    if (known !== undefined && nowMs < known.dueMs) return;
+    const dueMs = nowMs + REFRESH_MS * (0.75 + Math.random() / 2);
+    const oldMs = known?.roundTripMs;
+    this.#distances.set(address, { roundTripMs: oldMs, dueMs });
+    host.ping({ timeoutMs: PING_TIMEOUT_MS }).then(
+      (newMs) => {
+        const roundTripMs = oldMs === undefined ? newMs : oldMs + NEWEST * (newMs - oldMs);
+        this.#distances.set(address, { roundTripMs, dueMs });
+      },
+      () => this.onUnreachable(address),
+    );
+  }
+}
+
+/** Returns a shuffled copy. */
+export function shuffled<T>(items: readonly T[]): T[] {
+  const result: T[] = [];
+  for (const item of items) {
+    const at = Math.floor(Math.random() * (result.length + 1));
+    result.push(result[at] ?? item);
+    result[at] = item;
+  }
+  return result;
+}

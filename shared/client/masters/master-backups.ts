@@ -1,0 +1,194 @@
+/** `MasterClient.backups`: backups as operations, and the calls that copies from a backup need. */
+import { pick } from "../../codec/pick.js";
+import { isOpError, OpError } from "../../errors.js";
+import type { ShardId } from "../../types/ids.js";
+import { MASTER_SERVICE } from "../../wire/index.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import { type MasterLink, orderOf } from "./master-link.js";
+import { NAMES } from "./master-options.js";
+import type { Backup, BackupOptions, OrderOptions } from "./master-types.js";
+
+/** A backup that the leading master has begun. The fields of `Backup` are empty while it runs. */
+export interface BackupProgress extends Backup {
+  /** The time of its start, such as 2026-11-28T03-00-00-000Z. "" from masters before version 0.3. */
+  readonly id: string;
+  readonly running: boolean;
+  /** Number of shards that are saved or have failed, and of all shards. */
+  readonly done: number;
+  readonly total: number;
+}
+
+/** One backup of a list. */
+export interface ListedBackup {
+  readonly id: string;
+  /** "" for a download. */
+  readonly directory: string;
+  /** "running", "complete", "downloaded", "failed" (it lacks shards, or they do not fit together) or "interrupted". */
+  readonly state: string;
+  readonly mastersOnly: boolean;
+  /** Number of shards that it has, and that it should have (0 if it does not say). Shard 0 counts. */
+  readonly saved: number;
+  readonly shards: number;
+  /** Replica id of a master that has it, if others do not. */
+  readonly masterId?: number;
+}
+
+/** A copy to make; see RestoreCopyRequest in proto/backups.proto. @internal */
+export interface CopyOrder {
+  readonly name: string;
+  readonly source: string;
+  readonly app: string;
+  readonly voters: number;
+  readonly nonVotings: number;
+  readonly witnesses: number;
+  readonly placement: readonly string[];
+  readonly region: string;
+  readonly shards: number;
+  readonly isKeyspace: boolean;
+}
+
+/** @internal */
+export interface CopyShard {
+  readonly shardId: ShardId;
+  readonly replicaId: number;
+  readonly hostId: string;
+  readonly dataSetId: string;
+  readonly apiAddress: string;
+  readonly hasData: boolean;
+  readonly waiting: string;
+}
+
+/** See BackupPart in proto/backups.proto. @internal */
+export interface BackupPart {
+  readonly id: string;
+  readonly done: number;
+  readonly total: number;
+  readonly shardId: ShardId;
+  readonly description: string;
+  readonly data: Uint8Array;
+  readonly isSaved: boolean;
+  readonly manifest: string;
+}
+
+/** Begins, follows and lists backups, and resumes copies. All calls but `get` and `wait` need role admin. */
+export class BackupCalls {
+  readonly #link: MasterLink;
+
+  /** @internal */
+  constructor(link: MasterLink) {
+    this.#link = link;
+  }
+
+  /** Begins a backup, which goes on without the caller. With `to: ""` it goes to the masters' `backupDir`. */
+  async begin(options: BackupOptions): Promise<BackupProgress> {
+    const ask = this.#link.order(options, NAMES.backup);
+    const request = { directory: options.to, keep: options.keep ?? 0, mastersOnly: options.mastersOnly === true };
+    return progressOf(await ask(MASTER_SERVICE.runBackup, { ...request, detach: true }));
+  }
+
+  /** Rejects with DL_ERR_OPERATION_NOT_FOUND if another master leads by now, or with the error that ended the backup. */
+  async get(id: string, options?: ClientCallOptions): Promise<BackupProgress> {
+    return progressOf(await this.#link.ask(options)(MASTER_SERVICE.getBackup, { id }));
+  }
+
+  /** Resolves when the backup has ended, however long it takes, unless `timeoutMs` is given. */
+  async wait(
+    id: string,
+    options?: ClientCallOptions & { readonly onProgress?: (progress: BackupProgress) => unknown },
+  ): Promise<BackupProgress> {
+    this.#link.check.names(options, { ...NAMES.call, onProgress: true });
+    const { timeoutMs = Number.POSITIVE_INFINITY, signal, onProgress } = options ?? {};
+    const limit = signal && { signal };
+    return await this.#link.until<BackupProgress>({ timeoutMs, ...limit, failFast: true }, async () => {
+      // A master that is busy with the backup may miss the timeout of one call.
+      const progress = await this.get(id, limit).catch((error: unknown) => {
+        if (!isOpError(error) || error.code !== "DL_ERR_TIMEOUT") throw error;
+      });
+      if (progress?.running === false) return { done: progress };
+      if (progress) await onProgress?.(progress);
+      return { waits: `backup ${id} goes on` };
+    });
+  }
+
+  /**
+   * Lists the backups in a directory of the masters, oldest first. Without one: those in the `backupDir` of each, and
+   * those that it has made or is making. The backups of a master that does not answer are left out.
+   */
+  async list(directory = "", options?: ClientCallOptions): Promise<readonly ListedBackup[]> {
+    return (await this.listWithGaps(directory, options)).backups;
+  }
+
+  /** Like `list`. `unanswered` has a sentence for each master that is left out. @internal */
+  async listWithGaps(
+    directory = "",
+    options?: ClientCallOptions,
+  ): Promise<{ readonly backups: readonly ListedBackup[]; readonly unanswered: readonly string[] }> {
+    const reply = await this.#link.ask(options)(MASTER_SERVICE.listBackups, { directory });
+    const backups = reply.backups.map((backup) => ({
+      ...pick(backup, "id", "directory", "state", "mastersOnly", "saved", "shards"),
+      ...(backup.masterId ? { masterId: backup.masterId } : {}),
+    }));
+    return { backups, unanswered: reply.unanswered };
+  }
+
+  /** Lets the paused alarms and messages of a copy run. Resolves to a description of the effect. */
+  resume(keyspace: string, options?: OrderOptions): Promise<readonly string[]> {
+    return this.#resume(keyspace, "", options);
+  }
+
+  /** Resumes a copy, and makes it the ordinary keyspace `name`. Resolves to a description of the effect. */
+  async promote(keyspace: string, name: string, options?: OrderOptions): Promise<readonly string[]> {
+    if (name === "") throw new OpError("DL_ERR_INVALID_ARGUMENT", "the new name of the keyspace is empty");
+    return await this.#resume(keyspace, name, options);
+  }
+
+  async #resume(name: string, promoteAs: string, options: OrderOptions | undefined): Promise<readonly string[]> {
+    const ask = this.#link.order(options, NAMES.order);
+    return (await ask(MASTER_SERVICE.resumeCopy, { name, promoteAs, ...orderOf(options) })).plan;
+  }
+
+  /** Makes a backup, and yields it piece by piece. @internal */
+  download(mastersOnly: boolean): AsyncGenerator<BackupPart> {
+    return this.#link.calls.stream(MASTER_SERVICE.downloadBackup, { mastersOnly }, this.#link.timeoutMs);
+  }
+
+  /** A piece of a file on a master: empty at its end, undefined if there is no such file. @internal */
+  async read(path: string, offset: number): Promise<Uint8Array | undefined> {
+    const { found, data } = await this.#link.ask(undefined)(MASTER_SERVICE.readBackup, { path, offset });
+    return found ? data : undefined;
+  }
+
+  /** Begins or continues a copy, and with `finish` ends it if it is complete. @internal */
+  async restoreCopy(
+    order: CopyOrder,
+    options: OrderOptions & { readonly finish?: boolean },
+  ): Promise<{ readonly shards: readonly CopyShard[]; readonly finished: boolean }> {
+    const request = { ...order, placement: [...order.placement], finish: options.finish === true, ...orderOf(options) };
+    const { shards, finished } = await this.#link.ask(undefined)(MASTER_SERVICE.restoreCopy, request);
+    const fields = ["shardId", "replicaId", "hostId", "dataSetId", "apiAddress", "hasData", "waiting"] as const;
+    return { shards: shards.map((shard) => pick(shard, ...fields)), finished };
+  }
+
+  /** Restores a lost shard from the export that was uploaded to a host. @internal */
+  async restoreUploaded(
+    uploads: readonly { shardId: ShardId; hostId: string; index: number; exportedAtMs: number; highest: number }[],
+    options: OrderOptions & { readonly consistent: readonly string[]; readonly shardIds: readonly ShardId[] },
+  ) {
+    const { consistent, shardIds } = options;
+    const lists = { uploads: [...uploads], consistent: [...consistent], shardIds: [...shardIds] };
+    const reply = await this.#link.ask(undefined)(MASTER_SERVICE.restoreShards, { ...lists, ...orderOf(options) });
+    return {
+      shards: reply.shards.map((s) => pick(s, "shardId", "hostId", "operationId", "index", "exportedAtMs")),
+      notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),
+      ...pick(reply, "lostHosts", "plan"),
+    };
+  }
+}
+
+type Reply = ReturnType<typeof MASTER_SERVICE.getBackup.responseDeserialize>;
+
+function progressOf(reply: Reply): BackupProgress {
+  const entries = reply.entries.map((entry) => pick(entry, "shardId", "index", "hostId", "checked", "error"));
+  const result = { directory: reply.directory, entries, ...pick(reply, "failed", "pruned", "warnings") };
+  return { ...result, ...pick(reply, "id", "running", "done", "total") };
+}

@@ -1,0 +1,613 @@
+/**
+ * MasterClient: manages the shards, the hosts and the masters of a deployment. The command line is built on it, so
+ * calls, roles and errors are the same there.
+ */
+import { Access, type ClientAccess } from "../../access/index.js";
+import { isApiAddress, splitList } from "../../codec/host-port.js";
+import { pick } from "../../codec/pick.js";
+import { OpError } from "../../errors.js";
+import type { ShardId } from "../../types/ids.js";
+import { MASTER_SERVICE } from "../../wire/index.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import { pause } from "../hosts/pause.js";
+import {
+  type Ask,
+  type ChangedShard,
+  changeShards,
+  eventFromWire,
+  hostIdsOf,
+  keyspaceFromWire,
+  type ManagedHost,
+  type ManagedKeyspace,
+  type ManagedShard,
+  MasterCalls,
+  type MasterEvent,
+  type MasterOperation,
+  membersToWire,
+  operationFromWire,
+  type ShardSelection,
+  shardFromWire,
+} from "./index.js";
+import { BackupCalls } from "./master-backups.js";
+import { DetailedMasterCalls } from "./master-detailed.js";
+import { auditOf, idOfShard, idsOfShards, MasterLink, orderOf, POLL_MS, pollOf, unlessSilent } from "./master-link.js";
+import { checkCount, checkOrder, checkQuery, checkSelection, invalid, NAMES } from "./master-options.js";
+import type {
+  AuditOptions,
+  Backup,
+  BackupOptions,
+  ChangeShardOptions,
+  ChangeShardsOptions,
+  ConfirmRecoveryOptions,
+  CreateKeyspaceOptions,
+  CreateShardOptions,
+  DrainProgress,
+  HostOrderOptions,
+  MasterChange,
+  MastersPlan,
+  MastersRecovery,
+  MastersStatus,
+  MoveReplicaOptions,
+  OrderOptions,
+  RecoverShardsOptions,
+  RecoveryPlan,
+  ReplicaMove,
+  RestoreShardsOptions,
+  ScrubOptions,
+  ScrubResult,
+  SettingOptions,
+  ShardChanges,
+  ShardDefaults,
+  ShardHold,
+  ShardRef,
+  WaitOptions,
+  WorkLimits,
+} from "./master-types.js";
+
+const DEFAULT_HOLD_MS = 600_000;
+
+/**
+ * Calls the masters of a deployment. Rejects with OpErrors. A call that certainly had no effect is retried within its
+ * timeout. Callers may repeat every call, too; `createShard` and `createShards` only with the same `key`.
+ */
+export class MasterClient {
+  /** Variants of the calls below that resolve to the masters' whole answer. */
+  readonly detailed: DetailedMasterCalls;
+  /** Backups as operations, and copies from them. */
+  readonly backups: BackupCalls;
+  readonly #link: MasterLink;
+
+  /**
+   * `addresses`: host:port of the masters' gRPC API, as an array or a comma-separated string. One master is enough;
+   * with several, the client survives the loss of one. `options.timeoutMs` applies to calls that give none
+   * (default 10,000). Connects at the first call. Throws DL_ERR_INVALID_ADDRESS or DL_ERR_INVALID_CONFIG.
+   */
+  constructor(
+    addresses: string | readonly string[],
+    access: ClientAccess | Access = {},
+    options?: { readonly timeoutMs?: number },
+  ) {
+    const list = typeof addresses === "string" ? splitList(addresses) : addresses;
+    const wrong = list.length === 0 ? "" : list.find((address) => !isApiAddress(address));
+    if (wrong !== undefined) {
+      throw new OpError("DL_ERR_INVALID_ADDRESS", `master is ${JSON.stringify(wrong)}, expected host:port`);
+    }
+    this.#link = new MasterLink(new MasterCalls(list, Access.of(access)), options);
+    this.detailed = new DetailedMasterCalls(this.#link);
+    this.backups = new BackupCalls(this.#link);
+  }
+
+  /** Which master leads, whether the masters plan changes, and how many hosts and shards are healthy. */
+  async status(options?: ClientCallOptions): Promise<MastersStatus> {
+    const status = await this.detailed.status(options);
+    return {
+      ...pick(status, "deploymentId", "leaderId", "mode", "reason", "hosts", "shards", "shardsDegraded"),
+      ...pick(status, "shardsUnavailable", "operationsOpen", "featureLevel"),
+      masters: status.masters.map((m) => pick(m, "replicaId", "apiAddress", "isLeader", "reachable", "version")),
+    };
+  }
+
+  /**
+   * Returns what the masters do and do not do about the shards, with the reasons. With `dryRun` they calculate a new
+   * plan, as if the scheduler were not paused. Changes nothing.
+   */
+  async plan(
+    options?: ClientCallOptions & { readonly shard?: ShardRef; readonly dryRun?: boolean },
+  ): Promise<MastersPlan> {
+    const ask = this.#link.ask(options, NAMES.plan);
+    const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
+    const reply = await ask(MASTER_SERVICE.getPlan, { dryRun: options?.dryRun === true, shardId });
+    return {
+      actions: reply.actions.map((action) => pick(action, "shardId", "hostId", "kind", "reason")),
+      notDone: reply.notDone.map((reason) => pick(reason, "shardId", "text")),
+      shards: reply.shards.map((shard) => pick(shard, "shardId", "health", "margin", "doing", "waiting")),
+      healthyShards: reply.healthyShards,
+    };
+  }
+
+  /** Creates a shard and resolves to its id. Its replicas start within seconds; `waitForShards` waits for them. */
+  async createShard(options: CreateShardOptions): Promise<ShardId> {
+    const [shardId = 0] = await this.createShards(1, options);
+    return shardId;
+  }
+
+  /** Creates `count` equal shards. If there are several, their names get the suffixes -1, -2, and so on. */
+  async createShards(count: number, options: CreateShardOptions): Promise<readonly ShardId[]> {
+    checkOrder(this.#link.check, options, NAMES.createShard);
+    return (await this.detailed.createShards(count, options)).shardIds;
+  }
+
+  /** Lets the masters manage a shard that was started manually. `adopted` is false if they already do. */
+  async adoptShard(
+    shardId: ShardId,
+    options?: OrderOptions & { readonly name?: string },
+  ): Promise<{ readonly adopted: boolean; readonly plan: readonly string[] }> {
+    const ask = this.#link.order(options, NAMES.adoptShard);
+    checkCount("shardId", shardId, 0);
+    const request = { shardId, name: options?.name ?? "", ...orderOf(options) };
+    return pick(await ask(MASTER_SERVICE.adoptShard, request), "adopted", "plan");
+  }
+
+  /** Returns the members and placement of new shards whose creator does not give them. */
+  async shardDefaults(options?: ClientCallOptions): Promise<ShardDefaults> {
+    return await this.setShardDefaults({}, options);
+  }
+
+  /**
+   * Changes the defaults of new shards; existing shards stay as they are, and so do defaults that are absent. Resolves
+   * to all defaults.
+   */
+  async setShardDefaults(defaults: Partial<ShardDefaults>, options?: SettingOptions): Promise<ShardDefaults> {
+    checkOrder(this.#link.check, defaults, NAMES.members);
+    const request = { ...membersToWire(defaults), reset: options?.reset === true, ...orderOf(options) };
+    const reply = await this.#link.order(options, NAMES.setting)(MASTER_SERVICE.setShardDefaults, request);
+    return { voters: reply.voters, nonVoters: reply.nonVotings, witnesses: reply.witnesses, place: reply.placement };
+  }
+
+  /** Returns one shard. Rejects with DL_ERR_SHARD_NOT_FOUND. */
+  async shard(shard: ShardRef, options?: ClientCallOptions): Promise<ManagedShard> {
+    const ask = this.#link.ask(options);
+    return shardFromWire(await ask(MASTER_SERVICE.getShard, { shardId: await idOfShard(ask, shard) }));
+  }
+
+  /** Resolves the name of a shard to its id. Rejects with DL_ERR_SHARD_NOT_FOUND; an id is not looked up. */
+  async shardId(shard: ShardRef, options?: ClientCallOptions): Promise<ShardId> {
+    return await idOfShard(this.#link.ask(options), shard);
+  }
+
+  /** Returns all shards, sorted by id. */
+  async shards(
+    options?: ClientCallOptions & {
+      /** Returns only shards that are not healthy. Default false. */
+      readonly unhealthy?: boolean;
+      /** Returns only shards with a replica on this host. Default: all hosts. */
+      readonly host?: string;
+    },
+  ): Promise<readonly ManagedShard[]> {
+    return (await this.detailed.shards(options)).shards;
+  }
+
+  /**
+   * Yields all shards first, then those whose state, members or leader changed, until `signal` aborts or the caller
+   * leaves the loop. Polls the masters every 500 ms, and waits while none of them answers.
+   */
+  async *watchShards(options?: { readonly signal?: AbortSignal }): AsyncGenerator<ShardChanges> {
+    const signal = options?.signal;
+    let known: ReadonlyMap<ShardId, string> | undefined;
+    while (signal?.aborted !== true) {
+      const shards = await unlessSilent(() => this.shards(options));
+      if (shards !== undefined) {
+        const current = new Map(shards.map((shard) => [shard.shardId, shownOf(shard)]));
+        const changed = shards.filter(({ shardId }) => known?.get(shardId) !== current.get(shardId));
+        const removedShardIds = [...(known?.keys() ?? [])].filter((shardId) => !current.has(shardId));
+        if (known === undefined || changed.length + removedShardIds.length > 0) {
+          yield { shards: changed, removedShardIds };
+        }
+        known = current;
+      }
+      await pause(POLL_MS, signal);
+    }
+  }
+
+  /**
+   * Resolves when all of these shards are healthy: all members run and there is a leader. After `timeoutMs` (default
+   * 60,000) rejects with DL_ERR_TIMEOUT, which names the first unhealthy shard and the reason.
+   */
+  async waitForShards(shards: readonly ShardRef[], options?: ClientCallOptions): Promise<readonly ManagedShard[]> {
+    return await this.#link.until(options, async () => {
+      const found = await Promise.all(shards.map((shard) => this.shard(shard, options)));
+      const bad = found.find(({ state }) => state !== "healthy");
+      return bad === undefined ? { done: found } : { waits: `shard ${bad.shardId} is ${bad.state}: ${bad.reason}` };
+    });
+  }
+
+  /**
+   * Changes the desired members, placement or name of a shard. Resolves to a description of the plan, which the masters
+   * then carry out step by step.
+   */
+  async changeShard(shard: ShardRef, options: ChangeShardOptions): Promise<readonly string[]> {
+    const ask = this.#link.order(options, NAMES.changeShard);
+    const request = { ...changeOf(options), shardId: await idOfShard(ask, shard), revision: options.revision ?? 0 };
+    return (await ask(MASTER_SERVICE.updateShard, request)).plan;
+  }
+
+  /**
+   * Changes the desired members or placement of all shards that match the selection. Changes none of them if one change
+   * would be refused. After an error, repeat the call to change the remaining shards.
+   */
+  async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
+    checkSelection(this.#link.check, selection);
+    if ("revision" in options && options.revision !== undefined) invalid("revision is of one shard: use changeShard");
+    const changed = await changeShards(this.#link.order(options, NAMES.changeShard), selection, changeOf(options));
+    return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
+  }
+
+  /**
+   * Moves one replica to another host: a copy joins, then the replica leaves. Rejects with DL_ERR_UNSAFE if the quorum
+   * or the placement rules forbid it.
+   */
+  async moveReplica(shard: ShardRef, options: MoveReplicaOptions): Promise<ReplicaMove> {
+    return pick(await this.detailed.moveReplica(shard, options), "operationId", "plan");
+  }
+
+  /**
+   * Transfers the leadership of a shard to the voter on this host, and resolves when it leads. Rejects with
+   * DL_ERR_UNSAFE if the host must not lead, and with DL_ERR_TIMEOUT if the transfer takes longer than `timeoutMs`
+   * (default 60,000).
+   */
+  async moveLeader(shard: ShardRef, host: string, options?: OrderOptions): Promise<void> {
+    await this.detailed.moveLeader(shard, host, options);
+  }
+
+  /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */
+  async holdShard(shard: ShardRef, options: AuditOptions & { readonly forMs: number }): Promise<ShardHold> {
+    if (!(options.forMs > 0)) invalid(`forMs is ${options.forMs}, expected a number above 0`);
+    return await this.#hold(this.#link.order(options, NAMES.holdShard), shard, {
+      durationMs: options.forMs,
+      ...auditOf(options),
+    });
+  }
+
+  /** Ends the hold of a shard. */
+  async releaseShard(shard: ShardRef, options?: AuditOptions): Promise<ShardHold> {
+    return await this.#hold(this.#link.order(options, NAMES.audit), shard, { durationMs: 0, ...auditOf(options) });
+  }
+
+  /**
+   * Compares the states of the replicas of shards, and resolves when that has ended. A minority that differs is
+   * quarantined and replaced. After `timeoutMs` (default 60,000) rejects with DL_ERR_TIMEOUT; the masters continue.
+   */
+  async scrub(options?: ScrubOptions): Promise<ScrubResult> {
+    checkOrder(this.#link.check, options, NAMES.scrub);
+    const ask = this.#link.ask(pollOf(options));
+    const shardIds = await idsOfShards(ask, options?.shards, "compare all");
+    const { startedAtMs } = await ask(MASTER_SERVICE.scrub, { shardIds, ...auditOf(options) });
+    return await this.#link.until(options, async () => {
+      const now = await ask(MASTER_SERVICE.scrub, { progressOnly: true });
+      const { total, checked, equal } = now;
+      // Otherwise another run has started, or another master leads, so the result of this run is lost.
+      const isOurs = now.startedAtMs === startedAtMs;
+      if (now.running && isOurs) {
+        await options?.onProgress?.({ checked, total });
+        return { waits: `${checked} of ${total} shards are compared` };
+      }
+      const findings = now.findings.map((f) => pick(f, "shardId", "verdict", "index", "replicaIds", "text"));
+      return { done: { total, checked, equal, whole: isOurs && checked === total, findings } };
+    });
+  }
+
+  /** Lets the replicas of a shard that `scrub` has quarantined run again. Resolves to their ids. */
+  async releaseQuarantine(shard: ShardRef, options?: AuditOptions): Promise<readonly number[]> {
+    const ask = this.#link.order(options, NAMES.audit);
+    const request = { shardId: await idOfShard(ask, shard), ...auditOf(options) };
+    return (await ask(MASTER_SERVICE.releaseQuarantine, request)).replicaIds;
+  }
+
+  /**
+   * Recovers shards that have permanently lost their quorum, each from one survivor. Writes may be lost, so call it
+   * with `dryRun` first, read the plan, and then pass its `planHash`. `waitForOperation` waits for each shard.
+   */
+  async recoverShards(options: RecoverShardsOptions): Promise<RecoveryPlan> {
+    const ask = this.#link.order(options, NAMES.recover);
+    const ids = await idsOfShards(
+      ask,
+      options.shards?.map(({ shard }) => shard),
+      "recover all that have lost their quorum",
+    );
+    const shards = ids.map((shardId, i) => ({ shardId, replicaId: options.shards?.[i]?.survivor ?? 0 }));
+    for (const { replicaId } of shards) checkCount("survivor", replicaId, 0);
+    const reply = await ask(MASTER_SERVICE.recoverShards, {
+      shards,
+      giveUp: options.giveUp?.length ? await hostIdsOf(ask, options.giveUp) : [],
+      planHash: options.planHash ?? "",
+      ...orderOf(options),
+    });
+    return {
+      ...pick(reply, "planHash", "plan", "lostHosts"),
+      notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),
+      shards: reply.shards.map((s) => ({
+        ...pick(s, "shardId", "name", "replicaId", "hostId", "mayLose", "knownLost", "operationId"),
+        survivors: (s.survivors ?? []).map((r) => pick(r, "replicaId", "hostId", "lastIndex", "lastTerm", "applied")),
+        lost: (s.lost ?? []).map((r) => pick(r, "replicaId", "hostId", "why")),
+      })),
+    };
+  }
+
+  /** Backs up the masters' state and all shards, and verifies the backup. Waits until it ends, or for `timeoutMs`. */
+  async backup(options: BackupOptions): Promise<Backup> {
+    const begun = await this.backups.begin(options);
+    const ended = begun.running ? await this.backups.wait(begun.id, pollOf(options)) : begun;
+    return pick(ended, "directory", "entries", "failed", "pruned", "warnings");
+  }
+
+  /**
+   * Brings back shards of which no member has data any more, from a backup that masters and hosts share. Resolves to a
+   * description of the plan; `waitForShards` waits until all replicas run.
+   */
+  async restoreShards(options: RestoreShardsOptions): Promise<readonly string[]> {
+    return (await this.detailed.restoreShards(options)).plan;
+  }
+
+  /** Deletes a shard and its data permanently. Returns false if it was already deleted. */
+  async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<boolean> {
+    return (await this.detailed.deleteShard(shard, options)).deleted;
+  }
+
+  /**
+   * Creates a keyspace. Its shards start within seconds; `waitForKeyspace` waits for them. A repeated call changes
+   * nothing; one with other options rejects with DL_ERR_KEYSPACE_EXISTS.
+   */
+  async createKeyspace(name: string, options: CreateKeyspaceOptions): Promise<ManagedKeyspace> {
+    checkOrder(this.#link.check, options, NAMES.createKeyspace);
+    return (await this.detailed.createKeyspace(name, options)).keyspace;
+  }
+
+  /** Returns one keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
+  async keyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
+    if (name === "") throw new OpError("DL_ERR_INVALID_ARGUMENT", "the name of the keyspace is empty");
+    const { keyspaces } = await this.#link.ask(options)(MASTER_SERVICE.listKeyspaces, { name });
+    return keyspaceFromWire(keyspaces[0] ?? {});
+  }
+
+  /** Returns all keyspaces, sorted by name. */
+  async keyspaces(options?: ClientCallOptions): Promise<readonly ManagedKeyspace[]> {
+    return (await this.#link.ask(options)(MASTER_SERVICE.listKeyspaces, {})).keyspaces.map(keyspaceFromWire);
+  }
+
+  /**
+   * Resolves when all shards of the keyspace are healthy. After `timeoutMs` (default 60,000) rejects with
+   * DL_ERR_TIMEOUT, which names the first unhealthy shard and the reason.
+   */
+  async waitForKeyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
+    return await this.#link.until(options, async () => {
+      const found = await this.keyspace(name, options);
+      const bad = found.shards.find(({ state }) => state !== "healthy");
+      if (bad === undefined) return { done: found };
+      return { waits: `the shard from slot ${bad.firstSlot} on is ${bad.state}: ${bad.reason}` };
+    });
+  }
+
+  /**
+   * Changes the desired members or placement of all shards of a keyspace, or of none if one change would be refused.
+   * Resolves to a description of what will happen. Rejects with DL_ERR_VERSION below feature level 3.
+   */
+  async changeKeyspace(name: string, options: ChangeShardsOptions): Promise<readonly string[]> {
+    const ask = this.#link.order(options, NAMES.changeKeyspace);
+    const { name: _ofShard, ...change }: ChangeShardOptions = options;
+    return (await ask(MASTER_SERVICE.changeKeyspace, { ...changeOf(change), name })).plan;
+  }
+
+  /** Deletes a keyspace. Its shards stay as ordinary shards, unless `deleteShards` is true. */
+  async deleteKeyspace(
+    name: string,
+    options?: OrderOptions & {
+      /** Also deletes the shards with all objects, permanently. Default false. */
+      readonly deleteShards?: boolean;
+    },
+  ): Promise<boolean> {
+    return (await this.detailed.deleteKeyspace(name, options)).deleted;
+  }
+
+  /** Returns all hosts, also those that are down. */
+  async hosts(options?: ClientCallOptions): Promise<readonly ManagedHost[]> {
+    return (await this.detailed.hosts(options)).hosts;
+  }
+
+  /** Resolves ids, beginnings of ids, names and Raft addresses of hosts to ids. Rejects with DL_ERR_HOST_NOT_FOUND. */
+  async hostIds(hosts: readonly string[], options?: ClientCallOptions): Promise<readonly string[]> {
+    return await hostIdsOf(this.#link.ask(options), hosts);
+  }
+
+  /**
+   * Moves all members off these hosts, so that the hosts can be removed. A host is given by its id, the beginning of
+   * its id, or its Raft address. Resolves to a description of the plan; `waitForDrain` waits until it is done.
+   */
+  async drainHosts(hosts: readonly string[], options?: HostOrderOptions): Promise<readonly string[]> {
+    return await this.#setHosts(hosts, { wanted: "draining" }, options);
+  }
+
+  /** Resolves when these hosts have no members. Rejects with DL_ERR_ABORTED if the drain is ended. */
+  async waitForDrain(hosts: readonly string[], options?: WaitOptions<DrainProgress>): Promise<void> {
+    checkQuery(this.#link.check, options, NAMES.wait);
+    const hostIds = await this.hostIds(hosts, pollOf(options));
+    await this.#link.until(options, async () => {
+      const ours = (await this.hosts(pollOf(options))).filter(({ hostId }) => hostIds.includes(hostId));
+      if (ours.some(({ wanted }) => wanted !== "draining" && wanted !== "removed")) {
+        throw new OpError("DL_ERR_ABORTED", "the drain was ended");
+      }
+      const left = ours.reduce((sum, { members }) => sum + members, 0);
+      const from = ours.reduce((sum, { drainedFrom }) => sum + drainedFrom, 0);
+      await options?.onProgress?.({ left, from, remainingMs: Math.max(0, ...ours.map((h) => h.drainRemainingMs)) });
+      return left === 0 ? { done: undefined } : { waits: `${left} members are left` };
+    });
+  }
+
+  /**
+   * Announces a maintenance of these hosts for `forMs` milliseconds. During that time their replicas are not replaced.
+   */
+  async maintainHosts(
+    hosts: readonly string[],
+    options: HostOrderOptions & { readonly forMs: number },
+  ): Promise<readonly string[]> {
+    return await this.#setHosts(hosts, { wanted: "maintenance", durationMs: options.forMs }, options);
+  }
+
+  /** Ends a drain or a maintenance. */
+  async useHosts(hosts: readonly string[], options?: HostOrderOptions): Promise<readonly string[]> {
+    return await this.#setHosts(hosts, { wanted: "none" }, options);
+  }
+
+  /** Removes hosts permanently: their data directories can never be used again. Drain the hosts first. */
+  async removeHosts(hosts: readonly string[], options?: HostOrderOptions): Promise<readonly string[]> {
+    return await this.#setHosts(hosts, { wanted: "removed" }, options);
+  }
+
+  /** In a large outage, declares silent hosts lost, so that their shards are repaired. `undo` withdraws that. */
+  async acknowledgeLoss(hosts: readonly string[], options?: AuditOptions & { readonly undo?: boolean }): Promise<void> {
+    const ask = this.#link.order(options, NAMES.acknowledge);
+    const request = { hostIds: await hostIdsOf(ask, hosts), undo: options?.undo === true, ...auditOf(options) };
+    await ask(MASTER_SERVICE.acknowledgeLoss, request);
+  }
+
+  /** Adds a master by its Raft address. Then start it there on an empty directory; it votes when it has caught up. */
+  async addMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
+    return await this.#changeMasters("add", raftAddress, options);
+  }
+
+  /** Removes the master with this Raft address permanently. */
+  async removeMaster(raftAddress: string, options?: OrderOptions): Promise<MasterChange> {
+    return await this.#changeMasters("remove", raftAddress, options);
+  }
+
+  /** Lets the masters plan again after `drumline master recover`. Call it with `dryRun` first, and read the plan. */
+  async confirmRecovery(options: ConfirmRecoveryOptions): Promise<MastersRecovery> {
+    const request = { deploymentId: options.deploymentId ?? 0, lineage: options.lineage ?? 0, ...orderOf(options) };
+    const reply = await this.#link.order(options, NAMES.confirm)(MASTER_SERVICE.confirmRecovery, request);
+    return pick(reply, "deploymentId", "lineage", "confirmed", "plan");
+  }
+
+  /** Stops the masters from starting or continuing operations. They still restart replicas in place. */
+  async pauseScheduler(options?: AuditOptions): Promise<void> {
+    await this.#link.order(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: true, ...auditOf(options) });
+  }
+
+  /** Ends the pause of the scheduler. */
+  async resumeScheduler(options?: AuditOptions): Promise<void> {
+    await this.#link.order(options, NAMES.audit)(MASTER_SERVICE.setScheduler, { paused: false, ...auditOf(options) });
+  }
+
+  /** Returns the limits on the concurrent work of the masters. */
+  async limits(options?: ClientCallOptions): Promise<WorkLimits> {
+    return await this.setLimits({}, options);
+  }
+
+  /**
+   * Changes the limits on the concurrent work of the masters, for example to slow repairs down at peak hours. Applies
+   * at once. Limits that are absent stay as they are. Resolves to all limits.
+   */
+  async setLimits(limits: Partial<WorkLimits>, options?: SettingOptions): Promise<WorkLimits> {
+    const ask = this.#link.order(options, NAMES.setting);
+    checkOrder(this.#link.check, limits, NAMES.limits);
+    let request = { limits, reset: options?.reset === true, ...orderOf(options) };
+    if (limits.snapshotBytesPerSecond === 0 && !request.reset) {
+      // The protocol takes 0 for "unchanged". A reset that names all other limits removes only the rate.
+      const others = (await ask(MASTER_SERVICE.setLimits, { ...request, dryRun: true })).limits;
+      request = { ...request, limits: { ...workLimitsOf(others), snapshotBytesPerSecond: 0 }, reset: true };
+    }
+    return workLimitsOf((await ask(MASTER_SERVICE.setLimits, request)).limits);
+  }
+
+  /** Returns the operations of the masters. Default: only open ones. */
+  async operations(
+    options?: ClientCallOptions & { readonly shard?: ShardRef; readonly finished?: boolean },
+  ): Promise<readonly MasterOperation[]> {
+    const ask = this.#link.ask(options, NAMES.operations);
+    const shardId = options?.shard === undefined ? 0 : await idOfShard(ask, options.shard);
+    const request = { includeFinished: options?.finished === true, shardId };
+    return (await ask(MASTER_SERVICE.listOperations, request)).operations.map(operationFromWire);
+  }
+
+  /** Resolves when the operation has ended; its `state` has the result. Rejects with DL_ERR_OPERATION_NOT_FOUND. */
+  async waitForOperation(operationId: number, options?: WaitOptions<MasterOperation>): Promise<MasterOperation> {
+    checkQuery(this.#link.check, options, NAMES.wait);
+    return await this.#link.until(options, async () => {
+      const all = await this.operations({ ...pollOf(options), finished: true });
+      const found = all.find((operation) => operation.operationId === operationId);
+      if (found === undefined) throw new OpError("DL_ERR_OPERATION_NOT_FOUND", `operation ${operationId}`);
+      await options?.onProgress?.(found);
+      return found.state === "open" ? { waits: found.detail } : { done: found };
+    });
+  }
+
+  /**
+   * Cancels an operation, and holds its shard for `holdMs` (default ten minutes), so that the masters do not start it
+   * again at once. `canceled` is false if it had already ended.
+   */
+  async cancelOperation(
+    operationId: number,
+    options?: AuditOptions & { readonly holdMs?: number },
+  ): Promise<{ readonly canceled: boolean; readonly reason: string }> {
+    const ask = this.#link.order(options, NAMES.cancel);
+    checkCount("operationId", operationId, 0);
+    const request = { operationId, holdMs: options?.holdMs ?? DEFAULT_HOLD_MS, ...auditOf(options) };
+    return pick(await ask(MASTER_SERVICE.cancelOperation, request), "canceled", "reason");
+  }
+
+  /** Returns the events of the masters, oldest first. `after` is the id of the last event that the caller has seen. */
+  async events(options?: ClientCallOptions & { readonly after?: number }): Promise<readonly MasterEvent[]> {
+    const request = { after: options?.after ?? 0, limit: 0 };
+    return (await this.#link.ask(options, NAMES.events)(MASTER_SERVICE.listEvents, request)).events.map(eventFromWire);
+  }
+
+  /** Closes the connections. Open calls end with outcome `unknown`. */
+  close(): void {
+    this.#link.calls.close();
+  }
+
+  async #hold(ask: Ask, shard: ShardRef, hold: { readonly durationMs: number }): Promise<ShardHold> {
+    const shardId = await idOfShard(ask, shard);
+    const { holdUntilMs } = await ask(MASTER_SERVICE.holdShard, { shardId, ...hold });
+    return { shardId, holdUntilMs };
+  }
+
+  async #changeMasters(action: string, raftAddress: string, options: OrderOptions | undefined): Promise<MasterChange> {
+    const request = { action, raftAddress, ...orderOf(options) };
+    const reply = await this.#link.order(options, NAMES.order)(MASTER_SERVICE.changeMasters, request);
+    return pick(reply, "replicaId", "changed", "plan");
+  }
+
+  async #setHosts(
+    hosts: readonly string[],
+    change: { readonly wanted: string; readonly durationMs?: number },
+    options: HostOrderOptions | undefined,
+  ): Promise<readonly string[]> {
+    const ask = this.#link.order(options, change.durationMs === undefined ? NAMES.hosts : NAMES.maintenance);
+    const hostIds = await hostIdsOf(ask, hosts);
+    const request = { hostIds, ...change, force: options?.force === true, ...orderOf(options) };
+    return (await ask(MASTER_SERVICE.setHostState, request)).plan;
+  }
+}
+
+function workLimitsOf(wire: { readonly [Name in keyof WorkLimits]?: number | null } | null | undefined): WorkLimits {
+  return {
+    copies: wire?.copies ?? 0,
+    copiesPerHost: wire?.copiesPerHost ?? 0,
+    restartsPerHost: wire?.restartsPerHost ?? 0,
+    requestsPerHost: wire?.requestsPerHost ?? 0,
+    snapshotBytesPerSecond: wire?.snapshotBytesPerSecond ?? 0,
+  };
+}
+
+/** The fields of a change that are given. */
+function changeOf(options: ChangeShardOptions) {
+  const { name, voters, nonVoters: nonVotings, witnesses, place } = options;
+  const placement = place === undefined ? undefined : [...place];
+  const given = Object.entries({ name, voters, nonVotings, witnesses, placement }).filter(([, v]) => v !== undefined);
+  const fields = given.map(([field]) => field);
+  return { ...Object.fromEntries(given), fields, force: options.force === true, ...orderOf(options) };
+}
+
+/** Key by which `watchShards` detects changes. It omits the applied index, which changes all the time. */
+function shownOf(shard: ManagedShard): string {
+  return JSON.stringify({ ...shard, replicas: shard.replicas.map((replica) => ({ ...replica, applied: 0 })) });
+}

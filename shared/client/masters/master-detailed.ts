@@ -1,0 +1,200 @@
+/** `MasterClient.detailed`. The methods of MasterClient with the same names call these, and return a part. */
+
+import { pick } from "../../codec/pick.js";
+import type { ShardId } from "../../types/ids.js";
+import { appWith } from "../../types/storage.js";
+import { MASTER_SERVICE } from "../../wire/index.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import {
+  hostFromWire,
+  hostIdsOf,
+  keyspaceFromWire,
+  type ManagedHost,
+  type ManagedKeyspace,
+  type ManagedShard,
+  membersToWire,
+  shardFromWire,
+} from "./index.js";
+import { idOfShard, idsOfShards, type MasterLink, orderOf, pollOf } from "./master-link.js";
+import { checkCount, invalid, NAMES } from "./master-options.js";
+import type {
+  BackupStatus,
+  CertificateEnd,
+  CertificateStatus,
+  CreateKeyspaceOptions,
+  CreateShardOptions,
+  DetailedStatus,
+  EndedBackup,
+  MoveReplicaOptions,
+  OrderOptions,
+  ReplicaMove,
+  RescuePlan,
+  RestoreShardsOptions,
+  ShardRef,
+  WaitOptions,
+} from "./master-types.js";
+
+/** A result with the description of what will happen. */
+export type Planned<Result> = Readonly<Result & { plan: readonly string[] }>;
+
+/** Each method does the same as that of MasterClient, and resolves to the masters' whole answer. */
+export class DetailedMasterCalls {
+  readonly #link: MasterLink;
+
+  /** @internal */
+  constructor(link: MasterLink) {
+    this.#link = link;
+  }
+
+  /** Also has the spare masters, the feature level and the state of the scrub. */
+  async status(options?: ClientCallOptions): Promise<DetailedStatus> {
+    const s = await this.#link.ask(options)(MASTER_SERVICE.status, {});
+    return {
+      ...pick(s, "deploymentId", "version", "replicaId", "leaderId", "term", "busConnected", "mode", "reason", "hosts"),
+      ...pick(s, "shards", "shardsDegraded", "shardsUnavailable", "operationsOpen", "featureLevel", "downAfterMs"),
+      ...pick(s, "featureLevelNotes", "scrub", "controlSignatures", "lineage", "configChangeIndex", "replacement"),
+      ...(s.backup && { backup: backupFromWire(s.backup) }),
+      ...(s.certificates && { certificates: certificatesFromWire(s.certificates) }),
+      unverifiedSenders: s.unverifiedSenders.map((sender) => pick(sender, "sender", "reason")),
+      stalledReplicas: s.stalledReplicas,
+      keyspaces: s.keyspaces.map((k) => pick(k, "name", "shards", "shardsReported", "objects", "failing", "problems")),
+      spares: s.spares.map((spare) => pick(spare, "raftAddress", "state")),
+      masters: s.masters.map((m) => ({
+        ...pick(m, "replicaId", "raftAddress", "apiAddress", "isLeader", "reachable", "version", "featureLevel"),
+        ...pick(m, "startedAtMs", "role", "lagEntries"),
+      })),
+    };
+  }
+
+  /** `revision` is that of the masters' state. */
+  async hosts(options?: ClientCallOptions): Promise<Readonly<{ hosts: readonly ManagedHost[]; revision: number }>> {
+    const { hosts, revision } = await this.#link.ask(options)(MASTER_SERVICE.listHosts, {});
+    return { hosts: hosts.map(hostFromWire), revision };
+  }
+
+  /** `revision` is that of the masters' state when the last shards were read. */
+  async shards(
+    options?: ClientCallOptions & { readonly unhealthy?: boolean; readonly host?: string },
+  ): Promise<Readonly<{ shards: readonly ManagedShard[]; revision: number }>> {
+    const ask = this.#link.ask(options, NAMES.shards);
+    const [hostId = ""] = options?.host === undefined ? [] : await hostIdsOf(ask, [options.host]);
+    const shards: ManagedShard[] = [];
+    for (let afterShardId = 0; ; ) {
+      const request = { unhealthyOnly: options?.unhealthy === true, hostId, afterShardId };
+      const page = await ask(MASTER_SERVICE.listShards, request);
+      for (const shard of page.shards) shards.push(shardFromWire(shard));
+      if (page.nextShardId === 0) return { shards, revision: page.revision };
+      afterShardId = page.nextShardId;
+    }
+  }
+
+  /** `created` is false if the key was used before. A dry run describes the placement. */
+  async createShards(
+    count: number,
+    options: CreateShardOptions & Pick<OrderOptions, "dryRun">,
+  ): Promise<Planned<{ shardIds: readonly ShardId[]; created: boolean; key: string }>> {
+    const { app, key = crypto.randomUUID(), name = "" } = options;
+    if (!Number.isSafeInteger(count) || count < 1) invalid(`count is ${count}, expected a number from 1 on`);
+    const ask = this.#link.order(options, { ...NAMES.createShard, dryRun: true });
+    const request = { key, app, name, count, ...membersToWire(options), dryRun: options.dryRun === true };
+    return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };
+  }
+
+  /** `deleted` is false in a dry run. */
+  async deleteShard(shard: ShardRef, options?: OrderOptions): Promise<Planned<{ shardId: ShardId; deleted: boolean }>> {
+    const ask = this.#link.order(options, NAMES.order);
+    const shardId = await idOfShard(ask, shard);
+    const { deleted, plan } = await ask(MASTER_SERVICE.deleteShard, { shardId, ...orderOf(options) });
+    return { shardId, deleted, plan };
+  }
+
+  /** `replicaId` is the replica that leaves. */
+  async moveReplica(
+    shard: ShardRef,
+    options: MoveReplicaOptions,
+  ): Promise<ReplicaMove & Readonly<{ shardId: ShardId; replicaId: number }>> {
+    const ask = this.#link.order(options, NAMES.moveReplica);
+    const [fromHostId = "", toHostId = ""] = await hostIdsOf(ask, [options.from, options.to]);
+    const shardId = await idOfShard(ask, shard);
+    const request = { shardId, fromHostId, toHostId, force: options.force === true, ...orderOf(options) };
+    return { shardId, ...pick(await ask(MASTER_SERVICE.moveReplica, request), "replicaId", "operationId", "plan") };
+  }
+
+  /** `leads` is false only in a dry run. */
+  async moveLeader(
+    shard: ShardRef,
+    host: string,
+    options?: OrderOptions & WaitOptions<Readonly<{ shardId: ShardId; replicaId: number }>>,
+  ): Promise<Planned<{ shardId: ShardId; replicaId: number; hostId: string; leads: boolean }>> {
+    this.#link.order(options, { ...NAMES.order, ...NAMES.wait });
+    const ask = this.#link.ask(pollOf(options));
+    const [hostId = ""] = await hostIdsOf(ask, [host]);
+    const shardId = await idOfShard(ask, shard);
+    const { replicaId, leads, plan } = await ask(MASTER_SERVICE.moveLeader, { shardId, hostId, ...orderOf(options) });
+    const result = { shardId, replicaId, hostId, leads, plan };
+    if (leads || options?.dryRun === true) return result;
+    return await this.#link.until(options, async () => {
+      const { leaderReplicaId } = await ask(MASTER_SERVICE.getShard, { shardId });
+      if (leaderReplicaId === replicaId) return { done: { ...result, leads: true } };
+      await options?.onProgress?.({ shardId, replicaId });
+      return { waits: `replica ${leaderReplicaId} leads` };
+    });
+  }
+
+  /** `index` and `exportedAtMs` are those of a shard's export. Later writes are lost. */
+  async restoreShards(
+    options: RestoreShardsOptions,
+  ): Promise<RescuePlan<Readonly<{ index: number; exportedAtMs: number }>>> {
+    const ask = this.#link.order(options, NAMES.restore);
+    const shardIds = await idsOfShards(ask, options.shards, "restore all that are lost");
+    const reply = await ask(MASTER_SERVICE.restoreShards, { directory: options.from, shardIds, ...orderOf(options) });
+    return {
+      shards: reply.shards.map((s) => pick(s, "shardId", "hostId", "operationId", "index", "exportedAtMs")),
+      notNow: reply.notNow.map((reason) => pick(reason, "shardId", "text")),
+      ...pick(reply, "lostHosts", "plan"),
+    };
+  }
+
+  /** `created` is false if the keyspace existed. In a dry run `keyspace` is empty. */
+  async createKeyspace(
+    name: string,
+    options: CreateKeyspaceOptions & Pick<OrderOptions, "dryRun">,
+  ): Promise<Planned<{ keyspace: ManagedKeyspace; created: boolean }>> {
+    const ask = this.#link.order(options, { ...NAMES.createKeyspace, dryRun: true });
+    checkCount("shards", options.shards, 1);
+    const { shards = 0, existingShards = [] } = options;
+    const app = appWith(options.app, options.storage);
+    const shardIds = await Promise.all(existingShards.map((shard) => idOfShard(ask, shard)));
+    const request = { name, app, ...membersToWire(options), shards, shardIds, dryRun: options.dryRun === true };
+    const { keyspace, created, plan } = await ask(MASTER_SERVICE.createKeyspace, request);
+    return { keyspace: keyspaceFromWire(keyspace ?? {}), created, plan };
+  }
+
+  /** `deleted` is false in a dry run. */
+  async deleteKeyspace(
+    name: string,
+    options?: OrderOptions & { readonly deleteShards?: boolean },
+  ): Promise<Planned<{ deleted: boolean }>> {
+    const ask = this.#link.order(options, NAMES.deleteKeyspace);
+    const request = { name, deleteShards: options?.deleteShards === true, ...orderOf(options) };
+    return pick(await ask(MASTER_SERVICE.deleteKeyspace, request), "deleted", "plan");
+  }
+}
+
+type Status = ReturnType<typeof MASTER_SERVICE.status.responseDeserialize>;
+type WireBackups = NonNullable<Status["backup"]>;
+type WireCertificates = NonNullable<Status["certificates"]>;
+
+function backupFromWire(status: WireBackups): BackupStatus {
+  const ended = (backup: WireBackups["last"]): EndedBackup | undefined =>
+    backup ? pick(backup, "id", "masterId", "directory", "startedAtMs", "endedAtMs", "ageMs", "error") : undefined;
+  const fields = pick(status, "text", "needsAttention", "schedule", "dueAtMs", "runningId");
+  return { ...fields, last: ended(status.last), lastComplete: ended(status.lastComplete) };
+}
+
+function certificatesFromWire(status: WireCertificates): CertificateStatus {
+  const end = (one: WireCertificates["ca"]): CertificateEnd =>
+    one ? pick(one, "holder", "expiresAtMs", "daysLeft") : { holder: "", expiresAtMs: 0, daysLeft: 0 };
+  const ends = { certificates: (status.certificates ?? []).map(end), ca: end(status.ca) };
+  return { ...pick(status, "text", "needsAttention", "unknown"), ...ends };
+}

@@ -1,0 +1,96 @@
+/** What all calls of a MasterClient share: the check of their options, their timeouts, and polling. */
+import { OptionCheck } from "../../access/option-check.js";
+import { OpError } from "../../errors.js";
+import type { ShardId } from "../../types/ids.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import { pause } from "../hosts/pause.js";
+import { type Ask, callerName, type MasterCalls, shardIdOf } from "./index.js";
+import { checkOrder, checkQuery, invalid, NAMES } from "./master-options.js";
+import type { AuditOptions, OrderOptions, ShardRef, WaitOptions } from "./master-types.js";
+
+const DEFAULT_TIMEOUT_MS = 10_000;
+const DEFAULT_WAIT_MS = 60_000;
+/** Interval between two polls of the masters. */
+export const POLL_MS = 500;
+
+export class MasterLink {
+  readonly calls: MasterCalls;
+  readonly check = new OptionCheck("MasterClient");
+  readonly timeoutMs: number;
+
+  constructor(calls: MasterCalls, options: { readonly timeoutMs?: number } | undefined) {
+    this.check.names(options, { timeoutMs: true });
+    this.calls = calls;
+    this.timeoutMs = options?.timeoutMs ?? DEFAULT_TIMEOUT_MS;
+  }
+
+  /** Throws DL_ERR_INVALID_ARGUMENT if the order would do something else than its options say. */
+  order(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>>): Ask {
+    checkOrder(this.check, options, names);
+    return this.ask(options, names);
+  }
+
+  ask(options: ClientCallOptions | undefined, names: Readonly<Record<string, true>> = NAMES.call): Ask {
+    checkQuery(this.check, options, names);
+    const { timeoutMs = this.timeoutMs, signal } = options ?? {};
+    return (method, request) => this.calls.call(method, request, { timeoutMs, signal });
+  }
+
+  /** Polls until `look` is done. The masters may have no leader in the meantime. */
+  async until<T>(
+    options: WaitOptions<never> | undefined,
+    look: () => Promise<{ readonly done: T } | { readonly waits: string }>,
+  ): Promise<T> {
+    const { timeoutMs = DEFAULT_WAIT_MS, signal, failFast } = options ?? {};
+    const endMs = performance.now() + timeoutMs;
+    let waits = "no master answered";
+    for (;;) {
+      const found = await (failFast === true ? look() : unlessSilent(look));
+      if (found !== undefined) {
+        if ("done" in found) return found.done;
+        waits = found.waits;
+      }
+      if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
+      if (performance.now() + POLL_MS >= endMs) throw new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms; ${waits}`);
+      await pause(POLL_MS, signal);
+    }
+  }
+}
+
+/** The options for one poll of a wait. */
+export function pollOf(options: WaitOptions<never> | undefined): ClientCallOptions {
+  const { timeoutMs, signal, failFast } = options ?? {};
+  return { ...(timeoutMs === undefined || failFast === true ? {} : { timeoutMs }), ...(signal && { signal }) };
+}
+
+/** Errors that end when a master is available again. */
+const SILENT: readonly string[] = ["DL_ERR_UNREACHABLE", "DL_ERR_NOT_LEADER", "DL_ERR_TIMEOUT", "DL_ERR_WARMING_UP"];
+
+/** Returns undefined while no master answers. */
+export async function unlessSilent<T>(look: () => Promise<T>): Promise<T | undefined> {
+  try {
+    return await look();
+  } catch (error) {
+    if (error instanceof OpError && SILENT.includes(error.code)) return undefined;
+    throw error;
+  }
+}
+
+export async function idOfShard(ask: Ask, shard: ShardRef): Promise<ShardId> {
+  if (typeof shard === "string") return await shardIdOf(ask, shard);
+  return Number.isSafeInteger(shard) && shard > 0 ? shard : invalid(`shard is ${shard}, expected an id or a name`);
+}
+
+/** Refuses an empty list, which the masters would take for all shards. */
+export async function idsOfShards(ask: Ask, shards: readonly ShardRef[] | undefined, all: string): Promise<ShardId[]> {
+  if (shards?.length === 0) invalid(`shards is empty: name some, or leave it out to ${all}`);
+  return await Promise.all((shards ?? []).map((shard) => idOfShard(ask, shard)));
+}
+
+export function auditOf(options: AuditOptions | undefined) {
+  return { reason: options?.reason ?? "", by: options?.by ?? callerName() };
+}
+
+export function orderOf(options: OrderOptions | undefined) {
+  return { ...auditOf(options), dryRun: options?.dryRun === true };
+}

@@ -1,0 +1,124 @@
+/**
+ * Checks the options of MasterClient. An order is refused if it would do something else than its options say. Other
+ * fields that have no effect get a warning.
+ */
+import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
+import { type Names, unknownFields } from "../../codec/option-names.js";
+import { OpError } from "../../errors.js";
+import { isSafeUint } from "../../types/ids.js";
+import type { ShardSelection } from "./index.js";
+import type * as Client from "./master-types.js";
+
+type AnyNames = Readonly<Record<string, true>>;
+
+const MEMBERS: Names<Client.ShardDefaults> = { voters: true, nonVoters: true, witnesses: true, place: true };
+const AUDIT: Names<Client.AuditOptions> = { ...CALL_OPTIONS, reason: true, by: true };
+const ORDER: Names<Client.OrderOptions> = { ...AUDIT, dryRun: true };
+const WAIT: Names<Client.WaitOptions<never>> = { ...CALL_OPTIONS, onProgress: true, failFast: true };
+const FORCED: Names<Client.HostOrderOptions> = { ...ORDER, force: true };
+const CREATE = { ...CALL_OPTIONS, ...MEMBERS, app: true } as const;
+const SELECTION: Names<ShardSelection> = { named: true, app: true, place: true };
+
+export const NAMES = {
+  call: CALL_OPTIONS,
+  wait: WAIT,
+  audit: AUDIT,
+  order: ORDER,
+  members: MEMBERS,
+  hosts: FORCED,
+  maintenance: { ...FORCED, forMs: true },
+  setting: { ...ORDER, reset: true } satisfies Names<Client.SettingOptions>,
+  createShard: { ...CREATE, name: true, key: true } satisfies Names<Client.CreateShardOptions>,
+  createKeyspace: {
+    ...CREATE,
+    storage: true,
+    shards: true,
+    existingShards: true,
+  } satisfies Names<Client.CreateKeyspaceOptions>,
+  changeShard: { ...FORCED, ...MEMBERS, name: true, revision: true } satisfies Names<Client.ChangeShardOptions>,
+  moveReplica: { ...FORCED, from: true, to: true } satisfies Names<Client.MoveReplicaOptions>,
+  restore: { ...ORDER, from: true, shards: true } satisfies Names<Client.RestoreShardsOptions>,
+  recover: { ...ORDER, shards: true, giveUp: true, planHash: true } satisfies Names<Client.RecoverShardsOptions>,
+  confirm: { ...ORDER, deploymentId: true, lineage: true } satisfies Names<Client.ConfirmRecoveryOptions>,
+  backup: { ...CALL_OPTIONS, to: true, keep: true, mastersOnly: true } satisfies Names<Client.BackupOptions>,
+  scrub: { ...AUDIT, ...WAIT, shards: true } satisfies Names<Client.ScrubOptions>,
+  adoptShard: { ...ORDER, name: true },
+  holdShard: { ...AUDIT, forMs: true },
+  acknowledge: { ...AUDIT, undo: true },
+  cancel: { ...AUDIT, holdMs: true },
+  plan: { ...CALL_OPTIONS, shard: true, dryRun: true },
+  changeKeyspace: { ...FORCED, ...MEMBERS } satisfies Names<Client.ChangeShardsOptions>,
+  deleteKeyspace: { ...ORDER, deleteShards: true },
+  shards: { ...CALL_OPTIONS, unhealthy: true, host: true },
+  operations: { ...CALL_OPTIONS, shard: true, finished: true },
+  events: { ...CALL_OPTIONS, after: true },
+  limits: {
+    copies: true,
+    copiesPerHost: true,
+    restartsPerHost: true,
+    requestsPerHost: true,
+    snapshotBytesPerSecond: true,
+  } satisfies Names<Client.WorkLimits>,
+} as const;
+
+const SWITCHES: ReadonlySet<string> = new Set([
+  "force",
+  "reset",
+  "deleteShards",
+  "unhealthy",
+  "finished",
+  "undo",
+  "mastersOnly",
+  "failFast",
+]);
+
+/** The lowest value of each count. Where it is 1, the protocol would take 0 for a value that is not given. */
+const COUNTS: ReadonlyMap<string, number> = new Map([
+  ...["nonVoters", "witnesses", "voters", "snapshotBytesPerSecond", "keep", "holdMs"].map((name) => [name, 0] as const),
+  ...["copies", "copiesPerHost", "restartsPerHost", "requestsPerHost", "revision"].map((name) => [name, 1] as const),
+]);
+
+export function checkQuery(check: OptionCheck, options: object | undefined, names: AnyNames): void {
+  check.names(options, names);
+  for (const [name, value] of Object.entries(options ?? {})) {
+    if (names[name] !== true || !SWITCHES.has(name) || !value || value === true) continue;
+    check.ignores(`${name}, which is a ${typeof value}, expected true or false`);
+  }
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function checkOrder(check: OptionCheck, options: object | undefined, names: AnyNames): void {
+  for (const [name, value] of Object.entries(options ?? {})) {
+    const isKnown = names[name] === true;
+    // Whoever asks for a dry run must never get the change.
+    if (/^dry[-_]?run$/i.test(name) && value && !(isKnown && value === true)) {
+      invalid(names["dryRun"] === true ? `${name} is given, expected dryRun: true` : `${name} is not possible here`);
+    }
+    const least = isKnown ? COUNTS.get(name) : undefined;
+    if (least !== undefined) checkCount(name, value, least);
+    if (isKnown && name === "key" && value === "") invalid("key is empty, expected a text that identifies this call");
+  }
+  checkQuery(check, options, names);
+}
+
+/** Digits in a string pass, as they come from variables. Throws DL_ERR_INVALID_ARGUMENT. */
+export function checkCount(name: string, value: unknown, least: number): void {
+  const number = typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
+  if (value === undefined || value === null || (isSafeUint(number) && number >= least)) return;
+  invalid(`${name} is ${typeof value === "string" ? JSON.stringify(value) : value}, expected an integer from ${least}`);
+}
+
+/** A misspelt field would select more shards than it names. Throws DL_ERR_INVALID_ARGUMENT. */
+export function checkSelection(check: OptionCheck, selection: ShardSelection): void {
+  const given = new Set(Object.entries(selection).flatMap(([name, value]) => (value === undefined ? [] : name)));
+  const selectsAll = Object.keys(SELECTION).every((name) => !given.has(name));
+  for (const { name, meant } of unknownFields("", selection, SELECTION)) {
+    if (!selectsAll && (meant === undefined || given.has(meant))) continue;
+    invalid(`the selection has ${JSON.stringify(name)}, expected ${meant ?? "named, app or place"}`);
+  }
+  check.names(selection, SELECTION);
+}
+
+export function invalid(what: string): never {
+  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+}

@@ -1,0 +1,426 @@
+/** Options and results of MasterClient. Those that planners see, too, are in shared/client/masters/views.ts. */
+
+import type { ShardId } from "../../types/ids.js";
+import type { ObjectStorage } from "../../types/storage.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import type { ManagedShard } from "./index.js";
+
+/** Desired members and placement of a shard. `setShardDefaults` changes the defaults. */
+export interface ShardWish {
+  /** Unique name of the shard. Default: none. */
+  readonly name?: string;
+  /** Number of members that vote and store data. Default 3, which survives the loss of one. */
+  readonly voters?: number;
+  /** Number of members that store data and do not vote. Default 0. */
+  readonly nonVoters?: number;
+  /** Number of members that vote and store no data. Default 0. */
+  readonly witnesses?: number;
+  /** Placement rules, in the syntax of `drumline shard create --place`. */
+  readonly place?: readonly string[];
+}
+
+/** Members and placement of new shards whose creator does not give them. */
+export type ShardDefaults = Required<Omit<ShardWish, "name">>;
+
+/** Options of `createShard`. */
+export interface CreateShardOptions extends ShardWish, ClientCallOptions {
+  /** Name of the app, as the hosts define it. */
+  readonly app: string;
+  /** Idempotency key: a second call with the same key returns the shards of the first. Default: a new key. */
+  readonly key?: string;
+}
+
+/** Options of `createKeyspace`. The members are those of each shard. */
+export interface CreateKeyspaceOptions extends Omit<ShardWish, "name">, ClientCallOptions {
+  /** Name of the app of its shards, as the hosts define it. */
+  readonly app: string;
+  /** Where replicas keep the objects. It can be changed only through a backup. Default "memory". */
+  readonly storage?: ObjectStorage;
+  /** Number of shards, which can never be changed. Default 16. */
+  readonly shards?: number;
+  /** Existing shards that already have the objects, in the order of their slots. Default: new shards. */
+  readonly existingShards?: readonly ShardRef[];
+}
+
+/** Author and reason of a change, for the masters' history. */
+export interface AuditOptions extends ClientCallOptions {
+  readonly reason?: string;
+  /** Default: user and machine of this process. */
+  readonly by?: string;
+}
+
+/** Options of changes that can be tried first. */
+export interface OrderOptions extends AuditOptions {
+  /** Returns the plan without changing anything. Default false. */
+  readonly dryRun?: boolean;
+}
+
+/** Options of `setLimits` and `setShardDefaults`. */
+export interface SettingOptions extends OrderOptions {
+  /** Values that are absent return to those of a new deployment. Default false. */
+  readonly reset?: boolean;
+}
+
+/** Options of `changeShard`. Fields that are absent stay as they are. */
+export interface ChangeShardOptions extends ShardWish, OrderOptions {
+  /** Revision of the shard on which the change is based. The change is refused if the shard has changed since. */
+  readonly revision?: number;
+  /** Accepts a change that leaves placement rules violated. Default false. */
+  readonly force?: boolean;
+}
+
+/** Options of `moveReplica`. */
+export interface MoveReplicaOptions extends OrderOptions {
+  /** The host of the replica, and the one that it moves to: an id, the beginning of one, or a Raft address. */
+  readonly from: string;
+  readonly to: string;
+  /** Accepts a host that shares a machine, a zone or a label with more members. Default false. */
+  readonly force?: boolean;
+}
+
+/** Limits on the concurrent work of the masters, and on the rate of snapshot transfers. */
+export interface WorkLimits {
+  /** Copies of replicas in the deployment, for repairs and for balance. Default 64. */
+  readonly copies: number;
+  /** Copies to one host. Default 8. */
+  readonly copiesPerHost: number;
+  /** Restarts of replicas on one host. Default 64. */
+  readonly restartsPerHost: number;
+  /** Requests to one host. Default 256. */
+  readonly requestsPerHost: number;
+  /** Rate at which each host sends, and receives, snapshots; at least 1,000,000. Default 0: the host's own setting. */
+  readonly snapshotBytesPerSecond: number;
+}
+
+/** Options of `restoreShards`. */
+export interface RestoreShardsOptions extends OrderOptions {
+  /** Directory of one backup, as masters and hosts see it. */
+  readonly from: string;
+  /** Default: all shards whose data is lost. */
+  readonly shards?: readonly ShardRef[];
+}
+
+/** A replica that moves to another host. */
+export interface ReplicaMove {
+  /** For `waitForOperation`; 0 in a dry run, and if a replica is on the new host already. */
+  readonly operationId: number;
+  /** Description of what will happen. */
+  readonly plan: readonly string[];
+}
+
+/** Options of `changeShards`. Fields that are absent stay as they are. */
+export type ChangeShardsOptions = Omit<ChangeShardOptions, "name" | "revision">;
+
+/** Options of changes to hosts. */
+export interface HostOrderOptions extends OrderOptions {
+  /** Continues even if shards lose their quorum, or cannot move to other hosts. Default false. */
+  readonly force?: boolean;
+}
+
+/** Status of the masters, with totals for hosts and shards. */
+export interface MastersStatus {
+  readonly deploymentId: number;
+  /** Replica id of the leading master; 0 if there is none. */
+  readonly leaderId: number;
+  /** "running", "warmingUp", "paused", "observeOnly" or "following". */
+  readonly mode: string;
+  /** Why the masters are in this mode; empty in mode "running". */
+  readonly reason: string;
+  /** Number of hosts in each state. */
+  readonly hosts: Readonly<Record<string, number>>;
+  readonly shards: number;
+  readonly shardsDegraded: number;
+  readonly shardsUnavailable: number;
+  readonly operationsOpen: number;
+  readonly featureLevel: number;
+  readonly masters: readonly {
+    readonly replicaId: number;
+    readonly apiAddress: string;
+    readonly isLeader: boolean;
+    readonly reachable: boolean;
+    readonly version: string;
+  }[];
+}
+
+/** Changes since the previous item. The first item has all shards. */
+export interface ShardChanges {
+  readonly shards: readonly ManagedShard[];
+  readonly removedShardIds: readonly ShardId[];
+}
+
+/** Id or name of a shard. */
+export type ShardRef = ShardId | string;
+
+/** Options of calls that poll the masters. `timeoutMs` limits the whole wait (default 60,000), and may be Infinity. */
+export interface WaitOptions<Progress> extends ClientCallOptions {
+  /** Called and awaited after each poll. */
+  readonly onProgress?: (progress: Progress) => unknown;
+  /** Rejects when a poll gets no answer within the client's timeout, instead of polling again. Default false. */
+  readonly failFast?: boolean;
+}
+
+/** Members that are `left` on hosts, `from` those at the start of their drain. `remainingMs` is 0 if unknown. */
+export interface DrainProgress {
+  readonly left: number;
+  readonly from: number;
+  readonly remainingMs: number;
+}
+
+/** A backup of all shards that has ended. Times are in milliseconds since 1970. */
+export interface EndedBackup {
+  readonly id: string;
+  /** Replica id of the master that made it. */
+  readonly masterId: number;
+  /** "" for a download. */
+  readonly directory: string;
+  readonly startedAtMs: number;
+  readonly endedAtMs: number;
+  /** Time since its end, by the clock of the master. */
+  readonly ageMs: number;
+  /** Why it is not complete; "" if it is. */
+  readonly error: string;
+}
+
+/** The result of the last backup of all shards, and when the next one is due. */
+export interface BackupStatus {
+  /** All of the fields below, for people. */
+  readonly text: string;
+  /** The last backup has failed, or a scheduled one is more than six hours late. */
+  readonly needsAttention: boolean;
+  /** The setting `backupSchedule`; "" if no backups are scheduled. */
+  readonly schedule: string;
+  /** The first scheduled time whose backup has not ended; 0 if there is none. */
+  readonly dueAtMs: number;
+  /** "" if no backup runs. */
+  readonly runningId: string;
+  readonly last: EndedBackup | undefined;
+  readonly lastComplete: EndedBackup | undefined;
+}
+
+/** When one certificate expires. */
+export interface CertificateEnd {
+  /** "master" with its replica id, "host" with its id, or "CA". */
+  readonly holder: string;
+  readonly expiresAtMs: number;
+  /** Whole days; below 0 if it has expired. */
+  readonly daysLeft: number;
+}
+
+/** When the certificates of masters and hosts expire, and their CA. */
+export interface CertificateStatus {
+  /** All of the fields below, for people. */
+  readonly text: string;
+  /** A certificate or the CA has less than 21 days left. */
+  readonly needsAttention: boolean;
+  /** The first to expire comes first. */
+  readonly certificates: readonly CertificateEnd[];
+  /** The first to expire of the CAs that have signed them. */
+  readonly ca: CertificateEnd;
+  /** Holders that have not reported: they are silent, or older than version 0.4. */
+  readonly unknown: readonly string[];
+}
+
+/** The status with all that the answering master knows. Values that its version does not report are 0 or empty. */
+export interface DetailedStatus extends MastersStatus {
+  /** Version and replica id of the answering master, and whether it is connected to NATS. */
+  readonly version: string;
+  readonly replicaId: number;
+  readonly busConnected: boolean;
+  /** Of the masters' own shard. The lineage increases with each recovery. */
+  readonly term: number;
+  readonly lineage: number;
+  readonly configChangeIndex: number;
+  /** Time of silence after which a host is replaced. */
+  readonly downAfterMs: number;
+  /** Hosts that hold the next feature level back, or are too old for the present one. */
+  readonly featureLevelNotes: readonly string[];
+  /** Progress of the last comparison of states. */
+  readonly scrub: string;
+  /** Lines that name the replicas that run, but are stalled, slow or stuck. At most ten are named. */
+  readonly stalledReplicas?: readonly string[];
+  /** "accept" or "require"; empty without a certificate. */
+  readonly controlSignatures: string;
+  /** Senders of control messages without a valid signature in the last minute. */
+  readonly unverifiedSenders: readonly { readonly sender: string; readonly reason: string }[];
+  /** `state` is "ready", "silent", "joining" or "voter". */
+  readonly spares: readonly { readonly raftAddress: string; readonly state: string }[];
+  /** What the replacement of a master by a spare waits for. */
+  readonly replacement: string;
+  /** Absent before version 0.4. */
+  readonly backup?: BackupStatus | undefined;
+  /** Absent without certificates, and before version 0.4. */
+  readonly certificates?: CertificateStatus | undefined;
+  /** The objects of each keyspace. The figures cover `shardsReported` shards: hosts of version 0.2 report none. */
+  readonly keyspaces: readonly {
+    readonly name: string;
+    readonly shards: number;
+    readonly shardsReported: number;
+    readonly objects: number;
+    /** Alarms and messages whose last run has thrown. */
+    readonly failing: number;
+    /** What fails, waits or is nearly full, one sentence each. */
+    readonly problems: readonly string[];
+  }[];
+  readonly masters: readonly (MastersStatus["masters"][number] & {
+    readonly raftAddress: string;
+    /** "voter", or "nonVoting" while it catches up. */
+    readonly role: string;
+    readonly lagEntries: number;
+    readonly featureLevel: number;
+    readonly startedAtMs: number;
+  })[];
+}
+
+/** Why something is not done for a shard; for all shards if `shardId` is 0. */
+export interface ShardReason {
+  readonly shardId: ShardId;
+  readonly text: string;
+}
+
+/** What the masters do at present, and what they do not do. */
+export interface MastersPlan {
+  /** `shardId` is 0 and `hostId` is empty if the action concerns none. */
+  readonly actions: readonly {
+    readonly shardId: ShardId;
+    readonly hostId: string;
+    readonly kind: string;
+    readonly reason: string;
+  }[];
+  readonly notDone: readonly ShardReason[];
+  /** The shards with something to report. */
+  readonly shards: readonly {
+    readonly shardId: ShardId;
+    readonly health: string;
+    /** Number of members that may fail before the quorum is lost. */
+    readonly margin: number;
+    readonly doing: string;
+    readonly waiting: string;
+  }[];
+  readonly healthyShards: number;
+}
+
+/** `holdUntilMs` is in milliseconds since 1970; 0 if the shard is not held. */
+export interface ShardHold {
+  readonly shardId: ShardId;
+  readonly holdUntilMs: number;
+}
+
+/** Options of `scrub`. */
+export interface ScrubOptions extends AuditOptions, WaitOptions<Pick<ScrubResult, "checked" | "total">> {
+  /** Default: all shards. */
+  readonly shards?: readonly ShardRef[];
+}
+
+/** Numbers of shards in a comparison of states, and the shards that are not known to be equal. */
+export interface ScrubResult {
+  readonly total: number;
+  readonly checked: number;
+  readonly equal: number;
+  /** False if the comparison was broken off. */
+  readonly whole: boolean;
+  readonly findings: readonly (ShardReason & {
+    /** "unchecked", "diverged" (a minority differs) or "poisoned" (there is no majority). */
+    readonly verdict: string;
+    /** Log index of the comparison, and the replicas that differ from the majority. */
+    readonly index: number;
+    readonly replicaIds: readonly number[];
+  })[];
+}
+
+/** Options of `recoverShards`. */
+export interface RecoverShardsOptions extends OrderOptions {
+  /** Default: all shards that have lost their quorum. The default `survivor` is the replica with the longest log. */
+  readonly shards?: readonly { readonly shard: ShardRef; readonly survivor?: number }[];
+  /**
+   * Hosts, by id or name, whose replicas count as lost even though they are known to run. Without it, a shard with such
+   * a replica is refused.
+   */
+  readonly giveUp?: readonly string[];
+  /** From a dry run. Nothing is done if the plan has changed since. */
+  readonly planHash?: string;
+}
+
+/** What a recovery or a restore does with its shards. */
+export interface RescuePlan<Shard> {
+  /** Description of what will happen, and of what is lost. */
+  readonly plan: readonly string[];
+  /** Silent hosts that count as lost afterwards. */
+  readonly lostHosts: readonly string[];
+  readonly notNow: readonly ShardReason[];
+  /** Each shard continues on `hostId`. `operationId` is 0 in a dry run. */
+  readonly shards: readonly (Shard & {
+    readonly shardId: ShardId;
+    readonly hostId: string;
+    readonly operationId: number;
+  })[];
+}
+
+/** Result of `recoverShards`. */
+export interface RecoveryPlan
+  extends RescuePlan<{
+    readonly name: string;
+    /** The survivor that continues. */
+    readonly replicaId: number;
+    /** Whether acknowledged writes may be lost, and how many entries certainly are. */
+    readonly mayLose: boolean;
+    readonly knownLost: number;
+    readonly survivors: readonly {
+      readonly replicaId: number;
+      readonly hostId: string;
+      readonly lastIndex: number;
+      readonly lastTerm: number;
+      readonly applied: number;
+    }[];
+    readonly lost: readonly { readonly replicaId: number; readonly hostId: string; readonly why: string }[];
+  }> {
+  readonly planHash: string;
+}
+
+/** Options of `backup`. */
+export interface BackupOptions extends ClientCallOptions {
+  /** Absolute path on the leading master. Each backup gets a directory below it. */
+  readonly to: string;
+  /** Number of complete backups to keep. Default 0: all. */
+  readonly keep?: number;
+  /** Backs up only the masters' state. Default false. */
+  readonly mastersOnly?: boolean;
+}
+
+/** Result of `backup`. It is complete if `failed` is 0. */
+export interface Backup {
+  readonly directory: string;
+  /** `checked`: the export was read again and is valid. Otherwise `error` says why not. */
+  readonly entries: readonly {
+    readonly shardId: ShardId;
+    readonly index: number;
+    readonly hostId: string;
+    readonly checked: boolean;
+    readonly error: string;
+  }[];
+  readonly failed: number;
+  /** Older backups that were removed. */
+  readonly pruned: readonly string[];
+  /** What a restore of this backup may get wrong. */
+  readonly warnings: readonly string[];
+}
+
+/** A master that is added or removed. `changed` is false if nothing had to be done, and in a dry run. */
+export interface MasterChange {
+  readonly replicaId: number;
+  readonly changed: boolean;
+  readonly plan: readonly string[];
+}
+
+/** Options of `confirmRecovery`. Both numbers come from a dry run; nothing is changed unless they still match. */
+export interface ConfirmRecoveryOptions extends OrderOptions {
+  readonly deploymentId?: number;
+  readonly lineage?: number;
+}
+
+/** Result of `confirmRecovery`. `confirmed` is false if there was nothing to confirm, and in a dry run. */
+export interface MastersRecovery {
+  readonly deploymentId: number;
+  readonly lineage: number;
+  readonly confirmed: boolean;
+  readonly plan: readonly string[];
+}

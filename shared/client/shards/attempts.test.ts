@@ -1,0 +1,90 @@
+/** Tests the time that each attempt of a call gets. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { HANG_MS } from "../../../test/kit/wait.js";
+import { OpError } from "../../errors.js";
+import { BacklogError, SilenceError } from "../hosts/call-stream.js";
+import type { HostClient } from "../hosts/host-client.js";
+import { isElsewhere } from "../hosts/retry.js";
+import { Attempts, type Hosts } from "./attempts.js";
+import { SilentHosts } from "./silent-hosts.js";
+
+const HOSTS: Hosts = {
+  isClosed: () => false,
+  epoch: () => 0,
+  forwarders: () => [],
+  silenceOf: () => undefined,
+  onTimeout() {},
+  of: () => [{ address: "a" } as HostClient],
+  onAnswer() {},
+  onUnreachable() {},
+  forget() {},
+};
+
+/** The time limits of the attempts of a call that fails with these errors, and then succeeds. */
+async function limitsOf(errors: readonly OpError[], limitMs: number): Promise<number[]> {
+  const limits: number[] = [];
+  const call = async (_: HostClient, timeoutMs: number): Promise<void> => {
+    const error = errors[limits.push(timeoutMs) - 1];
+    if (error !== undefined) throw error;
+  };
+  await new Attempts(HOSTS, 1, undefined, { call, again: () => true, limitMs }).run(100 * HANG_MS);
+  return limits;
+}
+
+test("a call that the client's own queue refuses may wait twice as long the next time", async () => {
+  const errors = [new BacklogError(), new OpError("DL_ERR_TIMEOUT"), new BacklogError()];
+  assert.deepEqual(await limitsOf(errors, 2_000), [2_000, 4_000, 4_000, 8_000]);
+});
+
+test("such a call keeps half of its time for another host", async () => {
+  const [, second = 0] = await limitsOf([new BacklogError()], 40 * HANG_MS);
+  assert.ok(second > 40 * HANG_MS && second <= 50 * HANG_MS, String(second));
+});
+
+test("a host that is not reached gets the call through the others in turn, until one can forward", async () => {
+  const hosts = ["a", "old", "new"].map((address) => ({ address }) as HostClient);
+  const tried: string[] = [];
+  const call = async ({ address }: HostClient): Promise<string> => {
+    throw address === "a"
+      ? new OpError("DL_ERR_UNREACHABLE", "a", { outcome: "rejected" })
+      : new OpError("DL_ERR_NOT_LEADER");
+  };
+  const forward = async (forwarder: HostClient, address: string): Promise<string> => {
+    tried.push(`${forwarder.address} to ${address}`);
+    if (forwarder.address === "old") throw new OpError("DL_ERR_NOT_IMPLEMENTED");
+    return "done";
+  };
+  const known = { ...HOSTS, of: () => hosts, forwarders: () => hosts };
+  assert.equal(await new Attempts(known, 2, undefined, { call, forward, again: isElsewhere }).run(HANG_MS), "done");
+  assert.deepEqual(tried, ["old to a", "new to a"]);
+});
+
+test("after one silent host, a command goes only to a host that has answered a ping", async () => {
+  const pinged: string[] = [];
+  const hosts = ["a", "b", "c"].map((address) => {
+    const liveness = { check: async () => void pinged.push(address) };
+    return { address, connection: { liveness } } as unknown as HostClient;
+  });
+  const silenceOf = ({ address }: HostClient) =>
+    address === "b" && pinged.includes("b")
+      ? new OpError("DL_ERR_UNREACHABLE", "b", { outcome: "rejected" })
+      : undefined;
+  const silent = new SilentHosts();
+  const sent: string[] = [];
+  await new Attempts({ ...HOSTS, of: () => hosts, silenceOf }, 1, undefined, {
+    call: async ({ address }) => {
+      if (sent.push(address) === 1) throw new SilenceError({ isAnswered: false });
+    },
+    onError: (address, error) => silent.note(address, error),
+    needsCheck: (address) => silent.needsCheck(address),
+    again: () => true,
+  }).run(HANG_MS);
+  assert.deepEqual(
+    [pinged, sent],
+    [
+      ["b", "c"],
+      ["a", "c"],
+    ],
+  );
+});

@@ -1,0 +1,290 @@
+/**
+ * The attempts of one call of a ShardClient: rounds over the hosts of a shard, with a pause after each round. A silent
+ * host is skipped. What was meant for a host that this client cannot reach goes through another one.
+ *
+ * Every call passes through here, and under overload most of them are refused. So the steps are callbacks: creating or
+ * throwing an error costs more than a whole call.
+ */
+import { performance } from "node:perf_hooks";
+import { isOpError, OpError } from "../../errors.js";
+import type { ShardId } from "../../types/ids.js";
+import { BacklogError } from "../hosts/call-stream.js";
+import type { HostClient } from "../hosts/host-client.js";
+import type { ReadFrom } from "../hosts/host-order.js";
+import { isOfShard } from "../hosts/retry.js";
+
+/** Pause between two rounds over all hosts. Doubles after each round. */
+const PAUSE_MS = 20;
+const PAUSE_MAX_MS = 500;
+/**
+ * Pause after a "busy" answer. Doubles after each one, with up to as much again at random: clients that retry at the
+ * same time would keep the shard busy.
+ */
+const BUSY_PAUSE_MS = 50;
+const BUSY_PAUSE_MAX_MS = 1_000;
+/** After a "busy" answer, only every fourth round also tries the other hosts, in case only the first host is busy. */
+const BUSY_ROUNDS = 4;
+
+export interface Attempt<T> {
+  /** Rejects instead of throwing. */
+  call(host: HostClient, timeoutMs: number): Promise<T>;
+  /**
+   * Makes the call on the host at `address`, through `forwarder`. Without it, the call is one that a host without a
+   * replica forwards by itself.
+   */
+  forward?(forwarder: HostClient, address: string, timeoutMs: number): Promise<T>;
+  /** Returns the shard for the next round. Default: the same one. */
+  locate?(): ShardId;
+  again(error: OpError): boolean;
+  onAnswer?(answer: T): void;
+  onError?(address: string, error: unknown): void;
+  /** Turns the last error into that of the whole call. */
+  explain?(error: unknown): unknown;
+  /** False for a host that is skipped in this round. */
+  allows?(address: string): boolean;
+  /** True for a host that must answer a ping before it gets the call. */
+  needsCheck?(address: string): boolean;
+  /** Default: the leader first. */
+  readonly from?: ReadFrom;
+  /** Share of the remaining time that one host gets while there are others to try. Default 1. */
+  readonly share?: number;
+  /** Time limit of each attempt. It grows for a call that does not get through the client's own queue in this time. */
+  readonly limitMs?: number;
+  /** Time limit of the first attempt, if there are other hosts. */
+  readonly firstMs?: number;
+}
+
+/** The client's knowledge of hosts, which all its calls share. */
+export interface Hosts {
+  isClosed(): boolean;
+  /** Rises when the client moves to another deployment. */
+  epoch(): number;
+  /** The hosts of a shard, in the order in which to try them. */
+  of(shardId: ShardId, from: ReadFrom): readonly HostClient[] | Promise<readonly HostClient[]>;
+  /** The hosts that can forward a call: those of `hosts` that seem reachable, and one that need not have a replica. */
+  forwarders(hosts: readonly HostClient[]): readonly HostClient[];
+  /** The error for a host that does not even answer pings. */
+  silenceOf(host: HostClient): OpError | undefined;
+  onAnswer(shardId: ShardId, address: string, from: ReadFrom): void;
+  onUnreachable(address: string): void;
+  onTimeout(shardId: ShardId, address: string): void;
+  /** No host served the shard, so its addresses may be outdated. */
+  forget(shardId: ShardId): void;
+}
+
+export class Attempts<T> {
+  readonly #hosts: Hosts;
+  readonly #epoch: number;
+  #shardId: ShardId;
+  readonly #signal: AbortSignal | undefined;
+  readonly #attempt: Attempt<T>;
+  readonly #from: ReadFrom;
+  #resolve: (answer: T) => void = ignore;
+  #reject: (error: unknown) => void = ignore;
+  #endMs = 0;
+  #last: OpError | undefined;
+  #rounds = 0;
+  #busyRounds = 0;
+  /** Attempts that ended in this client's queue. */
+  #backlogs = 0;
+  /** State of the current round. `#isBusy`: a host was busy. `#isDenied`: every host so far denied access. */
+  #isBusy = false;
+  #isDenied = false;
+  /** Hosts that were not reached in this round. */
+  #unreached = 0;
+
+  constructor(hosts: Hosts, shardId: ShardId, signal: AbortSignal | undefined, attempt: Attempt<T>) {
+    this.#hosts = hosts;
+    this.#epoch = hosts.epoch();
+    this.#shardId = shardId;
+    this.#signal = signal;
+    this.#attempt = attempt;
+    this.#from = attempt.from ?? "leader";
+  }
+
+  run(timeoutMs: number): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      const { explain } = this.#attempt;
+      this.#reject = explain === undefined ? reject : (error) => reject(explain(error));
+      this.#endMs = performance.now() + timeoutMs;
+      this.#beginRound(timeoutMs);
+    });
+  }
+
+  #beginRound(leftMs: number): void {
+    if (this.#endIfOver(leftMs)) return;
+    this.#isBusy = false;
+    this.#isDenied = true;
+    this.#unreached = 0;
+    try {
+      if (this.#rounds > 0) this.#shardId = this.#attempt.locate?.() ?? this.#shardId;
+      const hosts = this.#hosts.of(this.#shardId, this.#from);
+      if (hosts instanceof Promise) hosts.then((found) => this.#ask(found, 0, this.#leftMs())).catch(this.#reject);
+      else this.#ask(hosts, 0, leftMs);
+    } catch (error) {
+      this.#reject(error);
+    }
+  }
+
+  #ask(hosts: readonly HostClient[], i: number, leftMs: number, isChecked = false): void {
+    const host = hosts[i];
+    // Other hosts would only forward to the same busy leader.
+    if (host === undefined || (this.#isBusy && (this.#busyRounds + 1) % BUSY_ROUNDS !== 0)) {
+      this.#endRound(hosts, i, leftMs);
+      return;
+    }
+    if (this.#endIfOver(leftMs)) return;
+    const attempt = this.#attempt;
+    if (attempt.allows?.(host.address) === false) {
+      this.#isDenied = false;
+      this.#ask(hosts, i + 1, leftMs);
+      return;
+    }
+    const silence = this.#hosts.silenceOf(host);
+    if (silence !== undefined) this.#onError(hosts, i, silence, false);
+    else if (!isChecked && attempt.needsCheck?.(host.address) === true) {
+      void host.connection.liveness.check(leftMs).then(() => this.#ask(hosts, i, this.#leftMs(), true));
+    } else {
+      const givenMs = this.#givenMs(hosts, i, leftMs);
+      attempt.call(host, givenMs).then(
+        (answer) => this.#onAnswer(host, answer),
+        (error: unknown) => {
+          if (isUnreached(error)) this.#hosts.onUnreachable(host.address);
+          this.#onError(hosts, i, error, givenMs >= leftMs);
+        },
+      );
+    }
+  }
+
+  #endRound(hosts: readonly HostClient[], asked: number, leftMs: number): void {
+    const isCutOff = asked > 0 && this.#unreached === asked && this.#attempt.forward === undefined;
+    const outsider = isCutOff ? this.#hosts.forwarders(hosts).find((host) => !hosts.includes(host)) : undefined;
+    if (outsider !== undefined) this.#ask([...hosts, outsider], asked, leftMs);
+    else if (asked > 0 && this.#isDenied) this.#reject(this.#last);
+    else this.#pause();
+  }
+
+  #onAnswer(host: HostClient, answer: T): void {
+    this.#hosts.onAnswer(this.#shardId, host.address, this.#from);
+    this.#attempt.onAnswer?.(answer);
+    this.#resolve(answer);
+  }
+
+  #onError(hosts: readonly HostClient[], i: number, error: unknown, hadAllTime: boolean): void {
+    const host = hosts[i];
+    if (host === undefined || !this.#goesOn(host, error, hadAllTime)) return;
+    if (isUnreached(error)) this.#unreached += 1;
+    // A host that fell silent with the call has probably died, so the others are asked first.
+    const isForwarded = isOpError(error) && error.code === "DL_ERR_UNREACHABLE" && error.outcome === "rejected";
+    if (!isForwarded || !this.#forward(hosts, i, host)) this.#ask(hosts, i + 1, this.#leftMs());
+  }
+
+  /** False if no host can forward the call. Each round takes another one, because it may be cut off, too, or old. */
+  #forward(hosts: readonly HostClient[], i: number, target: HostClient): boolean {
+    const { forward } = this.#attempt;
+    if (forward === undefined) return false;
+    const forwarders = this.#hosts.forwarders(hosts).filter((host) => host !== target);
+    const forwarder = forwarders[(this.#shardId + this.#rounds) % forwarders.length];
+    const leftMs = this.#leftMs();
+    if (forwarder === undefined) return false;
+    if (this.#endIfOver(leftMs)) return true;
+    const givenMs = this.#givenMs(hosts, i, leftMs);
+    forward(forwarder, target.address, givenMs).then(
+      (answer) => this.#onAnswer(target, answer),
+      (error: unknown) => {
+        if (this.#goesOn(target, error, givenMs >= leftMs)) this.#ask(hosts, i + 1, this.#leftMs());
+      },
+    );
+    return true;
+  }
+
+  /** Takes the error of an attempt. False if it has ended the call. */
+  #goesOn({ address }: HostClient, error: unknown, hadAllTime: boolean): boolean {
+    if (this.#endIfMoved()) return false;
+    this.#attempt.onError?.(address, error);
+    if (isOpError(error) && error.code === "DL_ERR_TIMEOUT") this.#hosts.onTimeout(this.#shardId, address);
+    if (this.#mayRetry(error, hadAllTime)) return true;
+    this.#reject(error);
+    return false;
+  }
+
+  #givenMs(hosts: readonly HostClient[], i: number, leftMs: number): number {
+    const { share = 1, firstMs = leftMs } = this.#attempt;
+    const sharedMs = Math.min(leftMs * share, this.#rounds + i === 0 ? firstMs : leftMs);
+    return Math.ceil(Math.min(this.#limitMs(leftMs), i === hosts.length - 1 ? leftMs : sharedMs));
+  }
+
+  /**
+   * The limit includes the wait in this client's queue. If it stayed the same, all calls of a large burst would leave
+   * the queue and join it again every few seconds, at a cost that grows with the square of their number. Half of the
+   * remaining time is kept for another host.
+   */
+  #limitMs(leftMs: number): number {
+    const { limitMs = leftMs } = this.#attempt;
+    return this.#backlogs === 0 ? limitMs : Math.max(limitMs, Math.min(limitMs * 2 ** this.#backlogs, leftMs / 2));
+  }
+
+  #mayRetry(error: unknown, hadAllTime: boolean): boolean {
+    if (!isOpError(error)) return false;
+    if (!this.#attempt.again(error)) return false;
+    if (error instanceof BacklogError) {
+      // A retry would join the same queue with less time, and multiply the overload.
+      if (hadAllTime) return false;
+      this.#backlogs += 1;
+    }
+    // An error of a replica of the shard says more than an error of a host without a replica.
+    if (this.#last === undefined || isOfShard(error) || !isOfShard(this.#last)) this.#last = error;
+    this.#isDenied &&= error.code === "DL_ERR_PERMISSION_DENIED";
+    this.#isBusy ||= error.code === "DL_ERR_SYSTEM_BUSY" && this.#from === "leader";
+    return true;
+  }
+
+  #pause(): void {
+    const pauseMs = this.#isBusy
+      ? Math.min(BUSY_PAUSE_MS * 2 ** this.#busyRounds, BUSY_PAUSE_MAX_MS) * (1 + Math.random())
+      : Math.min(PAUSE_MS * 2 ** this.#rounds, PAUSE_MAX_MS);
+    this.#rounds += 1;
+    this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
+    if (!this.#isBusy) this.#hosts.forget(this.#shardId);
+    setTimeout(() => this.#beginRound(this.#leftMs()), pauseMs);
+  }
+
+  /** No attempt is in progress here, so an abort has the outcome `rejected`. */
+  #endIfOver(leftMs: number): boolean {
+    if (this.#endIfMoved()) return true;
+    if (this.#signal?.aborted === true) this.#reject(new OpError("DL_ERR_ABORTED"));
+    else if (this.#hosts.isClosed()) this.#reject(new OpError("DL_ERR_CLOSED", "the client is closed", REJECTED));
+    else if (leftMs <= 0) {
+      this.#reject(
+        this.#last ?? new OpError("DL_ERR_UNREACHABLE", `no host known for shard ${this.#shardId}`, REJECTED),
+      );
+    } else return false;
+    return true;
+  }
+
+  #endIfMoved(): boolean {
+    if (this.#hosts.epoch() === this.#epoch) return false;
+    this.#reject(movedError());
+    return true;
+  }
+
+  #leftMs(): number {
+    return this.#endMs - performance.now();
+  }
+}
+
+const REJECTED = { outcome: "rejected" } as const;
+
+/** Ends the calls and watches that are open when the client moves to another deployment. */
+export function movedError(): OpError {
+  const what = "the client has moved to another deployment while this call was open";
+  return new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what, { outcome: "unknown" });
+}
+
+/** True if the host of the client's deployment did not answer at its address. */
+function isUnreached(error: unknown): boolean {
+  return isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_DEPLOYMENT_MISMATCH");
+}
+
+function ignore(): void {}

@@ -1,0 +1,380 @@
+/**
+ * ShardClient: finds a host that serves a shard, with a ShardRegistry or a function of the caller. Writes go to the
+ * leader, reads to any replica.
+ *
+ * Invariant: a write is retried only if it was certainly not proposed (`rejected` and another host may accept it).
+ * After an unknown outcome the caller decides. Within a session (`withSession`) writes are retried after unknown
+ * outcomes, too, because a series applies once. Reads are retried after every failure that another host may not have.
+ */
+import { Metadata } from "@grpc/grpc-js";
+import { Access, type ClientAccess } from "../../access/index.js";
+import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
+import { type BytesInput, inputBytes } from "../../codec/input-bytes.js";
+import type { OpError } from "../../errors.js";
+import { FOR_PAGE, type ObjectAnswer, type ObjectCall, type ObjectListing } from "../../objects/port.js";
+import { decodeWatchQuery } from "../../objects/watch-codec.js";
+import type { Index, ShardId } from "../../types/ids.js";
+import type { WatchedValue } from "../../types/watched-value.js";
+import { DEPLOYMENT_KEY } from "../../wire/index.js";
+import { Connection } from "../hosts/connection.js";
+import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
+import { DEFAULT_TIMEOUT_MS, HostLink } from "../hosts/host-link.js";
+import { HostOrder, type ReadFrom } from "../hosts/host-order.js";
+import { isElsewhere } from "../hosts/retry.js";
+import { type Attempt, Attempts, type Hosts, movedError } from "./attempts.js";
+import type { ShardRegistry } from "./shard-registry.js";
+import { ShardSession } from "./shard-session.js";
+import { type OpenWatch, watchShard } from "./shard-watch.js";
+import { SilentHosts } from "./silent-hosts.js";
+import { UnknownName } from "./unknown-name.js";
+
+/**
+ * Returns the gRPC addresses of hosts with a replica of the shard, the leader's first. Called again when an answer
+ * shows that the addresses are outdated.
+ */
+export type Route = (shardId: ShardId) => Promise<readonly string[]>;
+
+/** Options of a read. */
+export interface ShardReadOptions extends ClientCallOptions {
+  /** Reads what the replica has applied so far, however old, without a quorum. Default false: a linearizable read. */
+  readonly stale?: boolean;
+  /**
+   * Allows an answer that is stale by at most this many milliseconds. A replica then needs a quorum only once in this
+   * time. Default 0.
+   */
+  readonly maxAgeMs?: number;
+  /**
+   * Which replica to ask first. `nearest` uses measured round trip times. Default: `nearest` for reads with `stale` or
+   * `maxAgeMs`. For other reads, `random` with a registry, which spreads the load, and `leader` with a `Route`.
+   */
+  readonly from?: ReadFrom;
+}
+
+const WATCH_OPTIONS = { ...CALL_OPTIONS, from: true } as const;
+const READ_OPTIONS = { ...WATCH_OPTIONS, stale: true, maxAgeMs: true } as const;
+
+/** Time limit of one attempt within a session. Retrying is safe there, so the client moves on to another host early. */
+const SESSION_ATTEMPT_MS = 2_000;
+
+/**
+ * Proposes to shards and reads from them. Tries one host after the other until `timeoutMs`, as long as that is safe.
+ */
+export class ShardClient {
+  readonly #route: Route | ShardRegistry;
+  readonly #access: Access;
+  readonly #clients = new Map<string, HostClient>();
+  /** Last result of `Route` for each shard, with the host that answered moved to the front. */
+  readonly #addresses = new Map<ShardId, readonly string[]>();
+  /** Sent with every call. It names the deployment, so that no other one takes the call. */
+  readonly #metadata = new Metadata();
+  readonly #unfollow: (() => void) | undefined;
+  #order = new HostOrder();
+  #epoch = 0;
+  readonly #check = new OptionCheck("ShardClient");
+  readonly #hosts: Hosts = {
+    isClosed: () => this.#isClosed,
+    epoch: () => this.#epoch,
+    of: (shardId, from) => this.#hostsOf(shardId, from),
+    forwarders: (hosts) => this.#forwarders(hosts),
+    silenceOf: (host) => host.connection.silence(),
+    onAnswer: (shardId, address, from) => {
+      this.#order.onAnswer(address, shardId);
+      if (from === "leader") this.#stayWith(shardId, address);
+    },
+    onUnreachable: (address) => {
+      this.#order.onUnreachable(address);
+      if (isRegistry(this.#route)) this.#route.hurry?.();
+    },
+    onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
+    forget: (shardId) => this.#addresses.delete(shardId),
+  };
+  #isClosed = false;
+  /** The shard that has a key now, in the keyspace that `shardId` had. Set by clients of objects. @internal */
+  locate: ((shardId: ShardId, key: string) => ShardId) | undefined;
+
+  /**
+   * `access` defaults to that of the registry. Closing the client does not close the registry. Throws
+   * DL_ERR_INVALID_CONFIG if the certificate files cannot be used.
+   */
+  constructor(route: Route | ShardRegistry, access?: ClientAccess | Access) {
+    this.#route = route;
+    const known = access ?? (isRegistry(route) ? route.access : {});
+    this.#access = Access.of(known);
+    // A registry of an older copy of this package knows no deployments.
+    this.#unfollow = isRegistry(route)
+      ? route.followDeployment?.((id, isMove) => this.#onDeployment(id, isMove))
+      : undefined;
+  }
+
+  /**
+   * Proposes a command. Rejects with the last error if no host accepts it within `timeoutMs`. Never retries after an
+   * unknown outcome.
+   */
+  propose(shardId: ShardId, given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
+    return this.#write(shardId, given, options, (host, command, limit) => host.propose(shardId, command, limit));
+  }
+
+  /**
+   * Like `propose`, but resolves to the log index as soon as the command is committed: it then cannot be lost, and is
+   * applied soon. This does not wait for the state machine, and does not return its result.
+   */
+  commit(shardId: ShardId, given: BytesInput, options?: ClientCallOptions): Promise<CommitAnswer> {
+    return this.#write(shardId, given, options, (host, command, limit) => host.commit(shardId, command, limit));
+  }
+
+  /**
+   * Queries the state machine; linearizable unless `stale` is true. Retries until `timeoutMs`. A replica that does not
+   * answer gets half of the remaining time before the next one is tried. Undefined if the app's lookup returned
+   * nothing.
+   */
+  read(shardId: ShardId, given: BytesInput, options?: ShardReadOptions): Promise<Uint8Array | undefined> {
+    try {
+      const query = inputBytes(given, "query");
+      const { stale = false, maxAgeMs = 0, signal } = options ?? {};
+      return this.#try(shardId, options, {
+        names: READ_OPTIONS,
+        call: (host, timeoutMs) =>
+          host.read(shardId, query, signal ? { timeoutMs, stale, maxAgeMs, signal } : { timeoutMs, stale, maxAgeMs }),
+        again: isReadAgain,
+        from: options?.from ?? (stale || maxAgeMs > 0 ? "nearest" : this.#readFrom),
+        share: 0.5,
+      });
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /**
+   * Calls an object through the leader's host. Also retries after unknown outcomes, because a command with an id is
+   * applied once. @internal
+   */
+  callObject(first: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
+    let call = first;
+    let silent: SilentHosts | undefined;
+    let name: UnknownName | undefined;
+    return this.#try(call.shardId, options, {
+      call: (host, timeoutMs) => host.callObject(call, callOf(timeoutMs, options)),
+      forward: (host, address, timeoutMs) => host.callObject(call, callOf(timeoutMs, options), address),
+      locate: () => {
+        // An operation is meant for its shard, and not for a key.
+        const isOfKey = call.type !== "" && call.type !== FOR_PAGE;
+        const shardId = (isOfKey ? this.locate?.(call.shardId, call.key) : undefined) ?? call.shardId;
+        if (shardId !== call.shardId) call = { ...call, shardId };
+        return shardId;
+      },
+      onAnswer: ({ leader }) => this.#learnLeader(call.shardId, leader),
+      onError: (address, error) => {
+        silent ??= new SilentHosts();
+        silent.note(address, error);
+        name ??= new UnknownName();
+        name.note(address, error);
+      },
+      explain: (error) => silent?.explain(name?.explain(error)) ?? error,
+      allows: (address) => silent?.allows(address) ?? true,
+      needsCheck: (address) => silent?.needsCheck(address) ?? false,
+      limitMs: SESSION_ATTEMPT_MS,
+      again: (error) => isObjectCallAgain(error) || name?.doubts(error) === true,
+    });
+  }
+
+  /** Returns keys of a shard's objects, from any of its replicas. @internal */
+  async listObjects(listing: ObjectListing, options?: ClientCallOptions): Promise<readonly string[]> {
+    return await this.#try(listing.shardId, options, {
+      call: (host, timeoutMs) => host.listObjects(listing, callOf(timeoutMs, options)),
+      forward: (host, address, timeoutMs) => host.listObjects(listing, callOf(timeoutMs, options), address),
+      again: isReadAgain,
+      from: "random",
+      share: 0.5,
+    });
+  }
+
+  /**
+   * Queries the state machine now and whenever the state changes, for `for await`. The first value is a linearizable
+   * read. Later ones follow each change of the answer; a slow reader only gets the newest one, and none ever gets an
+   * older value than before. If a replica loses its leader or falls silent, the client goes on with another one. Throws
+   * if none answers within `timeoutMs`. Leave the loop with `break` or `signal`.
+   */
+  watch(
+    shardId: ShardId,
+    given: BytesInput,
+    options?: ClientCallOptions & { readonly from?: ReadFrom },
+  ): AsyncGenerator<WatchedValue<Uint8Array | undefined>> {
+    const query = inputBytes(given, "query");
+    let watched = shardId;
+    let epoch: number | undefined;
+    const open = (after: Index): Promise<OpenWatch> => {
+      epoch ??= this.#epoch;
+      if (epoch !== this.#epoch) return Promise.reject(movedError());
+      return this.#try(watched, options, {
+        names: WATCH_OPTIONS,
+        call: async (host, timeoutMs) => {
+          const values = host.openWatch(watched, query, { ...callOf(timeoutMs, options), after }, true);
+          return { values, first: await values.next() };
+        },
+        locate: () => {
+          // In another shard, a reader that has had a value could go back in time.
+          if (after === 0) watched = this.locate?.(watched, decodeWatchQuery(query).key) ?? watched;
+          return watched;
+        },
+        again: isReadAgain,
+        from: options?.from ?? this.#readFrom,
+        share: 0.5,
+        firstMs: SESSION_ATTEMPT_MS,
+      });
+    };
+    return watchShard({ open, again: isReadAgain }, options?.signal);
+  }
+
+  /** Opens a session, whose proposals are retried safely until they are answered. Close it after use. */
+  withSession(shardId: ShardId, options?: ClientCallOptions): Promise<ShardSession> {
+    return ShardSession.open(
+      {
+        open: (limit, again) =>
+          this.#try(shardId, limit, { call: (host, ms) => host.openSession(shardId, callOf(ms, limit)), again }),
+        propose: ({ session, command }, limit, again) =>
+          this.#try(shardId, limit, {
+            call: (host, ms) => host.propose(shardId, command, { session, ...callOf(ms, limit) }),
+            onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+            limitMs: SESSION_ATTEMPT_MS,
+            again,
+          }),
+        close: (session, limit, again) =>
+          this.#try(shardId, limit, { call: (host, ms) => host.closeSession(session, callOf(ms, limit)), again }),
+      },
+      options,
+    );
+  }
+
+  /** Returns the client of one host, and creates it at first use. */
+  host(address: string): HostClient {
+    let client = this.#clients.get(address);
+    if (client === undefined) {
+      const connection = new Connection(address, this.#access, () => this.#checkHosts());
+      client = new HostClient(address, this.#access, new HostLink(connection, this.#metadata));
+      this.#clients.set(address, client);
+    }
+    return client;
+  }
+
+  /** Closes the connections to all hosts. */
+  close(): void {
+    this.#isClosed = true;
+    this.#unfollow?.();
+    this.#disconnect();
+  }
+
+  /** Makes hosts of other deployments refuse the calls. A registry does that by itself. @internal */
+  expectDeployment(deploymentId: number): void {
+    this.#metadata.set(DEPLOYMENT_KEY, String(deploymentId));
+  }
+
+  #disconnect(): void {
+    for (const client of this.#clients.values()) client.close();
+    this.#clients.clear();
+  }
+
+  #onDeployment(deploymentId: number, isMove: boolean): void {
+    this.expectDeployment(deploymentId);
+    if (!isMove) return;
+    this.#epoch += 1;
+    this.#order = new HostOrder();
+    this.#disconnect();
+  }
+
+  /** What has cut off one host may have cut off others. Finding them one by one would use up a call's time. */
+  #checkHosts(): void {
+    for (const { connection } of this.#clients.values()) void connection.liveness.check();
+    if (isRegistry(this.#route)) this.#route.checkHost?.();
+  }
+
+  /** The host that the registry follows is one that this client reaches, if it reaches any. */
+  #forwarders(hosts: readonly HostClient[]): readonly HostClient[] {
+    const followed = isRegistry(this.#route) ? this.#route.followedAddress : undefined;
+    const all = new Set(followed === undefined ? hosts : [...hosts, this.host(followed)]);
+    return [...all].filter(
+      ({ address, connection }) =>
+        !connection.liveness.isSilent() && (address === followed || !this.#order.isAvoided(address)),
+    );
+  }
+
+  #write<Answer extends CommitAnswer>(
+    shardId: ShardId,
+    given: BytesInput,
+    options: ClientCallOptions | undefined,
+    write: (host: HostClient, command: Uint8Array, limit: ClientCallOptions) => Promise<Answer>,
+  ): Promise<Answer> {
+    try {
+      const command = inputBytes(given, "command");
+      return this.#try(shardId, options, {
+        call: (host, timeoutMs) => write(host, command, callOf(timeoutMs, options)),
+        onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
+        again: isElsewhere,
+      });
+    } catch (error) {
+      return Promise.reject(error);
+    }
+  }
+
+  /** The replica that linearizable reads ask first. */
+  get #readFrom(): ReadFrom {
+    return isRegistry(this.#route) ? "random" : "leader";
+  }
+
+  #learnLeader(shardId: ShardId, leader: ProposeAnswer["leader"]): void {
+    if (leader !== undefined && isRegistry(this.#route)) this.#route.learnLeader(shardId, leader);
+  }
+
+  #try<T>(
+    shardId: ShardId,
+    options: ClientCallOptions | undefined,
+    attempt: Attempt<T> & { readonly names?: Readonly<Record<string, true>> },
+  ): Promise<T> {
+    const { names, from = "leader" } = attempt;
+    this.#check.names(options, names);
+    if (from !== "leader" && from !== "nearest" && from !== "random") {
+      this.#check.ignores(`from: ${JSON.stringify(from)}, expected leader, nearest or random`);
+    }
+    return new Attempts(this.#hosts, shardId, options?.signal, attempt).run(options?.timeoutMs ?? DEFAULT_TIMEOUT_MS);
+  }
+
+  #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<Hosts["of"]> {
+    const route = this.#route;
+    if (isRegistry(route)) return this.#ordered(shardId, route.addressesOf(shardId), from);
+    const known = this.#addresses.get(shardId);
+    if (known !== undefined && known.length > 0) return this.#ordered(shardId, known, from);
+    return Promise.resolve(route(shardId)).then((found) => {
+      this.#addresses.set(shardId, found);
+      return this.#ordered(shardId, found, from);
+    });
+  }
+
+  #ordered(shardId: ShardId, addresses: readonly string[], from: ReadFrom): readonly HostClient[] {
+    const hosts = addresses.map((address) => this.host(address));
+    return this.#order.of(hosts, from, shardId);
+  }
+
+  /** Tries the host that answered first next time. Not used with a registry. */
+  #stayWith(shardId: ShardId, address: string): void {
+    const known = this.#addresses.get(shardId);
+    if (known === undefined || known[0] === address) return;
+    this.#addresses.set(shardId, [address, ...known.filter((other) => other !== address)]);
+  }
+}
+
+function isReadAgain(error: OpError): boolean {
+  return error.retryable || isElsewhere(error);
+}
+
+/** A call is canceled only if its caller or this client gives up. */
+function isObjectCallAgain(error: OpError): boolean {
+  return (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") || isElsewhere(error);
+}
+
+function callOf(timeoutMs: number, options: ClientCallOptions | undefined): ClientCallOptions {
+  return options?.signal === undefined ? { timeoutMs } : { timeoutMs, signal: options.signal };
+}
+
+/** Also true for a registry of another copy of this package. */
+function isRegistry(route: Route | ShardRegistry): route is ShardRegistry {
+  return typeof route === "object" && route !== null && "addressesOf" in route;
+}

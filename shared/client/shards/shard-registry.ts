@@ -1,0 +1,286 @@
+/**
+ * ShardRegistry: keeps a copy of the deployment's hosts, shards and leaders in a client application. It follows one
+ * NodeHost at a time (gRPC WatchRegistry) and needs no connection to masters or NATS. If no host is reachable, it keeps
+ * the last known state. It is eventually consistent: it lags behind as far as the hosts lag behind their masters.
+ *
+ * Invariant: all that it holds is of one deployment, which HostFinder chooses.
+ */
+import { Access, type ClientAccess } from "../../access/index.js";
+import { OptionCheck } from "../../access/option-check.js";
+import { isOpError, OpError } from "../../errors.js";
+import { type KnownLeader, RegistryTable } from "../../registry/index.js";
+import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/control.js";
+import type { HostId, ShardId } from "../../types/ids.js";
+import { NODE_HOST_SERVICE, registryChangeFromWire } from "../../wire/index.js";
+import { askDeployment } from "../hosts/ask-deployment.js";
+import { Connection } from "../hosts/connection.js";
+import type { ClientCallOptions } from "../hosts/host-client.js";
+import { HostFinder } from "../hosts/host-finder.js";
+import { HostLink } from "../hosts/host-link.js";
+import { pause } from "../hosts/pause.js";
+
+const DEFAULT_TIMEOUT_MS = 10_000;
+/** Pause between two rounds over all hosts if none can be followed. Doubles after each round. */
+const PAUSE_MS = 50;
+const PAUSE_MAX_MS = 5_000;
+/** The longest pause while calls fail, which may need the news. */
+const HURRIED_PAUSE_MS = 400;
+
+/** Selects shards. A shard must match all given fields. */
+export interface ShardFilter {
+  /** As given to `drumline shard create --name`. */
+  readonly name?: string;
+  readonly app?: string;
+}
+
+/** An item of `ShardRegistry.watch`. */
+export type WatchedChange = RegistryChange & {
+  /** Number of states that were replaced by newer ones before the reader read them. */
+  readonly skipped: number;
+};
+
+/** `isMove`: the client had another deployment before. */
+type DeploymentListener = (deploymentId: number, isMove: boolean) => void;
+
+/** Hosts, shards, replicas and leaders of a deployment, kept up to date until `close`. */
+export class ShardRegistry {
+  /** How the registry connects to hosts. A ShardClient that uses the registry connects in the same way. */
+  readonly access: Access;
+  readonly #finder: HostFinder;
+  readonly #listeners = new Set<DeploymentListener>();
+  #followed: Connection | undefined;
+  /** Ends the pause between two rounds. */
+  #hurry: AbortController | undefined;
+  readonly #table = new RegistryTable();
+  readonly #stop = new AbortController();
+  /** The hosts' wall clock minus the monotonic clock. Until a host has sent its time, the local wall clock is used. */
+  #timeOffsetMs = Date.now() - performance.now();
+  #lastError: OpError;
+  readonly #check = new OptionCheck("ShardRegistry");
+
+  private constructor(addresses: readonly string[], access: ClientAccess | Access) {
+    this.access = Access.of(access);
+    this.#finder = new HostFinder(addresses, {
+      ask: (address) => askDeployment(address, this.access, this.#stop.signal),
+      known: () => [...this.#table.hosts.values()].flatMap(({ apiAddress }) => apiAddress || []),
+      onError: (error) => {
+        this.#lastError = error;
+      },
+      onDeployment: (deploymentId, isMove) => {
+        if (isMove) this.#table.clear();
+        for (const listener of this.#listeners) listener(deploymentId, isMove);
+      },
+      warn: (text) => process.emitWarning(text, "DrumlineWarning"),
+    });
+    this.#lastError = new OpError("DL_ERR_UNREACHABLE", addresses.join(", "), { outcome: "rejected" });
+  }
+
+  /**
+   * Opens a registry. `addresses` are the `host:port` of the gRPC API of some hosts. It follows one of them, and moves
+   * on to any other host of the deployment when these are unreachable. Resolves when it has everything that the host
+   * knows. If no host answers in time, rejects with the last error, such as DL_ERR_UNREACHABLE. If the
+   * addresses belong to several deployments, it follows the one that most of them name, or rejects with
+   * DL_ERR_DEPLOYMENT_MISMATCH.
+   */
+  static async open(
+    addresses: readonly string[],
+    access: ClientAccess | Access = {},
+    options?: ClientCallOptions,
+  ): Promise<ShardRegistry> {
+    if (addresses.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "no address is given, expected host:port");
+    const registry = new ShardRegistry(addresses, access);
+    registry.#check.names(options);
+    const isOpen = new Promise<void>((resolve, reject) => void registry.#follow(resolve, reject));
+    try {
+      await within(isOpen, options);
+    } catch (error) {
+      registry.close();
+      throw isOpError(error) && error.code === "DL_ERR_TIMEOUT" ? registry.#lastError : error;
+    }
+    return registry;
+  }
+
+  /** Revision of the masters' registry. Grows with their decisions, but not with leader changes. */
+  get revision(): number {
+    return this.#table.revision;
+  }
+
+  /** All hosts, by id. */
+  get hosts(): ReadonlyMap<HostId, RegistryHost> {
+    return this.#table.hosts;
+  }
+
+  /** All shards, by id. */
+  get shards(): ReadonlyMap<ShardId, RegistryShard> {
+    return this.#table.shards;
+  }
+
+  /** Returns the matching shards, sorted by id: `shardsOf({ name: "orders" })`. */
+  shardsOf(filter: ShardFilter): RegistryShard[] {
+    this.#check.names(filter, { name: true, app: true });
+    const { name, app } = filter;
+    const fits = (shard: RegistryShard): boolean =>
+      (name === undefined || shard.name === name) && (app === undefined || shard.app === app);
+    return [...this.#table.shards.values()].filter(fits).sort((a, b) => a.shardId - b.shardId);
+  }
+
+  /** API addresses of the hosts with a replica that stores data, the leader's first. Empty if the shard is unknown. */
+  addressesOf(shardId: ShardId): string[] {
+    return this.#table.hostsOf(shardId).map(({ apiAddress }) => apiAddress);
+  }
+
+  /**
+   * Yields the whole state first, then the changes, in parts of at most 1,000 shards. `isCurrent` is true if no more
+   * changes are waiting. A slow reader only gets the newest state of each host and shard; `skipped` counts the older
+   * ones. Ends with `close`; leave the loop with `break`.
+   */
+  watch(): AsyncIterable<WatchedChange> {
+    return this.#table.watch();
+  }
+
+  /**
+   * Resolves when a shard matches, for example one that was just created. Rejects with DL_ERR_SHARD_NOT_FOUND after
+   * `timeoutMs`.
+   */
+  async waitFor(filter: ShardFilter, options?: ClientCallOptions): Promise<RegistryShard> {
+    this.#check.names(options);
+    const changes = this.watch()[Symbol.asyncIterator]();
+    const find = async (): Promise<RegistryShard> => {
+      for (let next = await changes.next(); next.done !== true; next = await changes.next()) {
+        const [found] = this.shardsOf(filter);
+        if (found !== undefined) return found;
+      }
+      throw new OpError("DL_ERR_CLOSED", "the registry is closed", { outcome: "rejected" });
+    };
+    try {
+      return await within(find(), options);
+    } catch (error) {
+      if (!isOpError(error) || error.code !== "DL_ERR_TIMEOUT") throw error;
+      throw new OpError("DL_ERR_SHARD_NOT_FOUND", `none with ${JSON.stringify(filter)}`);
+    } finally {
+      void changes.return?.();
+    }
+  }
+
+  /** The time of the hosts in milliseconds since 1970, whatever the clock of this machine shows. @internal */
+  time(): number {
+    return Math.round(performance.now() + this.#timeOffsetMs);
+  }
+
+  /** Records a leader that a host reported, which is newer than what the masters know. @internal */
+  learnLeader(shardId: ShardId, leader: KnownLeader): void {
+    if (this.#table.shards.has(shardId)) this.#table.learnLeader(shardId, leader);
+  }
+
+  /** The address of the host that is followed at present. @internal */
+  get followedAddress(): string | undefined {
+    return this.#followed?.address;
+  }
+
+  /** Pings the followed host, and leaves it if it is silent. @internal */
+  checkHost(): void {
+    void this.#followed?.liveness.check();
+  }
+
+  /** Looks for a host soon, if none is followed. @internal */
+  hurry(): void {
+    this.#hurry?.abort();
+  }
+
+  /** Tells the deployment as soon as it is known, and each later one. Returns the function that ends this. @internal */
+  followDeployment(listener: DeploymentListener): () => void {
+    this.#listeners.add(listener);
+    if (this.#finder.deploymentId !== 0) listener(this.#finder.deploymentId, false);
+    return () => void this.#listeners.delete(listener);
+  }
+
+  /** Stops following. The last known state can still be read. */
+  close(): void {
+    this.#stop.abort();
+    this.hurry();
+    this.#table.close();
+  }
+
+  /** Calls `onCurrent` when everything that a host knows is known here, too. */
+  async #follow(onCurrent: () => void, onConflict: (error: unknown) => void): Promise<void> {
+    const { signal } = this.#stop;
+    for (let pauseMs = PAUSE_MS; !signal.aborted; pauseMs = Math.min(2 * pauseMs, PAUSE_MAX_MS)) {
+      try {
+        for await (const address of this.#finder.candidates()) {
+          if (signal.aborted) return;
+          if (!(await this.#followOne(address, onCurrent))) continue;
+          // What the other hosts answered before this one was followed is outdated.
+          pauseMs = PAUSE_MS;
+          break;
+        }
+      } catch (error) {
+        onConflict(error);
+      }
+      this.#hurry = new AbortController();
+      if (signal.aborted) return;
+      await Promise.all([pause(Math.min(pauseMs, HURRIED_PAUSE_MS), signal), pause(pauseMs, this.#hurry.signal)]);
+    }
+  }
+
+  /** Follows one host until the connection is lost. Returns true if the registry became current. Never rejects. */
+  async #followOne(address: string, onCurrent: () => void): Promise<boolean> {
+    const hostIds = new Set<HostId>();
+    const shardIds = new Set<ShardId>();
+    const state = { isCurrent: false, isComplete: false, offsetMs: Number.NEGATIVE_INFINITY };
+    const left = new AbortController();
+    const leave = (): void => left.abort();
+    this.#stop.signal.addEventListener("abort", leave);
+    let connection: Connection | undefined;
+    let hasAnswered = false;
+    try {
+      connection = new Connection(address, this.access, () => {
+        // Connecting has a time limit of its own.
+        if (hasAnswered) leave();
+      });
+      this.#followed = connection;
+      for await (const sent of new HostLink(connection).follow(NODE_HOST_SERVICE.watchRegistry, {}, left.signal)) {
+        const change = registryChangeFromWire(sent);
+        if (!this.#finder.accepts(sent.deploymentId)) break;
+        hasAnswered = true;
+        connection.liveness.onHeard();
+        this.#table.apply(change);
+        if (change.timeMs) {
+          // The message that waited least tells the time best. In a frozen process one can wait for hours.
+          state.offsetMs = Math.max(state.offsetMs, change.timeMs - performance.now());
+          this.#timeOffsetMs = state.offsetMs;
+        }
+        if (!state.isComplete) {
+          for (const { hostId } of change.hosts) hostIds.add(hostId);
+          for (const { shardId } of change.shards) shardIds.add(shardId);
+          // Removes hosts and shards that disappeared while no host was followed. Only a host with the complete
+          // registry shows which ones are missing.
+          if (change.isComplete) this.#table.complete(hostIds, shardIds);
+          state.isComplete = change.isComplete;
+        }
+        if (change.isCurrent) onCurrent();
+        state.isCurrent ||= change.isCurrent;
+      }
+    } catch (error) {
+      this.#lastError = isOpError(error) ? error : new OpError("DL_ERR_MALFORMED", address, { cause: error });
+    } finally {
+      this.#stop.signal.removeEventListener("abort", leave);
+      this.#followed = undefined;
+      connection?.close();
+    }
+    return state.isCurrent;
+  }
+}
+
+/** Rejects with DL_ERR_TIMEOUT or DL_ERR_ABORTED if `promise` is not settled in time. */
+async function within<T>(promise: Promise<T>, options: ClientCallOptions | undefined): Promise<T> {
+  const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options ?? {};
+  const done = new AbortController();
+  const late = pause(timeoutMs, AbortSignal.any([done.signal, ...(signal === undefined ? [] : [signal])])).then(() => {
+    throw signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms`);
+  });
+  try {
+    return await Promise.race([promise, late]);
+  } finally {
+    done.abort();
+  }
+}

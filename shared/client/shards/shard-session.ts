@@ -1,0 +1,153 @@
+/**
+ * A session of a ShardClient. It retries each proposal, through any host and in the same series, until it is answered,
+ * so that the proposal applies once. Proposals run one after the other.
+ *
+ * Invariant (P38): a retry uses the series of the first attempt. After one attempt with an unknown outcome, only an
+ * answer makes the outcome of the proposal known. A later attempt that is certainly refused does not.
+ */
+import { type BytesInput, inputBytes } from "../../codec/input-bytes.js";
+import { isOpError, OpError } from "../../errors.js";
+import type { SessionState } from "../../types/session.js";
+import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
+import { isElsewhere } from "../hosts/retry.js";
+
+type Again = (error: OpError) => boolean;
+type Limit = ClientCallOptions | undefined;
+
+/** The calls of one shard. Each tries one host after the other as long as `again` returns true. */
+export interface SessionCalls {
+  open(limit: Limit, again: Again): Promise<SessionState>;
+  propose(attempt: SessionProposal, limit: Limit, again: Again): Promise<ProposeAnswer>;
+  close(session: SessionState, limit: Limit, again: Again): Promise<void>;
+}
+
+export interface SessionProposal {
+  readonly session: SessionState;
+  readonly command: Uint8Array;
+}
+
+/**
+ * A session on a shard. Each proposal is retried in the same series until it is answered, and is applied once.
+ * Proposals run one at a time; later ones wait.
+ */
+export class ShardSession {
+  readonly #calls: SessionCalls;
+  /** Session state with the series of the next proposal. Undefined if a new session must be opened first. */
+  #session: SessionState | undefined;
+  /** A proposal with an unknown outcome that is neither retried nor given up. */
+  #pending: SessionProposal | undefined;
+  #last: Promise<unknown> = Promise.resolve();
+  #closed = false;
+
+  private constructor(calls: SessionCalls, session: SessionState) {
+    this.#calls = calls;
+    this.#session = session;
+  }
+
+  static async open(calls: SessionCalls, options: Limit): Promise<ShardSession> {
+    return new ShardSession(calls, await calls.open(options, mayTryAgain));
+  }
+
+  /**
+   * Proposes a command and resolves to its result when it is applied. `timeoutMs` counts from the end of the previous
+   * proposals. If the time ends first, rejects with outcome `unknown`. Then `retry` continues this proposal, and the
+   * next `propose` gives it up: it is applied at most once, and never after the next proposal.
+   */
+  async propose(given: BytesInput, options?: ClientCallOptions): Promise<ProposeAnswer> {
+    const command = inputBytes(given, "command");
+    return await this.#inTurn(() => this.#fresh(command, options));
+  }
+
+  /** Continues the proposal with the unknown outcome. Rejects with DL_ERR_INVALID_SESSION if there is none. */
+  retry(options?: ClientCallOptions): Promise<ProposeAnswer> {
+    return this.#inTurn(() => {
+      const pending = this.#pending;
+      if (pending === undefined) throw new OpError("DL_ERR_INVALID_SESSION", "no proposal of it ended unknown");
+      return this.#attempt(pending, options, true);
+    });
+  }
+
+  /**
+   * Closes the session after all previous proposals. Sessions that are not closed stay in the shard until it evicts
+   * them.
+   */
+  close(options?: ClientCallOptions): Promise<void> {
+    return this.#inTurn(async () => {
+      this.#closed = true;
+      const session = this.#session ?? this.#pending?.session;
+      if (session === undefined) return;
+      try {
+        await this.#calls.close(session, options, mayTryAgain);
+      } catch (error) {
+        if (!isOpError(error) || error.code !== "DL_ERR_SESSION_NOT_FOUND") throw error;
+      }
+    });
+  }
+
+  #inTurn<T>(call: () => Promise<T>): Promise<T> {
+    const turn = this.#last.then(() => {
+      if (this.#closed) throw new OpError("DL_ERR_INVALID_SESSION", "it is closed");
+      return call();
+    });
+    this.#last = turn.catch(() => {});
+    return turn;
+  }
+
+  async #fresh(command: Uint8Array, options: Limit): Promise<ProposeAnswer> {
+    if (this.#pending !== undefined) this.#session = next(this.#pending.session);
+    this.#pending = undefined;
+    const known = this.#session;
+    const session = known ?? (await this.#calls.open(options, mayTryAgain));
+    this.#session = session;
+    try {
+      return await this.#attempt({ session, command }, options, false);
+    } catch (error) {
+      // The session was evicted while it was idle. Nothing in this series was ever applied, so a new session is safe.
+      const idle = known !== undefined && isOpError(error) && error.outcome === "rejected" && isLoss(error);
+      if (!idle) throw error;
+      return await this.#fresh(command, options);
+    }
+  }
+
+  /** `uncertain`: an earlier attempt may have been applied. */
+  async #attempt(proposal: SessionProposal, options: Limit, uncertain: boolean): Promise<ProposeAnswer> {
+    const state = { uncertain };
+    const again = (error: OpError): boolean => {
+      if (error.outcome === "unknown") state.uncertain = true;
+      return mayTryAgain(error);
+    };
+    try {
+      const answer = await this.#calls.propose(proposal, options, again);
+      this.#pending = undefined;
+      this.#session = next(proposal.session);
+      return answer;
+    } catch (error) {
+      throw this.#failed(proposal, error, state.uncertain || !isOpError(error));
+    }
+  }
+
+  #failed(proposal: SessionProposal, error: unknown, uncertain: boolean): unknown {
+    const lost = isOpError(error) && isLoss(error);
+    const applied = isOpError(error) && error.outcome === "applied";
+    this.#pending = uncertain && !lost && !applied ? proposal : undefined;
+    if (lost) this.#session = undefined;
+    else if (applied) this.#session = next(proposal.session);
+    if (!uncertain || !isOpError(error) || error.outcome !== "rejected") return error;
+    const what = `an earlier attempt may have been applied; the last one: ${error.message}`;
+    return new OpError(error.code, what, { outcome: "unknown", cause: error });
+  }
+}
+
+/** True if the shard no longer knows what was applied in this session. */
+function isLoss(error: OpError): boolean {
+  return error.code === "DL_ERR_SESSION_NOT_FOUND" || error.code === "DL_ERR_SESSION_STALE";
+}
+
+/** Within a session a retry after an unknown outcome is safe, because a series cannot apply twice. */
+function mayTryAgain(error: OpError): boolean {
+  return error.outcome === "unknown" || error.retryable || isElsewhere(error);
+}
+
+function next(session: SessionState): SessionState {
+  return { ...session, seriesId: session.seriesId + 1, respondedTo: session.seriesId };
+}

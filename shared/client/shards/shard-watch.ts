@@ -1,0 +1,65 @@
+/**
+ * A watched query of a ShardClient: goes on with another replica when one ends the watch, or when its host
+ * falls silent.
+ *
+ * Invariant: a reader never gets an older value than before. Each new watch names the index of the last value.
+ */
+import { isOpError, type OpError } from "../../errors.js";
+import type { Index } from "../../types/ids.js";
+import type { WatchedValue } from "../../types/watched-value.js";
+import { SilentHostError } from "../hosts/connection.js";
+import { pause } from "../hosts/pause.js";
+
+type Value = WatchedValue<Uint8Array | undefined>;
+
+/** A watch on one replica that has answered. */
+export interface OpenWatch {
+  readonly values: AsyncGenerator<Value>;
+  readonly first: IteratorResult<Value>;
+}
+
+export interface WatchCalls {
+  /** Tries one host after the other until one answers. */
+  open(after: Index): Promise<OpenWatch>;
+  /** True if another replica may serve the watch. */
+  again(error: OpError): boolean;
+}
+
+/** Pause before a watch is opened again, because a replica may end each one at once. */
+const PAUSE_MS = 20;
+/**
+ * After its host fell silent, a watch does not fail for this long, whatever its timeout. Its connection would have
+ * outlasted such an outage, which may be one of the client's own network.
+ */
+const OUTAGE_MS = 20_000;
+
+export async function* watchShard({ open, again }: WatchCalls, signal?: AbortSignal): AsyncGenerator<Value> {
+  const isLeft = (): boolean => signal?.aborted === true;
+  let last: Value | undefined;
+  let outageEndMs = 0;
+  while (!isLeft()) {
+    let watch: OpenWatch | undefined;
+    try {
+      watch = await open(last?.index ?? 0);
+      outageEndMs = 0;
+      for (let next = watch.first; next.done !== true; next = await watch.values.next()) {
+        const isNew = last === undefined || !isSame(next.value.value, last.value);
+        last = next.value;
+        if (isNew) yield last;
+      }
+    } catch (error) {
+      if (isLeft()) return;
+      if (!isOpError(error) || !again(error) || (error.code === "DL_ERR_CLOSED" && watch === undefined)) throw error;
+      // `open` has already tried all hosts.
+      if (watch === undefined && performance.now() >= outageEndMs) throw error;
+      if (watch !== undefined && error instanceof SilentHostError) outageEndMs = performance.now() + OUTAGE_MS;
+    } finally {
+      void watch?.values.return(undefined);
+    }
+    await pause(PAUSE_MS, signal);
+  }
+}
+
+function isSame(a: Uint8Array | undefined, b: Uint8Array | undefined): boolean {
+  return a === undefined || b === undefined ? a === b : Buffer.compare(a, b) === 0;
+}

@@ -1,0 +1,47 @@
+/** Tests which hosts still get a call of an object after others fell silent. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { OpError } from "../../errors.js";
+import { SilenceError } from "../hosts/call-stream.js";
+import { SilentHosts } from "./silent-hosts.js";
+
+const LATE = new SilenceError({ isAnswered: false });
+const DOWN = new OpError("DL_ERR_UNREACHABLE", "", { outcome: "rejected" });
+const FOLLOWS = new OpError("DL_ERR_NOT_LEADER");
+
+function afterTwoLateHosts(): SilentHosts {
+  const silent = new SilentHosts();
+  for (const address of ["a", "b"]) silent.note(address, LATE);
+  return silent;
+}
+
+test("after two silent hosts only these get the call", () => {
+  const silent = afterTwoLateHosts();
+  assert.deepEqual([silent.allows("a"), silent.allows("c")], [true, false]);
+  assert.match(String(silent.explain(FOLLOWS)), /a and b fell silent/);
+});
+
+test("a third host gets the call when a late one has lost its leadership", () => {
+  const silent = afterTwoLateHosts();
+  silent.note("a", FOLLOWS);
+  assert.ok(silent.allows("c"));
+  assert.equal((silent.explain(FOLLOWS) as OpError).outcome, "unknown");
+});
+
+test("a silent host that was restarted still counts", () => {
+  const silent = afterTwoLateHosts();
+  silent.note("a", DOWN);
+  silent.note("a", FOLLOWS);
+  assert.equal(silent.allows("c"), false);
+});
+
+test("a host whose answer comes after the timeout was only slow", () => {
+  const silent = new SilentHosts();
+  const attempt = { isAnswered: false };
+  silent.note("a", new SilenceError(attempt));
+  silent.note("b", LATE);
+  assert.equal(silent.allows("c"), false);
+  attempt.isAnswered = true;
+  assert.ok(silent.allows("c"));
+  assert.equal(silent.explain(LATE), LATE);
+});

@@ -1,0 +1,69 @@
+/**
+ * Tracks the hosts that stopped responding during one call of an object. A command that hangs or crashes its host would
+ * do the same to the next host, so after `HOSTS_MAX` silent hosts the call is retried only on those, which may
+ * come back, as after a power cut. A host that answers, even if late or with a timeout, is only slow and does not
+ * count. A forwarded attempt counts for the host that it was meant for: the forwarder runs no code of the application.
+ */
+import { isOpError, OpError } from "../../errors.js";
+import { errorWithOutcome } from "../../wire/index.js";
+import { SilenceError } from "../hosts/call-stream.js";
+
+const HOSTS_MAX = 2;
+
+export class SilentHosts {
+  /** The hosts that have not answered an attempt, and the errors of these attempts. */
+  readonly #silent = new Map<string, OpError>();
+  /** Silent hosts that lost their connection. The command may have crashed them, so later answers prove nothing. */
+  readonly #ended = new Set<string>();
+  /** An attempt may have been applied. */
+  #isUnknown = false;
+
+  /** False if the call must not be sent to this host. */
+  allows(address: string): boolean {
+    return !this.#areTooMany() || this.#silent.has(address);
+  }
+
+  /** True if the call is one silence away from its limit, so that it should only go to a host that answers pings. */
+  needsCheck(address: string): boolean {
+    return this.#silent.size > 0 && !this.#silent.has(address);
+  }
+
+  note(address: string, error: unknown): void {
+    if (!isOpError(error)) return;
+    const { code, outcome } = error;
+    this.#isUnknown ||= outcome === "unknown";
+    this.#forgetAnswered();
+    if (this.#ended.has(address)) return;
+    if (code === "DL_ERR_UNREACHABLE") {
+      if (outcome === "unknown") this.#silent.set(address, error);
+      if (this.#silent.has(address)) this.#ended.add(address);
+    } else if (error instanceof SilenceError) this.#silent.set(address, error);
+    else if (code === "DL_ERR_NOT_LEADER") this.#silent.delete(address);
+  }
+
+  /**
+   * Returns the error for the caller. After an attempt with an unknown outcome, a later refusal does not make it known,
+   * unless the refusal is the answer of the command itself.
+   */
+  explain(error: unknown): unknown {
+    if (!this.#isUnknown || !isOpError(error) || error.code === "DL_ERR_COMMAND_FAILED") return error;
+    if (!this.#areTooMany()) return errorWithOutcome(error, "unknown");
+    // The last error often only says that a host is not the leader.
+    const what = `${[...this.#silent.keys()].join(" and ")} fell silent during this call, which may be the reason`;
+    return new OpError("DL_ERR_UNREACHABLE", what, { outcome: "unknown" });
+  }
+
+  #areTooMany(): boolean {
+    if (this.#silent.size < HOSTS_MAX) return false;
+    this.#forgetAnswered();
+    return this.#silent.size >= HOSTS_MAX;
+  }
+
+  #forgetAnswered(): void {
+    for (const [address, error] of this.#silent) {
+      if (!(error instanceof SilenceError) || !error.isAnswered) continue;
+      this.#silent.delete(address);
+      this.#ended.delete(address);
+    }
+  }
+}

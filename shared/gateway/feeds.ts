@@ -1,0 +1,163 @@
+/**
+ * Serves `follow` to pages. A reader first reads by itself, in its own name, which passes `authorize`. When it has
+ * reached the end, it joins the collection's feed, which reads each new row once for all its readers. One that cannot
+ * keep up leaves the feed and reads by itself again, so it holds nobody back, and no rows are kept for it.
+ *
+ * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. Its position
+ * is never before the feed's, so it misses none. Only its own read decides that its object was replaced.
+ */
+import { pause } from "../env/env.js";
+import { OpError } from "../errors.js";
+import { adopt, type Followed, type FollowedPage, type Position, type Tail, tailQueryOf } from "../objects/follow.js";
+import { returnedBy } from "../objects/handle.js";
+import { encodeValue } from "../objects/value.js";
+import { decodeWatchAnswer } from "../objects/watch-codec.js";
+import type { Outlet } from "./outlet.js";
+import type { Context } from "./route.js";
+
+/** Pause of a reader that has seen another life of the object than the feed, until one of them has caught up. */
+const DISAGREE_MS = 250;
+
+export interface Reader {
+  readonly caller: string;
+  readonly position: Position;
+  readonly outlet: Outlet;
+}
+
+export class Feeds {
+  readonly #context: Context;
+  readonly #feeds = new Map<string, Feed>();
+
+  constructor(context: Context) {
+    this.#context = context;
+  }
+
+  /** Resolves when the page has left. */
+  async serve(followed: Followed, reader: Reader): Promise<void> {
+    const { route, env } = this.#context;
+    const { caller, position, outlet } = reader;
+    const name = JSON.stringify([followed.type, followed.key, followed.collection]);
+    while (outlet.isOpen) {
+      while (outlet.isBlocked) await outlet.changed();
+      const page = await route.as(caller).page({ ...followed, after: position.after }, outlet.signal);
+      const isNews = page.rows.length > 0 || (position.born === 0 && page.born !== 0);
+      adopt(page, position, followed);
+      while (outlet.isBlocked) await outlet.changed();
+      if (isNews) deliver(reader, page, encodeValue(page.rows, "rows"));
+      position.after = Math.max(position.after, page.upTo);
+      if (position.after < page.last || !outlet.isOpen) continue;
+      const feed = this.#feeds.get(name) ?? new Feed(this.#context, followed, page, () => this.#feeds.delete(name));
+      this.#feeds.set(name, feed);
+      if (feed.born !== 0 && feed.born !== page.born) await pause(env.timers, DISAGREE_MS, outlet.signal);
+      else if (position.after >= feed.after) await feed.join(reader);
+    }
+  }
+}
+
+function deliver({ position, outlet }: Reader, { born, upTo }: FollowedPage, value: Uint8Array): void {
+  position.born ||= born;
+  position.after = Math.max(position.after, upTo);
+  outlet.send({ kind: "rows", id: outlet.id, value, born: position.born, upTo: position.after });
+}
+
+/** One upstream for the end of one collection. It begins with its first reader, and ends with its last. */
+class Feed implements Position {
+  born: number;
+  after: number;
+  readonly #context: Context;
+  readonly #followed: Followed;
+  /** Each with the function that takes it out of the feed. */
+  readonly #readers = new Map<Reader, (error?: OpError) => void>();
+  readonly #ending = new AbortController();
+
+  constructor(context: Context, followed: Followed, { born, last }: Tail, onEnd: () => void) {
+    this.#context = context;
+    this.#followed = followed;
+    this.born = born;
+    this.after = last;
+    this.#ending.signal.addEventListener("abort", onEnd);
+  }
+
+  /** Resolves when the reader has left, or must read by itself. Rejects if the page should ask again later. */
+  join(reader: Reader): Promise<void> {
+    const { outlet } = reader;
+    return new Promise((resolve, reject) => {
+      const leave = (): void => release();
+      const release = (error?: OpError): void => {
+        outlet.signal.removeEventListener("abort", leave);
+        outlet.authorizeAgain = undefined;
+        this.#readers.delete(reader);
+        if (this.#readers.size === 0) this.#ending.abort();
+        if (error === undefined) resolve();
+        else reject(error);
+      };
+      outlet.signal.addEventListener("abort", leave);
+      outlet.authorizeAgain = leave;
+      this.#readers.set(reader, release);
+      if (this.#readers.size === 1) void this.#run(reader.caller);
+    });
+  }
+
+  async #run(caller: string): Promise<void> {
+    const { stats } = this.#context.monitor;
+    let failure: OpError | undefined;
+    stats.upstreams += 1;
+    try {
+      await this.#read(caller);
+    } catch (error) {
+      // The error may concern only the caller whose name was used. Each reader finds its own when it asks again.
+      failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
+    }
+    stats.upstreams -= 1;
+    for (const release of this.#readers.values()) release(failure);
+  }
+
+  /** Returns when the collection is gone or replaced. */
+  async #read(firstCaller: string): Promise<void> {
+    const { route } = this.#context;
+    const { signal } = this.#ending;
+    for await (const { value, index } of route.as(firstCaller).watch(tailQueryOf(this.#followed), signal)) {
+      const tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
+      if (!this.#sees(tail)) return;
+      while (this.after < tail.last) {
+        const [reader] = this.#readers.keys();
+        if (reader === undefined) return;
+        const page = await route.as(reader.caller).page({ ...this.#followed, after: this.after }, signal);
+        if (!this.#sees(page)) return;
+        this.#broadcast(page);
+      }
+    }
+    throw new OpError("DL_ERR_CLOSED");
+  }
+
+  /** False if the collection was removed or replaced. Releases readers whose position is in an earlier one. */
+  #sees({ exists, born }: Tail): boolean {
+    if (this.born !== 0) return born === this.born;
+    this.born = born;
+    for (const [{ position }, release] of this.#readers) {
+      if (exists && position.born !== 0 && position.born !== born) release();
+    }
+    return true;
+  }
+
+  #broadcast(page: FollowedPage): void {
+    const all = encodeValue(page.rows, "rows");
+    const from = this.after;
+    this.after = page.upTo;
+    for (const [reader, release] of this.#readers) {
+      const { after } = reader.position;
+      if (after >= page.upTo) continue;
+      if (reader.outlet.isBlocked) release();
+      else if (after === from) deliver(reader, page, all);
+      else
+        deliver(
+          reader,
+          page,
+          encodeValue(
+            page.rows.filter(([key]) => key > after),
+            "rows",
+          ),
+        );
+    }
+  }
+}

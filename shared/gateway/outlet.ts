@@ -1,0 +1,70 @@
+/** The server's end of one watch or `follow` of a page. It knows when the page can take more. */
+import { type Answer, type Rows, TAKEN_BYTES, WINDOW_BYTES } from "../browser/protocol.js";
+
+/** The connection of an outlet. */
+export interface Wire {
+  /** True while bytes wait in this process because the network does not take them. */
+  readonly isCongested: boolean;
+  send(reply: Answer | Rows): void;
+}
+
+export class Outlet {
+  readonly id: number;
+  /** Set while the outlet gets answers or rows from an upstream. It makes it pass `authorize` before it gets more. */
+  authorizeAgain: (() => void) | undefined;
+  readonly #wire: Wire;
+  readonly #ending = new AbortController();
+  /** Bytes that the page has not reported as taken. */
+  #untaken = 0;
+  #wake: (() => void) | undefined;
+
+  constructor(id: number, wire: Wire) {
+    this.id = id;
+    this.#wire = wire;
+  }
+
+  /** Aborts when the page has left. */
+  get signal(): AbortSignal {
+    return this.#ending.signal;
+  }
+
+  get isOpen(): boolean {
+    return !this.#ending.signal.aborted;
+  }
+
+  /** True while nothing should be sent. */
+  get isBlocked(): boolean {
+    return this.isOpen && (this.#untaken >= WINDOW_BYTES || this.#wire.isCongested);
+  }
+
+  send(reply: Answer | Rows): void {
+    if (!this.isOpen) return;
+    this.#untaken += reply.value.length;
+    this.#wire.send(reply);
+  }
+
+  /** Returns false for a report that the client would not have sent. */
+  onTaken(bytes: number): boolean {
+    if (bytes < TAKEN_BYTES || bytes > this.#untaken) return false;
+    this.#untaken -= bytes;
+    this.wake();
+    return true;
+  }
+
+  /** Resolves at the next `wake`. Only one loop waits here. */
+  changed(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#wake = resolve;
+    });
+  }
+
+  wake(): void {
+    this.#wake?.();
+    this.#wake = undefined;
+  }
+
+  close(): void {
+    this.#ending.abort();
+    this.wake();
+  }
+}
