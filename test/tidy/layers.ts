@@ -137,7 +137,7 @@ export const LAYERS: readonly Layer[] = [
     // Every replica must compute the same from the log, so this is without the application, clients, and the network.
     folder: "nodehost/objects/state/",
     may: [...PURE, ...PORTS, ...RSM_TYPES, "shared/objects/", ...objects("table")],
-    packages: ["node:zlib"],
+    packages: ["node:util", "node:zlib"],
   },
   { folder: "nodehost/objects/run/", may: [...OBJECTS_HOST, ...objects("state")], packages: NODE },
   { folder: "nodehost/objects/tasks/", may: [...OBJECTS_HOST, ...objects("state", "run")], packages: NODE },
