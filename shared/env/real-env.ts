@@ -3,7 +3,16 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
 import { performance } from "node:perf_hooks";
 import type { crc32 } from "@node-rs/crc32";
-import { type Env, type Logger, type Metrics, noMetrics, type Random, silentLogger, type Timers } from "./env.js";
+import {
+  type Env,
+  type Logger,
+  type Metrics,
+  noMetrics,
+  pause,
+  type Random,
+  silentLogger,
+  type Timers,
+} from "./env.js";
 
 export function createRealEnv(options: { readonly logger?: Logger; readonly metrics?: Metrics } = {}): Env {
   return {
@@ -30,6 +39,15 @@ function nativeCrc32(): Env["crc32"] {
     native ??= load();
     return native(bytes, seed);
   };
+}
+
+/** Resolves after `ms`, or at once when the signal aborts. Unlike the timers of an Env, it keeps the process alive. */
+export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  const after: Timers["after"] = (delayMs, call) => {
+    const timer = setTimeout(call, delayMs);
+    return { cancel: () => clearTimeout(timer) };
+  };
+  return pause({ after }, ms, signal);
 }
 
 /** Node fires timers with a longer delay after one millisecond. */
