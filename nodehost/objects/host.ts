@@ -131,7 +131,7 @@ class HostObjects implements ObjectCalls {
   readonly #host: ObjectHost;
   readonly #env: Env;
   readonly #application: Application;
-  readonly #note: CrashMarker | undefined;
+  readonly #marker: CrashMarker | undefined;
   readonly #peers: ObjectPeers;
   /** By state machine, because a replica that is started again gets a new one. */
   readonly #replicas = new Map<unknown, ObjectReplica>();
@@ -148,11 +148,11 @@ class HostObjects implements ObjectCalls {
     const showsKeys = options.showKeys === true;
     const { dataDir } = host.options;
     this.#env = envOf(host);
-    const note = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
-    const watchdog = note && new Watchdog(commandLimitMs, note.fd);
+    const marker = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
+    const watchdog = marker && new Watchdog(commandLimitMs, marker.fd);
     const peers = new HostPeers(host);
     this.#host = host;
-    this.#note = note;
+    this.#marker = marker;
     this.#application = new Application(this.#env, {
       showErrors,
       watchdog,
@@ -181,7 +181,7 @@ class HostObjects implements ObjectCalls {
       this.#isClosed = true;
       for (const replica of this.#replicas.values()) replica.close("DL_ERR_CLOSED");
       watchdog?.close();
-      note?.close();
+      marker?.close();
       peers.close();
       closing.close();
     });
@@ -277,7 +277,7 @@ class HostObjects implements ObjectCalls {
       );
     }
     const onClosed = (): void => void this.#replicas.delete(machine);
-    const replica = new ObjectReplica(this.#portOf(shardId, machine), this.#application, onClosed, this.#note);
+    const replica = new ObjectReplica(this.#portOf(shardId, machine), this.#application, onClosed, this.#marker);
     this.#replicas.set(machine, replica);
     return replica;
   }

@@ -37,7 +37,7 @@ import { RowDraft } from "./run/row-draft.js";
 import { RunnerElection } from "./run/runner-election.js";
 import type { ShardMachine } from "./state/machine.js";
 import { AnswerKind, encodeEntry, resultOf } from "./state/outcome.js";
-import { TaskKind } from "./state/task.js";
+import { isEffect } from "./state/task.js";
 import { isMessage } from "./state/task-store.js";
 import { Courier } from "./tasks/courier.js";
 import { Inbox } from "./tasks/inbox.js";
@@ -59,46 +59,57 @@ export class ObjectReplica {
   readonly shardId: ShardId;
   readonly #replica: ReplicaPort;
   readonly #application: Application;
-  readonly #role: RunnerElection;
+  readonly #election: RunnerElection;
   readonly #clock: ShardClock;
   readonly #executor: Executor;
   readonly #scheduler: Scheduler;
   readonly #courier: Courier;
-  readonly #crashes: CrashGuard;
-  readonly #chores: Maintenance;
+  readonly #crashGuard: CrashGuard;
+  readonly #maintenance: Maintenance;
   readonly #effects: EffectRunner;
   readonly #waiting = new WaitList();
   readonly #operated: Operated;
-  readonly #meter: MethodCounters;
+  readonly #counters: MethodCounters;
   readonly #gauge: ShardGauge;
 
-  constructor(replica: ReplicaPort, application: Application, onClosed: () => void, note?: CrashMarker) {
+  constructor(replica: ReplicaPort, application: Application, onClosed: () => void, marker?: CrashMarker) {
     this.#replica = replica;
     this.#application = application;
     this.shardId = replica.shardId;
-    this.#meter = new MethodCounters(application.countsKeys);
-    this.#role = new RunnerElection(replica, () => {
-      this.#scheduler.loop.wake();
-      this.#courier.loop.wake();
-      this.#clock.loop.wake();
-      this.#chores.loop.wake();
-      this.#effects.loop.wake();
+    this.#counters = new MethodCounters(application.countsKeys);
+    this.#election = new RunnerElection(replica, () => {
+      this.#scheduler.job.wake();
+      this.#courier.job.wake();
+      this.#clock.job.wake();
+      this.#maintenance.job.wake();
+      this.#effects.job.wake();
     });
-    const role = this.#role;
-    this.#clock = new ShardClock(replica, role);
+    const election = this.#election;
+    this.#clock = new ShardClock(replica, election);
     const running = { ...replica, time: () => this.#clock.now() };
     const inbox = new Inbox(replica, this.#waiting);
-    const crashes = new CrashGuard(replica, note, () => {
-      this.#scheduler.loop.wake();
-      this.#effects.loop.wake();
+    const crashGuard = new CrashGuard(replica, marker, () => {
+      this.#scheduler.job.wake();
+      this.#effects.job.wake();
     });
-    this.#crashes = crashes;
-    this.#courier = new Courier(replica, role, inbox);
-    this.#executor = new Executor(running, { role, application, courier: this.#courier, crashes, meter: this.#meter });
-    this.#scheduler = new Scheduler(running, { role, executor: this.#executor, crashes, waiting: this.#waiting });
-    this.#chores = new Maintenance(replica, role, application);
+    this.#crashGuard = crashGuard;
+    this.#courier = new Courier(replica, election, inbox);
+    this.#executor = new Executor(running, {
+      election,
+      application,
+      courier: this.#courier,
+      crashGuard,
+      counters: this.#counters,
+    });
+    this.#scheduler = new Scheduler(running, {
+      election,
+      executor: this.#executor,
+      crashGuard,
+      waiting: this.#waiting,
+    });
+    this.#maintenance = new Maintenance(replica, election, application);
     const inside = new InsideCalls(running, (call, options) => this.call(call, options));
-    this.#effects = new EffectRunner(running, { role, application, crashes, inside, meter: this.#meter });
+    this.#effects = new EffectRunner(running, { election, application, crashGuard, inside, counters: this.#counters });
     this.#gauge = new ShardGauge(replica, {
       scheduler: this.#scheduler,
       courier: this.#courier,
@@ -107,13 +118,13 @@ export class ObjectReplica {
     });
     this.#operated = { replica, inbox, application, delays: () => this.#delays() };
     replica.machine.listener = {
-      onTask: (task) => (task.detail?.kind === TaskKind.Effect ? this.#effects : this.#scheduler).onTask(task),
+      onTask: (task) => (isEffect(task) ? this.#effects : this.#scheduler).onTask(task),
       onEffectGone: (task) => this.#effects.onGone(task),
       onTimer: (dueMs) => this.#scheduler.onTimer(dueMs),
       onSent: (message) => this.#courier.onSent(message),
       // An entry makes the machine fail, so that an idle shard is repaired, too.
       onDamaged: () => replica.env.timers.soon(() => void commit(replica, encodeEntry(0, [])).catch(() => {})),
-      onChore: () => this.#chores.loop.wake(),
+      onMaintenanceDue: () => this.#maintenance.job.wake(),
       onVersions: () => this.review(),
       onRestored: () => {
         this.#scheduler.reset();
@@ -131,7 +142,7 @@ export class ObjectReplica {
 
   /** Decides again whether this replica runs the commands. Call it after each change of the leader. */
   review(): void {
-    this.#role.review();
+    this.#election.review();
   }
 
   /** Throws or rejects with an OpError. */
@@ -147,7 +158,7 @@ export class ObjectReplica {
   #callObject(call: ObjectCall, options: CallOptions, isInside: boolean): Promise<ObjectAnswer> {
     const method = this.#admit(call, isInside);
     // A read that waits for the disk on this thread would stall all shards of the host.
-    const cold = this.#replica.machine.data.table.objects.prefetch(call.type, call.key);
+    const cold = this.#replica.machine.data.tables.objects.prefetch(call.type, call.key);
     return cold === undefined ? this.#run(call, method, options) : cold.then(() => this.#run(call, method, options));
   }
 
@@ -156,8 +167,8 @@ export class ObjectReplica {
       const arrivedMs = this.#replica.env.now();
       return this.#read(options, (machine) => this.#query(machine, call, method, arrivedMs));
     }
-    if (this.#role.check()) return this.#executor.command(call, method, options);
-    return this.#role.catchUp(options).then(() => this.#executor.command(call, method, options));
+    if (this.#election.check()) return this.#executor.command(call, method, options);
+    return this.#election.catchUp(options).then(() => this.#executor.command(call, method, options));
   }
 
   list({ type, after, limit, caller }: ObjectListing, options: CallOptions): Promise<readonly string[]> {
@@ -198,7 +209,7 @@ export class ObjectReplica {
 
   /** What has run here since the last call. */
   takeRuns(): TakenRuns {
-    return this.#meter.take();
+    return this.#counters.take();
   }
 
   /** Undefined unless this replica leads. */
@@ -213,17 +224,17 @@ export class ObjectReplica {
 
   /** See RunnerElection. */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
-    return this.#role.withdraw(effects);
+    return this.#election.withdraw(effects);
   }
 
   /** Stops all background work, and ends open calls with this code. */
   close(code: ErrorCode): void {
-    this.#role.stop();
-    this.#clock.loop.stop();
-    this.#crashes.loop.stop();
-    this.#chores.loop.stop();
-    this.#scheduler.loop.stop();
-    this.#courier.loop.stop();
+    this.#election.stop();
+    this.#clock.job.stop();
+    this.#crashGuard.job.stop();
+    this.#maintenance.job.stop();
+    this.#scheduler.job.stop();
+    this.#courier.job.stop();
     this.#courier.reset();
     this.#effects.close();
     this.#executor.close(code);
@@ -266,10 +277,10 @@ export class ObjectReplica {
 
   *#delays(): Iterable<Delay> {
     yield* this.#courier.delays();
-    for (const { tasks, obstacle } of this.#waiting.objects) {
+    for (const { tasks, backpressure } of this.#waiting.objects) {
       const what = `for ${tasks[0]?.type} ${JSON.stringify(tasks[0]?.key)}`;
       const messages = tasks.filter(isMessage).length;
-      yield { what, messages, reason: `it cannot send: ${obstacle() ?? "there was no room"}` };
+      yield { what, messages, reason: `it cannot send: ${backpressure() ?? "there was no room"}` };
     }
   }
 
@@ -316,7 +327,7 @@ export class ObjectReplica {
       this.#application.authorize(method.definition, call.caller, call.key, call.name);
     } catch (error) {
       const hasFailed = error instanceof AuthorizeFailure;
-      this.#meter.count(method, call.key, hasFailed ? AnswerKind.Failed : AnswerKind.WrongArguments, 0);
+      this.#counters.count(method, call.key, hasFailed ? AnswerKind.Failed : AnswerKind.WrongArguments, 0);
       if (hasFailed) this.#application.failures.remember(this.shardId, call, error.answer, shardTime(this.#replica));
       throw error;
     }
@@ -342,7 +353,7 @@ export class ObjectReplica {
     // DL_ERR_VERSION makes the client try the other replicas.
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
     const { answer } = this.#application.run(method, call, subject);
-    this.#meter.count(method, call.key, answer.kind, this.#replica.env.now() - arrivedMs);
+    this.#counters.count(method, call.key, answer.kind, this.#replica.env.now() - arrivedMs);
     if (answer.kind === AnswerKind.Failed) this.#application.failures.remember(this.shardId, call, answer, subject.now);
     const result = resultOf(answer, machine.index);
     if (result instanceof OpError) throw result;

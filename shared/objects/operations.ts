@@ -323,7 +323,7 @@ export interface Operations {
   readonly failedCalls: readonly [{ readonly shardIds: readonly ShardId[] }, readonly EncodedFailure[]];
   /** The commands and queries of an app, by type. Empty if the host runs no replica of it. */
   readonly methods: readonly [{ readonly app: string }, ReadonlyMap<string, ReadonlySet<string>>];
-  readonly amend: readonly [Amendment, AmendedPage];
+  readonly amend: readonly [TaskRepair, RepairedPage];
   /** Ends the pause of a copy from a backup. */
   readonly resume: readonly [undefined, undefined];
   /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
@@ -359,7 +359,7 @@ export interface TaskSelection {
   readonly name?: string | undefined;
 }
 
-export interface Amendment extends TaskSelection {
+export interface TaskRepair extends TaskSelection {
   /** `drop` takes failing tasks, `dropAll` also unfinished messages and effects, `remove` objects with their tasks. */
   readonly action: "retry" | "drop" | "dropAll" | "remove";
   readonly dryRun: boolean;
@@ -381,17 +381,17 @@ export interface AmendedCounts {
   readonly objects: number;
 }
 
-export type AmendedPage = AmendedCounts & { readonly next: Cursor | undefined };
+export type RepairedPage = AmendedCounts & { readonly next: Cursor | undefined };
 
 /** The answer to a delivery. Hosts of 0.2 answer undefined. */
 export interface Receipt {
-  readonly closed: readonly Closure[];
+  readonly closed: readonly ClosedTarget[];
   /** The highest message number of the sender that the shard has seen; 0 if it cannot rewind. */
   readonly last: number;
 }
 
 /** An object, or without `key` a whole type, that takes no messages of senders up to `stops`. */
-export interface Closure {
+export interface ClosedTarget {
   readonly type: string;
   readonly key?: string;
   readonly stops: number;

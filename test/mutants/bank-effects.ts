@@ -5,8 +5,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "effect-runs-uncommitted",
     file: "nodehost/objects/run/context.ts",
-    find: "  ran.startedBytes = startedBytes;",
-    replace: `  ran.startedBytes = startedBytes;
+    find: "  result.startedBytes = startedBytes;",
+    replace: `  result.startedBytes = startedBytes;
   const early = { id: detail.label, attempt: 0, signal: new AbortController().signal };
   Promise.resolve(effects[effect]?.run(early as never, ...(args as never[]))).catch(() => {});`,
     invariant: "an effect runs although its start is not committed",
@@ -21,8 +21,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "effect-ends-twice",
     file: "nodehost/objects/state/apply-tasks.ts",
-    find: "    tasks.remove(id);\n    if (verdict",
-    replace: "    if (attempt > 1) tasks.remove(id);\n    if (verdict",
+    find: "    tasks.remove(id);\n    if (completion",
+    replace: "    if (attempt > 1) tasks.remove(id);\n    if (completion",
     invariant: "an effect has two results",
   },
   {
@@ -42,8 +42,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "work-outlives-object",
     file: "nodehost/objects/state/machine.ts",
-    find: "this.#tasks.ownedBy(life)",
-    replace: "this.#tasks.ownedBy(-life)",
+    find: "this.#tasks.ownedBy(incarnation)",
+    replace: "this.#tasks.ownedBy(-incarnation)",
     invariant: "done runs for an object that was removed",
   },
   {
@@ -70,7 +70,7 @@ const BUGS: readonly Mutant[] = [
   {
     id: "due-timer-not-cancelled",
     file: "nodehost/objects/state/apply-tasks.ts",
-    find: "    tasks.remove(tasks.timerOf(life, label)?.id ?? 0);\n",
+    find: "    tasks.remove(tasks.timerOf(incarnation, label)?.id ?? 0);\n",
     replace: "",
     invariant: "a timer that was already due runs after it was cancelled or replaced",
   },
@@ -91,15 +91,15 @@ const BUGS: readonly Mutant[] = [
   {
     id: "reply-to-next-life",
     file: "nodehost/objects/state/apply-tasks.ts",
-    find: "lifeOf(parts, letter) !== detail.life",
-    replace: "lifeOf(parts, letter) === undefined",
+    find: "incarnationOf(parts, envelope) !== detail.incarnation",
+    replace: "incarnationOf(parts, envelope) === undefined",
     invariant: "an object that was made again gets a reply to the removed one",
   },
   {
     id: "reply-loses-refusal",
     file: "nodehost/objects/state/task.ts",
-    find: "label: key, verdict: { kind, code, value } }",
-    replace: "label: key, verdict: { kind: 0 * kind, code, value } }",
+    find: "completion: { kind, code, value },",
+    replace: "completion: { kind: 0 * kind, code, value },",
     invariant: "a refusal arrives as a value",
   },
 ];

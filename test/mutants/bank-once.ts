@@ -227,11 +227,11 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   },
   {
     id: "object-change-during-write-lost",
-    file: "nodehost/objects/table/disk-sheet.ts",
+    file: "nodehost/objects/table/disk-table.ts",
     find: "if (slot.value !== value) {",
     replace: "if (slot.value !== value && value === undefined) {",
     invariant: "a value that changes while its table is written counts as durable, and is lost with the cache",
-    tests: ["nodehost/objects/table/sheet.test.ts"],
+    tests: ["nodehost/objects/table/table.test.ts"],
   },
   {
     id: "object-late-call-runs",

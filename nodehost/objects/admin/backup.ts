@@ -13,7 +13,7 @@ import { readSentFrame } from "../state/outbox.js";
 import { PAUSE_ROW } from "../state/pause.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
 import { bytesOfRow, readObject } from "../state/stored-object.js";
-import { objectOf, Tasks } from "../state/task-store.js";
+import { objectOf, TaskStore } from "../state/task-store.js";
 import { readTimer, TIMERS, type Timer } from "../state/timer-rows.js";
 import { encodedTimer, timerOfTask } from "./timer-transfer.js";
 
@@ -100,20 +100,20 @@ export interface StoredWork {
 /** Throws MalformedError. */
 export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
   const types = new Set<string>();
-  const tasks = new Tasks();
+  const tasks = new TaskStore();
   const collections = new Map<string, Pick<ObjectRecord, "type" | "key" | "collection">>();
   let sent = 0;
   let hasTimers = false;
   await readParts(payload, {
     object: (r) => {
-      const { type, key, extra } = readObject(r, String);
+      const { type, key, refs } = readObject(r, String);
       types.add(type);
-      for (const { id, name, size } of extra?.collections ?? []) {
+      for (const { id, name, size } of refs?.collections ?? []) {
         if (size > 0) collections.set(encodeNumber(id), { type, key, collection: name });
       }
     },
     row: (r) => {
-      if (readRow(r).space === TIMERS) hasTimers = true;
+      if (readRow(r).prefix === TIMERS) hasTimers = true;
     },
     task: (r) => tasks.restore(r),
     sent: (r) => {
@@ -152,35 +152,32 @@ export async function* readStoredObjects(
   const timers = await readTimers(payload, work);
   const waiting = new Map<string, WaitingRows>();
   let waitingBytes = 0;
-  const take = (prefix: string): Row[] => {
-    const { rows = [], bytes = 0 } = waiting.get(prefix) ?? {};
-    waiting.delete(prefix);
+  const take = (idKey: string): Row[] => {
+    const { rows = [], bytes = 0 } = waiting.get(idKey) ?? {};
+    waiting.delete(idKey);
     waitingBytes -= bytes;
     rows.sort(([a], [b]) => (a < b ? -1 : 1));
     return rows.map(([key, value]) => ({ key: decodeRowKey(key), value: decodeValue(bytesOfRow(value)) }));
   };
   const row = (r: ValueReader, batch: ObjectRecord[]): void => {
-    const { space, key, value } = readRow(r);
-    const prefix = key.slice(0, NUMBER_CHARS);
-    const owner = space === "rows" ? work.collections.get(prefix) : undefined;
+    const { prefix, key, value } = readRow(r);
+    const idKey = key.slice(0, NUMBER_CHARS);
+    const owner = prefix === "rows" ? work.collections.get(idKey) : undefined;
     if (owner === undefined) return;
-    const ofOwner = waiting.get(prefix) ?? { rows: [], bytes: 0 };
-    waiting.set(prefix, ofOwner);
+    const ofOwner = waiting.get(idKey) ?? { rows: [], bytes: 0 };
+    waiting.set(idKey, ofOwner);
     ofOwner.rows.push([key.slice(NUMBER_CHARS), value]);
     ofOwner.bytes += ROW_BYTES + key.length + value.length;
     waitingBytes += ROW_BYTES + key.length + value.length;
-    if (ofOwner.bytes >= PAGE.bytes || waitingBytes > WAITING_BYTES_MAX) batch.push({ ...owner, rows: take(prefix) });
+    if (ofOwner.bytes >= PAGE.bytes || waitingBytes > WAITING_BYTES_MAX) batch.push({ ...owner, rows: take(idKey) });
   };
   const object = (r: ValueReader, batch: ObjectRecord[]): void => {
-    const { type, key, version, state: tree, extra } = readObject(r, String);
+    const { type, key, version, state: tree, refs } = readObject(r, String);
     const wakeAt = work.alarms.get(objectOf({ type, key }));
     const state = decodeValue(encodeWith(tree, "state", EXACT));
-    const named = (extra?.collections ?? []).map(({ name, id, last }) => [
-      name,
-      { last, rows: take(encodeNumber(id)) },
-    ]);
+    const named = (refs?.collections ?? []).map(({ name, id, last }) => [name, { last, rows: take(encodeNumber(id)) }]);
     const collections = named.length > 0 && { collections: Object.fromEntries(named) };
-    const [first, ...others] = pagesOf(timers.get(extra?.life ?? 0) ?? []);
+    const [first, ...others] = pagesOf(timers.get(refs?.incarnation ?? 0) ?? []);
     for (const page of others) batch.push({ type, key, ...timerFields(page) });
     batch.push({
       type,
@@ -196,21 +193,21 @@ export async function* readStoredObjects(
   yield* batchesOf(payload(), (batch) => ({ object: (r) => object(r, batch) }));
 }
 
-/** All timers, by the life of their object. */
+/** All timers, by the incarnation of their object. */
 async function readTimers(
   payload: () => Chunks,
   { dueTimers, hasTimers }: StoredWork,
 ): Promise<Map<number, EncodedTimer[]>> {
   const timers = new Map<number, EncodedTimer[]>();
   const add = (timer: Timer): void => {
-    const own = timers.get(timer.life) ?? [];
+    const own = timers.get(timer.incarnation) ?? [];
     own.push(encodedTimer(timer));
-    timers.set(timer.life, own);
+    timers.set(timer.incarnation, own);
   };
   for (const timer of dueTimers) add(timer);
   const row = (r: ValueReader): void => {
-    const { space, key, value } = readRow(r);
-    if (space === TIMERS) add(readTimer(key, value));
+    const { prefix, key, value } = readRow(r);
+    if (prefix === TIMERS) add(readTimer(key, value));
   };
   if (hasTimers) await readParts(payload(), { row });
   return timers;
@@ -252,7 +249,7 @@ function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unkn
     object: (r) => readObject(r, String),
     row: readRow,
     client: (r, version) => new Answers().restore(r, version),
-    task: (r) => new Tasks().restore(r),
+    task: (r) => new TaskStore().restore(r),
     sent: readSentFrame,
     ...parts,
   });

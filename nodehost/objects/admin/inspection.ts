@@ -34,8 +34,8 @@ export function inspect(shard: Shard, type: string, key: string): EncodedInspect
     if (isOfEffect(task)) effects.push(task);
   }
   const state = stored && encodeWith(stored.state, "state", EXACT);
-  const { timers, hasMore } = timerPage(machine, stored?.extra?.life ?? 0, undefined, TASKS_MAX);
-  const heads = stored?.extra?.collections ?? [];
+  const { timers, hasMore } = timerPage(machine, stored?.refs?.incarnation ?? 0, undefined, TASKS_MAX);
+  const heads = stored?.refs?.collections ?? [];
   const indexes = stored === undefined ? {} : machine.data.valuesOf(stored);
   return {
     shardId,

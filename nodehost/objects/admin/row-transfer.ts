@@ -19,7 +19,7 @@ const PAGE_ROWS = 4_096;
 /** The collections of an object, with the rows of those that fit into one page together. */
 export function exportedCollections(machine: ShardMachine, stored: Stored): EncodedCollection[] {
   let bytes = 0;
-  return (stored.extra?.collections ?? []).map(({ name, id, size, last }) => {
+  return (stored.refs?.collections ?? []).map(({ name, id, size, last }) => {
     const rows = size > PAGE_ROWS || bytes >= PAGE.bytes ? [] : pageOfRows(machine, id, "");
     bytes += rows.reduce((sum, row) => sum + sizeOfRow(row), 0);
     return rows.length === size && bytes < PAGE.bytes ? { name, last, rows } : { name, last, rows: [], isLarge: true };

@@ -9,7 +9,6 @@ import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkKey, checkState, invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
 import {
-  type Amendment,
   type Delay,
   type EncodedRecord,
   type ExportPage,
@@ -19,6 +18,7 @@ import {
   OUTCOMES_MAX,
   PAGE,
   sizeOfParts,
+  type TaskRepair,
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import {
@@ -40,7 +40,7 @@ import { type DataChanges, sweepEntry } from "../state/data-changes.js";
 import { holdEntry, LEVEL_3 } from "../state/entry.js";
 import { HoldState } from "../state/holds.js";
 import type { ShardMachine } from "../state/machine.js";
-import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "../state/outcome.js";
+import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
 import { isPaused, resumeEntry } from "../state/pause.js";
 import type { Stored } from "../state/stored-object.js";
 import { isStopped, objectOf, type Task } from "../state/task-store.js";
@@ -48,7 +48,7 @@ import type { Inbox } from "../tasks/inbox.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
 import { failingPage, inspect } from "./inspection.js";
 import { exportedCollections, exportedRows, importedCollections, stageRows } from "./row-transfer.js";
-import { amend } from "./task-repair.js";
+import { repairTasks } from "./task-repair.js";
 import { importedTimers, setTimers, timerPage } from "./timer-transfer.js";
 
 /** The parts of a replica that operations use. */
@@ -88,7 +88,7 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
   if (name === "failing") return failingPage(replica, fields);
   if (name === "rows") return exportedRows(machine, fields);
   if (name === "timers")
-    return timerPage(machine, machine.find(String(type), String(fields["key"]))?.extra?.life ?? 0, after);
+    return timerPage(machine, machine.find(String(type), String(fields["key"]))?.refs?.incarnation ?? 0, after);
   if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
     // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
     if (
@@ -114,7 +114,7 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
   await demandLevel(replica, options);
   if (name === "stage") return await stageRows(replica, fields, options.timeoutMs);
   if (name === "setTimers") return await setTimers(replica, fields, options.timeoutMs);
-  if (name === "amend") return await amend(replica, amendmentOf(fields), options.timeoutMs);
+  if (name === "amend") return await repairTasks(replica, repairOf(fields), options.timeoutMs);
   return await hold(replica, name, fields, options);
 }
 
@@ -126,11 +126,11 @@ function keysOf(machine: ShardMachine, type: string, after: string | undefined, 
   return [...exact, ...longer.filter((key) => key.startsWith(prefix))];
 }
 
-function amendmentOf(fields: Plain): Amendment {
+function repairOf(fields: Plain): TaskRepair {
   const { action, type, key, name } = fields;
   const isAction = action === "retry" || action === "drop" || action === "dropAll" || action === "remove";
   const isNamed = [type, key, name].every((text) => text === undefined || typeof text === "string");
-  if (isAction && isNamed && (action === "retry" || type !== undefined)) return fields as Plain & Amendment;
+  if (isAction && isNamed && (action === "retry" || type !== undefined)) return fields as Plain & TaskRepair;
   throw invalid("the order names no type of objects, or its type, key or name is no text");
 }
 
@@ -182,7 +182,7 @@ async function importPage(
   const value = encodeValue(new Set(fitting.map(objectOf)).size, "import");
   const answer = { kind: AnswerKind.Returned, code: "", value };
   const calls = [{ id, answer, binding: machine.level >= LEVEL_3 ? binding : undefined }];
-  const nothing = { tasks: [], sent: [], alarmMs: undefined, effect: EffectKind.None, size: 0, bytes: [] };
+  const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChange.None, size: 0, bytes: [] };
   const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
   const timeMs = replica.knowsTime() ? now : 0;
   const { data = [] } = await commit(replica, encodeEntry(timeMs, [...outcomes, marker]), timeoutMs);
@@ -241,7 +241,7 @@ function pageOf(machine: ShardMachine, { type, after, exact }: ExportPage): Enco
     const alarm = machine.tasks.alarmOf(type, key);
     const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
     const collections = exportedCollections(machine, stored);
-    const { timers, hasMore } = timerPage(machine, stored.extra?.life ?? 0);
+    const { timers, hasMore } = timerPage(machine, stored.refs?.incarnation ?? 0);
     if (collections.length + timers.length > 0 && exact !== true) {
       const what = collections.length > 0 ? "collections" : "timers";
       throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has ${what}: export it with version 0.3 or later`);
@@ -284,7 +284,8 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
     );
   }
   const revision = replace ? (machine.find(definition.name, key)?.revision ?? 0) : 0;
-  const effect = { alarmMs: alarmOf(wakeAt, definition), effect: EffectKind.Whole, size: bytes.length, bytes: [bytes] };
+  const whole = { stateChange: StateChange.Whole, size: bytes.length, bytes: [bytes] };
+  const alarmMs = alarmOf(wakeAt, definition);
   const stored = {
     type: definition.name,
     key,
@@ -292,12 +293,24 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
     revision,
     version,
     size: 0,
-    extra: undefined,
+    refs: undefined,
     hash: undefined,
   };
-  const work = rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"]);
+  const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"]);
   const data = dataOf(parts, definition, stored, rest["collections"]);
-  return { type: definition.name, key, revision, version, calls: [], tasks: [], sent: [], data, work, ...effect };
+  return {
+    type: definition.name,
+    key,
+    revision,
+    version,
+    calls: [],
+    tasks: [],
+    sent: [],
+    data,
+    taskChanges,
+    alarmMs,
+    ...whole,
+  };
 }
 
 /** The rows and index values of an imported object, which replace all that it had. */
@@ -313,7 +326,7 @@ function dataOf(
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
   const collections = importedCollections(definition, given);
   const hasIndexes = definition.indexes !== undefined || machine.data.indexes.has(type);
-  if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.extra === undefined) return undefined;
+  if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
   const indexed = hasIndexes
     ? application.indexed(definition, key, () => stateOf(stored, definition, machine.level))
     : undefined;

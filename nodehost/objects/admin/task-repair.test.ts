@@ -2,7 +2,7 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { defineObject } from "../../../shared/objects/define.js";
-import type { Amendment } from "../../../shared/objects/operations.js";
+import type { TaskRepair } from "../../../shared/objects/operations.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 
@@ -26,9 +26,9 @@ function open() {
   });
   const shards = new ObjectShards([Job]);
   /** Returns the numbers of tasks and objects. */
-  const amend = async (order: Omit<Amendment, "dryRun">, dryRun = false, pauseMs = 50): Promise<number[]> => {
+  const repairTasks = async (order: Omit<TaskRepair, "dryRun">, dryRun = false, pauseMs = 50): Promise<number[]> => {
     let [tasks, objects] = [0, 0];
-    let from: Amendment["from"];
+    let from: TaskRepair["from"];
     do {
       const page = await shards.operate(1, "amend", { ...order, dryRun, from });
       [tasks, objects, from] = [tasks + page.tasks, objects + page.objects, page.next];
@@ -37,19 +37,19 @@ function open() {
     return [tasks, objects];
   };
   const failing = async () => (await shards.operate(1, "status", undefined)).failingCount;
-  return { code, shards, amend, failing };
+  return { code, shards, repairTasks, failing };
 }
 
 test("retry runs the named failing tasks now and once, and drop discards them", async () => {
-  const { code, shards, amend, failing } = open();
+  const { code, shards, repairTasks, failing } = open();
   for (const key of ["a", "b"]) await shards.call(key, "post", [3]);
   await shards.world.run(200_000);
   code.isBroken = false;
-  assert.deepEqual([await amend({ action: "drop", type: "job" }, true), await failing()], [[8, 0], 8]);
-  assert.deepEqual(await amend({ action: "retry", type: "job", key: "a", name: "work" }), [3, 0]);
+  assert.deepEqual([await repairTasks({ action: "drop", type: "job" }, true), await failing()], [[8, 0], 8]);
+  assert.deepEqual(await repairTasks({ action: "retry", type: "job", key: "a", name: "work" }), [3, 0]);
   assert.deepEqual([await shards.call("a", "done"), await failing()], [[0, 1, 2], 5]);
-  assert.deepEqual(await amend({ action: "drop", type: "job", name: "alarm" }), [2, 0]);
-  assert.deepEqual(await amend({ action: "drop", type: "job", key: "b" }), [3, 0]);
+  assert.deepEqual(await repairTasks({ action: "drop", type: "job", name: "alarm" }), [2, 0]);
+  assert.deepEqual(await repairTasks({ action: "drop", type: "job", key: "b" }), [3, 0]);
   await shards.world.run(4_000_000);
   assert.deepEqual([await shards.call("b", "done"), await failing()], [[], 0]);
 });
@@ -57,12 +57,12 @@ test("retry runs the named failing tasks now and once, and drop discards them", 
 test("drop and remove take each task once, also one that fails again at that moment", async () => {
   for (const action of ["drop", "dropAll", "remove"] as const) {
     for (let beforeMs = 0; beforeMs < 4; beforeMs += 0.5) {
-      const { shards, amend, failing } = open();
+      const { shards, repairTasks, failing } = open();
       await shards.call("a", "post", [3]);
       await shards.world.run(200);
       const [{ dueMs } = assert.fail()] = shards.machine().tasks.all.values();
       await shards.world.run(dueMs - shards.now + 2 - beforeMs);
-      const [tasks] = await amend({ action, type: "job" });
+      const [tasks] = await repairTasks({ action, type: "job" });
       assert.equal(await failing(), 0, `${action}, ${beforeMs} ms`);
       // An alarm that has just failed goes with its object, and is not counted.
       if (action !== "remove") assert.equal(tasks, 4);
@@ -71,21 +71,24 @@ test("drop and remove take each task once, also one that fails again at that mom
 });
 
 test("a drop of more tasks than a page takes those that fail again between its pages", async () => {
-  const { shards, amend, failing } = open();
+  const { shards, repairTasks, failing } = open();
   for (let i = 0; i < 7; i++) await shards.call(`o${i}`, "post", [1500]);
   await shards.world.run(200);
-  assert.deepEqual([await amend({ action: "drop", type: "job" }, false, 2_000), await failing()], [[10_507, 0], 0]);
+  assert.deepEqual(
+    [await repairTasks({ action: "drop", type: "job" }, false, 2_000), await failing()],
+    [[10_507, 0], 0],
+  );
 });
 
 test("a retry of more tasks than a page takes each once, although they fail again meanwhile", async () => {
-  const { shards, amend } = open();
+  const { shards, repairTasks } = open();
   for (let i = 0; i < 7; i++) await shards.call(`o${i}`, "post", [1500]);
   await shards.world.run(200);
-  assert.deepEqual(await amend({ action: "retry" }), [10_507, 0]);
+  assert.deepEqual(await repairTasks({ action: "retry" }), [10_507, 0]);
 });
 
 test("objects of a type that the module has lost are listed and removed, with their tasks", async () => {
-  const { shards, amend, failing } = open();
+  const { shards, repairTasks, failing } = open();
   const state = encodeValue({ done: [] }, "state");
   for (let page = 0; page < 6; page++) {
     const records = Array.from({ length: 200 }, (_, i) => ({ type: "job", key: `o${page}.${i}`, state }));
@@ -96,15 +99,15 @@ test("objects of a type that the module has lost are listed and removed, with th
   await shards.restart();
   await shards.world.run(5_000);
   assert.equal((await shards.operate(1, "keys", { type: "job", after: undefined }))[0], "a");
-  assert.deepEqual([await amend({ action: "remove", type: "job", key: "a" }), await failing()], [[3, 1], 0]);
-  assert.deepEqual(await amend({ action: "remove", type: "job" }, true), [0, 1200]);
-  assert.deepEqual(await amend({ action: "remove", type: "job" }), [0, 1200]);
+  assert.deepEqual([await repairTasks({ action: "remove", type: "job", key: "a" }), await failing()], [[3, 1], 0]);
+  assert.deepEqual(await repairTasks({ action: "remove", type: "job" }, true), [0, 1200]);
+  assert.deepEqual(await repairTasks({ action: "remove", type: "job" }), [0, 1200]);
   assert.equal(shards.machine().counts().size, 0);
 });
 
 test("nothing that version 0.2 would skip is proposed below feature level 3", async () => {
-  const { shards, amend } = open();
+  const { shards, repairTasks } = open();
   shards.level = 2;
-  await assert.rejects(amend({ action: "retry" }), { code: "DL_ERR_VERSION" });
+  await assert.rejects(repairTasks({ action: "retry" }), { code: "DL_ERR_VERSION" });
   await assert.rejects(shards.operate(1, "hold", { id: "a", forMs: 1 }), { code: "DL_ERR_VERSION" });
 });

@@ -3,9 +3,9 @@
  * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
  */
 
-import type { AmendedPage, Amendment } from "../../../shared/objects/operations.js";
+import type { RepairedPage, TaskRepair } from "../../../shared/objects/operations.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { amendEntry } from "../state/entry.js";
+import { repairEntry } from "../state/entry.js";
 import { effectOf, isOfEffect, TaskKind } from "../state/task.js";
 import { isMessage, type Task } from "../state/task-store.js";
 
@@ -14,7 +14,7 @@ const PAGE_OBJECTS = 1_000;
 /** New tasks may keep failing, and the order must end. */
 const ROUNDS_MAX = 20;
 
-export async function amend(replica: ReplicaPort, order: Amendment, timeoutMs?: number): Promise<AmendedPage> {
+export async function repairTasks(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<RepairedPage> {
   const { machine } = replica;
   const { action, type = "", key, from = { afterId: 0, lastId: machine.tasks.lastId, afterKey: undefined } } = order;
   const tasks = pageOf(replica, order, ({ id }) => id > from.afterId && id <= from.lastId);
@@ -35,7 +35,7 @@ export async function amend(replica: ReplicaPort, order: Amendment, timeoutMs?: 
 }
 
 /** A task gets a new id whenever it fails, so the pages miss those that have failed since the order began. */
-async function dropRenumbered(replica: ReplicaPort, order: Amendment, timeoutMs?: number): Promise<number> {
+async function dropRenumbered(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<number> {
   // A plain drop spares the tasks that fail for the first time.
   const failuresMin = order.action === "drop" ? 2 : 1;
   const lastId = order.from?.lastId ?? 0;
@@ -48,7 +48,7 @@ async function dropRenumbered(replica: ReplicaPort, order: Amendment, timeoutMs?
   return count;
 }
 
-function pageOf({ machine }: ReplicaPort, order: Amendment, isWanted: (task: Task) => boolean): Task[] {
+function pageOf({ machine }: ReplicaPort, order: TaskRepair, isWanted: (task: Task) => boolean): Task[] {
   const tasks: Task[] = [];
   for (const task of machine.tasks.all.values()) {
     if (tasks.length === PAGE_TASKS) break;
@@ -60,7 +60,7 @@ function pageOf({ machine }: ReplicaPort, order: Amendment, isWanted: (task: Tas
 /** Returns the number of tasks that it has dropped, or that have run again. */
 async function change(
   replica: ReplicaPort,
-  { action, type = "" }: Amendment,
+  { action, type = "" }: TaskRepair,
   { tasks, keys }: { readonly tasks: readonly Task[]; readonly keys: readonly string[] },
   timeoutMs?: number,
 ): Promise<number> {
@@ -70,7 +70,7 @@ async function change(
   const dropped = action === "remove" ? tasks.filter((task) => !isOfEffect(task)) : tasks;
   const changed = dropped.map(({ id }) => ({ id, retryMs, error: "" }));
   const removed = keys.map((key) => ({ type, key }));
-  const { value: missed } = await commit(replica, amendEntry(changed, removed), timeoutMs);
+  const { value: missed } = await commit(replica, repairEntry(changed, removed), timeoutMs);
   return action === "retry" ? tasks.length : tasks.length - missed;
 }
 
@@ -79,7 +79,7 @@ export function hasName(task: Task, name: string | undefined): boolean {
   return name === undefined || name === (task.name || "alarm") || (isOfEffect(task) && name === effectOf(task));
 }
 
-function isSelected(task: Task, { action, type, key, name }: Amendment): boolean {
+function isSelected(task: Task, { action, type, key, name }: TaskRepair): boolean {
   if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !hasName(task, name)) return false;
   // An effect that runs again already would be aborted.
   if (action === "retry" && task.detail?.runner) return false;

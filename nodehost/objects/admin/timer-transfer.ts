@@ -7,9 +7,9 @@ import { isPlain, type Plain } from "../../../shared/objects/value.js";
 import { timeOf, timerName } from "../run/context.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { ShardMachine } from "../state/machine.js";
-import { EffectKind, encodeEntry } from "../state/outcome.js";
+import { encodeEntry, StateChange } from "../state/outcome.js";
 import { EXPIRY, TaskKind } from "../state/task.js";
-import type { WorkChange } from "../state/task-changes.js";
+import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
 import type { Timer } from "../state/timer-rows.js";
 
@@ -20,7 +20,7 @@ const TRIES_MAX = 20;
 /** The timer that a task was, if any. */
 export function timerOfTask({ type, key, name, args, dueMs, detail }: Task): Timer | undefined {
   if (detail?.kind !== TaskKind.Timer && detail?.kind !== TaskKind.Expiry) return undefined;
-  return { type, key, name, args, dueMs, life: detail.life, label: detail.label };
+  return { type, key, name, args, dueMs, incarnation: detail.incarnation, label: detail.label };
 }
 
 export function encodedTimer({ label, dueMs, name, args }: Timer): EncodedTimer {
@@ -28,12 +28,12 @@ export function encodedTimer({ label, dueMs, name, args }: Timer): EncodedTimer 
 }
 
 /** The timers of an object after the one named `after`, by name, also those that are due or have failed. */
-export function timerPage(machine: ShardMachine, life: number, after?: string, limit = PAGE_TIMERS): TimerPage {
-  if (life === 0) return { timers: [], hasMore: false };
-  const due = machine.tasks.ownedBy(life).flatMap((task) => timerOfTask(task) ?? []);
+export function timerPage(machine: ShardMachine, incarnation: number, after?: string, limit = PAGE_TIMERS): TimerPage {
+  if (incarnation === 0) return { timers: [], hasMore: false };
+  const due = machine.tasks.ownedBy(incarnation).flatMap((task) => timerOfTask(task) ?? []);
   const all = due.filter(({ label }) => after === undefined || label > after);
   let bytes = 0;
-  for (const timer of machine.data.timers.of(life, limit + 1, after)) {
+  for (const timer of machine.data.timers.of(incarnation, limit + 1, after)) {
     all.push(timer);
     if (bytes >= PAGE.bytes) break;
     bytes += sizeOfTimer(encodedTimer(timer));
@@ -49,7 +49,7 @@ export function timerPage(machine: ShardMachine, life: number, after?: string, l
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
-export function importedTimers({ name: type, commands }: ObjectDefinition, given: unknown): WorkChange[] {
+export function importedTimers({ name: type, commands }: ObjectDefinition, given: unknown): TaskChange[] {
   if (!Array.isArray(given)) throw invalid(`the timers of ${type} are no list`);
   return given.map((timer) => {
     const { name, time, command, args } = isPlain(timer) ? timer : {};
@@ -72,12 +72,12 @@ export async function setTimers(replica: ReplicaPort, fields: Plain, timeoutMs?:
   const { key, timers } = fields;
   const definition = machine.definitions.get(String(fields["type"]));
   if (definition === undefined) throw invalid(`expected type ${[...machine.definitions.keys()].join(" or ")}`);
-  const work = importedTimers(definition, timers);
+  const taskChanges = importedTimers(definition, timers);
   if (typeof key !== "string") return;
   const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const revision = machine.find(definition.name, key)?.revision ?? 0;
-    const outcome = { ...nothing, type: definition.name, key, revision, work, effect: EffectKind.None };
+    const outcome = { ...nothing, type: definition.name, key, revision, taskChanges, stateChange: StateChange.None };
     if ((await commit(replica, encodeEntry(0, [outcome]), timeoutMs)).value === 0) return;
   }
   throw new OpError("DL_ERR_DROPPED", `commands keep changing ${definition.name} ${JSON.stringify(key)}`);

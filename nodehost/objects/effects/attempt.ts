@@ -14,7 +14,7 @@ import { type Application, failure, NO_ANSWER } from "../run/application.js";
 import { within } from "../run/context.js";
 import type { Scope } from "../run/effect-scope.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { unknownOutcome, type Verdict } from "../state/task.js";
+import { type Completion, unknownOutcome } from "../state/task.js";
 import { effectNameOf, methodOf, type Task } from "../state/task-store.js";
 import type { InsideCalls } from "./inside-calls.js";
 
@@ -23,9 +23,9 @@ export interface AttemptParts {
   readonly application: Application;
   readonly inside: Pick<InsideCalls, "call">;
   readonly timers: Pick<Timers, "after">;
-  note(task: Task): void;
-  /** With a verdict, the effect is over whatever the answer says. */
-  onEnded(attempt: Attempt, answer: Answer, verdict?: Verdict): void;
+  mark(task: Task): void;
+  /** With a completion, the effect is over whatever the answer says. */
+  onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
 }
 
 export class Attempt implements Scope {
@@ -59,8 +59,8 @@ export class Attempt implements Scope {
     return this.task.key;
   }
 
-  note(): void {
-    this.#parts.note(this.task);
+  mark(): void {
+    this.#parts.mark(this.task);
   }
 
   mayLog(nowMs: number): boolean {
@@ -178,9 +178,9 @@ export class Attempt implements Scope {
     }
   }
 
-  #end(answer: Answer, verdict?: Verdict): void {
+  #end(answer: Answer, completion?: Completion): void {
     this.state = "ended";
     this.#timer?.cancel();
-    this.#parts.onEnded(this, answer, verdict);
+    this.#parts.onEnded(this, answer, completion);
   }
 }

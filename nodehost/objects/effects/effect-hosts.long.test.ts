@@ -80,7 +80,7 @@ test("a running effect outlasts a move of the leader and a planned stop; work on
       return leaderId === other;
     });
   }
-  // Ten signs of life take longer than the lease.
+  // Ten heartbeats take longer than the lease.
   const indexes = () => objects.machines().reduce((sum, { index }) => sum + index, 0);
   const before = indexes();
   await eventually("the former leader has renewed its claim", () => indexes() >= before + 3 * 10);

@@ -1,4 +1,4 @@
-/** Effects on one replica: their life, failures, bounds and limits. For hosts that come and go, see effect-hosts.long.test.ts. */
+/** Effects on one replica: their incarnation, failures, bounds and limits. For hosts that come and go, see effect-hosts.long.test.ts. */
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
@@ -234,7 +234,7 @@ test("above the budget of a shard, large objects are refused first, then large e
   const budget = new EffectBudget();
   const MIB = 1024 * 1024;
   const refusals = () =>
-    [budget.refusalOf(1, "a", 1, 1), budget.refusalOf(9, "a", 1, 1), budget.refusalOf(9, "b", 1, 1)].map(
+    [budget.blockReason(1, "a", 1, 1), budget.blockReason(9, "a", 1, 1), budget.blockReason(9, "b", 1, 1)].map(
       (text) => /this (\w+)/.exec(text ?? "")?.[1],
     );
   budget.charge(1, "a", 2 * MIB, 0);

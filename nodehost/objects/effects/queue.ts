@@ -10,7 +10,7 @@ import { TaskHeap } from "../tasks/task-heap.js";
 
 /** A queue of two stacks, because `shift` is slow on a long array. */
 interface Line {
-  readonly life: number;
+  readonly incarnation: number;
   added: Task[];
   next: Task[];
 }
@@ -18,13 +18,13 @@ interface Line {
 /** Decides who may begin. */
 export interface Turns {
   hasRoom(effect: string): boolean;
-  objectHasRoom(effect: string, life: number): boolean;
+  objectHasRoom(effect: string, incarnation: number): boolean;
   begin(task: Task): void;
 }
 
 export class EffectQueue {
   readonly #later = new TaskHeap([]);
-  /** By type and name, then by life. Whoever had a turn last is the last one. */
+  /** By type and name, then by incarnation. Whoever had a turn last is the last one. */
   readonly #due = new Map<string, Map<number, Line>>();
   #dueCount = 0;
 
@@ -68,12 +68,12 @@ export class EffectQueue {
       round = round.filter(({ effect, lines, unvisited }) => {
         const line = turns.hasRoom(effect) ? unvisited.next().value : undefined;
         if (line === undefined) return false;
-        if (!turns.objectHasRoom(effect, line.life)) return true;
+        if (!turns.objectHasRoom(effect, line.incarnation)) return true;
         if (line.next.length === 0) [line.next, line.added] = [line.added.reverse(), []];
         const task = line.next.pop();
         this.#dueCount -= 1;
-        lines.delete(line.life);
-        if (line.next.length + line.added.length > 0) lines.set(line.life, line);
+        lines.delete(line.incarnation);
+        if (line.next.length + line.added.length > 0) lines.set(line.incarnation, line);
         this.#due.delete(effect);
         if (lines.size > 0) this.#due.set(effect, lines);
         if (task !== undefined) turns.begin(task);
@@ -84,10 +84,10 @@ export class EffectQueue {
 
   #line(task: Task): Line {
     const effect = effectNameOf(task);
-    const life = task.detail?.life ?? 0;
+    const incarnation = task.detail?.incarnation ?? 0;
     const lines = this.#due.get(effect) ?? new Map<number, Line>();
-    const line = lines.get(life) ?? { life, added: [], next: [] };
-    this.#due.set(effect, lines.set(life, line));
+    const line = lines.get(incarnation) ?? { incarnation, added: [], next: [] };
+    this.#due.set(effect, lines.set(incarnation, line));
     return line;
   }
 }

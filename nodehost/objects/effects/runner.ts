@@ -3,7 +3,7 @@
  * is applied, and reports how they ended. One entry is under way at a time, with all claims and reports since the last.
  *
  * When another replica begins to run the commands, the attempts go on where they are. Their replica repeats its claims
- * as a sign of life, and still reports. The new runner gives up an attempt of which it has not heard for `LEASE_MS`, and
+ * as a heartbeat, and still reports. The new runner gives up an attempt of which it has not heard for `LEASE_MS`, and
  * a replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock: an effect may run twice
  * at once, and apply-tasks.ts takes only one result.
  */
@@ -19,7 +19,7 @@ import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
-import { effectOf, TaskKind, unknownOutcome, type Verdict, VerdictKind } from "../state/task.js";
+import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
 import { effectNameOf, methodOf, retryAt, type Task } from "../state/task-store.js";
 import { Attempt, type AttemptParts } from "./attempt.js";
@@ -30,7 +30,7 @@ const BEAT_MS = 500;
 const RETRY_MAX_MS = 300_000;
 /** The host's time may be corrected while the runner waits. */
 const SLEEP_MAX_MS = 1_000;
-/** The reports of an entry end at this size. Each counts `REPORT_BYTES` besides its verdict or error. */
+/** The reports of an entry end at this size. Each counts `REPORT_BYTES` besides its completion or error. */
 const ENTRY_BYTES = 512 * 1024;
 const REPORT_BYTES = 100;
 /** No effect is taken from the queue while this many reports wait. Those that cannot run need no slot. */
@@ -38,20 +38,20 @@ const REPORTS_MAX = 4_096;
 const STALE_TASKS = 1_024;
 
 export interface EffectParts extends Pick<AttemptParts, "application" | "inside"> {
-  readonly role: Pick<RunnerElection, "isRunner">;
-  readonly crashes: CrashGuard;
-  readonly meter: Pick<MethodCounters, "count">;
+  readonly election: Pick<RunnerElection, "isRunner">;
+  readonly crashGuard: CrashGuard;
+  readonly counters: Pick<MethodCounters, "count">;
 }
 
 export class EffectRunner {
-  readonly loop: BackgroundJob;
+  readonly job: BackgroundJob;
   readonly #replica: ReplicaPort;
   readonly #parts: EffectParts;
   readonly #host: EffectHost;
   readonly #attemptParts: AttemptParts;
   /** By task, from the claim until the report is applied. */
   readonly #attempts = new Map<number, Attempt>();
-  /** The attempts that hold a slot, and their number by life and effect. */
+  /** The attempts that hold a slot, and their number by incarnation and effect. */
   readonly #holding = new Set<Attempt>();
   readonly #slots = new Map<string, number>();
   #unclaimed: Attempt[] = [];
@@ -61,16 +61,14 @@ export class EffectRunner {
   readonly #heardMs = new Map<number, number>();
   /** Until this time no other replica has given up the attempts of this one. */
   #leaseEndMs = 0;
-  #noted: TimerHandle | undefined;
+  #marked: TimerHandle | undefined;
 
   constructor(replica: ReplicaPort, parts: EffectParts) {
     this.#replica = replica;
     this.#parts = parts;
     this.#host = parts.application.effects;
-    this.#attemptParts = { ...parts, timers: replica.env.timers, note: this.#note, onEnded: this.#onEnded };
-    this.loop = new BackgroundJob(replica, "effects of objects cannot begin, or their results wait", () =>
-      this.#step(),
-    );
+    this.#attemptParts = { ...parts, timers: replica.env.timers, mark: this.#mark, onEnded: this.#onEnded };
+    this.job = new BackgroundJob(replica, "effects of objects cannot begin, or their results wait", () => this.#step());
   }
 
   /** Number of attempts that run here. */
@@ -88,7 +86,7 @@ export class EffectRunner {
     if (attempt !== undefined) this.#check(attempt);
     if (this.#queue === undefined) return;
     this.#enter(task, this.#queue);
-    if (!this.#attempts.has(task.id)) this.loop.wake();
+    if (!this.#attempts.has(task.id)) this.job.wake();
   }
 
   onGone({ id }: Task): void {
@@ -96,7 +94,7 @@ export class EffectRunner {
     if (attempt !== undefined) this.#check(attempt);
     this.#heardMs.delete(id);
     // Results that had piled up may have held effects back.
-    if (this.#queue?.isWaiting === true) this.loop.wake();
+    if (this.#queue?.isWaiting === true) this.job.wake();
   }
 
   /** Reads all effects from the machine again at the next step. */
@@ -106,7 +104,7 @@ export class EffectRunner {
   }
 
   close(): void {
-    this.loop.stop();
+    this.job.stop();
     this.#resign();
     for (const attempt of this.#attempts.values()) this.#drop(attempt, "the host or the replica stops");
   }
@@ -114,12 +112,12 @@ export class EffectRunner {
   #resign(): void {
     this.#queue = undefined;
     this.#heardMs.clear();
-    this.#host.setWaiting(this.loop, false);
+    this.#host.setWaiting(this.job, false);
   }
 
   async #step(): Promise<number | undefined> {
     const { env, machine } = this.#replica;
-    const { isRunner } = this.#parts.role;
+    const { isRunner } = this.#parts.election;
     const startMs = env.now();
     let sleepMs: number | undefined;
     if (isRunner) {
@@ -146,7 +144,7 @@ export class EffectRunner {
   /** Takes slots for the effects that are due, and gives up silent attempts. Returns the time until there is more. */
   #serve(): number | undefined {
     const { machine, env } = this.#replica;
-    if (this.#parts.crashes.isReporting) return undefined;
+    if (this.#parts.crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     if (isPaused(machine)) return PAUSE_POLL_MS;
     const queue = this.#currentQueue();
@@ -164,7 +162,7 @@ export class EffectRunner {
     const now = shardTime(this.#replica);
     // Results count as piled up only once they are in the log.
     if (this.#nextReports().length === this.#reports.length) queue.serve(now, this.#turns);
-    this.#host.setWaiting(this.loop, queue.isWaiting);
+    this.#host.setWaiting(this.job, queue.isWaiting);
     const sleepMs = queue.nextDueMs === undefined ? undefined : Math.min(queue.nextDueMs - now, SLEEP_MAX_MS);
     return this.#heardMs.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
   }
@@ -188,7 +186,7 @@ export class EffectRunner {
     if (runner !== 0) this.#heardMs.set(task.id, runner === machine.replicaId ? Number.NEGATIVE_INFINITY : env.now());
     else {
       this.#heardMs.delete(task.id);
-      queue.add(this.#parts.crashes.scheduled(task));
+      queue.add(this.#parts.crashGuard.scheduled(task));
     }
   }
 
@@ -197,9 +195,9 @@ export class EffectRunner {
       this.#reports.length < REPORTS_MAX &&
       this.#host.hasSlot(effect) &&
       !this.#replica.machine.tasks.effectBudget.isCongested(effect),
-    objectHasRoom: (effect, life) =>
-      (this.#slots.get(`${life} ${effect}`) ?? 0) < this.#host.objectMax &&
-      !this.#replica.machine.tasks.effectBudget.isCongested(life),
+    objectHasRoom: (effect, incarnation) =>
+      (this.#slots.get(`${incarnation} ${effect}`) ?? 0) < this.#host.objectMax &&
+      !this.#replica.machine.tasks.effectBudget.isCongested(incarnation),
     begin: ({ id, detail, failures }) => {
       const task = this.#replica.machine.tasks.all.get(id);
       const isCurrent = task !== undefined && task.detail === detail && task.failures === failures;
@@ -210,11 +208,11 @@ export class EffectRunner {
   #claim(task: Task): void {
     const effect = this.#effectOf(task);
     const attempts = task.detail?.attempts ?? 0;
-    const refusal = effect
-      ? this.#parts.crashes.refusalOf(task)
+    const reason = effect
+      ? this.#parts.crashGuard.blockReason(task)
       : `the module has no effect ${task.type}.${effectOf(task)}`;
-    if (effect === undefined || refusal !== undefined || attempts >= (effect.attempts ?? Number.POSITIVE_INFINITY)) {
-      this.#failed(task, attempts, failure(refusal ?? readTaskError(task.error).error));
+    if (effect === undefined || reason !== undefined || attempts >= (effect.attempts ?? Number.POSITIVE_INFINITY)) {
+      this.#failed(task, attempts, failure(reason ?? readTaskError(task.error).error));
       return;
     }
     const attempt = new Attempt(task, effect, this.#replica.env.now(), this.#attemptParts);
@@ -222,7 +220,7 @@ export class EffectRunner {
     this.#holding.add(attempt);
     this.#unclaimed.push(attempt);
     this.#countSlot(task, 1);
-    this.#host.take(effectNameOf(task), this.loop);
+    this.#host.take(effectNameOf(task), this.job);
   }
 
   #effectOf(task: Task): EffectDefinition | undefined {
@@ -231,7 +229,7 @@ export class EffectRunner {
   }
 
   #countSlot(task: Task, change: 1 | -1): void {
-    const name = `${task.detail?.life} ${effectNameOf(task)}`;
+    const name = `${task.detail?.incarnation} ${effectNameOf(task)}`;
     const count = (this.#slots.get(name) ?? 0) + change;
     if (count === 0) this.#slots.delete(name);
     else this.#slots.set(name, count);
@@ -241,7 +239,7 @@ export class EffectRunner {
     if (!this.#holding.delete(attempt)) return;
     this.#countSlot(attempt.task, -1);
     this.#host.release(effectNameOf(attempt.task));
-    this.loop.wake();
+    this.job.wake();
   }
 
   /** Drops the attempt unless the shard still has its claim, or can get it. */
@@ -263,12 +261,12 @@ export class EffectRunner {
     this.#host.close();
   }
 
-  readonly #onEnded = (attempt: Attempt, answer: Answer, verdict?: Verdict): void => {
+  readonly #onEnded = (attempt: Attempt, answer: Answer, completion?: Completion): void => {
     const { task, number, claimedMs } = attempt;
     const kind = answer.kind === AnswerKind.WrongArguments ? AnswerKind.Failed : answer.kind;
-    this.#parts.meter.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
-    if (verdict === undefined) this.#failed(task, number, answer);
-    else this.#conclude(task, number, verdict, answer);
+    this.#parts.counters.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
+    if (completion === undefined) this.#failed(task, number, answer);
+    else this.#conclude(task, number, completion, answer);
     this.#release(attempt);
   };
 
@@ -285,11 +283,11 @@ export class EffectRunner {
     this.#warn(task, answer, "an effect failed, and runs again later");
   }
 
-  #conclude(task: Task, attempt: number, verdict: Verdict, answer: Answer): void {
-    const hasReturned = verdict.kind === VerdictKind.Returned;
+  #conclude(task: Task, attempt: number, completion: Completion, answer: Answer): void {
+    const hasReturned = completion.kind === CompletionKind.Returned;
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
-    this.#reports.push({ id: task.id, attempt, verdict: isWanted ? verdict : undefined });
-    if (verdict.kind === VerdictKind.Unknown)
+    this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined });
+    if (completion.kind === CompletionKind.Unknown)
       this.#warn(task, answer, "an effect is given up, with an unknown outcome");
     else if (!hasReturned && !isWanted) this.#warn(task, answer, "an effect was refused, and has no function failed");
   }
@@ -305,20 +303,21 @@ export class EffectRunner {
 
   #nextReports(): Report[] {
     let bytes = 0;
-    const end = this.#reports.findIndex(({ verdict, retry }) => {
+    const end = this.#reports.findIndex(({ completion, retry }) => {
       const isFull = bytes >= ENTRY_BYTES;
-      bytes += REPORT_BYTES + (verdict?.value.length ?? 0) + 3 * (retry?.error.length ?? verdict?.code.length ?? 0);
+      bytes +=
+        REPORT_BYTES + (completion?.value.length ?? 0) + 3 * (retry?.error.length ?? completion?.code.length ?? 0);
       return isFull;
     });
     return this.#reports.slice(0, end < 0 ? undefined : end);
   }
 
-  /** The note must not outlast the turn: a process that is killed while an effect waits is no reason to suspect it. */
-  readonly #note = (task: Task): void => {
-    this.#parts.crashes.begin(task);
-    this.#noted ??= this.#replica.env.timers.soon(() => {
-      this.#noted = undefined;
-      this.#parts.crashes.end();
+  /** The marker must not outlast the turn: a process that is killed while an effect waits is no reason to suspect it. */
+  readonly #mark = (task: Task): void => {
+    this.#parts.crashGuard.begin(task);
+    this.#marked ??= this.#replica.env.timers.soon(() => {
+      this.#marked = undefined;
+      this.#parts.crashGuard.end();
     });
   };
 }

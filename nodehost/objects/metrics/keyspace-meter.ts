@@ -70,7 +70,7 @@ export interface Measurement {
 /** The runs of some seconds. Reports cover the last few slices. */
 interface Slice {
   readonly fromMs: number;
-  readonly runs: Table<TimedRuns>;
+  readonly runs: Tables<TimedRuns>;
   hotKeys: readonly KeyRow[];
 }
 
@@ -84,7 +84,7 @@ const NO_PEAK: Peak = { value: 0, shardId: 0 };
 
 export class KeyspaceMeter {
   readonly #options: MeterOptions;
-  readonly #totals = new Table(noTimedRuns);
+  readonly #totals = new Tables(noTimedRuns);
   #slices: Slice[] = [];
   #measuredMs: number;
 
@@ -95,8 +95,8 @@ export class KeyspaceMeter {
 
   measure(): Measurement {
     const keyspaces = new Map<string, LedShards>();
-    const objects = new Table(() => ({ count: 0 }));
-    const failing = new Table<FailingCounts>(() => ({ count: 0, stopped: 0 }));
+    const objects = new Tables(() => ({ count: 0 }));
+    const failing = new Tables<FailingCounts>(() => ({ count: 0, stopped: 0 }));
     const slice = this.#currentSlice();
     const hotKeys = [...slice.hotKeys];
     for (const replica of this.#options.replicas()) {
@@ -106,7 +106,7 @@ export class KeyspaceMeter {
       const led = keyspaces.get(keyspace) ?? noShards();
       keyspaces.set(keyspace, led);
       const taken = replica.takeRuns();
-      for (const table of [this.#totals, slice.runs]) addTaken(table, keyspace, taken);
+      for (const tables of [this.#totals, slice.runs]) addTaken(tables, keyspace, taken);
       for (const hot of taken.hotKeys) hotKeys.push({ keyspace, ...hot });
       const figures = replica.figures();
       if (figures === undefined) continue;
@@ -125,7 +125,7 @@ export class KeyspaceMeter {
 
   reports(): KeyspaceReport[] {
     const { keyspaces, objects, failing } = this.measure();
-    const recent = new Table(noTimedRuns);
+    const recent = new Tables(noTimedRuns);
     for (const row of this.#slices.flatMap(({ runs }) => runs.rows)) {
       addRuns(recent.row(row.keyspace, row.type, row.method), row);
     }
@@ -166,13 +166,13 @@ export class KeyspaceMeter {
     this.#measuredMs = this.#options.now();
     const last = this.#slices.at(-1);
     if (last !== undefined && fromMs - last.fromMs < SLICE_MS) return last;
-    const slice = { fromMs, runs: new Table(noTimedRuns), hotKeys: [] };
+    const slice = { fromMs, runs: new Tables(noTimedRuns), hotKeys: [] };
     this.#slices = [...this.#slices.filter((old) => fromMs - old.fromMs < WINDOW_MS), slice];
     return slice;
   }
 }
 
-class Table<Counts extends object> {
+class Tables<Counts extends object> {
   readonly #rows = new Map<string, Row<Counts>>();
   readonly #create: () => Counts;
 
@@ -235,10 +235,10 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
   }
 }
 
-function addTaken(table: Table<TimedRuns>, keyspace: string, { runs }: TakenRuns): void {
+function addTaken(tables: Tables<TimedRuns>, keyspace: string, { runs }: TakenRuns): void {
   for (const [type, methods] of runs) {
     for (const [name, counts] of methods) {
-      const row = table.row(keyspace, type, name || "alarm");
+      const row = tables.row(keyspace, type, name || "alarm");
       addRuns(row, counts);
       row.sumMs += counts.sumMs;
     }

@@ -30,7 +30,7 @@ import {
   type Method,
   type Methods,
   methodsOf,
-  type Ran,
+  type RunResult,
   type Subject,
 } from "./method.js";
 import type { Watchdog } from "./watchdog.js";
@@ -112,11 +112,16 @@ export class Application {
     throw new OpError("DL_ERR_NOT_AUTHORIZED", `${what} refuses ${name} of ${JSON.stringify(key)} to ${who}`);
   }
 
-  /** `refusalOfSend` says why there is no room for a message. */
-  run(method: Method, invocation: Invocation, subject: Subject, refusalOfSend?: Running["refusalOfSend"]): Ran {
+  /** `sendBlockReason` says why there is no room for a message. */
+  run(
+    method: Method,
+    invocation: Invocation,
+    subject: Subject,
+    sendBlockReason?: Running["sendBlockReason"],
+  ): RunResult {
     const { key, caller } = invocation;
     const { what, kind } = method;
-    const ran = answered(NO_ANSWER);
+    const result = answered(NO_ANSWER);
     let running: Running | undefined;
     const inherited = inheritedKeys();
     this.#options.watchdog?.begin(what, "dueMs" in invocation);
@@ -132,9 +137,9 @@ export class Application {
         subject,
         draft,
         rows,
-        ran,
+        result,
         random,
-        refusalOfSend,
+        sendBlockReason,
         atRemoval: undefined,
         hasEnded: false,
       };
@@ -143,21 +148,21 @@ export class Application {
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
       const writer = this.#writer.begin(`the answer of ${what}`, { exact: false, strict: false, draft });
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
-      ran.answer = { kind: AnswerKind.Returned, code: "", value: within(bytesMax, writer.value(value)) };
+      result.answer = { kind: AnswerKind.Returned, code: "", value: within(bytesMax, writer.value(value)) };
       draft.close();
       running.hasEnded = true;
       const polluted = restorePrototype(inherited);
       if (polluted !== undefined) throw new Mistake(`${what} has set ${polluted}: keep the keys of callers in a Map`);
       if (kind === "query") this.#checkQuery(method, draft);
-      else ran.changes = finalChanges(context.state, running, this.#writer);
-      ran.rowBytes = rows?.bytes ?? 0;
-      if (method.definition.indexes !== undefined && subject.machine.level >= LEVEL_3 && writesState(ran)) {
-        ran.indexed = indexedOf(
+      else result.changes = finalChanges(context.state, running, this.#writer);
+      result.rowBytes = rows?.bytes ?? 0;
+      if (method.definition.indexes !== undefined && subject.machine.level >= LEVEL_3 && writesState(result)) {
+        result.indexed = indexedOf(
           method.definition,
-          ran.changes === undefined ? state : applyChanges(state, ran.changes),
+          result.changes === undefined ? state : applyChanges(state, result.changes),
         );
       }
-      return ran;
+      return result;
     } catch (error) {
       running?.draft.close();
       if (running !== undefined) running.hasEnded = true;
@@ -229,7 +234,7 @@ export function failure(text: string, kind: number = AnswerKind.Failed): Answer 
 }
 
 /** A run without any change. */
-export function answered(answer: Answer): Ran {
+export function answered(answer: Answer): RunResult {
   return {
     answer,
     changes: undefined,
@@ -239,14 +244,14 @@ export function answered(answer: Answer): Ran {
     alarmMs: undefined,
     sent: undefined,
     sentBytes: 0,
-    work: undefined,
+    taskChanges: undefined,
     startedBytes: 0,
     isAwaited: false,
   };
 }
 
 /** An object with an alarm, rows or other open work exists, even if it has its initial state. */
-export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: Ran): boolean {
+export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: RunResult): boolean {
   return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");
 }
 
@@ -266,13 +271,13 @@ function indexedOf(definition: ObjectDefinition, state: Tree): Indexed {
 }
 
 function collectionsIn(running: Running): object {
-  const { method, subject, draft, rows, ran } = running;
+  const { method, subject, draft, rows, result } = running;
   if (rows === undefined) return NO_COLLECTIONS;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
     if (!writes) return;
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
-    if (ran.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
+    if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
     if (subject.machine.level >= LEVEL_3) return;
     throw new Mistake(`${what} needs feature level ${LEVEL_3}: install version 0.3 on all hosts and masters`);
   };

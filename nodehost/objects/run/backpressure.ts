@@ -8,7 +8,7 @@
 
 import { LIMITS } from "../../../shared/limits.js";
 import type { Message } from "../../../shared/objects/message.js";
-import type { Closure } from "../../../shared/objects/operations.js";
+import type { ClosedTarget } from "../../../shared/objects/operations.js";
 import { bytesOf, isMessage, objectOf, type Task } from "../state/task-store.js";
 
 /**
@@ -29,7 +29,7 @@ export function senderOf(task: Task, sentBytes: number): number {
 }
 
 /** Closes the objects and types that have most of these messages. */
-export function closuresOf(messages: Iterable<Message>, stops: number): Closure[] {
+export function closeLargest(messages: Iterable<Message>, stops: number): ClosedTarget[] {
   const objects = new Map<string, { readonly message: Message; bytes: number }>();
   for (const message of messages) {
     const object = objects.get(objectOf(message));
@@ -49,8 +49,8 @@ export function closuresOf(messages: Iterable<Message>, stops: number): Closure[
 }
 
 /** Says why the target takes no message of this sender; undefined if it does. */
-export function refusalOf(
-  closed: readonly Closure[],
+export function closedReason(
+  closed: readonly ClosedTarget[],
   { type, key }: Pick<Message, "type" | "key">,
   sender: number,
 ): string | undefined {
@@ -61,11 +61,11 @@ export function refusalOf(
 }
 
 /** Says why a task cannot send; undefined once it can. */
-export type Obstacle = () => string | undefined;
+export type Backpressure = () => string | undefined;
 
 /** The tasks that wait for room, by object. Only the runner has any. */
 export class WaitList {
-  readonly #objects = new Map<string, { readonly tasks: Task[]; readonly obstacle: Obstacle }>();
+  readonly #objects = new Map<string, { readonly tasks: Task[]; readonly backpressure: Backpressure }>();
   #bytes = 0;
 
   get isEmpty(): boolean {
@@ -77,12 +77,12 @@ export class WaitList {
     return this.#bytes;
   }
 
-  get objects(): Iterable<{ readonly tasks: readonly Task[]; readonly obstacle: Obstacle }> {
+  get objects(): Iterable<{ readonly tasks: readonly Task[]; readonly backpressure: Backpressure }> {
     return this.#objects.values();
   }
 
-  add(task: Task, obstacle: Obstacle): void {
-    if (!this.#objects.has(objectOf(task))) this.#objects.set(objectOf(task), { tasks: [], obstacle });
+  add(task: Task, backpressure: Backpressure): void {
+    if (!this.#objects.has(objectOf(task))) this.#objects.set(objectOf(task), { tasks: [], backpressure });
     this.joins(task);
   }
 
@@ -97,8 +97,8 @@ export class WaitList {
 
   /** Removes and yields the tasks of each object whose first task can send now, or is gone. */
   *takeReady(all: ReadonlyMap<number, Task>): Iterable<Task> {
-    for (const [name, { tasks, obstacle }] of this.#objects) {
-      if (all.has(tasks[0]?.id ?? 0) && obstacle() !== undefined) continue;
+    for (const [name, { tasks, backpressure }] of this.#objects) {
+      if (all.has(tasks[0]?.id ?? 0) && backpressure() !== undefined) continue;
       this.#objects.delete(name);
       for (const task of tasks) this.#bytes -= waitingBytes(task);
       yield* tasks;

@@ -6,14 +6,14 @@ import type { DataChanges, Indexed } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
 import { TASK_FACTOR } from "../state/effect-budget.js";
 import type { ShardMachine } from "../state/machine.js";
-import { type Answer, AnswerKind, type CallResult, EffectKind, type Outcome } from "../state/outcome.js";
+import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
-import { type Letter, TaskKind } from "../state/task.js";
-import type { WorkChange } from "../state/task-changes.js";
+import { type Envelope, TaskKind } from "../state/task.js";
+import type { TaskChange } from "../state/task-changes.js";
 import { ALARM, effectNameOf, retryAt, type Task, type TaskResult } from "../state/task-store.js";
 import { failure, stateOf, writesState } from "./application.js";
 import { outcomeTooLarge } from "./collections.js";
-import type { Ran, Subject } from "./method.js";
+import type { RunResult, Subject } from "./method.js";
 import { RowDraft } from "./row-draft.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
@@ -28,11 +28,11 @@ export class CommandBatch implements Subject {
   readonly #key: string;
   readonly #calls: CallResult[] = [];
   readonly #tasks: TaskResult[] = [];
-  #sent: Letter[] = [];
-  #work: WorkChange[] | undefined;
+  #sent: Envelope[] = [];
+  #taskChanges: TaskChange[] | undefined;
   #startedBytes = 0;
   readonly #changes: Uint8Array[] = [];
-  #effect: number = EffectKind.None;
+  #stateChange: number = StateChange.None;
   #alarmMs: number | null | undefined;
   #version = 0;
   /** The state of the last run. */
@@ -58,7 +58,7 @@ export class CommandBatch implements Subject {
 
   /** Approximate size of the outcome. */
   get bytes(): number {
-    return this.#bytes + (this.#effect === EffectKind.Whole ? this.#size : 0);
+    return this.#bytes + (this.#stateChange === StateChange.Whole ? this.#size : 0);
   }
 
   /** True if an earlier command of this outcome has made the task stale: replaced it, or removed its object. */
@@ -68,20 +68,26 @@ export class CommandBatch implements Subject {
     if (this.#wasRemoved) return true;
     const isTimer = detail.kind === TaskKind.Timer || detail.kind === TaskKind.Expiry;
     return (
-      isTimer && this.#work?.some(({ kind, label }) => kind !== TaskKind.Effect && label === detail.label) === true
+      isTimer &&
+      this.#taskChanges?.some(({ kind, label }) => kind !== TaskKind.Effect && label === detail.label) === true
     );
   }
 
-  refusalOfStart(effect: Letter, bytes: number, isTask: boolean): string | undefined {
-    const life = this.#wasRemoved ? 0 : (this.stored?.extra?.life ?? 0);
+  startBlockReason(effect: Envelope, bytes: number, isTask: boolean): string | undefined {
+    const incarnation = this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
     const { effectBudget } = this.machine.tasks;
-    return effectBudget.refusalOf(life, effectNameOf(effect), this.#startedBytes + bytes, isTask ? TASK_FACTOR : 1);
+    return effectBudget.blockReason(
+      incarnation,
+      effectNameOf(effect),
+      this.#startedBytes + bytes,
+      isTask ? TASK_FACTOR : 1,
+    );
   }
 
   state(definition: ObjectDefinition): Tree {
     if (!this.#hasState) {
       const { level } = this.machine;
-      this.#state = stateOf(this.#effect === EffectKind.Removed ? undefined : this.stored, definition, level);
+      this.#state = stateOf(this.#stateChange === StateChange.Removed ? undefined : this.stored, definition, level);
       this.#hasState = true;
       this.#version = definition.version;
     }
@@ -95,23 +101,23 @@ export class CommandBatch implements Subject {
   }
 
   /** Takes the effects of a run and returns its answer, which is a failure if the state or outcome would be too big. */
-  keep(ran: Ran): Answer {
-    const { answer, removed, alarmMs, sent, sentBytes, work } = ran;
+  keep(result: RunResult): Answer {
+    const { answer, removed, alarmMs, sent, sentBytes, taskChanges } = result;
     if (removed) {
-      this.#effect = EffectKind.Removed;
+      this.#stateChange = StateChange.Removed;
       this.#hasState = false;
       this.#alarmMs = null;
       this.#wasRemoved = true;
       this.#rows = undefined;
-      this.#work = undefined;
+      this.#taskChanges = undefined;
       // An expiry runs no code of any version, and must fit whichever has made the indexes.
       this.#version ||= this.machine.data.indexes.get(this.#type)?.version ?? 0;
     } else {
-      const refusal = writesState(ran) ? this.#change(ran) : undefined;
-      if (refusal !== undefined) return refusal;
+      const tooLarge = writesState(result) ? this.#change(result) : undefined;
+      if (tooLarge !== undefined) return tooLarge;
       if (alarmMs !== undefined) this.#alarmMs = alarmMs;
-      if (work !== undefined) this.#work = this.#work?.concat(work) ?? work;
-      this.#startedBytes += ran.startedBytes;
+      if (taskChanges !== undefined) this.#taskChanges = this.#taskChanges?.concat(taskChanges) ?? taskChanges;
+      this.#startedBytes += result.startedBytes;
     }
     if (sent !== undefined) this.#sent.push(...sent);
     // The object may be made again in this outcome, and must not get the replies of the removed one.
@@ -135,8 +141,8 @@ export class CommandBatch implements Subject {
   }
 
   outcome(): Outcome {
-    const effect = this.#effect;
-    const whole = effect === EffectKind.Whole ? encodeWith(this.#current(), "state", EXACT) : undefined;
+    const stateChange = this.#stateChange;
+    const whole = stateChange === StateChange.Whole ? encodeWith(this.#current(), "state", EXACT) : undefined;
     return {
       type: this.#type,
       key: this.#key,
@@ -146,16 +152,16 @@ export class CommandBatch implements Subject {
       tasks: this.#tasks,
       sent: this.#sent,
       alarmMs: this.#alarmMs,
-      data: effect === EffectKind.None || effect === EffectKind.Removed ? undefined : this.#data(),
-      work: this.#work,
-      effect,
+      data: stateChange === StateChange.None || stateChange === StateChange.Removed ? undefined : this.#data(),
+      taskChanges: this.#taskChanges,
+      stateChange,
       size: whole?.length ?? this.#size,
-      bytes: effect === EffectKind.Changed ? this.#changes : whole === undefined ? [] : [whole],
+      bytes: stateChange === StateChange.Changed ? this.#changes : whole === undefined ? [] : [whole],
     };
   }
 
   #data(): DataChanges | undefined {
-    const isReset = this.#wasRemoved && this.stored?.extra !== undefined;
+    const isReset = this.#wasRemoved && this.stored?.refs !== undefined;
     if (!isReset && this.#rows === undefined && this.#indexed === undefined) return undefined;
     const collections = this.#rows?.changes() ?? [];
     if (!isReset && collections.length === 0 && this.#indexed === undefined) return undefined;
@@ -168,10 +174,12 @@ export class CommandBatch implements Subject {
     return this.#state;
   }
 
-  #change({ changes, rowBytes, indexed, sentBytes, answer }: Ran): Answer | undefined {
+  #change({ changes, rowBytes, indexed, sentBytes, answer }: RunResult): Answer | undefined {
     // Replicas have neither an initial nor a migrated state, so these are written whole.
     const isNew =
-      this.#effect === EffectKind.None ? this.#state !== this.stored?.state : this.#effect === EffectKind.Removed;
+      this.#stateChange === StateChange.None
+        ? this.#state !== this.stored?.state
+        : this.#stateChange === StateChange.Removed;
     let size = this.#size + (changes?.length ?? 0);
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
@@ -181,7 +189,7 @@ export class CommandBatch implements Subject {
     if (size > LIMITS.objectStateBytesMax) {
       return failure(`${this.#type}: the state would have ${size} bytes, at most ${LIMITS.objectStateBytesMax}`);
     }
-    const isWhole = isNew || this.#effect === EffectKind.Whole;
+    const isWhole = isNew || this.#stateChange === StateChange.Whole;
     if (rowBytes > 0) {
       const bytes = rowBytes + (isWhole ? size : (changes?.length ?? 0)) + sentBytes + answer.value.length;
       if (bytes > LIMITS.objectOutcomeBytesMax) return failure(outcomeTooLarge(`a command of ${this.#type}`));
@@ -190,7 +198,7 @@ export class CommandBatch implements Subject {
     // Only the last values are written.
     this.#bytes += rowBytes + indexedBytes(indexed) - indexedBytes(this.#indexed);
     this.#indexed = indexed;
-    this.#effect = isWhole ? EffectKind.Whole : EffectKind.Changed;
+    this.#stateChange = isWhole ? StateChange.Whole : StateChange.Changed;
     this.#size = size;
     this.#unapplied = changes;
     if (changes !== undefined) this.#changes.push(changes);

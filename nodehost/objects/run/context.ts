@@ -1,5 +1,5 @@
 /**
- * The functions in the context of a command. They only record what the command wants, in its `Ran`. Each checks all
+ * The functions in the context of a command. They only record what the command wants, in its `RunResult`. Each checks all
  * that can be known now, because later nobody would get the error.
  */
 import type { Random } from "../../../shared/env/env.js";
@@ -17,10 +17,10 @@ import { isExactAt, ValueWriter } from "../../../shared/objects/value.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
 import { LEVEL_3 } from "../state/entry.js";
-import { EXPIRY, type Letter, TaskKind } from "../state/task.js";
+import { type Envelope, EXPIRY, TaskKind } from "../state/task.js";
 import { bytesOf } from "../state/task-store.js";
 import { textOf } from "./failures.js";
-import type { Invocation, Method, Ran, Subject } from "./method.js";
+import type { Invocation, Method, RunResult, Subject } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 
 const NOTHING = new Uint8Array(0);
@@ -35,9 +35,9 @@ export interface Running {
   readonly draft: Draft;
   /** Undefined if the type has no collections. */
   readonly rows: RowDraft | undefined;
-  readonly ran: Ran;
+  readonly result: RunResult;
   readonly random: Pick<Random, "uuid">;
-  readonly refusalOfSend: ((message: Letter) => string | undefined) | undefined;
+  readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
   hasEnded: boolean;
@@ -70,36 +70,36 @@ function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Ui
 
 /** `state` is what the context holds at the end. Throws if the command has done something that would be lost. */
 export function finalChanges(state: unknown, running: Running, writer: ValueWriter): Uint8Array | undefined {
-  const { method, draft, ran, atRemoval } = running;
+  const { method, draft, result, atRemoval } = running;
   if (state !== draft.state) {
     throw new Mistake(`${method.what} replaces context.state: change the state in place, as Object.assign does`);
   }
   const changes = changesOf(running, writer);
   // The proxies refuse changes after `remove`, but Maps, Sets, bytes and new objects have none.
-  if (!ran.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
+  if (!result.removed || Buffer.compare(changes ?? NOTHING, atRemoval ?? NOTHING) === 0) return changes;
   throw new Mistake(`${method.what} changes the state after remove(): call remove() last`);
 }
 
 function remove(running: Running): void {
-  const { method, draft, ran } = running;
+  const { method, draft, result } = running;
   draft.checkOpen();
-  if (ran.startedBytes > 0) {
+  if (result.startedBytes > 0) {
     throw new Mistake(
       `${method.what} calls start and remove(), but a removed object has no effects: remove it in done`,
     );
   }
-  if (!ran.removed) running.atRemoval = changesOf(running, new ValueWriter(WRITTEN_BYTES_MAX));
-  ran.removed = true;
+  if (!result.removed) running.atRemoval = changesOf(running, new ValueWriter(WRITTEN_BYTES_MAX));
+  result.removed = true;
   draft.remove();
 }
 
-function wakeAt({ method, draft, ran }: Running, timeMs: unknown): void {
+function wakeAt({ method, draft, result }: Running, timeMs: unknown): void {
   draft.checkOpen();
   const alarmMs = alarmOf(timeMs, method.definition);
-  if (ran.removed && alarmMs !== null) {
+  if (result.removed && alarmMs !== null) {
     throw new Mistake(`${method.what} calls wakeAt after remove(), but a removed object has no alarm`);
   }
-  ran.alarmMs = alarmMs;
+  result.alarmMs = alarmMs;
 }
 
 /** Checks the time of an alarm. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -115,17 +115,17 @@ export function timeOf(timeMs: unknown, what: string, otherwise = ""): number {
   throw invalid(`the time of ${what} is ${textOf(timeMs)}, expected a number of milliseconds since 1970${otherwise}`);
 }
 
-function send(running: Running, message: Letter): void {
-  const refusal = running.refusalOfSend?.(message);
-  if (refusal !== undefined)
-    throw new Mistake(`${message.detail ? "ask" : "send"}: ${refusal}; see drumline object status`);
+function send(running: Running, message: Envelope): void {
+  const reason = running.sendBlockReason?.(message);
+  if (reason !== undefined)
+    throw new Mistake(`${message.detail ? "ask" : "send"}: ${reason}; see drumline object status`);
   charge(running, message);
-  running.ran.sent ??= [];
-  running.ran.sent.push(message);
+  running.result.sent ??= [];
+  running.result.sent.push(message);
 }
 
 function ask(running: Running, reply: unknown, given: readonly unknown[]): void {
-  const { method, invocation, ran } = running;
+  const { method, invocation, result } = running;
   checkAwaits(running, "ask");
   const label = commandOf(method.definition, reply, "ask, for the reply");
   const schemas = Object.hasOwn(method.definition.args, label) ? method.definition.args[label] : undefined;
@@ -134,12 +134,12 @@ function ask(running: Running, reply: unknown, given: readonly unknown[]): void 
   }
   const { type, key, name, args } = messageOf(running, "ask", given);
   const asker = { type: method.type, key: invocation.key };
-  send(running, { type, key, name, args, detail: { kind: TaskKind.Ask, life: 0, label, asker } });
-  ran.isAwaited = true;
+  send(running, { type, key, name, args, detail: { kind: TaskKind.Ask, incarnation: 0, label, asker } });
+  result.isAwaited = true;
 }
 
 function start(running: Running, effect: unknown, args: readonly unknown[]): void {
-  const { method, invocation, subject, ran } = running;
+  const { method, invocation, subject, result } = running;
   const { type, definition } = method;
   checkAwaits(running, "start");
   const { effects = {} } = definition;
@@ -148,16 +148,16 @@ function start(running: Running, effect: unknown, args: readonly unknown[]): voi
     const expected = names === "" ? "add it to effects" : `expected one of ${names}`;
     throw new Mistake(`start: "${type}" has no effect "${textOf(effect)}", ${expected}`);
   }
-  const detail = { kind: TaskKind.Effect, life: 0, label: running.random.uuid() };
+  const detail = { kind: TaskKind.Effect, incarnation: 0, label: running.random.uuid() };
   const schemas = effects[effect]?.args;
   const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
   const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`);
   const task = { type, key: invocation.key, name: `${effect}.run`, args: bytes, detail };
-  const startedBytes = ran.startedBytes + bytesOf(task);
-  const refusal = subject.refusalOfStart?.(task, startedBytes, "dueMs" in invocation);
-  if (refusal !== undefined) throw new Mistake(`start: ${refusal}; see drumline object status`);
-  addWork(running, task, subject.now);
-  ran.startedBytes = startedBytes;
+  const startedBytes = result.startedBytes + bytesOf(task);
+  const reason = subject.startBlockReason?.(task, startedBytes, "dueMs" in invocation);
+  if (reason !== undefined) throw new Mistake(`start: ${reason}; see drumline object status`);
+  addTaskChange(running, task, subject.now);
+  result.startedBytes = startedBytes;
 }
 
 function schedule(running: Running, [timer, timeMs, command, ...args]: readonly unknown[]): void {
@@ -167,7 +167,7 @@ function schedule(running: Running, [timer, timeMs, command, ...args]: readonly 
   const dueMs = timeOf(timeMs, "schedule");
   const name = commandOf(definition, command, "schedule");
   const bytes = checkedArguments(definition, name, args, "schedule of");
-  addWork(running, { name, args: bytes, detail: { kind: TaskKind.Timer, life: 0, label } }, dueMs);
+  addTaskChange(running, { name, args: bytes, detail: { kind: TaskKind.Timer, incarnation: 0, label } }, dueMs);
 }
 
 function expireAt(running: Running, timeMs: unknown): void {
@@ -176,42 +176,42 @@ function expireAt(running: Running, timeMs: unknown): void {
     return;
   }
   checkAwaits(running, "expireAt");
-  const detail = { kind: TaskKind.Expiry, life: 0, label: "" };
-  addWork(running, { name: EXPIRY, args: NOTHING, detail }, timeOf(timeMs, "expireAt", ", or undefined"));
+  const detail = { kind: TaskKind.Expiry, incarnation: 0, label: "" };
+  addTaskChange(running, { name: EXPIRY, args: NOTHING, detail }, timeOf(timeMs, "expireAt", ", or undefined"));
 }
 
 /** Below feature level 3 there is no timer to cancel. */
 function cancel(running: Running, what: string, label: string): void {
   running.draft.checkOpen();
   if (running.subject.machine.level < LEVEL_3) return;
-  addWork(running, { name: what, args: NOTHING, detail: { kind: TaskKind.Timer, life: 0, label } }, null);
+  addTaskChange(running, { name: what, args: NOTHING, detail: { kind: TaskKind.Timer, incarnation: 0, label } }, null);
 }
 
-type OwnTask = Pick<Letter, "name" | "args"> & { readonly detail: NonNullable<Letter["detail"]> };
+type OwnTask = Pick<Envelope, "name" | "args"> & { readonly detail: NonNullable<Envelope["detail"]> };
 
-function addWork(running: Running, { name, args, detail }: OwnTask, timeMs: number | null): void {
-  const { method, invocation, subject, ran } = running;
+function addTaskChange(running: Running, { name, args, detail }: OwnTask, timeMs: number | null): void {
+  const { method, invocation, subject, result } = running;
   charge(running, { type: method.type, key: invocation.key, name, args, detail });
   // A time in the past counts as now, or an object that keeps setting such timers would go before all others.
   const dueMs = timeMs === null ? null : Math.max(timeMs, subject.now);
-  ran.work ??= [];
-  ran.work.push({ kind: detail.kind, label: detail.label, dueMs, name, args });
-  if (dueMs !== null) ran.isAwaited = true;
+  result.taskChanges ??= [];
+  result.taskChanges.push({ kind: detail.kind, label: detail.label, dueMs, name, args });
+  if (dueMs !== null) result.isAwaited = true;
 }
 
-function charge({ method, ran }: Running, task: Letter): void {
-  const bytes = ran.sentBytes + bytesOf(task);
+function charge({ method, result }: Running, task: Envelope): void {
+  const bytes = result.sentBytes + bytesOf(task);
   if (bytes > LIMITS.objectSentBytesMax) {
     const kinds = task.detail === undefined ? "" : " of messages, timers and effects";
     throw new Mistake(`${method.what} sends more than ${LIMITS.objectSentBytesMax} bytes${kinds}: send the rest later`);
   }
-  ran.sentBytes = bytes;
+  result.sentBytes = bytes;
 }
 
 /** Throws unless something may come back to the object later. */
-function checkAwaits({ method, subject, draft, ran }: Running, what: string): void {
+function checkAwaits({ method, subject, draft, result }: Running, what: string): void {
   draft.checkOpen();
-  if (ran.removed)
+  if (result.removed)
     throw new Mistake(`${method.what} calls ${what} after remove(), but nothing reaches a removed object`);
   if (subject.machine.level >= LEVEL_3) return;
   throw new Mistake(`${what} needs feature level ${LEVEL_3}: install version 0.3 on all hosts and masters`);
@@ -228,7 +228,7 @@ function messageOf(
   { draft, subject }: Running,
   what: string,
   [target, key, command, ...args]: readonly unknown[],
-): Letter {
+): Envelope {
   draft.checkOpen();
   if (!isObjectDefinition(target)) {
     throw new Mistake(`the ${what === "ask" ? "second" : "first"} argument of ${what} is no definition of an object`);

@@ -8,7 +8,7 @@ import { runProgram } from "../../../test/kit/child.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
-import { CrashMarker, type Note } from "./crash-marker.js";
+import { CrashMarker, type CrashRecord } from "./crash-marker.js";
 
 const SCRIPT = fileURLToPath(new URL("../../../test/kit/endless-host.js", import.meta.url));
 
@@ -39,10 +39,10 @@ for (const [how, most] of Object.entries(ENDS)) {
   });
 }
 
-/** Shards whose process can be made to end during a task, as far as the note knows. */
+/** Shards whose process can be made to end during a task, as far as the marker knows. */
 async function open() {
   const file = join(await tempDir(), "note");
-  const state = { endsAt: "", found: undefined as Note | undefined, processId: 0 };
+  const state = { endsAt: "", found: undefined as CrashRecord | undefined, processId: 0 };
   const work = (done: string[], what: string): void => {
     if (what === state.endsAt) {
       const reader = new CrashMarker(file, 0);
@@ -63,7 +63,7 @@ async function open() {
   });
   const shards = new ObjectShards([Log]);
   let note: CrashMarker | undefined;
-  const restart = async (found?: Note): Promise<void> => {
+  const restart = async (found?: CrashRecord): Promise<void> => {
     note?.close();
     state.processId += 1;
     note = Object.assign(new CrashMarker(file, state.processId), { found });

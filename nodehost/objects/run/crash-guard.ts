@@ -1,6 +1,6 @@
 /**
  * Stops tasks that end their host. A task is in the log, unlike a call, so it would end one host after the
- * other for ever. A restarted host reports the task of its note (crash-marker.ts) in the shard's log, which spares the
+ * other for ever. A restarted host reports the task of its marker (crash-marker.ts) in the shard's log, which spares the
  * other hosts. A task that did not return is stopped at once. After any other end it is only a suspect, because the
  * process may have been killed from outside, and it keeps its place in the order. The report of a second process stops
  * it.
@@ -10,10 +10,10 @@
 import { crc32 } from "node:zlib";
 import { hex32 } from "../../../shared/codec/mix.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { amendEntry, LEVEL_3, suspectEntry } from "../state/entry.js";
+import { LEVEL_3, repairEntry, suspectEntry } from "../state/entry.js";
 import { isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
 import { BackgroundJob } from "./background-job.js";
-import type { CrashMarker, Note } from "./crash-marker.js";
+import type { CrashMarker, CrashRecord } from "./crash-marker.js";
 import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /** With this many stopped tasks, the other tasks of the same method fail without running: each could end two hosts. */
@@ -23,22 +23,22 @@ const LEVEL_POLL_MS = 1_000;
 
 export class CrashGuard {
   readonly #replica: ReplicaPort;
-  readonly #note: CrashMarker | undefined;
+  readonly #marker: CrashMarker | undefined;
   readonly #onReported: () => void;
   readonly #codes = new Map<string, number>();
-  /** The note of the previous process, if it names this shard, until it is in the log. */
-  #unreported: Note | undefined;
-  readonly loop: BackgroundJob;
+  /** The marker of the previous process, if it names this shard, until it is in the log. */
+  #unreported: CrashRecord | undefined;
+  readonly job: BackgroundJob;
 
-  constructor(replica: ReplicaPort, note: CrashMarker | undefined, onReported: () => void) {
+  constructor(replica: ReplicaPort, marker: CrashMarker | undefined, onReported: () => void) {
     this.#replica = replica;
-    this.#note = note;
+    this.#marker = marker;
     this.#onReported = onReported;
-    this.#unreported = note?.found?.shardId === replica.shardId ? note.found : undefined;
-    this.loop = new BackgroundJob(replica, "a task that may have ended this host cannot be reported", () =>
+    this.#unreported = marker?.found?.shardId === replica.shardId ? marker.found : undefined;
+    this.job = new BackgroundJob(replica, "a task that may have ended this host cannot be reported", () =>
       this.#report(),
     );
-    if (this.#unreported !== undefined) this.loop.wake();
+    if (this.#unreported !== undefined) this.job.wake();
   }
 
   /** No task may run on this replica meanwhile. */
@@ -57,10 +57,11 @@ export class CrashGuard {
   }
 
   /** Says why the task must not run; undefined if it may. */
-  refusalOf(task: Task): string | undefined {
+  blockReason(task: Task): string | undefined {
     // Below feature level 3 nothing can be reported, and each host has to find out for itself.
-    const note = this.#unreported;
-    if (note?.taskId === task.id && note.hasHung && note.code === this.#codeOf(task.type)) return verdictOf(task, note);
+    const marker = this.#unreported;
+    if (marker?.taskId === task.id && marker.hasHung && marker.code === this.#codeOf(task.type))
+      return stopReason(task, marker);
     const { stopped } = this.#replica.machine.tasks;
     if (stopped.size === 0) return undefined;
     const alike = [...stopped].filter((other) => methodOf(other) === methodOf(task) && !this.#isCorrected(other));
@@ -71,27 +72,27 @@ export class CrashGuard {
 
   /** Call it just before the task runs. */
   begin(task: Task): void {
-    this.#note?.begin(this.#replica.shardId, task.id, this.#codeOf(task.type));
+    this.#marker?.begin(this.#replica.shardId, task.id, this.#codeOf(task.type));
   }
 
   /** Call it when the outcomes of all tasks that have begun are applied, or given up. */
   end(): void {
-    this.#note?.end(this.#replica.shardId);
+    this.#marker?.end(this.#replica.shardId);
   }
 
   async #report(): Promise<number | undefined> {
-    const note = this.#unreported;
-    if (note === undefined) return undefined;
+    const marker = this.#unreported;
+    if (marker === undefined) return undefined;
     const { machine, env, shardId } = this.#replica;
     await this.#replica.readPoint(OWN_REQUEST);
     this.#replica.checkReadable();
-    const task = machine.tasks.all.get(note.taskId);
+    const task = machine.tasks.all.get(marker.taskId);
     if (task !== undefined) {
       if (machine.level < LEVEL_3) return LEVEL_POLL_MS;
-      if (!note.hasHung) await commit(this.#replica, suspectEntry(task.id, note.processId));
-      if (note.hasHung || (machine.tasks.suspects.get(task.id) ?? note.processId) !== note.processId) {
-        const error = verdictOf(task, note);
-        await commit(this.#replica, amendEntry([{ id: task.id, retryMs: NEVER_MS, error }], []));
+      if (!marker.hasHung) await commit(this.#replica, suspectEntry(task.id, marker.processId));
+      if (marker.hasHung || (machine.tasks.suspects.get(task.id) ?? marker.processId) !== marker.processId) {
+        const error = stopReason(task, marker);
+        await commit(this.#replica, repairEntry([{ id: task.id, retryMs: NEVER_MS, error }], []));
         env.logger.error({ shardId, type: task.type, key: task.key, reason: error }, "a task is stopped");
       }
     }
@@ -120,7 +121,7 @@ function markOf(code: number): string {
   return `(code ${hex32(code)})`;
 }
 
-function verdictOf(task: Task, { hasHung, code }: Note): string {
+function stopReason(task: Task, { hasHung, code }: CrashRecord): string {
   const what = hasHung ? "did not return and ended a host" : "was running when two host processes ended";
   return `${methodOf(task)} ${what}: correct it, or use object retry or object drop ${markOf(code)}`;
 }

@@ -1,18 +1,18 @@
 /**
  * A file that names the alarm or message that ran last and is not committed yet. A task can end its process in ways
- * that leave no time to write anything, such as an exhausted heap, so the note is written before each task. The next
+ * that leave no time to write anything, such as an exhausted heap, so the marker is written before each task. The next
  * process finds it and reports the task (crash-guard.ts). It is not flushed: a task cannot end the operating system.
  *
- *   note   u8 state, 3 bytes unused, u32 checksum of the code, f64 shard, f64 task id, u32 random id of the process
+ *   marker   u8 state, 3 bytes unused, u32 checksum of the code, f64 shard, f64 task id, u32 random id of the process
  */
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
 import type { ShardId } from "../../../shared/types/ids.js";
 
 /** The watchdog's thread sets `Hung`. */
-export const NoteState = { None: 0, Begun: 1, Hung: 2 } as const;
-const NOTE_BYTES = 28;
+export const MarkerState = { None: 0, Begun: 1, Hung: 2 } as const;
+const MARKER_BYTES = 28;
 
-export interface Note {
+export interface CrashRecord {
   readonly shardId: ShardId;
   readonly taskId: number;
   /** Checksum of the code that ran. */
@@ -25,8 +25,8 @@ export interface Note {
 export class CrashMarker {
   readonly fd: number;
   /** What the previous process left. */
-  readonly found: Note | undefined;
-  readonly #bytes = Buffer.alloc(NOTE_BYTES);
+  readonly found: CrashRecord | undefined;
+  readonly #bytes = Buffer.alloc(MARKER_BYTES);
   /** The shard that the file names; undefined if it names no task of this process. */
   #shardId: ShardId | undefined;
   #isClosed = false;
@@ -34,13 +34,13 @@ export class CrashMarker {
   constructor(file: string, processId: number) {
     const bytes = this.#bytes;
     this.fd = openSync(file, constants.O_RDWR | constants.O_CREAT, 0o600);
-    if (readSync(this.fd, bytes, 0, NOTE_BYTES, 0) === NOTE_BYTES && bytes[0] !== NoteState.None) {
+    if (readSync(this.fd, bytes, 0, MARKER_BYTES, 0) === MARKER_BYTES && bytes[0] !== MarkerState.None) {
       this.found = {
         shardId: bytes.readDoubleLE(8),
         taskId: bytes.readDoubleLE(16),
         code: bytes.readUInt32LE(4),
         processId: bytes.readUInt32LE(24),
-        hasHung: bytes[0] === NoteState.Hung,
+        hasHung: bytes[0] === MarkerState.Hung,
       };
     }
     bytes.writeUInt32LE(processId, 24);
@@ -51,14 +51,14 @@ export class CrashMarker {
     this.#bytes.writeUInt32LE(code, 4);
     this.#bytes.writeDoubleLE(shardId, 8);
     this.#bytes.writeDoubleLE(taskId, 16);
-    this.#write(NoteState.Begun);
+    this.#write(MarkerState.Begun);
   }
 
   /** The tasks of this shard have ended. */
   end(shardId: ShardId): void {
     if (this.#shardId !== shardId) return;
     this.#shardId = undefined;
-    this.#write(NoteState.None);
+    this.#write(MarkerState.None);
   }
 
   close(): void {
@@ -71,9 +71,9 @@ export class CrashMarker {
     if (this.#isClosed) return;
     this.#bytes[0] = state;
     try {
-      writeSync(this.fd, this.#bytes, 0, NOTE_BYTES, 0);
+      writeSync(this.fd, this.#bytes, 0, MARKER_BYTES, 0);
     } catch {
-      // A full disk must not stop tasks. Without the note, another host reports a task that ends its process.
+      // A full disk must not stop tasks. Without the marker, another host reports a task that ends its process.
     }
   }
 }

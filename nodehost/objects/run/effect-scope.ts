@@ -1,6 +1,6 @@
 /**
  * Knows which effect the process is running, also in the timers and promises that the effect has made. So an error that
- * an effect leaves unhandled does not end the process, and an effect that blocks or exits is named in the note of its
+ * an effect leaves unhandled does not end the process, and an effect that blocks or exits is named in the marker of its
  * host (crash-guard.ts).
  *
  * A listener for uncaught errors would change what happens to all other errors, and could not keep the application's own
@@ -17,8 +17,8 @@ export interface Scope {
   /** Type and name, for messages. */
   readonly what: string;
   readonly key: string;
-  /** Writes the note that names the effect, until the next turn of the event loop. */
-  note(): void;
+  /** Writes the marker that names the effect, until the next turn of the event loop. */
+  mark(): void;
   /** Says whether the effect may write a line to the log. */
   mayLog(nowMs: number): boolean;
 }
@@ -41,7 +41,7 @@ function storageOfProcess(): AsyncLocalStorage<Store | undefined> {
       storage.run(undefined, () => store.scopes.onStray(store.scope, error, event));
       return true;
     }
-    if (event === "exit") store?.scope.note();
+    if (event === "exit") store?.scope.mark();
     return Reflect.apply(emit, this, args);
   } as typeof process.emit;
   return storage;
@@ -91,7 +91,7 @@ export class EffectScopes {
   /** If the process hangs or ends now, this effect is the cause. */
   blame(scope: Scope): void {
     this.leave(() => {
-      scope.note();
+      scope.mark();
       this.#watchdog?.begin(scope.what, true);
     });
   }

@@ -18,10 +18,10 @@ import type { RequestResult } from "../../engine/index.js";
 import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "../state/answers.js";
 import { LEVEL_3 } from "../state/entry.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
-import type { Letter } from "../state/task.js";
+import type { Envelope } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 import { type Application, tooNew, tooOld } from "./application.js";
-import { type Obstacle, Sender } from "./backpressure.js";
+import { type Backpressure, Sender } from "./backpressure.js";
 import { CommandBatch } from "./command-batch.js";
 import type { Method } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
@@ -55,8 +55,8 @@ interface Command {
 }
 
 export interface ExecutorParts extends TaskParts {
-  readonly role: RunnerElection;
-  readonly meter: Pick<MethodCounters, "count">;
+  readonly election: RunnerElection;
+  readonly counters: Pick<MethodCounters, "count">;
 }
 
 /** A command or task that waits, or whose outcome is proposed. */
@@ -92,13 +92,13 @@ interface Group {
 
 export class Executor {
   readonly #replica: ReplicaPort;
-  readonly #role: RunnerElection;
+  readonly #election: RunnerElection;
   readonly #application: Application;
   readonly #courier: ExecutorParts["courier"];
   readonly #parts: ExecutorParts;
-  readonly #meter: ExecutorParts["meter"];
+  readonly #counters: ExecutorParts["counters"];
   /** Tasks of the present slice that found no room for their messages, or come after such a task. */
-  #obstacles = new Map<Task, Obstacle>();
+  #blocked = new Map<Task, Backpressure>();
   /** By type and key. Idle ones stay for a while: removing each at once costs more memory management than it saves. */
   #queues = new Map<string, Queue>();
   #queuesMax = IDLE_QUEUES;
@@ -109,13 +109,13 @@ export class Executor {
   #sweeping = false;
 
   constructor(replica: ReplicaPort, parts: ExecutorParts) {
-    const { role, application, courier, meter } = parts;
+    const { election, application, courier, counters } = parts;
     this.#replica = replica;
-    this.#role = role;
+    this.#election = election;
     this.#application = application;
     this.#courier = courier;
     this.#parts = parts;
-    this.#meter = meter;
+    this.#counters = counters;
   }
 
   /** Throws an OpError if the command is not accepted. */
@@ -137,13 +137,13 @@ export class Executor {
    * Settles when all tasks have settled, and resolves to those that must wait for room. Rejects if the outcome of any
    * task may not have been applied.
    */
-  async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Obstacle>> {
-    this.#obstacles = new Map();
+  async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Backpressure>> {
+    this.#blocked = new Map();
     // All tasks share one deadline, so that a message cannot run after an earlier one has timed out.
     const deadlineMs = this.#replica.env.now() + OWN_REQUEST.timeoutMs;
     const results = await Promise.allSettled(tasks.map((task) => this.#enqueue(this.#queueOf(task), task, deadlineMs)));
     for (const result of results) if (result.status === "rejected") throw result.reason;
-    return this.#obstacles;
+    return this.#blocked;
   }
 
   /** Ends all open calls. */
@@ -204,7 +204,7 @@ export class Executor {
     this.#ready = [];
     try {
       this.#replica.checkReadable();
-      if (!this.#role.check()) throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun");
+      if (!this.#election.check()) throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun");
     } catch (error) {
       const refusal = isOpError(error) ? error : new OpError("DL_ERR_INTERNAL", undefined, { cause: error });
       for (const queue of ready) {
@@ -255,27 +255,27 @@ export class Executor {
   /** Runs commands of one object until their outcomes fill an entry, or `endMs`. Undefined if none had to run. */
   #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
     const { machine, env } = this.#replica;
-    const run = new CommandBatch(machine, queue, now);
+    const batch = new CommandBatch(machine, queue, now);
     const calls: Pending[] = [];
     let taken = 0;
     for (const pending of queue.waiting) {
       const { work } = pending;
-      const isFull = run.bytes >= ENTRY_BYTES || calls.length === CALLS_MAX;
+      const isFull = batch.bytes >= ENTRY_BYTES || calls.length === CALLS_MAX;
       if (calls.length > 0 && (isFull || env.now() > endMs || isRepeated(work, calls))) break;
       taken += 1;
       if (!pending.open) continue;
-      const known = "call" in work ? this.#knownResult(work, run) : this.#isGone(work, run) ? DONE : undefined;
+      const known = "call" in work ? this.#knownResult(work, batch) : this.#isGone(work, batch) ? DONE : undefined;
       if (known !== undefined) {
         this.#settle(pending, known);
         continue;
       }
       pending.runs += 1;
-      pending.answer = "call" in work ? this.#runCommand(work, run) : this.#runTask(work, run);
+      pending.answer = "call" in work ? this.#runCommand(work, batch) : this.#runTask(work, batch);
       if (pending.answer !== undefined) calls.push(pending);
-      else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#obstacles.get(work));
+      else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#blocked.get(work));
     }
     queue.waiting = queue.waiting.slice(taken);
-    return calls.length === 0 ? undefined : { queue, outcome: run.outcome(), calls, bytes: run.bytes };
+    return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes: batch.bytes };
   }
 
   /** The result of a call that has run already, or must not run. */
@@ -287,16 +287,16 @@ export class Executor {
   }
 
   /** Gives the tasks among these back to the scheduler, so that none overtakes the first. */
-  #defer(rest: readonly Pending[], obstacle: Obstacle | undefined): void {
+  #defer(rest: readonly Pending[], backpressure: Backpressure | undefined): void {
     for (const pending of rest) {
       if ("call" in pending.work || !pending.open) continue;
-      if (obstacle !== undefined) this.#obstacles.set(pending.work, obstacle);
+      if (backpressure !== undefined) this.#blocked.set(pending.work, backpressure);
       this.#settle(pending, DONE);
     }
   }
 
-  #isGone(task: Task, run: CommandBatch): boolean {
-    return !run.machine.tasks.all.has(task.id) || run.cancels(task);
+  #isGone(task: Task, batch: CommandBatch): boolean {
+    return !batch.machine.tasks.all.has(task.id) || batch.cancels(task);
   }
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
@@ -308,21 +308,22 @@ export class Executor {
     return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage} (shard ${call.shardId})`);
   }
 
-  #runCommand({ call, id, method, binding }: Command, run: CommandBatch): Answer {
-    const answer = run.keep(this.#application.run(method, call, run, this.#refusalOfSend));
+  #runCommand({ call, id, method, binding }: Command, batch: CommandBatch): Answer {
+    const answer = batch.keep(this.#application.run(method, call, batch, this.#sendBlockReason));
     // The caller may correct the request and keep its idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
-    run.addCall({ id, answer, binding: run.machine.level >= LEVEL_3 ? binding : undefined });
+    batch.addCall({ id, answer, binding: batch.machine.level >= LEVEL_3 ? binding : undefined });
     return answer;
   }
 
-  readonly #refusalOfSend = (message: Letter): string | undefined => this.#courier.refusalOf(message, Sender.Caller);
+  readonly #sendBlockReason = (message: Envelope): string | undefined =>
+    this.#courier.blockReason(message, Sender.Caller);
 
   /** Undefined if the task must wait for room. */
-  #runTask(task: Task, run: CommandBatch): Answer | undefined {
-    const ended = runTask(task, run, this.#parts);
+  #runTask(task: Task, batch: CommandBatch): Answer | undefined {
+    const ended = runTask(task, batch, this.#parts);
     if (typeof ended !== "function") return ended;
-    this.#obstacles.set(task, ended);
+    this.#blocked.set(task, ended);
     return undefined;
   }
 
@@ -356,11 +357,11 @@ export class Executor {
     const { work, answer } = pending;
     if (answer === undefined) return;
     this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
-    if ("call" in work) this.#meter.count(work.method, work.call.key, answer.kind, nowMs - work.arrivedMs);
+    if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, nowMs - work.arrivedMs);
     else {
       // Nobody can correct the arguments of a message, so wrong ones are a failure like any other.
       const kind = hasFailed(answer) ? AnswerKind.Failed : answer.kind;
-      this.#meter.count(work, work.key, kind, nowMs - (pending.deadlineMs - OWN_REQUEST.timeoutMs));
+      this.#counters.count(work, work.key, kind, nowMs - (pending.deadlineMs - OWN_REQUEST.timeoutMs));
     }
     if (answer.kind !== AnswerKind.Returned) this.#report(work, answer);
   }

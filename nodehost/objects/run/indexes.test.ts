@@ -13,7 +13,7 @@ import { objectApp } from "../host.js";
 import { type DataChanges, fillEntry, stageEntry, sweepEntry } from "../state/data-changes.js";
 import { levelEntry } from "../state/entry.js";
 import { ObjectMachine } from "../state/machine.js";
-import { EffectKind, encodeEntry } from "../state/outcome.js";
+import { encodeEntry, StateChange } from "../state/outcome.js";
 
 interface State {
   n: number;
@@ -171,7 +171,7 @@ test("find merges the pages of several shards", async () => {
 });
 
 function outcome(key: string, revision: number, version: number, data?: Partial<DataChanges>): Uint8Array {
-  const effect = { effect: EffectKind.Whole, size: 2, bytes: [encodeValue({}, "state")], alarmMs: undefined };
+  const effect = { stateChange: StateChange.Whole, size: 2, bytes: [encodeValue({}, "state")], alarmMs: undefined };
   const changes = data && { isReset: false, collections: [], indexed: undefined, ...data };
   return encodeEntry(1, [
     { type: "t", key, revision, version, calls: [], tasks: [], sent: [], data: changes, ...effect },

@@ -6,8 +6,8 @@ import { decodeValue, isPlain, type Tree } from "../../../shared/objects/value.j
 import type { Indexed } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
 import type { Answer } from "../state/outcome.js";
-import { type Detail, type Letter, TaskKind, type Verdict, VerdictKind } from "../state/task.js";
-import type { WorkChange } from "../state/task-changes.js";
+import { type Completion, CompletionKind, type Detail, type Envelope, TaskKind } from "../state/task.js";
+import type { TaskChange } from "../state/task-changes.js";
 import { ALARM } from "../state/task-store.js";
 import type { RowDraft } from "./row-draft.js";
 
@@ -40,11 +40,11 @@ export interface Subject {
   /** Its rows, without tentative changes. */
   rows(): RowDraft;
   /** Says why there is no room for effects of this size; undefined if there is. */
-  refusalOfStart?(effect: Letter, bytes: number, isTask: boolean): string | undefined;
+  startBlockReason?(effect: Envelope, bytes: number, isTask: boolean): string | undefined;
 }
 
 /** The answer of one run, and all that it has changed. */
-export interface Ran {
+export interface RunResult {
   answer: Answer;
   /** Undefined if nothing changed. */
   changes: Uint8Array | undefined;
@@ -55,11 +55,11 @@ export interface Ran {
   removed: boolean;
   /** `null` clears the alarm, `undefined` leaves it. */
   alarmMs: number | null | undefined;
-  sent: Letter[] | undefined;
+  sent: Envelope[] | undefined;
   /** Size of its messages, timers and effects, and of the effects alone. */
   sentBytes: number;
   startedBytes: number;
-  work: WorkChange[] | undefined;
+  taskChanges: TaskChange[] | undefined;
   /** A timer, effect or reply will come back to the object. */
   isAwaited: boolean;
 }
@@ -102,24 +102,24 @@ export function publicNames({ commands, queries, internal = [] }: ObjectDefiniti
 export function argumentsOf({ args: bytes, detail }: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
   let args = kind === "alarm" ? [] : decodeValue(bytes);
   if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} are no array`);
-  if (detail?.verdict !== undefined) {
-    if (detail.kind === TaskKind.Result) return [resultOf(detail.verdict), ...args];
-    args = [replyOf(detail.verdict), { key: detail.label, args }];
+  if (detail?.completion !== undefined) {
+    if (detail.kind === TaskKind.Result) return [resultOf(detail.completion), ...args];
+    args = [replyOf(detail.completion), { key: detail.label, args }];
   }
   return schemas === undefined ? (args as unknown[]) : checkArguments(args as unknown[], schemas, what);
 }
 
-function replyOf({ kind, code, value: bytes }: Verdict): Reply {
+function replyOf({ kind, code, value: bytes }: Completion): Reply {
   const value = decodeValue(bytes);
-  return kind === VerdictKind.Returned ? { value } : { refusal: code, data: isPlain(value) ? value : {} };
+  return kind === CompletionKind.Returned ? { value } : { refusal: code, data: isPlain(value) ? value : {} };
 }
 
 /** The second argument of `done` or `failed`. */
-function resultOf({ kind, code, value: bytes }: Verdict): unknown {
+function resultOf({ kind, code, value: bytes }: Completion): unknown {
   const value = decodeValue(bytes);
-  if (kind === VerdictKind.Returned) return value;
+  if (kind === CompletionKind.Returned) return value;
   const error: EffectError =
-    kind === VerdictKind.Refused
+    kind === CompletionKind.Refused
       ? Object.assign(new Refusal(code, isPlain(value) ? value : {}), { outcome: "rejected" as const })
       : Object.assign(new Error(String(value)), { outcome: "unknown" as const, code, data: {} });
   return error;

@@ -34,7 +34,7 @@ export const WITHDRAW_MS = LINGER_MS + OWN_REQUEST.timeoutMs;
 export class RunnerElection {
   readonly #replica: ReplicaPort;
   readonly #own: Versions;
-  readonly #loop: BackgroundJob;
+  readonly #job: BackgroundJob;
   readonly #onChange: () => void;
   /** The machine has everything that was committed before this term. */
   #caughtUpTerm = -1;
@@ -51,7 +51,7 @@ export class RunnerElection {
     this.#replica = replica;
     this.#onChange = onChange;
     this.#own = new Map([...replica.machine.definitions].map(([type, { version }]) => [type, version]));
-    this.#loop = new BackgroundJob(replica, "the versions of objects cannot be announced", () => this.#step());
+    this.#job = new BackgroundJob(replica, "the versions of objects cannot be announced", () => this.#step());
   }
 
   /** Call it after each change of the leader or of the shard's versions. */
@@ -63,7 +63,7 @@ export class RunnerElection {
     if (preferred.length > 0 || !this.#isClosing) this.#preferred = preferred;
     this.#standsInFor = others.filter(([, other]) => goesFirst(this.#own, other.versions, written)).map(([id]) => id);
     this.#replica.keepLevel(this.#replica.machine.level);
-    this.#loop.wake();
+    this.#job.wake();
   }
 
   /** Throws an OpError unless this replica is to run commands. Returns false if it must `catchUp` first. */
@@ -122,7 +122,7 @@ export class RunnerElection {
     const { env, machine, shardId } = this.#replica;
     await Promise.all([pause(env.timers, LINGER_MS), effects]);
     if (!this.#isLastOld()) return;
-    this.#loop.stop();
+    this.#job.stop();
     try {
       await commit(this.#replica, versionsEntry(machine.replicaId, new Map()));
     } catch (error) {
@@ -132,7 +132,7 @@ export class RunnerElection {
   }
 
   stop(): void {
-    this.#loop.stop();
+    this.#job.stop();
   }
 
   async #step(): Promise<number | undefined> {

@@ -2,7 +2,7 @@
 import { writeSync } from "node:fs";
 import { Session } from "node:inspector";
 import { workerData } from "node:worker_threads";
-import { NoteState } from "./crash-marker.js";
+import { MarkerState } from "./crash-marker.js";
 import { EFFECT_STORAGE, FIELDS, LOOKS, Shared, type WatchdogData } from "./watchdog.js";
 
 const STDERR = 2;
@@ -28,7 +28,7 @@ function watch({ memory, limitMs, fd }: WatchdogData): void {
     const names = new Uint8Array(memory);
     const name = Buffer.from(names.slice(at + 1, at + 1 + (names[at] ?? 0))).toString();
     try {
-      if (Atomics.load(fields, Shared.IsTask) === 1) writeSync(fd, Uint8Array.of(NoteState.Hung), 0, 1, 0);
+      if (Atomics.load(fields, Shared.IsTask) === 1) writeSync(fd, Uint8Array.of(MarkerState.Hung), 0, 1, 0);
       const what = `${name} has not returned for ${limitMs} ms`;
       const text = `drumline: ${what}. This process ends; other hosts take over, if there are any.\n`;
       writeSync(STDERR, text);

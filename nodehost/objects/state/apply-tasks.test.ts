@@ -14,22 +14,22 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { readStoredObjects, readStoredWork } from "../admin/backup.js";
 import { objectApp } from "../host.js";
-import { WorkCopy } from "./disk-mirror.js";
-import { amendEntry, EntryKind, levelEntry, messagesEntry } from "./entry.js";
+import { DiskMirror } from "./disk-mirror.js";
+import { EntryKind, levelEntry, messagesEntry, repairEntry } from "./entry.js";
 import { ObjectMachine } from "./machine.js";
-import { EffectKind, encodeEntry } from "./outcome.js";
-import { memoryTable } from "./shard-data.js";
-import { TaskKind, VerdictKind } from "./task.js";
-import { type EffectNews, effectsEntry, fireEntry } from "./task-changes.js";
+import { encodeEntry, StateChange } from "./outcome.js";
+import { memoryTables } from "./shard-data.js";
+import { CompletionKind, TaskKind } from "./task.js";
+import { type AttemptBatch, effectsEntry, fireEntry } from "./task-changes.js";
 
 const args = encodeValue([], "arguments");
 const OBJECT = { type: "t", key: "a" };
-const ASK = { ...OBJECT, name: "c", args, detail: { kind: TaskKind.Ask, life: 1, label: "r", asker: OBJECT } };
+const ASK = { ...OBJECT, name: "c", args, detail: { kind: TaskKind.Ask, incarnation: 1, label: "r", asker: OBJECT } };
 const STARTED = encodeEntry(5, [
   {
     ...{ ...OBJECT, revision: 0, version: 1, calls: [], tasks: [], alarmMs: undefined, sent: [ASK] },
-    ...{ effect: EffectKind.Whole, size: 2, bytes: [args] },
-    work: [
+    ...{ stateChange: StateChange.Whole, size: 2, bytes: [args] },
+    taskChanges: [
       { kind: TaskKind.Effect, label: "id", dueMs: 5, name: "e.run", args },
       { kind: TaskKind.Timer, label: "t", dueMs: 9, name: "c", args },
       { kind: TaskKind.Expiry, label: "", dueMs: 99, name: "expireAt", args },
@@ -38,10 +38,10 @@ const STARTED = encodeEntry(5, [
 ]);
 const claim = (replicaId: number, attempt: number) =>
   effectsEntry({ replicaId, claims: [{ id: 1, attempt }], reports: [] });
-const report = (attempt: number, more: Partial<EffectNews["reports"][number]>) =>
+const report = (attempt: number, more: Partial<AttemptBatch["reports"][number]>) =>
   effectsEntry({ replicaId: 1, claims: [], reports: [{ id: 1, attempt, ...more }] });
 const retry = { retry: { dueMs: 7, error: "e" } };
-const verdict = (kind: number) => ({ verdict: { kind, code: "c", value: args } });
+const completion = (kind: number) => ({ completion: { kind, code: "c", value: args } });
 
 function tasksAfter(...commands: Uint8Array[]): string[] {
   const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
@@ -56,8 +56,13 @@ test("one replica gets an attempt, repeats change nothing, and only the success 
   assert.deepEqual(tasksAfter(STARTED, claim(1, 1)), []);
   assert.deepEqual(tasksAfter(...begun, claim(2, 1), claim(2, 2), claim(1, 1)), ["e.run 0 1 1"]);
   const second = [...begun, report(1, retry), report(1, retry), claim(1, 1), claim(2, 2)];
-  assert.deepEqual(tasksAfter(...second, report(1, retry), report(1, verdict(VerdictKind.Refused))), ["e.run 1 2 2"]);
-  const [returned, refused] = [report(1, verdict(VerdictKind.Returned)), report(2, verdict(VerdictKind.Refused))];
+  assert.deepEqual(tasksAfter(...second, report(1, retry), report(1, completion(CompletionKind.Refused))), [
+    "e.run 1 2 2",
+  ]);
+  const [returned, refused] = [
+    report(1, completion(CompletionKind.Returned)),
+    report(2, completion(CompletionKind.Refused)),
+  ];
   assert.deepEqual(tasksAfter(...second, returned, returned, refused), ["e.done 0"]);
   assert.deepEqual(tasksAfter(...second, refused, returned), ["e.failed 0"]);
 });
@@ -65,7 +70,7 @@ test("one replica gets an attempt, repeats change nothing, and only the success 
 test("the copy on disk follows an effect that changes under its id", async () => {
   const options = { giveWay: async () => {} };
   const [machine, reopened] = [new ObjectMachine(1, new Map(), options), new ObjectMachine(1, new Map(), options)];
-  const copy = new WorkCopy(memoryTable(options.giveWay).rows);
+  const copy = new DiskMirror(memoryTables(options.giveWay).rows);
   for (const [at, cmd] of [levelEntry(3), STARTED, fireEntry(10), claim(1, 1), report(1, retry)].entries()) {
     machine.update([{ index: at + 1, cmd }]);
     copy.update(machine.prepareSnapshot());
@@ -75,12 +80,17 @@ test("the copy on disk follows an effect that changes under its id", async () =>
 });
 
 test("damaged entries of timers, effects and replies never stop a replica, and leave a state that snapshots hold", async () => {
-  const reply = { ...OBJECT, name: "r", args, detail: { kind: TaskKind.Reply, life: 1, label: "a", ...verdict(0) } };
+  const reply = {
+    ...OBJECT,
+    name: "r",
+    args,
+    detail: { kind: TaskKind.Reply, incarnation: 1, label: "a", ...completion(0) },
+  };
   const letters = messagesEntry(7, [
     { ...ASK, number: 1 },
     { ...reply, number: 2 },
   ]);
-  const drop = amendEntry([{ id: 2, retryMs: 0, error: "" }], []);
+  const drop = repairEntry([{ id: 2, retryMs: 0, error: "" }], []);
   const good = [
     levelEntry(3),
     STARTED,
@@ -89,7 +99,7 @@ test("damaged entries of timers, effects and replies never stop a replica, and l
     report(1, retry),
     fireEntry(10),
     drop,
-    report(1, verdict(0)),
+    report(1, completion(0)),
   ];
   assert.deepEqual(tasksAfter(...good), ["r 0", "c 0", "e.done 0"]);
   const random = seededRandom(1);
@@ -157,15 +167,15 @@ test("exports of a shard and of its backup have all timers, which run after an i
   await shards.call("b", "trouble");
   await shards.world.run(100);
   const chunks = await shards.snapshot();
-  const work = await readStoredWork(Readable.from(chunks));
-  const stored = (await all(readStoredObjects(() => Readable.from(chunks), work))).flat();
+  const taskChanges = await readStoredWork(Readable.from(chunks));
+  const stored = (await all(readStoredObjects(() => Readable.from(chunks), taskChanges))).flat();
   const first = new TestObjects([Box]);
   await first.import(stored);
   const exported = await all(first.export());
   const second = new TestObjects([Box]);
   await second.import(exported);
   await second.advance(119_000);
-  assert.deepEqual([work.effects, await second.object(Box, "a").runs(), second.failing.length], [1, 6_000, 1]);
+  assert.deepEqual([taskChanges.effects, await second.object(Box, "a").runs(), second.failing.length], [1, 6_000, 1]);
   await second.advance(2_000);
   assert.deepEqual(second.keys(Box), ["b"]);
 

@@ -1,6 +1,6 @@
 /**
  * The state machine of an object shard with its table on disk. It applies the same entries and writes the same
- * snapshots as in memory. Answers, alarms and messages stay in memory, and a third sheet has a copy of them.
+ * snapshots as in memory. Answers, alarms and messages stay in memory, and a third table has a copy of them.
  *
  * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. Once a read has
  * found damage, the machine answers nothing and fails at the next entry, so its replica is fenced and replaced.
@@ -8,11 +8,11 @@
 import { isDiskFull } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSource } from "../../rsm/state-machine.js";
-import { DiskTable } from "../table/disk-table.js";
+import { DiskStore } from "../table/disk-store.js";
 import type { SlotCache } from "../table/slot-cache.js";
-import { WorkCopy } from "./disk-mirror.js";
+import { DiskMirror } from "./disk-mirror.js";
 import { ShardMachine } from "./machine.js";
-import type { Table } from "./shard-data.js";
+import type { Tables } from "./shard-data.js";
 import type { MachineOptions } from "./snapshot.js";
 import { objectKind, ROW_KIND } from "./stored-object.js";
 
@@ -25,16 +25,16 @@ export interface DiskOptions extends MachineOptions {
 }
 
 interface Opened {
-  readonly disk: DiskTable;
-  readonly table: Table;
-  readonly work: WorkCopy;
+  readonly disk: DiskStore;
+  readonly tables: Tables;
+  readonly mirror: DiskMirror;
 }
 
 export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachine {
   readonly #options: DiskOptions;
-  #disk: DiskTable | undefined;
+  #disk: DiskStore | undefined;
   /** Undefined unless the state is complete. */
-  #work: WorkCopy | undefined;
+  #mirror: DiskMirror | undefined;
   #durableIndex = 0;
   #writing: Promise<void> | undefined;
 
@@ -45,11 +45,11 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   async open(signal: AbortSignal): Promise<number> {
     const { directory, cache } = this.#options;
-    this.#disk = await DiskTable.open(directory, cache, () => this.listener?.onDamaged());
-    const { table, work } = this.#sheets();
-    await this.recoverInto(table, work.snapshot(this.smallParts()), signal);
-    work.adopt(this.smallParts());
-    this.#work = work;
+    this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged());
+    const { tables, mirror } = this.#openTables();
+    await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal);
+    mirror.adopt(this.smallParts());
+    this.#mirror = mirror;
     this.#durableIndex = this.index;
     return this.index;
   }
@@ -83,37 +83,37 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
     await this.#writing?.catch(() => {});
-    this.#work = undefined;
+    this.#mirror = undefined;
     this.clear();
     await this.#sound().clear();
-    const { disk, table, work } = this.#sheets();
+    const { disk, tables, mirror } = this.#openTables();
     async function* paced(): SnapshotSource {
       for await (const chunk of source) {
         yield chunk;
         if (disk.changedBytes >= WRITE_BYTES) await disk.write(false);
       }
     }
-    await this.recoverInto(table, paced(), signal);
-    this.#work = work;
+    await this.recoverInto(tables, paced(), signal);
+    this.#mirror = mirror;
     await this.#write();
   }
 
   /** Writes the last changes, so that the next start has nothing to replay. */
   override async close(): Promise<void> {
     await this.#writing?.catch(() => {});
-    if (this.#work !== undefined) await this.sync().catch(() => {});
-    this.#work = undefined;
+    if (this.#mirror !== undefined) await this.sync().catch(() => {});
+    this.#mirror = undefined;
     super.close();
     await this.#disk?.close();
   }
 
-  #sheets(): Opened {
+  #openTables(): Opened {
     const disk = this.#sound();
-    const table = { objects: disk.sheet(objectKind()), rows: disk.sheet(ROW_KIND) };
-    return { disk, table, work: new WorkCopy(disk.sheet(ROW_KIND)) };
+    const tables = { objects: disk.table(objectKind()), rows: disk.table(ROW_KIND) };
+    return { disk, tables, mirror: new DiskMirror(disk.table(ROW_KIND)) };
   }
 
-  #sound(): DiskTable {
+  #sound(): DiskStore {
     if (this.#disk === undefined) throw new Error("the table of objects is not open");
     if (this.#disk.damage !== undefined) throw this.#disk.damage;
     return this.#disk;
@@ -130,8 +130,8 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   async #writeOnce(): Promise<void> {
     const disk = this.#sound();
     const { index } = this;
-    if (this.#work === undefined) throw new Error("the table of objects is not complete");
-    this.#work.update(this.smallParts());
+    if (this.#mirror === undefined) throw new Error("the table of objects is not complete");
+    this.#mirror.update(this.smallParts());
     await disk.write();
     this.#durableIndex = index;
   }

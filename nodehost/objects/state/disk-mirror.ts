@@ -1,10 +1,10 @@
 /**
- * Keeps a copy of everything that a machine has outside its table in a sheet: the head, answers, tasks and sent
+ * Keeps a copy of everything that a machine has outside its table in a table: the head, answers, tasks and sent
  * messages. Each is stored as its frame of a snapshot (snapshot.ts), and only those that have changed are written.
  */
 import { encodeNumber } from "../../../shared/objects/order.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
-import type { Sheet } from "../table/port.js";
+import type { Table } from "../table/port.js";
 import { type ClientView, writeClient } from "./answers.js";
 import { writeSent } from "./outbox.js";
 import { type SmallParts, versionOf, writeHead } from "./snapshot.js";
@@ -12,25 +12,25 @@ import { bytesOfRow, latin1Of } from "./stored-object.js";
 import { writeTask } from "./task-store.js";
 
 /** In the order of a snapshot. */
-const SPACES = ["head", "clients", "tasks", "sent"];
+const PREFIXES = ["head", "clients", "tasks", "sent"];
 const NONE = { objects: { length: 0 }, rows: { length: 0 } };
 
-export class WorkCopy {
-  readonly #sheet: Sheet<string>;
+export class DiskMirror {
+  readonly #table: Table<string>;
   readonly #writer = new ValueWriter();
-  /** What the sheet has. */
+  /** What the table has. */
   #copied: SmallParts | undefined;
 
-  constructor(sheet: Sheet<string>) {
-    this.#sheet = sheet;
+  constructor(table: Table<string>) {
+    this.#table = table;
   }
 
-  /** The copy as a snapshot without objects and rows. `initial` stands in for an empty sheet. */
+  /** The copy as a snapshot without objects and rows. `initial` stands in for an empty table. */
   async *snapshot(initial: SmallParts): AsyncGenerator<Uint8Array> {
-    if (this.#sheet.get("head", "") === undefined) yield bytesOfRow(this.#frame(writeHead, { ...initial, ...NONE }));
-    for (const space of SPACES) {
-      for (const key of this.#sheet.keys(space, {}, Number.POSITIVE_INFINITY)) {
-        yield bytesOfRow(this.#sheet.get(space, key) ?? "");
+    if (this.#table.get("head", "") === undefined) yield bytesOfRow(this.#frame(writeHead, { ...initial, ...NONE }));
+    for (const prefix of PREFIXES) {
+      for (const key of this.#table.keys(prefix, {}, Number.POSITIVE_INFINITY)) {
+        yield bytesOfRow(this.#table.get(prefix, key) ?? "");
       }
     }
   }
@@ -42,7 +42,7 @@ export class WorkCopy {
 
   update(parts: SmallParts): void {
     const { tasks = [], sent = [] } = this.#copied ?? {};
-    this.#sheet.set("head", "", this.#frame(writeHead, { ...parts, ...NONE }));
+    this.#table.set("head", "", this.#frame(writeHead, { ...parts, ...NONE }));
     this.#updateClients(parts);
     this.#updateList("tasks", [tasks, parts.tasks], ({ id }) => id, writeTask);
     this.#updateList("sent", [sent, parts.sent], ({ number }) => number, writeSent);
@@ -58,18 +58,18 @@ export class WorkCopy {
       const old = gone.get(key);
       gone.delete(key);
       if (hasSameForm && old !== undefined && isSame(old, client)) continue;
-      this.#sheet.set(
+      this.#table.set(
         "clients",
         key,
         this.#frame((w) => writeClient(w, client, version), client),
       );
     }
-    for (const key of gone.keys()) this.#sheet.delete("clients", key);
+    for (const key of gone.keys()) this.#table.delete("clients", key);
   }
 
   /** Both lists rise by number. A changed item is another object, and a new one has a higher number than all before. */
   #updateList<Item>(
-    space: string,
+    prefix: string,
     [before, after]: readonly [readonly Item[], readonly Item[]],
     numberOf: (item: Item) => number,
     write: (w: ValueWriter, item: Item) => unknown,
@@ -79,14 +79,14 @@ export class WorkCopy {
       const now = after[kept];
       if (now === item) kept += 1;
       else if (now === undefined || numberOf(now) !== numberOf(item))
-        this.#sheet.delete(space, encodeNumber(numberOf(item)));
+        this.#table.delete(prefix, encodeNumber(numberOf(item)));
       else {
-        this.#sheet.set(space, encodeNumber(numberOf(now)), this.#frame(write, now));
+        this.#table.set(prefix, encodeNumber(numberOf(now)), this.#frame(write, now));
         kept += 1;
       }
     }
     for (const item of after.slice(kept))
-      this.#sheet.set(space, encodeNumber(numberOf(item)), this.#frame(write, item));
+      this.#table.set(prefix, encodeNumber(numberOf(item)), this.#frame(write, item));
   }
 
   #frame<Item>(write: (w: ValueWriter, item: Item) => unknown, item: Item): string {

@@ -52,7 +52,7 @@ export class Part implements ProxyHandler<Tree> {
   /** Keys of an object that the command has deleted, also if it has set them again. */
   deleted: Set<unknown> | undefined;
   /** An array got a property that is no element. It may be deleted again. */
-  hasExtra = false;
+  hasNamedProperty = false;
   readonly #owner: PartOwner;
   /** Where the command first found the part, for errors. */
   readonly #parent: Part | undefined;
@@ -129,7 +129,7 @@ export class Part implements ProxyHandler<Tree> {
     const copy = this.#changed(key);
     if (Array.isArray(copy)) {
       const length = key === "length" ? Number(value) : isIndex(key) ? Number(key) + 1 : undefined;
-      if (length === undefined) this.hasExtra = true;
+      if (length === undefined) this.hasNamedProperty = true;
       else if (length > LENGTH_MAX) {
         const what = `would have ${length} elements, but a state has at most ${LENGTH_MAX} bytes`;
         throw new Mistake(`${this.placeOf(undefined)} ${what}: for large ids use an object or a Map`);

@@ -144,7 +144,7 @@ export class Draft implements PartOwner {
   #write(writer: ValueWriter, part: Part): boolean {
     const { original, copy, read } = part;
     const start = writer.length;
-    if (part.hasExtra) writer.checkWhole(part.content);
+    if (part.hasNamedProperty) writer.checkWhole(part.content);
     writer.enter(part.content);
     if (Array.isArray(original)) {
       if (copy !== undefined) this.#writeArray(writer, original, copy as unknown[]);

@@ -15,7 +15,7 @@ const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
 export const TASK_FACTOR = 1.25;
 
 export class EffectBudget {
-  /** By the life of an object, and by type and name of an effect. */
+  /** By the incarnation of an object, and by type and name of an effect. */
   readonly #used = new Map<number | string, { bytes: number; resultBytes: number }>();
   #bytes = 0;
 
@@ -24,15 +24,15 @@ export class EffectBudget {
   }
 
   /** Negative sizes give memory back. */
-  charge(life: number, effect: string, bytes: number, resultBytes: number): void {
+  charge(incarnation: number, effect: string, bytes: number, resultBytes: number): void {
     this.#bytes += bytes;
-    this.#add(life, bytes, resultBytes);
+    this.#add(incarnation, bytes, resultBytes);
     this.#add(effect, bytes, resultBytes);
   }
 
   /** Says why there is no room for `bytes` more; undefined if there is. */
-  refusalOf(life: number, effect: string, bytes: number, factor: number): string | undefined {
-    const ofObject = (this.#used.get(life)?.bytes ?? 0) + bytes;
+  blockReason(incarnation: number, effect: string, bytes: number, factor: number): string | undefined {
+    const ofObject = (this.#used.get(incarnation)?.bytes ?? 0) + bytes;
     const fullness = (this.#bytes + bytes) / (factor * LIMITS.shardEffectsBytesMax);
     if (ofObject > (fullness > 1 ? OBJECT_SHARE_BYTES : factor * LIMITS.objectEffectsBytesMax)) {
       return "too many effects of this object are unfinished";

@@ -17,8 +17,8 @@
  *   fill       (11) indexes of a type, and their values for a page of objects: data-changes.ts, as are the next two
  *   stage      (12) rows that an import sends ahead of their object
  *   sweep      (13) removes rows that nothing leads to
- *   work       (14) outcomes with data, each also with its timers and effects, and with letters for messages: outcome.ts
- *   letters    (15) as messages, each a varint number and a letter (task.ts)
+ *   work       (14) outcomes with data, each also with its timers and effects, and with envelopes for messages: outcome.ts
+ *   envelopes    (15) as messages, each a varint number and an envelope (task.ts)
  *   fire       (16) makes tasks of timers that are due: task-changes.ts, as is the next one
  *   effects    (17) attempts of effects that a replica claims, or that have ended
  *   message    text type, text key, text command, bytes of the arguments
@@ -29,7 +29,7 @@ import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js"
 import { FEATURES } from "../../../shared/types/features.js";
 import { type Hold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
-import { readLetter, writeLetter } from "./task.js";
+import { readEnvelope, writeEnvelope } from "./task.js";
 import type { TaskResult } from "./task-store.js";
 
 const VERSION = 1;
@@ -44,13 +44,13 @@ export const EntryKind = {
   Hold: 6,
   Rewind: 7,
   Suspect: 8,
-  Amend: 9,
+  Repair: 9,
   DataOutcomes: 10,
   Fill: 11,
   Stage: 12,
   Sweep: 13,
-  WorkOutcomes: 14,
-  Letters: 15,
+  TaskOutcomes: 14,
+  Envelopes: 15,
   Fire: 16,
   Effects: 17,
 } as const;
@@ -75,17 +75,17 @@ export function readKind(r: ValueReader): number {
 
 export function messagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
   const isPlain = messages.every(({ detail }) => detail === undefined);
-  const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Letters);
+  const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Envelopes);
   w.varint(fromShardId).varint(messages.length);
   for (const message of messages) {
     if (isPlain) writeSent(w, message);
-    else writeLetter(w.varint(message.number), message);
+    else writeEnvelope(w.varint(message.number), message);
   }
   return w.finish();
 }
 
-export function readSentLetter(r: ValueReader): SentMessage {
-  return { number: r.varint(), ...readLetter(r) };
+export function readSentEnvelope(r: ValueReader): SentMessage {
+  return { number: r.varint(), ...readEnvelope(r) };
 }
 
 export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {
@@ -120,11 +120,11 @@ export function suspectEntry(taskId: number, processId: number): Uint8Array {
   return beginEntry(EntryKind.Suspect).varint(taskId).varint(processId).finish();
 }
 
-export function amendEntry(
+export function repairEntry(
   tasks: readonly TaskResult[],
   removed: readonly Pick<Message, "type" | "key">[],
 ): Uint8Array {
-  const w = beginEntry(EntryKind.Amend).varint(tasks.length);
+  const w = beginEntry(EntryKind.Repair).varint(tasks.length);
   for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
   w.varint(removed.length);
   for (const { type, key } of removed) w.text(type).text(key);

@@ -8,19 +8,19 @@ import { seededRandom } from "../../testkit/seeded-random.js";
 import { objectApp } from "../host.js";
 import { Draft } from "./draft.js";
 import {
-  amendEntry,
   deliveredEntry,
   EntryKind,
   holdEntry,
   levelEntry,
   messagesEntry,
+  repairEntry,
   rewindEntry,
   suspectEntry,
   versionsEntry,
 } from "./entry.js";
 import { HoldState } from "./holds.js";
 import { ObjectMachine } from "./machine.js";
-import { AnswerKind, EffectKind, encodeEntry, type Outcome } from "./outcome.js";
+import { AnswerKind, encodeEntry, type Outcome, StateChange } from "./outcome.js";
 
 const LATEST_MS = 10_000;
 /** Entries of each kind, and a snapshot. What is stored must stay readable: change these only with a new version. */
@@ -53,7 +53,7 @@ const GOLDEN_3 = [
     "00000b00000001740161000004500201660d000000e907017401620163040c010501",
 ];
 
-const PLAIN = { effect: EffectKind.None, version: 1, tasks: [], sent: [], alarmMs: undefined };
+const PLAIN = { stateChange: StateChange.None, version: 1, tasks: [], sent: [], alarmMs: undefined };
 const MESSAGE = { type: "t", key: "b", name: "c", args: encodeValue([1], "arguments") };
 
 const id = (number: number, confirmed = 0): CallId => ({ client: "c", number, latestMs: LATEST_MS, confirmed });
@@ -64,10 +64,18 @@ class Replica {
   readonly commands: Uint8Array[] = [];
 
   /** Returns whether the outcome was accepted. */
-  apply(call: CallId, effect: Partial<Outcome>, timeMs = 1): boolean {
+  apply(call: CallId, stateChange: Partial<Outcome>, timeMs = 1): boolean {
     const answer = { kind: AnswerKind.Returned, code: "", value: encodeValue(call.number, "answer") };
     const revision = this.revision();
-    const outcome = { type: "t", key: "a", revision, calls: [{ id: call, answer }], size: 10, bytes: [], ...effect };
+    const outcome = {
+      type: "t",
+      key: "a",
+      revision,
+      calls: [{ id: call, answer }],
+      size: 10,
+      bytes: [],
+      ...stateChange,
+    };
     const cmd = encodeEntry(timeMs, [{ ...PLAIN, ...outcome }]);
     return this.entry(cmd);
   }
@@ -83,15 +91,18 @@ class Replica {
   }
 }
 
-const whole = (state: Tree): Partial<Outcome> => ({ effect: EffectKind.Whole, bytes: [encodeValue(state, "state")] });
-const removed: Partial<Outcome> = { effect: EffectKind.Removed };
+const whole = (state: Tree): Partial<Outcome> => ({
+  stateChange: StateChange.Whole,
+  bytes: [encodeValue(state, "state")],
+});
+const removed: Partial<Outcome> = { stateChange: StateChange.Removed };
 
 /** Changes that set `n` of a state. */
 function setting(state: Tree, n: number): Partial<Outcome> {
   const draft = new Draft(state, true);
   Object.assign(draft.state, { n });
   const changes = draft.changes(new ValueWriter());
-  return { effect: EffectKind.Changed, bytes: changes === undefined ? [] : [changes] };
+  return { stateChange: StateChange.Changed, bytes: changes === undefined ? [] : [changes] };
 }
 
 test("an outcome for an older state is refused, also after the object was removed and made again", () => {
@@ -245,7 +256,7 @@ function addLevel3(replica: Replica): void {
   assert.ok(replica.entry(rewindEntry(7, replica.machine.received.get(7) ?? 0, 4)));
   assert.ok(replica.entry(holdEntry({ id: "h", untilMs: 70, state: HoldState.Active })));
   assert.ok(replica.entry(suspectEntry(2, 9)));
-  assert.ok(replica.entry(amendEntry([{ id: 3, retryMs: 80, error: "f" }], [{ type: "t", key: "b" }])));
+  assert.ok(replica.entry(repairEntry([{ id: 3, retryMs: 80, error: "f" }], [{ type: "t", key: "b" }])));
 }
 
 /** The entries of a replica, then its snapshot. */

@@ -20,14 +20,14 @@ import { versionOfLevel } from "../../../shared/types/features.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { Answers } from "./answers.js";
 import {
-  amendWork,
-  applyEffectNews,
-  changeWork,
+  applyAttemptBatch,
+  applyRepair,
+  applyTaskChanges,
   fire,
-  needsLife,
+  needsIncarnation,
   receive,
   send,
-  type WorkParts,
+  type TaskState,
 } from "./apply-tasks.js";
 import { readFill, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
@@ -37,14 +37,14 @@ import {
   LEVEL_3,
   readKind,
   readLevel,
-  readSentLetter,
+  readSentEnvelope,
   readVersions,
   type Versions,
 } from "./entry.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
-import { type AppliedOutcome, type ApplyOutcome, EffectKind, EntryReader } from "./outcome.js";
-import { memoryTable, ShardData, type Table } from "./shard-data.js";
+import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
+import { memoryTables, ShardData, type Tables } from "./shard-data.js";
 import {
   type Announcement,
   type MachineOptions,
@@ -57,8 +57,8 @@ import {
   writeSnapshot,
 } from "./snapshot.js";
 import { readObject, type Stored } from "./stored-object.js";
-import { readEffectNews } from "./task-changes.js";
-import { readTaskResult, type TaskListener, Tasks, writeTask } from "./task-store.js";
+import { readAttemptBatch } from "./task-changes.js";
+import { readTaskResult, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
 const ALL_APPLIED: Result = { value: 0 };
@@ -73,7 +73,7 @@ export interface MachineListener extends TaskListener {
   /** Called when `announced`, `written` or `level` has changed. */
   onVersions(): void;
   /** Called when there are indexes to fill, or rows to remove. */
-  onChore(): void;
+  onMaintenanceDue(): void;
   /** Called when a snapshot has replaced the whole state. */
   onRestored(): void;
   /** Called when a read has found the disk damaged. The machine fails at the next entry. */
@@ -85,7 +85,7 @@ const OUTCOME_KINDS: readonly number[] = [
   EntryKind.Outcomes,
   EntryKind.BoundOutcomes,
   EntryKind.DataOutcomes,
-  EntryKind.WorkOutcomes,
+  EntryKind.TaskOutcomes,
 ];
 
 /** Bytes that are hashed between two turns of the event loop. */
@@ -113,7 +113,7 @@ export abstract class ShardMachine {
     this.replicaId = replicaId;
     this.definitions = definitions;
     this.#options = options;
-    this.#data = this.#dataIn(memoryTable(options.giveWay));
+    this.#data = this.#dataIn(memoryTables(options.giveWay));
   }
 
   /** Log index of the last applied entry. */
@@ -138,7 +138,7 @@ export abstract class ShardMachine {
     return this.#answers;
   }
 
-  get tasks(): Readonly<Omit<Tasks, "add" | "renew" | "replace" | "remove" | "restore" | "setAlarm" | "suspect">> {
+  get tasks(): Readonly<Omit<TaskStore, "add" | "renew" | "replace" | "remove" | "restore" | "setAlarm" | "suspect">> {
     return this.#tasks;
   }
 
@@ -163,16 +163,16 @@ export abstract class ShardMachine {
 
   /** Number of objects, by type. */
   counts(): Map<string, number> {
-    return this.#data.table.objects.counts();
+    return this.#data.tables.objects.counts();
   }
 
   find(type: string, key: string): Stored | undefined {
-    return this.#data.table.objects.get(type, key);
+    return this.#data.tables.objects.get(type, key);
   }
 
   /** Up to `limit` keys after `after`. */
   keys(type: string, after: string | undefined, limit: number): readonly string[] {
-    return this.#data.table.objects.keys(type, { from: after === undefined ? "" : justAfter(after) }, limit);
+    return this.#data.tables.objects.keys(type, { from: after === undefined ? "" : justAfter(after) }, limit);
   }
 
   protected applyAll(entries: readonly SmEntry[]): readonly Result[] {
@@ -187,17 +187,17 @@ export abstract class ShardMachine {
       if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
       if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind));
       if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
-      if (kind === EntryKind.Letters) return this.#receive(r.varint(), r.items(readSentLetter));
-      if (kind === EntryKind.Amend)
-        return { value: amendWork(this.#work(), r.items(readTaskResult), r.items(readNamed)) };
+      if (kind === EntryKind.Envelopes) return this.#receive(r.varint(), r.items(readSentEnvelope));
+      if (kind === EntryKind.Repair)
+        return { value: applyRepair(this.#taskState(), r.items(readTaskResult), r.items(readNamed)) };
       if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
       else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
       else if (kind === EntryKind.Level) this.#raise(readLevel(r));
       else if (kind === EntryKind.Hold) this.#holds = withHold(this.#holds, readHold(r));
       else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
       else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
-      else if (kind === EntryKind.Fire) fire(this.#work(), r.varint());
-      else if (kind === EntryKind.Effects) applyEffectNews(this.#work(), readEffectNews(r));
+      else if (kind === EntryKind.Fire) fire(this.#taskState(), r.varint());
+      else if (kind === EntryKind.Effects) applyAttemptBatch(this.#taskState(), readAttemptBatch(r));
       else if (kind === EntryKind.Fill) this.#data.fill(readFill(r));
       else if (kind === EntryKind.Stage) this.#data.stage(readStage(r));
       else if (kind === EntryKind.Sweep) this.#data.sweep(readTexts(r));
@@ -220,16 +220,16 @@ export abstract class ShardMachine {
 
   #receive(fromShardId: number, messages: readonly SentMessage[]): Result {
     if (activeHold(this.#holds) !== undefined) return HELD;
-    const work = this.#work();
+    const state = this.#taskState();
     for (const message of messages) {
       if (message.number <= (this.#received.get(fromShardId) ?? 0)) continue;
       this.#received.set(fromShardId, message.number);
-      receive(work, message);
+      receive(state, message);
     }
     return ALL_APPLIED;
   }
 
-  #work(): WorkParts {
+  #taskState(): TaskState {
     const { timeMs } = this.#answers;
     return { data: this.#data, tasks: this.#tasks, outbox: this.#outbox, timeMs, listener: this.listener };
   }
@@ -257,7 +257,7 @@ export abstract class ShardMachine {
 
   /** Returns false, and changes nothing, if the outcome does not fit. */
   readonly #perform: ApplyOutcome = (outcome, reader, end) => {
-    const { type, key, revision, calls, tasks, sent, alarmMs, work } = outcome;
+    const { type, key, revision, calls, tasks, sent, alarmMs, taskChanges } = outcome;
     const before = this.find(type, key);
     if ((before?.revision ?? 0) !== revision) return false;
     for (const call of calls) {
@@ -266,11 +266,11 @@ export abstract class ShardMachine {
       if (this.#answers.find(call, call.caller) !== undefined) return false;
     }
     for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;
-    if (outcome.effect !== EffectKind.None) {
+    if (outcome.stateChange !== StateChange.None) {
       if (!this.#data.fits(type, outcome.version, outcome.data)) return false;
-      const lives = work !== undefined && needsLife(work, sent);
-      if (outcome.effect === EffectKind.Removed) this.#data.remove(before);
-      else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data, lives);
+      const isAwaited = taskChanges !== undefined && needsIncarnation(taskChanges, sent);
+      if (outcome.stateChange === StateChange.Removed) this.#data.remove(before);
+      else this.#data.put(before, this.#after(outcome, before, reader, end), outcome.data, isAwaited);
     }
     for (const call of calls) this.#answers.store(call, outcome);
     for (const { id, retryMs, error } of tasks) {
@@ -278,18 +278,18 @@ export abstract class ShardMachine {
       if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
     }
     if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs);
-    if (work !== undefined && work.length > 0) changeWork(this.#work(), outcome, work);
-    for (const message of sent) send(this.#work(), message);
+    if (taskChanges !== undefined && taskChanges.length > 0) applyTaskChanges(this.#taskState(), outcome, taskChanges);
+    for (const message of sent) send(this.#taskState(), message);
     return true;
   };
 
   #after(
-    { type, key, version, effect, size }: AppliedOutcome,
+    { type, key, version, stateChange, size }: AppliedOutcome,
     before: Stored | undefined,
     reader: ValueReader,
     end: number,
   ): Stored {
-    const state = readState(effect, before, reader, end);
+    const state = readState(stateChange, before, reader, end);
     if (version !== before?.version) this.#noteWritten(type, version);
     // Reuse the existing strings for type and key, to save memory.
     const names = before ?? { type: this.#shared(type), key };
@@ -300,7 +300,7 @@ export abstract class ShardMachine {
       revision: this.#index,
       version,
       size,
-      extra: undefined,
+      refs: undefined,
       hash: undefined,
     };
   }
@@ -313,12 +313,12 @@ export abstract class ShardMachine {
 
   readonly #shared = (type: string): string => this.definitions.get(type)?.name ?? type;
 
-  #dataIn(table: Table): ShardData {
-    return new ShardData(table, {
+  #dataIn(tables: Tables): ShardData {
+    return new ShardData(tables, {
       onDeclared: (type, version) => this.#noteWritten(type, version),
-      onChore: () => this.listener?.onChore(),
-      onEnded: (life) => {
-        for (const { id } of this.#tasks.ownedBy(life)) this.#tasks.remove(id);
+      onMaintenanceDue: () => this.listener?.onMaintenanceDue(),
+      onEnded: (incarnation) => {
+        for (const { id } of this.#tasks.ownedBy(incarnation)) this.#tasks.remove(id);
       },
     });
   }
@@ -333,7 +333,7 @@ export abstract class ShardMachine {
   }
 
   prepareSnapshot(): MachineView {
-    const { objects, rows } = this.#data.table;
+    const { objects, rows } = this.#data.tables;
     return { ...this.smallParts(), objects: objects.view(), rows: rows.view() };
   }
 
@@ -366,26 +366,26 @@ export abstract class ShardMachine {
   }
 
   /** Replaces the state by that of a snapshot, whose objects and rows are added to `table`. */
-  protected async recoverInto(table: Table, source: SnapshotSource, signal: AbortSignal): Promise<void> {
+  protected async recoverInto(tables: Tables, source: SnapshotSource, signal: AbortSignal): Promise<void> {
     this.clear();
     const head = await readSnapshot(source, signal, {
       object: (r) => {
         const stored = readObject(r, this.#shared);
-        table.objects.set(stored.type, stored.key, stored);
+        tables.objects.set(stored.type, stored.key, stored);
       },
       row: (r) => {
-        const { space, key, value } = readRow(r);
-        table.rows.set(space, key, value);
+        const { prefix, key, value } = readRow(r);
+        tables.rows.set(prefix, key, value);
       },
       client: (r, version) => this.#answers.restore(r, version),
       task: (r) => this.#tasks.restore(r),
       sent: (r) => this.#outbox.put(readSentFrame(r)),
     });
-    this.#restore(head, table);
+    this.#restore(head, tables);
   }
 
-  #restore(head: SnapshotHead, table: Table): void {
-    this.#data = this.#dataIn(table);
+  #restore(head: SnapshotHead, tables: Tables): void {
+    this.#data = this.#dataIn(tables);
     this.#index = head.index;
     this.#answers.startAt(head.timeMs);
     this.#tasks.lastId = head.lastTaskId;
@@ -401,14 +401,14 @@ export abstract class ShardMachine {
   }
 
   protected clear(): void {
-    this.#data = this.#dataIn(memoryTable(this.#options.giveWay));
+    this.#data = this.#dataIn(memoryTables(this.#options.giveWay));
     this.#answers = new Answers();
     this.#tasks = this.#newTasks();
     this.#outbox = new Outbox();
   }
 
-  #newTasks(): Tasks {
-    return new Tasks({
+  #newTasks(): TaskStore {
+    return new TaskStore({
       onTask: (task) => this.listener?.onTask(task),
       onEffectGone: (task) => this.listener?.onEffectGone(task),
     });
@@ -421,9 +421,9 @@ export abstract class ShardMachine {
 
   /** The sum of the hashes of all parts. */
   async getHash(): Promise<string> {
-    const { objects, rows } = this.#data.table;
+    const { objects, rows } = this.#data.tables;
     const view = { ...this.smallParts(), objects: sizeOf(objects), rows: sizeOf(rows) };
-    const sheets = await Promise.all([objects.hash(), rows.hash()]);
+    const tableHashes = await Promise.all([objects.hash(), rows.hash()]);
     const w = new ValueWriter();
     let sum = 0;
     let bytes = 0;
@@ -439,7 +439,7 @@ export abstract class ShardMachine {
         bytes = 0;
       }
     };
-    sum = (hashOf(writeHead, view) + sheets[0] + sheets[1]) | 0;
+    sum = (hashOf(writeHead, view) + tableHashes[0] + tableHashes[1]) | 0;
     await add(view.tasks, (task) => hashOf(writeTask, task));
     await add(view.sent, (message) => hashOf(writeSent, message));
     return `${view.objects.length}:${hex32(sum)}`;
@@ -453,7 +453,7 @@ export class ObjectMachine extends ShardMachine implements ConcurrentStateMachin
 
   async recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void> {
     this.clear();
-    await this.recoverInto(this.data.table, source, signal);
+    await this.recoverInto(this.data.tables, source, signal);
   }
 }
 
@@ -461,14 +461,14 @@ function readNamed(r: ValueReader): Pick<Stored, "type" | "key"> {
   return { type: r.text(), key: r.text() };
 }
 
-function readState(effect: number, before: Stored | undefined, reader: ValueReader, end: number): Tree {
-  if (effect === EffectKind.Whole) return readTree(reader);
-  if (effect !== EffectKind.Changed || before === undefined) throw new MalformedError(`effect ${effect}`);
+function readState(stateChange: number, before: Stored | undefined, reader: ValueReader, end: number): Tree {
+  if (stateChange === StateChange.Whole) return readTree(reader);
+  if (stateChange !== StateChange.Changed || before === undefined) throw new MalformedError(`effect ${stateChange}`);
   let { state } = before;
   while (reader.offset < end) state = readChanges(state, reader);
   return state;
 }
 
-function sizeOf(sheet: Table[keyof Table]): { readonly length: number } {
-  return { length: [...sheet.counts().values()].reduce((sum, count) => sum + count, 0) };
+function sizeOf(table: Tables[keyof Tables]): { readonly length: number } {
+  return { length: [...table.counts().values()].reduce((sum, count) => sum + count, 0) };
 }

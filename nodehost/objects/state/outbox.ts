@@ -7,10 +7,10 @@
 
 import { readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { type Letter, readDetail, writeDetail } from "./task.js";
+import { type Envelope, readDetail, writeDetail } from "./task.js";
 import { bytesOf } from "./task-store.js";
 
-export interface SentMessage extends Letter {
+export interface SentMessage extends Envelope {
   readonly number: number;
 }
 
@@ -31,7 +31,7 @@ export class Outbox {
     return this.#bytes;
   }
 
-  add({ type, key, name, args, detail }: Letter, timeMs: number): SentMessage {
+  add({ type, key, name, args, detail }: Envelope, timeMs: number): SentMessage {
     this.lastNumber = Math.max(this.lastNumber + 1, Math.min(timeMs * NUMBERS_PER_MS, 2 ** 52));
     const sent = { number: this.lastNumber, type, key, name, args, detail };
     this.put(sent);

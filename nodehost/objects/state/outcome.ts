@@ -5,7 +5,7 @@
  *   outcome  text type, text key, varint revision, varint version; varint count, calls; varint count, tasks; varint
  *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); in an
  *            entry of data outcomes, data (data-changes.ts); in one of work outcomes, data and work
- *            (task-changes.ts), and its sent messages are letters (task.ts); effect
+ *            (task-changes.ts), and its sent messages are envelopes (task.ts); effect
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
  *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
@@ -19,12 +19,12 @@ import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
 import { type DataChanges, readData, writeData } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type Letter, readLetter, writeLetter } from "./task.js";
-import { readWorkChange, type WorkChange, writeWork } from "./task-changes.js";
+import { type Envelope, readEnvelope, writeEnvelope } from "./task.js";
+import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-changes.js";
 import { readTaskResult, type TaskResult } from "./task-store.js";
 
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
-export const EffectKind = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
+export const StateChange = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
 
 export interface Answer {
   readonly kind: number;
@@ -53,14 +53,14 @@ export interface Outcome {
   readonly version: number;
   readonly calls: readonly CallResult[];
   readonly tasks: readonly TaskResult[];
-  readonly sent: readonly Letter[];
+  readonly sent: readonly Envelope[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
   /** From feature level 3 on, and only together with an effect. */
   readonly data?: DataChanges | undefined;
   /** Its timers and effects. From feature level 3 on. */
-  readonly work?: readonly WorkChange[] | undefined;
-  readonly effect: number;
+  readonly taskChanges?: readonly TaskChange[] | undefined;
+  readonly stateChange: number;
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
   readonly bytes: readonly Uint8Array[];
@@ -79,14 +79,17 @@ export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
 
 export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
   const isBound = outcomes.some(({ calls }) => calls[0]?.binding !== undefined);
-  const hasWork = outcomes.some(({ work, sent }) => work !== undefined || sent.some(({ detail }) => detail));
-  const hasData = hasWork || outcomes.some(({ data }) => data !== undefined);
+  const hasTaskChanges = outcomes.some(
+    ({ taskChanges, sent }) => taskChanges !== undefined || sent.some(({ detail }) => detail),
+  );
+  const hasData = hasTaskChanges || outcomes.some(({ data }) => data !== undefined);
   const plainKind = isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes;
-  const w = beginEntry(hasWork ? EntryKind.WorkOutcomes : hasData ? EntryKind.DataOutcomes : plainKind);
+  const w = beginEntry(hasTaskChanges ? EntryKind.TaskOutcomes : hasData ? EntryKind.DataOutcomes : plainKind);
   w.varint(timeMs).varint(outcomes.length);
   let last: CallResult | undefined;
   for (const outcome of outcomes) {
-    const { type, key, revision, version, calls, tasks, sent, alarmMs, data, work, effect, size, bytes } = outcome;
+    const { type, key, revision, version, calls, tasks, sent, alarmMs, data, taskChanges, stateChange, size, bytes } =
+      outcome;
     w.text(type).text(key).varint(revision).varint(version).varint(calls.length);
     for (const call of calls) {
       const { id, answer, binding } = call;
@@ -103,11 +106,11 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
     w.varint(tasks.length);
     for (const { id, retryMs, error } of tasks) w.varint(id).varint(retryMs).text(error);
     w.varint(sent.length);
-    for (const message of sent) (hasWork ? writeLetter : writeMessage)(w, message);
+    for (const message of sent) (hasTaskChanges ? writeEnvelope : writeMessage)(w, message);
     w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
     if (hasData) writeData(w, data);
-    if (hasWork) writeWork(w, work);
-    w.u8(effect).varint(size).blobs(bytes);
+    if (hasTaskChanges) writeTaskChanges(w, taskChanges);
+    w.u8(stateChange).varint(size).blobs(bytes);
   }
   return w.finish();
 }
@@ -117,7 +120,7 @@ export class EntryReader {
   readonly #reader: ValueReader;
   readonly #index: number;
   readonly #hasData: boolean;
-  readonly #hasWork: boolean;
+  readonly #hasTaskChanges: boolean;
   #client = "";
   #caller: string | undefined;
   #isKeyed = false;
@@ -127,8 +130,8 @@ export class EntryReader {
   constructor(r: ValueReader, index: number, kind: number) {
     this.#reader = r;
     this.#caller = kind === EntryKind.Outcomes ? undefined : "";
-    this.#hasWork = kind === EntryKind.WorkOutcomes;
-    this.#hasData = this.#hasWork || kind === EntryKind.DataOutcomes;
+    this.#hasTaskChanges = kind === EntryKind.TaskOutcomes;
+    this.#hasData = this.#hasTaskChanges || kind === EntryKind.DataOutcomes;
     this.#index = index;
     this.timeMs = r.varint();
     this.count = r.varint();
@@ -142,15 +145,15 @@ export class EntryReader {
     const version = r.varint();
     const calls = r.items(this.#call);
     const tasks = r.items(readTaskResult);
-    const sent = r.items(this.#hasWork ? readLetter : readMessage);
+    const sent = r.items(this.#hasTaskChanges ? readEnvelope : readMessage);
     const alarm = r.varint();
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
     const data = this.#hasData ? readData(r) : undefined;
-    const work = this.#hasWork ? r.items(readWorkChange) : undefined;
-    const effect = r.u8();
+    const taskChanges = this.#hasTaskChanges ? r.items(readTaskChange) : undefined;
+    const stateChange = r.u8();
     const size = r.varint();
     const end = r.varint() + r.offset;
-    const outcome = { type, key, revision, version, calls, tasks, sent, alarmMs, data, work, effect, size };
+    const outcome = { type, key, revision, version, calls, tasks, sent, alarmMs, data, taskChanges, stateChange, size };
     const applied = apply(outcome, r, end);
     r.seek(end);
     return applied;

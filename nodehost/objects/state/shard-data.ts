@@ -1,13 +1,13 @@
 /**
  * The objects, collections and indexes of a shard, as entries of its table. Part of the replicated state.
  *
- * The sheet of objects has one space for each type. The sheet of rows has these spaces:
+ * The table of objects has one prefix for each type. The table of rows has these prefixes:
  *
  *   rows     number of a collection, row key → value
  *   entries  number of a type's indexes, one character for the position of the index, value, object key → nothing
  *   indexes  type → IndexState
  *   staged   id → Staged: rows that an import has sent ahead of their object
- *   garbage  number → the space in which the keys with this number wait to be removed
+ *   garbage  number → the prefix in which the keys with this number wait to be removed
  *   timers, due: timer-rows.ts
  *   counters "ids" → the last number given out
  *
@@ -25,14 +25,14 @@ import {
   under,
 } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
-import { MemorySheet } from "../table/memory-sheet.js";
-import type { Sheet } from "../table/port.js";
+import { MemoryTable } from "../table/memory-table.js";
+import type { Table } from "../table/port.js";
 import type { CollectionChange, DataChanges, Declaration, Fill, RowChange, Stage } from "./data-changes.js";
 import {
   bytesOfRow,
   type CollectionHead,
-  type Extra,
   latin1Of,
+  type ObjectRefs,
   objectKind,
   ROW_KIND,
   type Stored,
@@ -43,13 +43,13 @@ import { TIMERS, TimerRows } from "./timer-rows.js";
 const SWEPT_ROWS = 2048;
 const ROWS_REMOVED_AT_ONCE = 16;
 
-export interface Table {
-  readonly objects: Sheet<Stored>;
-  readonly rows: Sheet<string>;
+export interface Tables {
+  readonly objects: Table<Stored>;
+  readonly rows: Table<string>;
 }
 
-export function memoryTable(giveWay: () => Promise<void>): Table {
-  return { objects: new MemorySheet(objectKind(), giveWay), rows: new MemorySheet(ROW_KIND, giveWay) };
+export function memoryTables(giveWay: () => Promise<void>): Tables {
+  return { objects: new MemoryTable(objectKind(), giveWay), rows: new MemoryTable(ROW_KIND, giveWay) };
 }
 
 /** The indexes of one type. */
@@ -77,25 +77,25 @@ export interface DataListener {
   /** Code below this version can no longer write objects of the type. */
   onDeclared(type: string, version: number): void;
   /** There are indexes to fill, or rows to remove now or later. */
-  onChore(): void;
-  /** The object with this life was removed or replaced. */
-  onEnded(life: number): void;
+  onMaintenanceDue(): void;
+  /** The object with this incarnation was removed or replaced. */
+  onEnded(incarnation: number): void;
 }
 
 export class ShardData {
-  readonly table: Table;
+  readonly tables: Tables;
   readonly timers: TimerRows;
-  readonly #objects: Sheet<Stored>;
-  readonly #rows: Sheet<string>;
+  readonly #objects: Table<Stored>;
+  readonly #rows: Table<string>;
   readonly #listener: DataListener;
-  /** The space `indexes`, decoded. */
+  /** The prefix `indexes`, decoded. */
   readonly #indexes = new Map<string, IndexState>();
 
-  constructor(table: Table, listener: DataListener) {
-    this.table = table;
-    this.#objects = table.objects;
-    this.#rows = table.rows;
-    this.timers = new TimerRows(table.rows);
+  constructor(tables: Tables, listener: DataListener) {
+    this.tables = tables;
+    this.#objects = tables.objects;
+    this.#rows = tables.rows;
+    this.timers = new TimerRows(tables.rows);
     this.#listener = listener;
     for (const type of this.#rows.keys("indexes", {}, Number.POSITIVE_INFINITY)) {
       const state = this.#read<IndexState>("indexes", type);
@@ -131,12 +131,12 @@ export class ShardData {
   }
 
   /** The values that an object has in the indexes of its type, by name. */
-  valuesOf({ type, extra }: Stored): Record<string, IndexValue> {
+  valuesOf({ type, refs }: Stored): Record<string, IndexValue> {
     const { id = 0, names = [] } = this.#indexes.get(type) ?? {};
     const values = names.flatMap((name, at) => {
-      const prefix = indexPrefix(id, at);
-      const entry = extra?.entries.find((one) => one.startsWith(prefix));
-      return entry === undefined ? [] : [[name, decodeIndexValue(entry.slice(prefix.length)).value]];
+      const start = indexPrefix(id, at);
+      const entry = refs?.entries.find((one) => one.startsWith(start));
+      return entry === undefined ? [] : [[name, decodeIndexValue(entry.slice(start.length)).value]];
     });
     return Object.fromEntries(values);
   }
@@ -156,36 +156,36 @@ export class ShardData {
     return (data?.collections ?? []).every(({ staged }) => !staged || this.staged(staged.id)?.parts === staged.parts);
   }
 
-  /** Stores the next revision of an object, and applies the changes of its rows. `after` has no `extra` yet. */
-  put(before: Stored | undefined, after: Stored, data: DataChanges | undefined, needsLife = false): void {
+  /** Stores the next revision of an object, and applies the changes of its rows. `after` has no `refs` yet. */
+  put(before: Stored | undefined, after: Stored, data: DataChanges | undefined, needsIncarnation = false): void {
     const { type, key, version, revision } = after;
-    if (data === undefined && before?.extra === undefined && !needsLife && !this.#indexes.has(type)) {
+    if (data === undefined && before?.refs === undefined && !needsIncarnation && !this.#indexes.has(type)) {
       this.#objects.set(type, key, after);
       return;
     }
     this.#declare(type, data?.indexed ?? { version, names: [] });
-    let heads = before?.extra?.collections ?? [];
-    let life = before?.extra?.life ?? 0;
+    let heads = before?.refs?.collections ?? [];
+    let incarnation = before?.refs?.incarnation ?? 0;
     if (data?.isReset === true) {
       for (const head of heads) this.#discard(head);
-      this.#end(life);
+      this.#end(incarnation);
       heads = [];
-      life = 0;
+      incarnation = 0;
     }
-    if (needsLife && life === 0) life = this.#newId();
+    if (needsIncarnation && incarnation === 0) incarnation = this.#newId();
     for (const change of data?.collections ?? []) {
       const old = heads.find(({ name }) => name === change.name);
       heads = [...heads.filter((head) => head !== old), this.#changed(old, change, revision)];
     }
-    const entries = this.#index(after, before?.extra?.entries ?? [], data?.indexed?.values ?? []);
-    this.#objects.set(type, key, withExtra(after, extraOf(heads, entries, life)));
+    const entries = this.#index(after, before?.refs?.entries ?? [], data?.indexed?.values ?? []);
+    this.#objects.set(type, key, withRefs(after, refsOf(heads, entries, incarnation)));
   }
 
   remove(stored: Stored | undefined): void {
     if (stored === undefined) return;
-    for (const head of stored.extra?.collections ?? []) this.#discard(head);
-    this.#index(stored, stored.extra?.entries ?? [], []);
-    this.#end(stored.extra?.life ?? 0);
+    for (const head of stored.refs?.collections ?? []) this.#discard(head);
+    this.#index(stored, stored.refs?.entries ?? [], []);
+    this.#end(stored.refs?.incarnation ?? 0);
     this.#objects.delete(stored.type, stored.key);
   }
 
@@ -200,9 +200,9 @@ export class ShardData {
       if (stored?.revision !== object.revision) continue;
       if (object.error !== "") failed += 1;
       if (object.error !== "" && error === "") error = `${JSON.stringify(object.key)}: ${object.error}`;
-      const { collections = [], entries: old = [], life = 0 } = stored.extra ?? {};
-      const extra = extraOf(collections, this.#index(stored, old, object.values), life);
-      if (extra !== stored.extra) this.#objects.set(type, object.key, withExtra(stored, extra));
+      const { collections = [], entries: old = [], incarnation = 0 } = stored.refs ?? {};
+      const refs = refsOf(collections, this.#index(stored, old, object.values), incarnation);
+      if (refs !== stored.refs) this.#objects.set(type, object.key, withRefs(stored, refs));
     }
     this.#setIndexes(type, { ...state, next: next || undefined, filled: state.filled + objects.length, failed, error });
   }
@@ -213,7 +213,7 @@ export class ShardData {
     if (part !== (known?.parts ?? 0)) return;
     const written = this.#written(known ?? { id: this.#newId(), size: 0, last: 0 }, rows);
     this.#write("staged", id, { ...written, parts: part + 1, timeMs } satisfies Staged);
-    this.#listener.onChore();
+    this.#listener.onMaintenanceDue();
   }
 
   sweep(stagedIds: readonly string[]): void {
@@ -223,10 +223,10 @@ export class ShardData {
       this.#rows.delete("staged", id);
     }
     let left = SWEPT_ROWS;
-    for (const prefix of this.#rows.keys("garbage", {}, SWEPT_ROWS / ROWS_REMOVED_AT_ONCE)) {
-      left -= this.#removeRows(this.#rows.get("garbage", prefix) ?? "", prefix, left);
+    for (const start of this.#rows.keys("garbage", {}, SWEPT_ROWS / ROWS_REMOVED_AT_ONCE)) {
+      left -= this.#removeRows(this.#rows.get("garbage", start) ?? "", start, left);
       if (left === 0) return;
-      this.#rows.delete("garbage", prefix);
+      this.#rows.delete("garbage", start);
     }
   }
 
@@ -241,12 +241,12 @@ export class ShardData {
   }
 
   #written({ id, size: before, last: lastBefore }: Rows, changes: readonly RowChange[]): Rows {
-    const prefix = encodeNumber(id);
+    const start = encodeNumber(id);
     let size = before;
     let last = lastBefore;
     for (const [key, value] of changes) {
-      if (value === "") size -= Number(this.#rows.delete("rows", prefix + key));
-      else if (this.#rows.set("rows", prefix + key, value)) {
+      if (value === "") size -= Number(this.#rows.delete("rows", start + key));
+      else if (this.#rows.set("rows", start + key, value)) {
         size += 1;
         last = lastAfter(last, key);
       }
@@ -259,24 +259,24 @@ export class ShardData {
     else this.#addGarbage("rows", id);
   }
 
-  #end(life: number): void {
-    if (life === 0) return;
-    const isLarge = this.#removeRows(TIMERS, encodeNumber(life), ROWS_REMOVED_AT_ONCE) === ROWS_REMOVED_AT_ONCE;
-    if (isLarge) this.#addGarbage(TIMERS, life);
-    this.#listener.onEnded(life);
+  #end(incarnation: number): void {
+    if (incarnation === 0) return;
+    const isLarge = this.#removeRows(TIMERS, encodeNumber(incarnation), ROWS_REMOVED_AT_ONCE) === ROWS_REMOVED_AT_ONCE;
+    if (isLarge) this.#addGarbage(TIMERS, incarnation);
+    this.#listener.onEnded(incarnation);
   }
 
-  #addGarbage(space: "rows" | "entries" | typeof TIMERS, id: number): void {
-    this.#rows.set("garbage", encodeNumber(id), space);
-    this.#listener.onChore();
+  #addGarbage(prefix: "rows" | "entries" | typeof TIMERS, id: number): void {
+    this.#rows.set("garbage", encodeNumber(id), prefix);
+    this.#listener.onMaintenanceDue();
   }
 
   /** Returns the number of removed rows. */
-  #removeRows(space: string, prefix: string, limit: number): number {
-    const keys = this.#rows.keys(space, startingWith(prefix), limit);
+  #removeRows(prefix: string, start: string, limit: number): number {
+    const keys = this.#rows.keys(prefix, startingWith(start), limit);
     for (const key of keys) {
-      if (space === TIMERS) this.timers.deleteRow(key);
-      else this.#rows.delete(space, key);
+      if (prefix === TIMERS) this.timers.deleteRow(key);
+      else this.#rows.delete(prefix, key);
     }
     return keys.length;
   }
@@ -303,7 +303,7 @@ export class ShardData {
     const next = this.#objects.keys(type, {}, 1).length === 0 ? undefined : "";
     this.#setIndexes(type, { id: this.#newId(), version, names, next, filled: 0, failed: 0, error: "" });
     this.#listener.onDeclared(type, version);
-    this.#listener.onChore();
+    this.#listener.onMaintenanceDue();
   }
 
   #setIndexes(type: string, state: IndexState): void {
@@ -317,17 +317,17 @@ export class ShardData {
     return id;
   }
 
-  #keysUnder(space: string, prefix: string, range: KeyRange, limit: number): string[] {
-    return this.#rows.keys(space, under(prefix, range), limit).map((key) => key.slice(prefix.length));
+  #keysUnder(prefix: string, start: string, range: KeyRange, limit: number): string[] {
+    return this.#rows.keys(prefix, under(start, range), limit).map((key) => key.slice(start.length));
   }
 
-  #read<Value>(space: string, key: string): Value | undefined {
-    const row = this.#rows.get(space, key);
+  #read<Value>(prefix: string, key: string): Value | undefined {
+    const row = this.#rows.get(prefix, key);
     return row === undefined ? undefined : (decodeValue(bytesOfRow(row)) as Value);
   }
 
-  #write(space: string, key: string, value: unknown): void {
-    this.#rows.set(space, key, latin1Of(encodeValue(value, space)));
+  #write(prefix: string, key: string, value: unknown): void {
+    this.#rows.set(prefix, key, latin1Of(encodeValue(value, prefix)));
   }
 }
 
@@ -343,10 +343,14 @@ function indexPrefix(id: number, position: number): string {
 }
 
 /** No spread, which would give each copy a hidden class of its own in Node 20. */
-function withExtra({ type, key, state, revision, version, size }: Stored, extra: Extra | undefined): Stored {
-  return { type, key, state, revision, version, size, extra, hash: undefined };
+function withRefs({ type, key, state, revision, version, size }: Stored, refs: ObjectRefs | undefined): Stored {
+  return { type, key, state, revision, version, size, refs, hash: undefined };
 }
 
-function extraOf(collections: readonly CollectionHead[], entries: readonly string[], life: number): Extra | undefined {
-  return collections.length + entries.length + life === 0 ? undefined : { collections, entries, life };
+function refsOf(
+  collections: readonly CollectionHead[],
+  entries: readonly string[],
+  incarnation: number,
+): ObjectRefs | undefined {
+  return collections.length + entries.length + incarnation === 0 ? undefined : { collections, entries, incarnation };
 }

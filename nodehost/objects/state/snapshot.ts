@@ -7,14 +7,14 @@
  *           varint log index and its versions; from version 2 varint feature level, varint count and holds (holds.ts),
  *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages
  *           and in version 3 of rows
- *   row     text space, text key, bytes of the value (shard-data.ts)
+ *   row     text prefix, text key, bytes of the value (shard-data.ts)
  *
  * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
-import type { Entry, SheetView } from "../table/port.js";
+import type { Entry, TableView } from "../table/port.js";
 import { type ClientView, writeClient } from "./answers.js";
 import { FIRST_LEVEL, LEVEL_3, readVersions, type Versions, writeVersions } from "./entry.js";
 import { type Holds, readHold, writeHold } from "./holds.js";
@@ -51,8 +51,8 @@ export interface SnapshotHead {
 
 /** Everything in a snapshot. */
 export interface MachineView extends SnapshotHead {
-  readonly objects: SheetView<Stored>;
-  readonly rows: SheetView<string>;
+  readonly objects: TableView<Stored>;
+  readonly rows: TableView<string>;
   readonly answers: readonly ClientView[];
   readonly tasks: readonly Task[];
   readonly sent: readonly SentMessage[];
@@ -91,7 +91,7 @@ export async function writeSnapshot(
   await frames(view.answers, (to, client) => writeClient(to, client, versionOf(view)));
   await frames(view.tasks, writeTask);
   await frames(view.sent, writeSent);
-  await frames(view.rows, (to, { space, key, value }) => to.text(space).text(key).blob(bytesOfRow(value)));
+  await frames(view.rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(bytesOfRow(value)));
   await flush();
 }
 
@@ -145,7 +145,7 @@ export function readHead(r: ValueReader): HeadView {
 }
 
 export function readRow(r: ValueReader): Entry<string> {
-  return { space: r.text(), key: r.text(), value: r.latin1() };
+  return { prefix: r.text(), key: r.text(), value: r.latin1() };
 }
 
 export type SnapshotParts = Readonly<

@@ -3,7 +3,7 @@
  *
  *   object  text type, text key, body
  *   body    varint revision, varint version, varint size, state; if it has an extra: varint count, each a text name
- *           and varints id, born, size and last; varint count, each the text of an index entry; varint life, if any
+ *           and varints id, born, size and last; varint count, each the text of an index entry; varint incarnation, if any
  */
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../../shared/codec/mix.js";
@@ -20,13 +20,13 @@ export interface Stored {
   readonly version: number;
   /** Upper bound of the encoded state, in bytes. */
   readonly size: number;
-  /** Undefined if it has no collections, index entries or life, as always below feature level 3. */
-  readonly extra: Extra | undefined;
+  /** Undefined if it has no collections, index entries or incarnation, as always below feature level 3. */
+  readonly refs: ObjectRefs | undefined;
   hash: number | undefined;
 }
 
 /** Leads to the rows of an object, so that a replica can remove them without the application. */
-export interface Extra {
+export interface ObjectRefs {
   readonly collections: readonly CollectionHead[];
   /** The keys of its index entries, without the object's key at their end. */
   readonly entries: readonly string[];
@@ -34,7 +34,7 @@ export interface Extra {
    * The number under which its timers, effects and replies are kept; 0 until it needs one. An object that is removed
    * and made again gets another number, so nothing reaches it that was meant for the earlier one.
    */
-  readonly life: number;
+  readonly incarnation: number;
 }
 
 export interface CollectionHead {
@@ -50,23 +50,23 @@ export interface CollectionHead {
 }
 
 export function collectionOf(stored: Stored | undefined, name: string): CollectionHead | undefined {
-  return stored?.extra?.collections.find((head) => head.name === name);
+  return stored?.refs?.collections.find((head) => head.name === name);
 }
 
 export function writeObject(w: ValueWriter, stored: Stored): ValueWriter {
   return writeBody(w.text(stored.type).text(stored.key), stored);
 }
 
-function writeBody(w: ValueWriter, { revision, version, size, state, extra }: Stored): ValueWriter {
+function writeBody(w: ValueWriter, { revision, version, size, state, refs }: Stored): ValueWriter {
   w.varint(revision).varint(version).varint(size).exact(state);
-  if (extra === undefined) return w;
-  w.varint(extra.collections.length);
-  for (const head of extra.collections) {
+  if (refs === undefined) return w;
+  w.varint(refs.collections.length);
+  for (const head of refs.collections) {
     w.text(head.name).varint(head.id).varint(head.born).varint(head.size).varint(head.last);
   }
-  w.varint(extra.entries.length);
-  for (const entry of extra.entries) w.text(entry);
-  return extra.life === 0 ? w : w.varint(extra.life);
+  w.varint(refs.entries.length);
+  for (const entry of refs.entries) w.text(entry);
+  return refs.incarnation === 0 ? w : w.varint(refs.incarnation);
 }
 
 /** The object must be the rest of the input. `shared` returns one copy of a type's name for all its objects. */
@@ -77,12 +77,12 @@ export function readObject(r: ValueReader, shared: (type: string) => string): St
 function readBody(r: ValueReader, type: string, key: string): Stored {
   const [revision, version, size] = [r.varint(), r.varint(), r.varint()];
   const state = readTree(r);
-  const extra = r.isAtEnd ? undefined : readExtra(r);
-  return { type, key, state, revision, version, size, extra, hash: undefined };
+  const refs = r.isAtEnd ? undefined : readRefs(r);
+  return { type, key, state, revision, version, size, refs, hash: undefined };
 }
 
-function readExtra(r: ValueReader): Extra {
-  return { collections: r.items(readHead), entries: r.items(() => r.text()), life: r.isAtEnd ? 0 : r.varint() };
+function readRefs(r: ValueReader): ObjectRefs {
+  return { collections: r.items(readHead), entries: r.items(() => r.text()), incarnation: r.isAtEnd ? 0 : r.varint() };
 }
 
 function readHead(r: ValueReader): CollectionHead {
@@ -96,16 +96,16 @@ export function objectKind(): ValueKind<Stored> {
     hash: (_type, _key, stored) => (stored.hash ??= mix32(crc32(writeObject(w.begin("state"), stored).since(0)))),
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
-    sizeOf: ({ size, extra }) => size + (extra?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
+    sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
     hashCost: ({ hash, size, key }) => (hash === undefined ? size + key.length : 0),
   };
 }
 
 /** The value of a row has one character per byte, because a string costs less memory than an array. */
 export const ROW_KIND: ValueKind<string> = {
-  hash: (space, key, value) => mix32(crc32(value, crc32(`${space} ${key.length} ${key}`))),
+  hash: (prefix, key, value) => mix32(crc32(value, crc32(`${prefix} ${key.length} ${key}`))),
   encode: bytesOfRow,
-  decode: (_space, _key, bytes) => latin1Of(bytes),
+  decode: (_prefix, _key, bytes) => latin1Of(bytes),
   sizeOf: ({ length }) => length,
 };
 

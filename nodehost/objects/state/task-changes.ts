@@ -6,17 +6,17 @@
  *   fire     varint time. The first timers that are due then become tasks
  *   effects  varint replica; varint count, claims; varint count, reports
  *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
- *   report   as a claim, then u8 0: the effect has ended, and nothing takes its verdict · u8 1: verdict · u8 2: varint
+ *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion · u8 2: varint
  *            time of the next attempt, text of the failure
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { TIME_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { readVerdict, TaskKind, type Verdict, writeVerdict } from "./task.js";
+import { type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
 
 /** A timer that is set or canceled, or an effect that is started. */
-export interface WorkChange {
+export interface TaskChange {
   readonly kind: number;
   /** The name of the timer, or the id of the effect. */
   readonly label: string;
@@ -32,29 +32,29 @@ export interface Claim {
   readonly attempt: number;
 }
 
-/** How an attempt has ended. With neither field, the effect is over and the application wants no verdict. */
+/** How an attempt has ended. With neither field, the effect is over and the application wants no completion. */
 export interface Report extends Claim {
-  readonly verdict?: Verdict | undefined;
+  readonly completion?: Completion | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
 }
 
 /** One entry of effects: the attempts that a replica claims, and the results of those that have ended. */
-export interface EffectNews {
+export interface AttemptBatch {
   readonly replicaId: number;
   readonly claims: readonly Claim[];
   readonly reports: readonly Report[];
 }
 
-export function writeWork(w: ValueWriter, work: readonly WorkChange[] = []): void {
-  w.varint(work.length);
-  for (const { kind, label, dueMs, name, args } of work) {
+export function writeTaskChanges(w: ValueWriter, taskChanges: readonly TaskChange[] = []): void {
+  w.varint(taskChanges.length);
+  for (const { kind, label, dueMs, name, args } of taskChanges) {
     w.u8(kind).text(label);
     w.varint(dueMs === null ? 0 : dueMs + 1);
     w.text(name).blob(args);
   }
 }
 
-export function readWorkChange(r: ValueReader): WorkChange {
+export function readTaskChange(r: ValueReader): TaskChange {
   const [kind, label, time, name] = [r.u8(), r.text(), r.varint(), r.text()];
   if (kind < TaskKind.Timer || kind > TaskKind.Effect || name === "" || time > TIME_MAX_MS + 1) {
     throw new MalformedError(`work of kind ${kind} at time ${time}`);
@@ -66,20 +66,20 @@ export function fireEntry(timeMs: number): Uint8Array {
   return beginEntry(EntryKind.Fire).varint(timeMs).finish();
 }
 
-export function effectsEntry({ replicaId, claims, reports }: EffectNews): Uint8Array {
+export function effectsEntry({ replicaId, claims, reports }: AttemptBatch): Uint8Array {
   const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
   for (const { id, attempt } of claims) w.varint(id).varint(attempt);
   w.varint(reports.length);
-  for (const { id, attempt, verdict, retry } of reports) {
+  for (const { id, attempt, completion, retry } of reports) {
     w.varint(id).varint(attempt);
-    if (verdict !== undefined) writeVerdict(w.u8(1), verdict);
+    if (completion !== undefined) writeCompletion(w.u8(1), completion);
     else if (retry !== undefined) w.u8(2).varint(retry.dueMs).text(retry.error);
     else w.u8(0);
   }
   return w.finish();
 }
 
-export function readEffectNews(r: ValueReader): EffectNews {
+export function readAttemptBatch(r: ValueReader): AttemptBatch {
   const replicaId = r.varint();
   const claims = r.items(() => ({ id: r.varint(), attempt: r.varint() }));
   return { replicaId, claims, reports: r.items(readReport) };
@@ -88,6 +88,6 @@ export function readEffectNews(r: ValueReader): EffectNews {
 function readReport(r: ValueReader): Report {
   const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
   if (form > 2) throw new MalformedError(`a report of form ${form}`);
-  const verdict = form === 1 ? readVerdict(r) : undefined;
-  return { id, attempt, verdict, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
+  const completion = form === 1 ? readCompletion(r) : undefined;
+  return { id, attempt, completion, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
 }

@@ -6,7 +6,7 @@ import { TestObjects } from "../../testkit/test-objects.js";
 
 function open() {
   const code = { isBroken: false, rung: [] as [string, number][] };
-  const Note = defineObject("note", {
+  const CrashRecord = defineObject("note", {
     initial: () => ({ lines: [] as string[], everyMs: 0 }),
     args: { add: [String] },
     commands: {
@@ -16,7 +16,7 @@ function open() {
         state.lines.push(line);
       },
       tell({ send }, key: string, lines: string[], thenRefuse?: boolean) {
-        for (const line of lines) send(Note, key, "add", line);
+        for (const line of lines) send(CrashRecord, key, "add", line);
         if (thenRefuse) throw new Refusal("changed my mind");
       },
       wake({ state, wakeAt }, timeMs?: number, everyMs?: number) {
@@ -24,7 +24,7 @@ function open() {
         wakeAt(timeMs);
       },
       leave({ remove, send }) {
-        send(Note, "heir", "add", "farewell");
+        send(CrashRecord, "heir", "add", "farewell");
         remove();
       },
     },
@@ -35,8 +35,13 @@ function open() {
       if (state.everyMs > 0) wakeAt(now + state.everyMs);
     },
   });
-  const objects = new TestObjects([Note], 0);
-  return { code, objects, note: (key: string) => objects.object(Note, key), keys: () => objects.keys(Note) };
+  const objects = new TestObjects([CrashRecord], 0);
+  return {
+    code,
+    objects,
+    note: (key: string) => objects.object(CrashRecord, key),
+    keys: () => objects.keys(CrashRecord),
+  };
 }
 
 test("an alarm runs once at its time, unless it is moved, cleared, or its object is removed", async () => {

@@ -8,9 +8,9 @@
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { EffectBudget } from "./effect-budget.js";
-import { effectOf, isOfEffect, type Letter, readDetail, TaskKind, writeDetail } from "./task.js";
+import { type Envelope, effectOf, isOfEffect, readDetail, TaskKind, writeDetail } from "./task.js";
 
-export interface Task extends Letter {
+export interface Task extends Envelope {
   readonly id: number;
   readonly dueMs: number;
   /** Number of runs that threw, and the text of the last failure. */
@@ -49,13 +49,13 @@ export interface TaskListener {
   onEffectGone(task: Task): void;
 }
 
-export class Tasks {
+export class TaskStore {
   readonly #tasks = new Map<number, Task>();
   /** By type and key. */
   readonly #alarms = new Map<string, Task>();
-  /** By life and name. */
+  /** By incarnation and name. */
   readonly #timers = new Map<string, Task>();
-  /** Ids of the tasks that end with their object, by its life. */
+  /** Ids of the tasks that end with their object, by its incarnation. */
   readonly #owned = new Map<number, Set<number>>();
   readonly #listener: TaskListener | undefined;
   readonly effectBudget = new EffectBudget();
@@ -125,16 +125,16 @@ export class Tasks {
     if (dueMs !== null) this.add({ type, key, name: ALARM, args: NOTHING }, dueMs);
   }
 
-  timerOf(life: number, label: string): Task | undefined {
-    return this.#timers.get(`${life} ${label}`);
+  timerOf(incarnation: number, label: string): Task | undefined {
+    return this.#timers.get(`${incarnation} ${label}`);
   }
 
-  /** The timers, effects and replies of one life of an object. */
-  ownedBy(life: number): Task[] {
-    return [...(this.#owned.get(life) ?? [])].flatMap((id) => this.#tasks.get(id) ?? []);
+  /** The timers, effects and replies of one incarnation of an object. */
+  ownedBy(incarnation: number): Task[] {
+    return [...(this.#owned.get(incarnation) ?? [])].flatMap((id) => this.#tasks.get(id) ?? []);
   }
 
-  add({ type, key, name, args, detail }: Letter, dueMs: number, failures = 0, error = ""): void {
+  add({ type, key, name, args, detail }: Envelope, dueMs: number, failures = 0, error = ""): void {
     this.lastId += 1;
     const task = { type, key, name, args, id: this.lastId, dueMs, failures, error, detail };
     this.#put(task);
@@ -188,21 +188,21 @@ export class Tasks {
     const { detail } = task;
     if (isMessage(task)) this.#count(task, change * bytesOf(task));
     else if (detail === undefined) setOrDelete(this.#alarms, objectOf(task), task, change);
-    else if (!isOfEffect(task)) setOrDelete(this.#timers, `${detail.life} ${detail.label}`, task, change);
+    else if (!isOfEffect(task)) setOrDelete(this.#timers, `${detail.incarnation} ${detail.label}`, task, change);
     else {
-      const resultBytes = detail.verdict?.value.length ?? 0;
+      const resultBytes = detail.completion?.value.length ?? 0;
       this.#effects += change;
-      this.effectBudget.charge(detail.life, effectNameOf(task), change * bytesOf(task), change * resultBytes);
+      this.effectBudget.charge(detail.incarnation, effectNameOf(task), change * bytesOf(task), change * resultBytes);
     }
-    if (detail !== undefined && detail.kind !== TaskKind.Ask) this.#noteOwner(detail.life, task.id, change);
+    if (detail !== undefined && detail.kind !== TaskKind.Ask) this.#noteOwner(detail.incarnation, task.id, change);
     this.#noteFailure(task, change);
   }
 
-  #noteOwner(life: number, id: number, change: 1 | -1): void {
-    const ids = this.#owned.get(life) ?? new Set();
+  #noteOwner(incarnation: number, id: number, change: 1 | -1): void {
+    const ids = this.#owned.get(incarnation) ?? new Set();
     if (change > 0) ids.add(id);
     else ids.delete(id);
-    setOrDelete(this.#owned, life, ids, ids.size);
+    setOrDelete(this.#owned, incarnation, ids, ids.size);
   }
 
   #noteFailure(task: Task, change: 1 | -1): void {
@@ -235,12 +235,12 @@ function setOrDelete<Key, Value>(map: Map<Key, Value>, key: Key, value: Value, c
 }
 
 /** True for what another object has sent: a plain message, an ask or a reply. */
-export function isMessage({ name, detail }: Letter): boolean {
+export function isMessage({ name, detail }: Envelope): boolean {
   return detail === undefined ? name !== ALARM : detail.kind <= TaskKind.Reply;
 }
 
 /** Type and name of the effect to which a task belongs. */
-export function effectNameOf(task: Letter): string {
+export function effectNameOf(task: Envelope): string {
   return `${task.type} ${effectOf(task)}`;
 }
 
@@ -264,11 +264,11 @@ export function methodOf({ type, name }: Pick<Message, "type" | "name">): string
 }
 
 /** Approximate size, in memory and in an entry. */
-export function bytesOf({ key, args, detail }: Letter): number {
+export function bytesOf({ key, args, detail }: Envelope): number {
   const bytes = MESSAGE_BYTES + 3 * key.length + args.length;
   if (detail === undefined) return bytes;
-  const { label, asker, verdict } = detail;
-  return bytes + 3 * (label.length + (asker?.key.length ?? 0)) + (verdict?.value.length ?? 0);
+  const { label, asker, completion } = detail;
+  return bytes + 3 * (label.length + (asker?.key.length ?? 0)) + (completion?.value.length ?? 0);
 }
 
 export function readTaskResult(r: ValueReader): TaskResult {

@@ -2,30 +2,30 @@
  * The timers that are not due yet, as rows of the shard's table. So they cost no work until their time, and on disk no
  * memory. A timer that is due leaves the table and becomes a task (apply-tasks.ts).
  *
- *   timers  life of the object, name → varint time, message (entry.ts)
- *   due     time, life, name → nothing
+ *   timers  incarnation of the object, name → varint time, message (entry.ts)
+ *   due     time, incarnation, name → nothing
  */
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import { decodeNumber, encodeNumber, justAfter, NUMBER_CHARS, under } from "../../../shared/objects/order.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import type { Sheet } from "../table/port.js";
+import type { Table } from "../table/port.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 
 export const TIMERS = "timers";
 
 /** A command that runs later. The timer of `expireAt` has the label "". */
 export interface Timer extends Message {
-  readonly life: number;
+  readonly incarnation: number;
   /** The name that `schedule` has given it. */
   readonly label: string;
   readonly dueMs: number;
 }
 
 export class TimerRows {
-  readonly #rows: Sheet<string>;
+  readonly #rows: Table<string>;
   readonly #writer = new ValueWriter();
 
-  constructor(rows: Sheet<string>) {
+  constructor(rows: Table<string>) {
     this.#rows = rows;
   }
 
@@ -41,13 +41,13 @@ export class TimerRows {
   }
 
   /** The timers of one object in the order of their names, after the one named `after`. */
-  *of(life: number, limit: number, after?: string): Iterable<Timer> {
-    const range = under(encodeNumber(life), { from: after === undefined ? "" : justAfter(after) });
+  *of(incarnation: number, limit: number, after?: string): Iterable<Timer> {
+    const range = under(encodeNumber(incarnation), { from: after === undefined ? "" : justAfter(after) });
     for (const key of this.#rows.keys(TIMERS, range, limit)) yield readTimer(key, this.#rows.get(TIMERS, key) ?? "");
   }
 
   set(timer: Timer): void {
-    const key = encodeNumber(timer.life) + timer.label;
+    const key = encodeNumber(timer.incarnation) + timer.label;
     this.deleteRow(key);
     this.#rows.set(
       TIMERS,
@@ -57,11 +57,11 @@ export class TimerRows {
     this.#rows.set("due", encodeNumber(timer.dueMs) + key, "");
   }
 
-  delete(life: number, label: string): void {
-    this.deleteRow(encodeNumber(life) + label);
+  delete(incarnation: number, label: string): void {
+    this.deleteRow(encodeNumber(incarnation) + label);
   }
 
-  /** Takes a key of the space `timers`, and returns the timer that it had. */
+  /** Takes a key of the prefix `timers`, and returns the timer that it had. */
   deleteRow(key: string): Timer | undefined {
     const timer = this.#read(key);
     if (timer === undefined) return undefined;
@@ -84,10 +84,10 @@ export class TimerRows {
   }
 }
 
-/** Decodes a row of the space `timers`. Throws MalformedError. */
+/** Decodes a row of the prefix `timers`. Throws MalformedError. */
 export function readTimer(rowKey: string, row: string): Timer {
   const r = new ValueReader(bytesOfRow(row));
   const dueMs = r.varint();
   const { type, key, name, args } = readMessage(r);
-  return { type, key, name, args, life: decodeNumber(rowKey, 0), label: rowKey.slice(NUMBER_CHARS), dueMs };
+  return { type, key, name, args, incarnation: decodeNumber(rowKey, 0), label: rowKey.slice(NUMBER_CHARS), dueMs };
 }

@@ -1,133 +1,257 @@
 /**
- * The sheets of one replica in one LMDB. Their changes are written behind, in one transaction with the record of sheet
- * 0: a value (value.ts) with the version of this layout, whether the table is complete, and the totals of each sheet.
+ * A table in LMDB, with slots in memory in front of it. A slot is either clean, and then in the cache, or changed. A
+ * value is encoded only when it is written, so an object that changes often costs what it costs in memory.
  *
- * Invariant: LMDB holds the sheets as they were at one call of `write`, unless its record says that they are not
- * complete. Then a snapshot was being restored, and the next start drops everything.
+ * Invariant: a changed slot stays in memory until a transaction with its present value is durable. So it does not
+ * matter whether a read of LMDB sees a transaction that is under way.
  */
-import { setImmediate as nextTurn } from "node:timers/promises";
-import { OpError } from "../../../shared/errors.js";
-import { type CheckedLmdb, commitLmdb, openCheckedLmdb } from "../../../shared/lmdb/index.js";
-import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
-import { DiskSheet, type Totals } from "./disk-sheet.js";
-import type { ValueKind } from "./port.js";
-import { nameOf, Records } from "./records.js";
-import type { SlotCache } from "./slot-cache.js";
 
-const VERSION = 1;
-const SUMMARY = nameOf(0, "", "");
-/** Records that are checked between two turns of the event loop. */
-const CHECKED_RECORDS = 2_000;
+import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
+import type { KeyRange } from "../../../shared/objects/order.js";
+import type { Entry, Table, TableView, ValueKind } from "./port.js";
+import { nameOf, partsOf, type Records } from "./records.js";
+import type { CachedSlot, SlotCache } from "./slot-cache.js";
 
-interface Summary {
-  readonly version: number;
-  readonly isComplete: boolean;
-  readonly sheets: readonly Totals[];
+/** Memory of a slot besides its key and value, and that of a decoded value for each of its encoded bytes. */
+const SLOT_BYTES = 400;
+const DECODED_BYTES = 4;
+
+/** What is stored of a table as a whole. */
+export interface Totals {
+  readonly counts: Map<string, number>;
+  readonly sum: number;
 }
 
-type OpenSheet = Pick<DiskSheet<unknown>, "changedBytes" | "totals" | "write" | "release">;
+class Prefix<Value> {
+  readonly name: string;
+  readonly slots = new Map<string, Slot<Value>>();
+  /** The keys of the changed slots that LMDB may lack. */
+  readonly added = new SortedKeys();
+  count = 0;
 
-export class DiskTable {
-  readonly #lmdb: CheckedLmdb;
-  readonly #records: Records;
-  readonly #cache: SlotCache;
-  #stored: readonly Totals[] = [];
-  #sheets: OpenSheet[] = [];
+  constructor(name: string) {
+    this.name = name;
+  }
+}
 
-  private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: () => void) {
-    this.#lmdb = lmdb;
-    this.#records = new Records(lmdb, onDamage);
-    this.#cache = cache;
+class Slot<Value> implements CachedSlot {
+  readonly prefix: Prefix<Value>;
+  readonly key: string;
+  /** Undefined if the key does not exist. */
+  value: Value | undefined;
+  /** What the table's sum has for this key, and the value that it stands for. */
+  hash = 0;
+  hashed: Value | undefined;
+  /** Size of the body in LMDB. */
+  encodedBytes = 0;
+  isUsed = false;
+  isChanged = false;
+  isAdded = false;
+
+  constructor(prefix: Prefix<Value>, key: string) {
+    this.prefix = prefix;
+    this.key = key;
   }
 
-  /** Reads all records only after a crash. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
-  static open(directory: string, cache: SlotCache, onDamage: () => void): Promise<DiskTable> {
-    return openCheckedLmdb(directory, async (lmdb) => {
-      const table = new DiskTable(lmdb, cache, onDamage);
-      await table.#read();
-      return table;
-    });
+  get bytes(): number {
+    return SLOT_BYTES + 2 * this.key.length + DECODED_BYTES * this.encodedBytes;
   }
 
-  get damage(): OpError | undefined {
-    return this.#records.damage;
+  forget(): void {
+    this.prefix.slots.delete(this.key);
+  }
+}
+
+export interface TablePlace {
+  /** The first byte of its records' names. */
+  readonly number: number;
+  readonly records: Records;
+  readonly cache: SlotCache;
+}
+
+export class DiskTable<Value> implements Table<Value> {
+  readonly #place: TablePlace;
+  readonly #kind: ValueKind<Value>;
+  readonly #prefixes = new Map<string, Prefix<Value>>();
+  readonly #changed = new Set<Slot<Value>>();
+  #changedBytes = 0;
+  #sum: number;
+
+  constructor(place: TablePlace, kind: ValueKind<Value>, { counts, sum }: Totals) {
+    this.#place = place;
+    this.#kind = kind;
+    this.#sum = sum;
+    for (const [name, count] of counts) this.#prefix(name).count = count;
   }
 
+  /** Estimate of the memory of the changes that are not durable. */
   get changedBytes(): number {
-    return this.#sheets.reduce((sum, { changedBytes }) => sum + changedBytes, 0);
+    return this.#changedBytes;
   }
 
-  /** Returns the next sheet. They must be asked for in the same order after each `open` and `clear`. */
-  sheet<Value>(kind: ValueKind<Value>): DiskSheet<Value> {
-    const at = this.#sheets.length;
-    const place = { number: at + 1, records: this.#records, cache: this.#cache };
-    const sheet = new DiskSheet(place, kind, this.#stored[at] ?? { counts: new Map(), sum: 0 });
-    this.#sheets.push(sheet);
-    return sheet;
+  get(prefix: string, key: string): Value | undefined {
+    const found = this.#prefixes.get(prefix);
+    return found === undefined ? undefined : this.#slot(found, key).value;
   }
 
-  /** Takes the changes at once, and resolves when they are durable. One runs at a time. It may be repeated if it fails. */
-  async write(isComplete = true): Promise<void> {
-    const sheets = this.#sheets.map((sheet) => sheet.totals());
-    let finishes: (() => void)[] = [];
-    await this.#commit(() => {
-      this.#writeSummary({ version: VERSION, isComplete, sheets });
-      finishes = this.#sheets.map((sheet) => sheet.write());
-    });
-    for (const finish of finishes) finish();
+  set(prefix: string, key: string, value: Value): boolean {
+    const slot = this.#slot(this.#prefix(prefix), key);
+    const isNew = slot.value === undefined;
+    this.#change(slot, value);
+    if (!isNew) return false;
+    slot.prefix.count += 1;
+    if (!slot.isAdded) slot.prefix.added.add(key);
+    slot.isAdded = true;
+    return true;
   }
 
-  /** Drops all sheets, and leaves the table incomplete. */
-  async clear(): Promise<void> {
-    this.#release();
-    await this.#commit(() => {
-      void this.#lmdb.db.clearAsync();
-      this.#writeSummary({ version: VERSION, isComplete: false, sheets: [] });
-    });
+  delete(prefix: string, key: string): boolean {
+    const found = this.#prefixes.get(prefix);
+    const slot = found && this.#slot(found, key);
+    if (slot?.value === undefined) return false;
+    this.#change(slot, undefined);
+    slot.prefix.count -= 1;
+    return true;
   }
 
-  async close(): Promise<void> {
-    this.#release();
-    await this.#records.close();
+  keys(prefix: string, range: KeyRange, limit: number): string[] {
+    const found = this.#prefixes.get(prefix);
+    if (found === undefined || found.count === 0) return [];
+    const { number, records } = this.#place;
+    const all = merged(records.keys(number, prefix, range), found.added.within(range), range.reverse);
+    return firstOf(all, limit, (key) => !found.slots.has(key) || found.slots.get(key)?.value !== undefined);
   }
 
-  #release(): void {
-    for (const sheet of this.#sheets) sheet.release();
-    this.#sheets = [];
-    this.#stored = [];
+  counts(): Map<string, number> {
+    return new Map([...this.#prefixes.values()].flatMap(({ name, count }) => (count > 0 ? [[name, count]] : [])));
   }
 
-  #writeSummary(summary: Summary): void {
-    this.#records.write(SUMMARY, { hash: 0, body: encodeValue(summary, "the summary of a table") });
+  prefetch(prefix: string, key: string): Promise<void> | undefined {
+    if (this.#prefixes.get(prefix)?.slots.has(key) !== false) return undefined;
+    return this.#place.records.prefetch(nameOf(this.#place.number, prefix, key));
   }
 
-  #commit(change: () => void): Promise<void> {
-    return commitLmdb(this.#lmdb.directory, () => this.#lmdb.db.batch(change));
-  }
-
-  async #read(): Promise<void> {
-    const { db, file, isUnclean } = this.#lmdb;
-    const record = this.#records.get(SUMMARY);
-    if (record === undefined) {
-      for (const _ of db.getKeys({ limit: 1 })) throw this.#records.damaged("the summary of the table is gone");
-      return;
+  view(): TableView<Value> {
+    const { number, records } = this.#place;
+    const kind = this.#kind;
+    const changed = new Map<string, Map<string, Value | undefined>>();
+    for (const { prefix, key, value } of this.#changed) {
+      changed.set(prefix.name, (changed.get(prefix.name) ?? new Map()).set(key, value));
     }
-    const { version, isComplete, sheets } = decodeValue(record.body) as Summary;
-    if (version !== VERSION) throw new OpError("DL_ERR_VERSION", `${file}: version ${version} of the table of objects`);
-    if (!isComplete) return await this.clear();
-    this.#stored = sheets;
-    if (isUnclean) for (const [at, totals] of sheets.entries()) await this.#check(at + 1, totals);
+    const length = [...this.counts().values()].reduce((sum, count) => sum + count, 0);
+    const transaction = records.beginRead();
+    function* entries(): Generator<Entry<Value>> {
+      for (const { name, body } of records.all(number, transaction)) {
+        const { prefix, key } = partsOf(name);
+        if (changed.get(prefix)?.has(key) !== true) yield { prefix, key, value: kind.decode(prefix, key, body) };
+      }
+      for (const [prefix, values] of changed) {
+        for (const [key, value] of values) if (value !== undefined) yield { prefix, key, value };
+      }
+    }
+    return {
+      length,
+      *[Symbol.iterator]() {
+        let count = 0;
+        for (const entry of entries()) {
+          count += 1;
+          yield entry;
+        }
+        if (count !== length) throw records.damaged(`${count} records are there, ${length} should be`);
+      },
+      close: () => transaction.done(),
+    };
   }
 
-  async #check(sheet: number, totals: Totals): Promise<void> {
-    const expected = [...totals.counts.values()].reduce((all, count) => all + count, 0);
-    let count = 0;
-    let sum = 0;
-    for (const { hash } of this.#records.all(sheet)) {
-      sum = (sum + hash) | 0;
-      if (++count % CHECKED_RECORDS === 0) await nextTurn();
+  async hash(): Promise<number> {
+    return this.totals().sum;
+  }
+
+  totals(): Totals {
+    for (const slot of this.#changed) {
+      if (slot.hashed === slot.value) continue;
+      const hash = slot.value === undefined ? 0 : this.#kind.hash(slot.prefix.name, slot.key, slot.value);
+      this.#sum = (this.#sum - slot.hash + hash) | 0;
+      slot.hash = hash;
+      slot.hashed = slot.value;
     }
-    if (count === expected && sum === totals.sum) return;
-    throw this.#records.damaged(`records are missing or changed: ${count} are there, ${expected} should be`);
+    return { counts: this.counts(), sum: this.#sum };
+  }
+
+  /** Writes all changes, within a batch and after `totals`. Returns the function to call when they are durable. */
+  write(): () => void {
+    const { number, records, cache } = this.#place;
+    const bytes = this.#changedBytes;
+    const written = Array.from(this.#changed, (slot) => {
+      const { prefix, key, value, hash } = slot;
+      const body = value === undefined ? undefined : this.#kind.encode(value);
+      records.write(nameOf(number, prefix.name, key), body && { hash, body });
+      slot.encodedBytes = body?.length ?? 0;
+      return { slot, value };
+    });
+    return () => {
+      this.#changedBytes -= bytes;
+      for (const { slot, value } of written) {
+        if (slot.value !== value) {
+          this.#changedBytes += slot.bytes;
+          continue;
+        }
+        // A hash may have been asked for while the slot had another value for a time.
+        if (slot.hashed !== value) this.totals();
+        this.#changed.delete(slot);
+        if (slot.isAdded) slot.prefix.added.delete(slot.key);
+        slot.isAdded = false;
+        slot.isChanged = false;
+        if (value === undefined) slot.forget();
+        else cache.add(slot);
+      }
+    };
+  }
+
+  /** Gives its part of the cache back. The table must not be used again. */
+  release(): void {
+    for (const { slots } of this.#prefixes.values()) for (const slot of slots.values()) this.#place.cache.delete(slot);
+    this.#prefixes.clear();
+  }
+
+  #prefix(name: string): Prefix<Value> {
+    let prefix = this.#prefixes.get(name);
+    if (prefix === undefined) {
+      prefix = new Prefix(name);
+      this.#prefixes.set(name, prefix);
+    }
+    return prefix;
+  }
+
+  #slot(prefix: Prefix<Value>, key: string): Slot<Value> {
+    const known = prefix.slots.get(key);
+    if (known !== undefined) {
+      known.isUsed = true;
+      return known;
+    }
+    const { number, records, cache } = this.#place;
+    const slot = new Slot(prefix, key);
+    const record = records.get(nameOf(number, prefix.name, key));
+    if (record !== undefined) {
+      slot.value = this.#kind.decode(prefix.name, key, record.body);
+      slot.hashed = slot.value;
+      slot.hash = record.hash;
+      slot.encodedBytes = record.body.length;
+    }
+    cache.add(slot);
+    prefix.slots.set(key, slot);
+    return slot;
+  }
+
+  #change(slot: Slot<Value>, value: Value | undefined): void {
+    if (!slot.isChanged) {
+      this.#place.cache.delete(slot);
+      this.#changed.add(slot);
+      this.#changedBytes += slot.bytes;
+      slot.isChanged = true;
+    }
+    const sizeOf = (one: Value | undefined): number => (one === undefined ? 0 : this.#kind.sizeOf(one));
+    this.#changedBytes += DECODED_BYTES * Math.max(0, sizeOf(value) - sizeOf(slot.value));
+    slot.value = value;
   }
 }

@@ -1,48 +1,48 @@
 /**
- * The ordered table below the state machine of an object shard. A sheet holds values of one kind, in named spaces. The
- * keys of a space are ordered as JavaScript compares strings. sheet.test.ts is the test suite of this port.
+ * The ordered table below the state machine of an object shard. A table holds values of one kind, in named prefixes. The
+ * keys of a prefix are ordered as JavaScript compares strings. table.test.ts is the test suite of this port.
  *
- * Invariant: values are never changed in place, so a view may share them with its sheet.
+ * Invariant: values are never changed in place, so a view may share them with its table.
  */
 import type { KeyRange } from "../../../shared/objects/order.js";
 
 export interface Entry<Value> {
-  readonly space: string;
+  readonly prefix: string;
   readonly key: string;
   readonly value: Value;
 }
 
-/** All entries of a sheet at one moment, in any order. */
-export interface SheetView<Value> extends Iterable<Entry<Value>> {
+/** All entries of a table at one moment, in any order. */
+export interface TableView<Value> extends Iterable<Entry<Value>> {
   readonly length: number;
   /** Must be called once. */
   close(): void;
 }
 
-export interface Sheet<Value> {
-  get(space: string, key: string): Value | undefined;
+export interface Table<Value> {
+  get(prefix: string, key: string): Value | undefined;
   /** Returns true if the key is new. */
-  set(space: string, key: string, value: Value): boolean;
+  set(prefix: string, key: string, value: Value): boolean;
   /** Returns true if the key existed. */
-  delete(space: string, key: string): boolean;
+  delete(prefix: string, key: string): boolean;
   /** The first `limit` keys of the range, in its direction. */
-  keys(space: string, range: KeyRange, limit: number): string[];
-  /** Numbers of keys of the spaces that have any. */
+  keys(prefix: string, range: KeyRange, limit: number): string[];
+  /** Numbers of keys of the prefixes that have any. */
   counts(): Map<string, number>;
   /** Resolves when `get` of this key will not wait for the disk. Undefined if that is so already. */
-  prefetch(space: string, key: string): Promise<void> | undefined;
+  prefetch(prefix: string, key: string): Promise<void> | undefined;
   /** Later changes do not show in the view. */
-  view(): SheetView<Value>;
+  view(): TableView<Value>;
   /** The sum of the hashes of all entries at the time of the call, as a 32-bit integer. */
   hash(): Promise<number>;
 }
 
-/** What a sheet must know of its values. */
+/** What a table must know of its values. */
 export interface ValueKind<Value> {
-  hash(space: string, key: string, value: Value): number;
+  hash(prefix: string, key: string, value: Value): number;
   /** The bytes are valid until the next call. */
   encode(value: Value): Uint8Array;
-  decode(space: string, key: string, bytes: Uint8Array): Value;
+  decode(prefix: string, key: string, bytes: Uint8Array): Value;
   /** Estimate of the encoded size, which grows when the value does. */
   sizeOf(value: Value): number;
   /** The work of `hash` in bytes, for values whose hash is too costly to calculate at every change. */

@@ -2,7 +2,7 @@
  * The entries of a table as records of LMDB. The name of an entry sorts as its key does in JavaScript. LMDB's keys are
  * shorter than names may be, so a long name is stored under its beginning and a digest, and is itself in the value.
  *
- *   name   u8 sheet, space, 0xfe, key; each UTF-16 code unit is written as UTF-8 writes a character
+ *   name   u8 table, prefix, 0xfe, key; each UTF-16 code unit is written as UTF-8 writes a character
  *   key    the name; or its first NAME_BYTES bytes, and 16 bytes of its SHA-256
  *   value  u32 CRC of the key and the rest, i32 hash of the entry; for a long name u32 length and the name; the body
  *
@@ -28,17 +28,17 @@ export interface StoredRecord {
   readonly body: Buffer;
 }
 
-export function nameOf(sheet: number, space: string, key: string): Buffer {
-  const bytes = Buffer.allocUnsafe(2 + 3 * (space.length + key.length));
-  bytes[0] = sheet;
-  const end = writeUnits(space, bytes, 1);
+export function nameOf(table: number, prefix: string, key: string): Buffer {
+  const bytes = Buffer.allocUnsafe(2 + 3 * (prefix.length + key.length));
+  bytes[0] = table;
+  const end = writeUnits(prefix, bytes, 1);
   bytes[end] = SEPARATOR;
   return bytes.subarray(0, writeUnits(key, bytes, end + 1));
 }
 
-export function partsOf(name: Buffer): { readonly space: string; readonly key: string } {
+export function partsOf(name: Buffer): { readonly prefix: string; readonly key: string } {
   const end = name.indexOf(SEPARATOR, 1);
-  return { space: readUnits(name, 1, end), key: readUnits(name, end + 1, name.length) };
+  return { prefix: readUnits(name, 1, end), key: readUnits(name, end + 1, name.length) };
 }
 
 function writeUnits(text: string, bytes: Buffer, start: number): number {
@@ -115,11 +115,11 @@ export class Records {
     void this.#lmdb.db.put(key, value);
   }
 
-  /** The keys of one space, in the order of the range. */
-  *keys(sheet: number, space: string, { from = "", to, reverse = false }: KeyRange): Generator<string> {
-    const prefix = nameOf(sheet, space, "");
-    const low = nameOf(sheet, space, from);
-    const high = to === undefined ? Buffer.concat([prefix, Buffer.of(HIGHEST)]) : nameOf(sheet, space, to);
+  /** The keys of one prefix, in the order of the range. */
+  *keys(table: number, prefix: string, { from = "", to, reverse = false }: KeyRange): Generator<string> {
+    const start = nameOf(table, prefix, "");
+    const low = nameOf(table, prefix, from);
+    const high = to === undefined ? Buffer.concat([start, Buffer.of(HIGHEST)]) : nameOf(table, prefix, to);
     const last =
       high.length <= NAME_BYTES
         ? high
@@ -127,13 +127,13 @@ export class Records {
     for (const name of this.#names(reverse ? last : low.subarray(0, NAME_BYTES), reverse)) {
       const [isBelow, isAbove] = [name.compare(low) < 0, name.compare(high) >= 0];
       if (reverse ? isBelow : isAbove) return;
-      if (!isBelow && !isAbove) yield readUnits(name, prefix.length, name.length);
+      if (!isBelow && !isAbove) yield readUnits(name, start.length, name.length);
     }
   }
 
-  /** All records of a sheet, in any order. */
-  *all(sheet: number, transaction?: Transaction): Generator<StoredRecord> {
-    const range = { start: Buffer.of(sheet), end: Buffer.of(sheet + 1), ...(transaction && { transaction }) };
+  /** All records of a table, in any order. */
+  *all(table: number, transaction?: Transaction): Generator<StoredRecord> {
+    const range = { start: Buffer.of(table), end: Buffer.of(table + 1), ...(transaction && { transaction }) };
     try {
       for (const { key, value } of this.#lmdb.db.getRange(range)) yield this.#decode(key, value);
     } catch (error) {

@@ -1,6 +1,6 @@
-/** The decoded values that sheets on disk keep in memory, within one budget. Those that were not read lately go first. */
+/** The decoded values that tables on disk keep in memory, within one budget. Those that were not read lately go first. */
 
-/** One key of a sheet. */
+/** One key of a table. */
 export interface CachedSlot {
   /** Estimate of its memory. It must not change while the slot is in the cache. */
   readonly bytes: number;

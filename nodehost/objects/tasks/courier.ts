@@ -8,17 +8,17 @@
 import { errorText, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { Receipt } from "../../../shared/objects/operations.js";
-import { type Closure, type Delay, operationCall } from "../../../shared/objects/operations.js";
+import { type ClosedTarget, type Delay, operationCall } from "../../../shared/objects/operations.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { BackgroundJob } from "../run/background-job.js";
-import { refusalOf, Sender } from "../run/backpressure.js";
+import { closedReason, Sender } from "../run/backpressure.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "../state/entry.js";
 import type { SentMessage } from "../state/outbox.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
-import type { Letter } from "../state/task.js";
+import type { Envelope } from "../state/task.js";
 import { bytesOf } from "../state/task-store.js";
 import type { Inbox } from "./inbox.js";
 
@@ -38,46 +38,46 @@ const NO_RECEIPT: Receipt = { closed: [], last: 0 };
 interface Link {
   readonly target: ShardId;
   readonly queue: SentMessage[];
-  readonly loop: BackgroundJob;
+  readonly job: BackgroundJob;
   bytes: number;
-  closed: readonly Closure[];
+  closed: readonly ClosedTarget[];
   /** Why the last delivery failed; "" if it did not. */
   error: string;
 }
 
 export class Courier {
   readonly #replica: ReplicaPort;
-  readonly #role: RunnerElection;
+  readonly #election: RunnerElection;
   readonly #inbox: Inbox;
-  readonly loop: BackgroundJob;
+  readonly job: BackgroundJob;
   readonly #links = new Map<ShardId, Link>();
   /** Messages that are in no queue yet. Undefined unless this replica is the runner. */
   #unrouted: SentMessage[] | undefined;
   /** The last message number from before this replica became the runner. */
   #inherited = 0;
 
-  constructor(replica: ReplicaPort, role: RunnerElection, inbox: Inbox) {
+  constructor(replica: ReplicaPort, election: RunnerElection, inbox: Inbox) {
     this.#replica = replica;
-    this.#role = role;
+    this.#election = election;
     this.#inbox = inbox;
-    this.loop = new BackgroundJob(replica, "messages of objects wait for their keyspace", async () => this.#route());
+    this.job = new BackgroundJob(replica, "messages of objects wait for their keyspace", async () => this.#route());
   }
 
   onSent(message: SentMessage): void {
     if (this.#unrouted === undefined) return;
     this.#unrouted.push(message);
-    this.loop.wake();
+    this.job.wake();
   }
 
   /** Stops all deliveries. The next step reads the outbox from the machine again. */
   reset(): void {
-    for (const { loop } of this.#links.values()) loop.stop();
+    for (const { job } of this.#links.values()) job.stop();
     this.#links.clear();
     this.#unrouted = undefined;
   }
 
   /** Says why there is no room for this message of a kind of `Sender`; undefined if there is. */
-  refusalOf(message: Letter, sender: number): string | undefined {
+  blockReason(message: Envelope, sender: number): string | undefined {
     const { machine, peers, shardId } = this.#replica;
     const factor = sender === Sender.Caller ? 1 : sender === Sender.Reply ? REPLY_FACTOR : TASK_FACTOR;
     const budget = LIMITS.objectMessagesBytesMax * factor;
@@ -86,7 +86,7 @@ export class Courier {
     // stopped by messages that wait, because they may wait for this task.
     const closed =
       asker && this.#inbox.closed().filter(({ stops }) => sender === Sender.Caller || stops === Sender.Task);
-    const own = closed && refusalOf(closed, asker, sender);
+    const own = closed && closedReason(closed, asker, sender);
     if (own !== undefined) return own;
     const target = peers.shardOf(shardId, message.key);
     if (target === undefined || this.#unrouted === undefined) {
@@ -97,7 +97,7 @@ export class Courier {
     if (link.bytes > (machine.outbox.bytes > FULL_LINKS_MAX * budget ? SMALL_BYTES : budget)) {
       return `too many messages of this shard wait for delivery to shard ${target}`;
     }
-    return refusalOf(link.closed, message, sender);
+    return closedReason(link.closed, message, sender);
   }
 
   /** The used share of the budget for callers' messages, of the fullest link or of the whole outbox. */
@@ -116,7 +116,7 @@ export class Courier {
   }
 
   #route(): number | undefined {
-    if (!this.#role.isRunner) return void this.reset();
+    if (!this.#election.isRunner) return void this.reset();
     const { machine, peers, shardId } = this.#replica;
     this.#replica.checkReadable();
     if (isPaused(machine)) return PAUSE_POLL_MS;
@@ -131,7 +131,7 @@ export class Courier {
       const link = this.#link(target);
       link.queue.push(message);
       link.bytes += bytesOf(message);
-      link.loop.wake();
+      link.job.wake();
       routed += 1;
     }
     this.#unrouted.splice(0, routed);
@@ -142,13 +142,13 @@ export class Courier {
   #link(target: ShardId): Link {
     const known = this.#links.get(target);
     if (known !== undefined) return known;
-    const loop = new BackgroundJob(this.#replica, `messages of objects wait for shard ${target}`, () =>
+    const job = new BackgroundJob(this.#replica, `messages of objects wait for shard ${target}`, () =>
       this.#carry(link).catch((error: unknown) => {
         link.error = errorText(error);
         throw error;
       }),
     );
-    const link: Link = { target, queue: [], loop, bytes: 0, closed: [], error: "" };
+    const link: Link = { target, queue: [], job, bytes: 0, closed: [], error: "" };
     this.#links.set(target, link);
     return link;
   }

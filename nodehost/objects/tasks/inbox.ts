@@ -3,9 +3,9 @@
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { invalid } from "../../../shared/objects/define.js";
-import type { Closure, Receipt } from "../../../shared/objects/operations.js";
+import type { ClosedTarget, Receipt } from "../../../shared/objects/operations.js";
 import { ValueReader } from "../../../shared/objects/value.js";
-import { closuresOf, Sender, type WaitList } from "../run/backpressure.js";
+import { closeLargest, Sender, type WaitList } from "../run/backpressure.js";
 import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { EntryKind, holdEntry, LEVEL_3, readKind } from "../state/entry.js";
 import { activeHold, HoldState } from "../state/holds.js";
@@ -13,14 +13,14 @@ import { HELD } from "../state/machine.js";
 import { isMessage } from "../state/task-store.js";
 
 /** Finding the closed objects reads all tasks, so the result is used for this long. */
-const CLOSURES_MS = 500;
+const CLOSED_CACHE_MS = 500;
 /** Senders learn of a closed object late, and those of 0.2 never. At this size the shard refuses all deliveries. */
 const BACKLOG_BYTES_MAX = 3 * LIMITS.objectParkedBytesMax;
 
 export class Inbox {
   readonly #replica: ReplicaPort;
   readonly #waiting: WaitList;
-  #closed: readonly Closure[] = [];
+  #closed: readonly ClosedTarget[] = [];
   #closedUntilMs = Number.NEGATIVE_INFINITY;
 
   constructor(replica: ReplicaPort, waiting: WaitList) {
@@ -34,7 +34,7 @@ export class Inbox {
     const r = new ValueReader(entry);
     const kind = readKind(r);
     // The sender's shard may have raised its level before this one.
-    if (kind === EntryKind.Letters) await demandLevel(this.#replica);
+    if (kind === EntryKind.Envelopes) await demandLevel(this.#replica);
     else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind) throw invalid("the delivery holds no messages");
     const from = r.varint();
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
@@ -43,7 +43,7 @@ export class Inbox {
   }
 
   /** The objects that take no more messages. */
-  closed(): readonly Closure[] {
+  closed(): readonly ClosedTarget[] {
     const { machine, env } = this.#replica;
     const isParkedFull = machine.tasks.parkedBytes > LIMITS.objectParkedBytesMax;
     const waitingBytes = this.#waiting.bytes;
@@ -57,8 +57,8 @@ export class Inbox {
     // Tasks that multiply, such as a message that sends itself twice, are stopped only after the callers.
     const stops = waitingBytes > LIMITS.objectParkedBytesMax ? Sender.GrowingTask : Sender.Caller;
     const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
-    this.#closed = [...closuresOf(parked, Sender.Task), ...closuresOf(waitingTasks, stops)];
-    this.#closedUntilMs = env.now() + CLOSURES_MS;
+    this.#closed = [...closeLargest(parked, Sender.Task), ...closeLargest(waitingTasks, stops)];
+    this.#closedUntilMs = env.now() + CLOSED_CACHE_MS;
     return this.#closed;
   }
 

@@ -23,22 +23,22 @@ const STAGED_PER_ENTRY = 1_000;
 
 export class Maintenance {
   readonly #replica: ReplicaPort;
-  readonly #role: RunnerElection;
+  readonly #election: RunnerElection;
   readonly #application: Application;
-  readonly loop: BackgroundJob;
+  readonly job: BackgroundJob;
 
-  constructor(replica: ReplicaPort, role: RunnerElection, application: Application) {
+  constructor(replica: ReplicaPort, election: RunnerElection, application: Application) {
     this.#replica = replica;
-    this.#role = role;
+    this.#election = election;
     this.#application = application;
-    this.loop = new BackgroundJob(replica, "indexes cannot be filled, or removed rows cannot be freed", () =>
+    this.job = new BackgroundJob(replica, "indexes cannot be filled, or removed rows cannot be freed", () =>
       this.#step(),
     );
   }
 
   async #step(): Promise<number | undefined> {
     const { machine } = this.#replica;
-    if (machine.level < LEVEL_3 || !this.#role.isRunner) return undefined;
+    if (machine.level < LEVEL_3 || !this.#election.isRunner) return undefined;
     this.#replica.checkReadable();
     const fill = this.#nextFill();
     const { data } = machine;
@@ -66,7 +66,7 @@ export class Maintenance {
   #page(definition: ObjectDefinition, { id, version, names, next: from = "" }: IndexState): Fill {
     const { machine, env } = this.#replica;
     const type = definition.name;
-    const keys = machine.data.table.objects.keys(type, { from }, PAGE.objects);
+    const keys = machine.data.tables.objects.keys(type, { from }, PAGE.objects);
     const objects: FilledObject[] = [];
     const endMs = env.now() + PAGE.ms;
     let chars = 0;

@@ -28,16 +28,16 @@ const OVERDUE_MS = 3_000;
 const REPORT_MS = 1_500;
 
 export interface SchedulerParts {
-  readonly role: RunnerElection;
+  readonly election: RunnerElection;
   readonly executor: Executor;
-  readonly crashes: CrashGuard;
+  readonly crashGuard: CrashGuard;
   readonly waiting: WaitList;
 }
 
 export class Scheduler {
   readonly #replica: ReplicaPort;
   readonly #parts: SchedulerParts;
-  readonly loop: BackgroundJob;
+  readonly job: BackgroundJob;
   /** Only the runner has one. It may hold tasks that are gone. */
   #heap: TaskHeap | undefined;
   /** No timer in the table is due before this time. */
@@ -51,7 +51,7 @@ export class Scheduler {
   constructor(replica: ReplicaPort, parts: SchedulerParts) {
     this.#replica = replica;
     this.#parts = parts;
-    this.loop = new BackgroundJob(replica, "alarms and messages of objects cannot run", () => this.#step());
+    this.job = new BackgroundJob(replica, "alarms and messages of objects cannot run", () => this.#step());
   }
 
   /** Time of the task that runs next. Undefined if there is none, or if another replica runs the tasks. */
@@ -64,13 +64,13 @@ export class Scheduler {
   onTimer(dueMs: number): void {
     if (dueMs >= this.#timerMs) return;
     this.#timerMs = dueMs;
-    if (this.#heap !== undefined) this.loop.wake();
+    if (this.#heap !== undefined) this.job.wake();
   }
 
   onTask(task: Task): void {
     if (this.#heap === undefined) return;
-    this.#heap.push(this.#parts.crashes.scheduled(task));
-    if (this.#heap.first?.id === task.id) this.loop.wake();
+    this.#heap.push(this.#parts.crashGuard.scheduled(task));
+    if (this.#heap.first?.id === task.id) this.job.wake();
   }
 
   /** Reads all tasks from the machine again at the next step. */
@@ -80,9 +80,9 @@ export class Scheduler {
   }
 
   async #step(): Promise<number | undefined> {
-    const { role, crashes, waiting } = this.#parts;
-    if (!role.isRunner) return void this.reset();
-    if (crashes.isReporting) return undefined;
+    const { election, crashGuard, waiting } = this.#parts;
+    if (!election.isRunner) return void this.reset();
+    if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     const { machine, env } = this.#replica;
     if (isPaused(machine)) return PAUSE_POLL_MS;
@@ -116,7 +116,7 @@ export class Scheduler {
     const takesOver = this.#heap === undefined;
     this.reset();
     const own = [...all.values()].filter(({ detail }) => detail?.kind !== TaskKind.Effect);
-    const heap = new TaskHeap(own.map((task) => this.#parts.crashes.scheduled(task)));
+    const heap = new TaskHeap(own.map((task) => this.#parts.crashGuard.scheduled(task)));
     this.#timerMs = this.#replica.machine.data.timers.firstDueMs;
     if (takesOver && (heap.first?.dueMs ?? now) < now - OVERDUE_MS) this.#pause();
     this.#heap = heap;
@@ -149,21 +149,21 @@ export class Scheduler {
   }
 
   async #run(due: readonly Task[], heap: TaskHeap): Promise<void> {
-    const { executor, crashes, waiting } = this.#parts;
+    const { executor, crashGuard, waiting } = this.#parts;
     const { all } = this.#replica.machine.tasks;
     try {
-      const obstacles = await executor.runTasks(due);
+      const blocked = await executor.runTasks(due);
       if (heap !== this.#heap) return;
       for (const task of due) {
-        const obstacle = obstacles.get(task);
-        if (obstacle !== undefined) waiting.add(task, obstacle);
+        const backpressure = blocked.get(task);
+        if (backpressure !== undefined) waiting.add(task, backpressure);
         else if (all.has(task.id)) heap.push(task);
       }
     } catch (error) {
       for (const task of due) if (all.has(task.id)) heap.push(task);
       throw error;
     } finally {
-      crashes.end();
+      crashGuard.end();
     }
   }
 }

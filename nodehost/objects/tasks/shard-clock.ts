@@ -29,18 +29,18 @@ export function aheadMs(replica: Pick<ReplicaPort, "machine" | "time">): number 
 
 export class ShardClock {
   readonly #replica: ReplicaPort;
-  readonly #role: Pick<RunnerElection, "isRunner">;
-  readonly loop: BackgroundJob;
+  readonly #election: Pick<RunnerElection, "isRunner">;
+  readonly job: BackgroundJob;
   /** The highest committed time, continued at `RATE` until `#readMs` on the monotonic clock. */
   #slowMs = 0;
   #readMs: number;
   #nextWarningMs = 0;
 
-  constructor(replica: ReplicaPort, role: Pick<RunnerElection, "isRunner">) {
+  constructor(replica: ReplicaPort, election: Pick<RunnerElection, "isRunner">) {
     this.#replica = replica;
-    this.#role = role;
+    this.#election = election;
     this.#readMs = replica.env.now();
-    this.loop = new BackgroundJob(replica, "the time of objects cannot advance", () => this.#step());
+    this.job = new BackgroundJob(replica, "the time of objects cannot advance", () => this.#step());
   }
 
   /** The time for work whose outcome is committed with it. Not for queries: the next runner may be behind it. */
@@ -53,7 +53,7 @@ export class ShardClock {
   }
 
   async #step(): Promise<number | undefined> {
-    if (!this.#role.isRunner) return undefined;
+    if (!this.#election.isRunner) return undefined;
     const { env, machine, shardId } = this.#replica;
     const now = this.now();
     const ahead = aheadMs(this.#replica);

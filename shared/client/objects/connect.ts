@@ -29,10 +29,10 @@ import { type HandleTransport, handleOf } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
 import type {
   AmendedCounts,
-  AmendedPage,
-  Amendment,
   FailureReport,
   ObjectInspection,
+  RepairedPage,
+  TaskRepair,
   TaskSelection,
 } from "../../objects/operations.js";
 import { type ObjectRecord, type ObjectShardStatus, type Operations, operationCall } from "../../objects/operations.js";
@@ -373,7 +373,7 @@ export class ObjectClient {
 
   async #amend(
     selection: TaskSelection,
-    action: Amendment["action"],
+    action: TaskRepair["action"],
     options: { readonly dryRun?: boolean; readonly waiting?: boolean } = {},
   ): Promise<AmendedCounts> {
     const { type, key, name, ...otherFields } = selection;
@@ -383,9 +383,9 @@ export class ObjectClient {
     if (field !== undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `"${field}" is no option of ${action}`);
     const counts = { tasks: 0, objects: 0 };
     for (const shardId of key === undefined ? await this.#shardIds() : [await this.#shardOf(key)]) {
-      let from: Amendment["from"];
+      let from: TaskRepair["from"];
       do {
-        const page: AmendedPage = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
+        const page: RepairedPage = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
         counts.tasks += page.tasks;
         counts.objects += page.objects;
         from = page.next;

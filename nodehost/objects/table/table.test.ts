@@ -1,53 +1,53 @@
-/** Every kind of sheet behaves like Maps whose keys are sorted for each scan. */
+/** Every kind of table behaves like Maps whose keys are sorted for each scan. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
 import { tempDir } from "../../../test/kit/temp.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { ROW_KIND } from "../state/stored-object.js";
-import { DiskTable } from "./disk-table.js";
-import { MemorySheet } from "./memory-sheet.js";
-import type { Entry, Sheet } from "./port.js";
+import { DiskStore } from "./disk-store.js";
+import { MemoryTable } from "./memory-table.js";
+import type { Entry, Table } from "./port.js";
 import { SlotCache } from "./slot-cache.js";
 
 interface Opened {
-  sheet(): Sheet<string>;
-  /** Lets the sheet do what it does between changes. */
+  table(): Table<string>;
+  /** Lets the table do what it does between changes. */
   stir(choice: number): Promise<void>;
 }
 
 const giveWay = async (): Promise<void> => {};
 
-function inMemory(sheet: Sheet<string>): Opened {
-  return { sheet: () => sheet, stir: giveWay };
+function inMemory(table: Table<string>): Opened {
+  return { table: () => table, stir: giveWay };
 }
 
 /** Changes go on during a write, and sometimes the table is opened again. */
 async function onDisk(t: TestContext): Promise<Opened> {
   const directory = await tempDir();
-  const open = () => DiskTable.open(directory, new SlotCache(50_000), () => assert.fail("damaged"));
-  let table = await open();
-  let sheet = table.sheet(ROW_KIND);
+  const open = () => DiskStore.open(directory, new SlotCache(50_000), () => assert.fail("damaged"));
+  let store = await open();
+  let table = store.table(ROW_KIND);
   let writing = Promise.resolve();
-  t.after(() => writing.then(() => table.close()));
+  t.after(() => writing.then(() => store.close()));
   const stir = async (choice: number): Promise<void> => {
     await writing;
-    if (choice > 0) writing = table.write();
+    if (choice > 0) writing = store.write();
     if (choice < 3) return;
     await writing;
-    await table.close();
-    table = await open();
-    sheet = table.sheet(ROW_KIND);
+    await store.close();
+    store = await open();
+    table = store.table(ROW_KIND);
   };
-  return { sheet: () => sheet, stir };
+  return { table: () => table, stir };
 }
 
 const KINDS: Record<string, (t: TestContext) => Opened | Promise<Opened>> = {
-  "in memory": () => inMemory(new MemorySheet(ROW_KIND, giveWay)),
-  "in memory, with costly hashes": () => inMemory(new MemorySheet({ ...ROW_KIND, hashCost: () => 1e4 }, giveWay)),
+  "in memory": () => inMemory(new MemoryTable(ROW_KIND, giveWay)),
+  "in memory, with costly hashes": () => inMemory(new MemoryTable({ ...ROW_KIND, hashCost: () => 1e4 }, giveWay)),
   "on disk": onDisk,
 };
 
-const SPACES = ["a", "a.b", "b"];
+const PREFIXES = ["a", "a.b", "b"];
 const BEGINNINGS = [
   "",
   "\u0000",
@@ -60,42 +60,42 @@ const BEGINNINGS = [
   "x".repeat(1_790),
 ];
 
-const lineOf = ({ space, key, value }: Entry<string>): string => `${space} ${key} ${value}`;
+const lineOf = ({ prefix, key, value }: Entry<string>): string => `${prefix} ${key} ${value}`;
 
 for (const [name, open] of Object.entries(KINDS)) {
   test(`a sheet ${name} agrees with sorted Maps, and its views and hashes keep their moment`, async (t) => {
     const opened = await open(t);
     const random = seededRandom(1);
-    const model = new Map(SPACES.map((space) => [space, new Map<string, string>()]));
+    const model = new Map(PREFIXES.map((prefix) => [prefix, new Map<string, string>()]));
     const newKey = (): string => `${BEGINNINGS[Math.max(0, random.int(30) - 21)]}${random.int(1_500) || ""}`;
     const change = (deletes: number): void => {
-      const [space = "", key, value] = [SPACES[Math.max(0, random.int(8) - 5)], newKey(), "ÿ".repeat(random.int(4))];
-      const values = model.get(space) ?? assert.fail();
-      assert.equal(opened.sheet().get(space, key), values.get(key));
-      if (random.int(10) < deletes) assert.equal(opened.sheet().delete(space, key), values.delete(key));
-      else assert.equal(opened.sheet().set(space, key, value), values.size < values.set(key, value).size);
+      const [prefix = "", key, value] = [PREFIXES[Math.max(0, random.int(8) - 5)], newKey(), "ÿ".repeat(random.int(4))];
+      const values = model.get(prefix) ?? assert.fail();
+      assert.equal(opened.table().get(prefix, key), values.get(key));
+      if (random.int(10) < deletes) assert.equal(opened.table().delete(prefix, key), values.delete(key));
+      else assert.equal(opened.table().set(prefix, key, value), values.size < values.set(key, value).size);
     };
     for (let round = 0; round < 24; round++) {
-      const entries = [...model].flatMap(([space, values]) =>
-        [...values].map(([key, value]) => ({ space, key, value })),
+      const entries = [...model].flatMap(([prefix, values]) =>
+        [...values].map(([key, value]) => ({ prefix, key, value })),
       );
-      const [view, hash] = [opened.sheet().view(), opened.sheet().hash()];
+      const [view, hash] = [opened.table().view(), opened.table().hash()];
       for (let i = 0; i < 300; i++) change(round < 14 ? 2 : 9);
       assert.equal(
         await hash,
-        entries.reduce((sum, e) => (sum + ROW_KIND.hash(e.space, e.key, e.value)) | 0, 0),
+        entries.reduce((sum, e) => (sum + ROW_KIND.hash(e.prefix, e.key, e.value)) | 0, 0),
       );
       assert.deepEqual([view.length, Array.from(view, lineOf).sort()], [entries.length, entries.map(lineOf).sort()]);
       view.close();
-      for (const [space, values] of model) {
-        assert.equal(opened.sheet().counts().get(space), values.size || undefined);
+      for (const [prefix, values] of model) {
+        assert.equal(opened.table().counts().get(prefix), values.size || undefined);
         const sorted = [...values.keys()].sort();
         for (let i = 0; i < 8; i++) {
           const [from, to] = [0, 1].map(() => (random.int(3) === 0 ? undefined : newKey()));
           const [reverse, limit] = [random.int(2) === 0, random.int(2) === 0 ? random.int(4) : 5_000];
           const within = sorted.filter((key) => key >= (from ?? "") && (to === undefined || key < to));
           const expected = (reverse ? within.reverse() : within).slice(0, limit);
-          assert.deepEqual(opened.sheet().keys(space, { from, to, reverse }, limit), expected);
+          assert.deepEqual(opened.table().keys(prefix, { from, to, reverse }, limit), expected);
         }
       }
       await opened.stir(random.int(4));

@@ -1,0 +1,134 @@
+/**
+ * The tables of one replica in one LMDB. Their changes are written behind, in one transaction with the record of table
+ * 0: a value (value.ts) with the version of this layout, whether the table is complete, and the totals of each table.
+ *
+ * Invariant: LMDB holds the tables as they were at one call of `write`, unless its record says that they are not
+ * complete. Then a snapshot was being restored, and the next start drops everything.
+ */
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { OpError } from "../../../shared/errors.js";
+import { type CheckedLmdb, commitLmdb, openCheckedLmdb } from "../../../shared/lmdb/index.js";
+import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import { DiskTable, type Totals } from "./disk-table.js";
+import type { ValueKind } from "./port.js";
+import { nameOf, Records } from "./records.js";
+import type { SlotCache } from "./slot-cache.js";
+
+const VERSION = 1;
+const SUMMARY = nameOf(0, "", "");
+/** Records that are checked between two turns of the event loop. */
+const CHECKED_RECORDS = 2_000;
+
+interface Summary {
+  readonly version: number;
+  readonly isComplete: boolean;
+  /** The totals of each table. The name of the field is stored. */
+  readonly sheets: readonly Totals[];
+}
+
+type OpenTable = Pick<DiskTable<unknown>, "changedBytes" | "totals" | "write" | "release">;
+
+export class DiskStore {
+  readonly #lmdb: CheckedLmdb;
+  readonly #records: Records;
+  readonly #cache: SlotCache;
+  #stored: readonly Totals[] = [];
+  #tables: OpenTable[] = [];
+
+  private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: () => void) {
+    this.#lmdb = lmdb;
+    this.#records = new Records(lmdb, onDamage);
+    this.#cache = cache;
+  }
+
+  /** Reads all records only after a crash. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
+  static open(directory: string, cache: SlotCache, onDamage: () => void): Promise<DiskStore> {
+    return openCheckedLmdb(directory, async (lmdb) => {
+      const store = new DiskStore(lmdb, cache, onDamage);
+      await store.#read();
+      return store;
+    });
+  }
+
+  get damage(): OpError | undefined {
+    return this.#records.damage;
+  }
+
+  get changedBytes(): number {
+    return this.#tables.reduce((sum, { changedBytes }) => sum + changedBytes, 0);
+  }
+
+  /** Returns the next table. They must be asked for in the same order after each `open` and `clear`. */
+  table<Value>(kind: ValueKind<Value>): DiskTable<Value> {
+    const at = this.#tables.length;
+    const place = { number: at + 1, records: this.#records, cache: this.#cache };
+    const table = new DiskTable(place, kind, this.#stored[at] ?? { counts: new Map(), sum: 0 });
+    this.#tables.push(table);
+    return table;
+  }
+
+  /** Takes the changes at once, and resolves when they are durable. One runs at a time. It may be repeated if it fails. */
+  async write(isComplete = true): Promise<void> {
+    const tables = this.#tables.map((table) => table.totals());
+    let finishes: (() => void)[] = [];
+    await this.#commit(() => {
+      this.#writeSummary({ version: VERSION, isComplete, sheets: tables });
+      finishes = this.#tables.map((table) => table.write());
+    });
+    for (const finish of finishes) finish();
+  }
+
+  /** Drops all tables, and leaves the table incomplete. */
+  async clear(): Promise<void> {
+    this.#release();
+    await this.#commit(() => {
+      void this.#lmdb.db.clearAsync();
+      this.#writeSummary({ version: VERSION, isComplete: false, sheets: [] });
+    });
+  }
+
+  async close(): Promise<void> {
+    this.#release();
+    await this.#records.close();
+  }
+
+  #release(): void {
+    for (const table of this.#tables) table.release();
+    this.#tables = [];
+    this.#stored = [];
+  }
+
+  #writeSummary(summary: Summary): void {
+    this.#records.write(SUMMARY, { hash: 0, body: encodeValue(summary, "the summary of a table") });
+  }
+
+  #commit(change: () => void): Promise<void> {
+    return commitLmdb(this.#lmdb.directory, () => this.#lmdb.db.batch(change));
+  }
+
+  async #read(): Promise<void> {
+    const { db, file, isUnclean } = this.#lmdb;
+    const record = this.#records.get(SUMMARY);
+    if (record === undefined) {
+      for (const _ of db.getKeys({ limit: 1 })) throw this.#records.damaged("the summary of the table is gone");
+      return;
+    }
+    const { version, isComplete, sheets: tables } = decodeValue(record.body) as Summary;
+    if (version !== VERSION) throw new OpError("DL_ERR_VERSION", `${file}: version ${version} of the table of objects`);
+    if (!isComplete) return await this.clear();
+    this.#stored = tables;
+    if (isUnclean) for (const [at, totals] of tables.entries()) await this.#check(at + 1, totals);
+  }
+
+  async #check(table: number, totals: Totals): Promise<void> {
+    const expected = [...totals.counts.values()].reduce((all, count) => all + count, 0);
+    let count = 0;
+    let sum = 0;
+    for (const { hash } of this.#records.all(table)) {
+      sum = (sum + hash) | 0;
+      if (++count % CHECKED_RECORDS === 0) await nextTurn();
+    }
+    if (count === expected && sum === totals.sum) return;
+    throw this.#records.damaged(`records are missing or changed: ${count} are there, ${expected} should be`);
+  }
+}
