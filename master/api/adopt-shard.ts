@@ -3,13 +3,15 @@
  * (AdoptShard), and all unknown shards at the end of a recovery of the masters (recovery.ts). The current state of the
  * shard becomes its spec, which can be changed afterwards.
  */
+
+import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../shared/types/membership.js";
 import { type AdoptEntry, compareMembership } from "../db/index.js";
 import type { PlanView } from "../plan/index.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
 
@@ -27,7 +29,7 @@ interface AdoptRequest extends Audit {
 export async function adoptShard(context: OrderContext, settings: ReplicaSettings, request: AdoptRequest) {
   const { env, master, view } = context;
   const { shardId, name, dryRun } = request;
-  if (shardId < 1) invalid(`shard_id is ${shardId}, expected at least 1`);
+  if (shardId < 1) throw invalid(`shard_id is ${shardId}, expected at least 1`);
   const known = view.db.shards.get(shardId);
   if (known !== undefined && name !== "" && name !== known.spec.name) {
     const what = `shard ${shardId} already exists, and is not named ${JSON.stringify(name.slice(0, 128))}`;

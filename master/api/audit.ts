@@ -1,5 +1,5 @@
 /** The reason and the author of a command, which are recorded with every change. */
-import { OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/codec/arguments.js";
 
 const REASON_MAX = 300;
 const BY_MAX = 100;
@@ -22,11 +22,7 @@ export function auditText({ reason, by }: Audit): string {
 function check(name: string, text: string, max: number): void {
   if (text.length <= max && PRINTABLE.test(text)) return;
   const what = `${name} is ${JSON.stringify(text.slice(0, 50))}, expected at most ${max} printable characters`;
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
-}
-
-export function invalid(what: string): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+  throw invalid(what);
 }
 
 /** For example "3 members (shard 1: reason; shard 2: reason; …)". Lists at most five reasons. */

@@ -1,5 +1,6 @@
 /** Calls that make and follow backups, which the leading master answers, and those with which it asks the others. */
 import * as path from "node:path";
+import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import { pulled } from "../../shared/pulled.js";
 import { FEATURES, versionOfLevel } from "../../shared/types/features.js";
@@ -12,7 +13,6 @@ import {
   downloadTarget,
   type Master,
 } from "../loop/index.js";
-import { invalid } from "./audit.js";
 import { listOwnBackups, readOwnBackup, removeOwnBackup } from "./backup-files.js";
 import type { OrderContext } from "./host-orders.js";
 
@@ -28,7 +28,7 @@ export async function runBackup({ master }: OrderContext, backupDir: string | un
   const { keep, mastersOnly } = request;
   const directory = request.directory || backupDir;
   if (directory === undefined)
-    invalid("directory is missing, and the masters have no backupDir: give one, or download");
+    throw invalid("directory is missing, and the masters have no backupDir: give one, or download");
   const isBackupDir = backupDir !== undefined && path.relative(backupDir, directory) === "";
   const options = { directory, isBackupDir, keep: keep === 0 ? Number.POSITIVE_INFINITY : keep, mastersOnly };
   const operation = master.beginBackup(options);

@@ -6,12 +6,12 @@
  */
 import * as path from "node:path";
 import { EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT } from "../../nodehost/backups.js";
+import { invalid } from "../../shared/codec/arguments.js";
 import { errorText, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import { MASTER_SERVICE } from "../../shared/wire/index.js";
 import { isRunName, listRuns, MANIFEST, type Master, type PeerAnswer, STARTED } from "../loop/index.js";
-import { invalid } from "./audit.js";
 
 /** Masters that share a directory may say different things of one backup. The earlier state is the better informed. */
 const STATES = ["running", "complete", "downloaded", "failed", "interrupted"];
@@ -27,7 +27,7 @@ export async function listBackups(master: Master, backupDir: string | undefined,
   const unanswered = answers.filter(({ reply }) => reply === undefined).map(silenceText);
   if (given !== "" && !lists.some(({ found }) => found)) {
     const where = lists.length === 1 ? "the leading master" : "the masters";
-    invalid([`${given} is not found on ${where}`, ...unanswered].join("; "));
+    throw invalid([`${given} is not found on ${where}`, ...unanswered].join("; "));
   }
   type Listed = (typeof lists)[number]["backups"][number] & { readonly masterId: number };
   const byId = new Map<string, Listed[]>();
@@ -51,7 +51,7 @@ function silenceText({ master, error }: PeerAnswer<unknown>): string {
 /** The backups in the directory, and those that this master has made since its start. */
 export async function listOwnBackups(master: Master, backupDir: string | undefined, given: string) {
   const directory = given || (backupDir ?? "");
-  if (given !== "" && !path.isAbsolute(given)) invalid(`directory is ${given}, expected an absolute path`);
+  if (given !== "" && !path.isAbsolute(given)) throw invalid(`directory is ${given}, expected an absolute path`);
   const files = createRealFiles();
   const found = directory !== "" && (await files.exists(directory));
   const stored = found ? await listRuns(files, directory).catch(unreadable(master, directory)) : [];
@@ -76,12 +76,14 @@ function baseOf(master: Master, backupDir: string): string {
 
 /** Removes one backup of this deployment from `backupDir`, for the retention of the leading master. */
 export async function removeOwnBackup(master: Master, backupDir: string | undefined, id: string) {
-  if (backupDir === undefined) invalid(`master ${master.replicaId} has no backupDir`);
-  if (!isRunName(id)) invalid(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
+  if (backupDir === undefined) throw invalid(`master ${master.replicaId} has no backupDir`);
+  if (!isRunName(id)) throw invalid(`id is ${JSON.stringify(id.slice(0, 50))}, expected the id of a backup`);
   const directory = path.join(baseOf(master, backupDir), id);
   await createRealFiles()
     .remove(directory)
-    .catch((error: unknown) => invalid(`master ${master.replicaId} cannot remove ${directory}: ${errorText(error)}`));
+    .catch((error: unknown) => {
+      throw invalid(`master ${master.replicaId} cannot remove ${directory}: ${errorText(error)}`);
+    });
   return {};
 }
 
@@ -109,7 +111,7 @@ export async function readBackup(master: Master, request: ReadRequest) {
 /** Reads a piece of one of the three kinds of files that a backup has. */
 export async function readOwnBackup(master: Master, { path: file, offset }: ReadRequest) {
   if (!path.isAbsolute(file) || ![MANIFEST, EXPORTED_DESCRIPTION, EXPORTED_SNAPSHOT].includes(path.basename(file))) {
-    invalid(`path is ${JSON.stringify(file.slice(0, 300))}, expected the absolute path of a file of a backup`);
+    throw invalid(`path is ${JSON.stringify(file.slice(0, 300))}, expected the absolute path of a file of a backup`);
   }
   const read = async () => {
     const files = createRealFiles();
@@ -127,5 +129,7 @@ export async function readOwnBackup(master: Master, { path: file, offset }: Read
 }
 
 function unreadable(master: Master, name: string): (error: unknown) => never {
-  return (error) => invalid(`master ${master.replicaId} cannot read ${name}: ${errorText(error)}`);
+  return (error) => {
+    throw invalid(`master ${master.replicaId} cannot read ${name}: ${errorText(error)}`);
+  };
 }

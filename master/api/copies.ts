@@ -2,6 +2,8 @@
  * Calls for copies from a backup (master/db/copies.ts). The caller has the backup, and sends each shard to the host
  * that RestoreCopy names. It repeats that call until the copy is complete, so an interrupted restore continues.
  */
+
+import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import type { HostId } from "../../shared/types/ids.js";
@@ -20,7 +22,7 @@ import type { PlanView } from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { stateOfShard } from "../views/shard-views.js";
 import { inSlices, type Sliced } from "../views/time-slices.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, placesFor } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
 
@@ -51,8 +53,8 @@ export async function restoreCopy(context: OrderContext, leading: Leading, setti
   checkSupported(view.db, "createCopy");
   checkName(name);
   checkSpec(spec);
-  if (r.shards < 1 || r.shards > SHARDS_MAX) invalid(`shards is ${r.shards}, expected 1 to ${SHARDS_MAX}`);
-  if (source === "" || source.length > SOURCE_MAX) invalid(`source needs 1 to ${SOURCE_MAX} characters`);
+  if (r.shards < 1 || r.shards > SHARDS_MAX) throw invalid(`shards is ${r.shards}, expected 1 to ${SHARDS_MAX}`);
+  if (source === "" || source.length > SOURCE_MAX) throw invalid(`source needs 1 to ${SOURCE_MAX} characters`);
   const reason = auditText(r);
   const atMs = env.wallClockMs();
   const known = shardsNamed(view.db, r);
@@ -76,7 +78,7 @@ export async function restoreCopy(context: OrderContext, leading: Leading, setti
 
 function checkName(name: string): void {
   if (name === "" || name.length > NAME_MAX) {
-    invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
+    throw invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
   }
   checkSpec({ name, voters: 1, nonVotings: 0, witnesses: 0, placement: [] });
   checkNewName(name);
@@ -154,7 +156,8 @@ export async function resumeCopy({ env, master, view }: OrderContext, request: R
   if (record === undefined) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", JSON.stringify(name.slice(0, NAME_MAX)));
   const state = copyStateOf(record, shards);
   // An ordinary keyspace may be resumed, because `keyspace create --existing` can make one from paused shards.
-  if (state === "" && promoteAs !== "") invalid(`keyspace ${name} is no copy from a backup, so it cannot be promoted`);
+  if (state === "" && promoteAs !== "")
+    throw invalid(`keyspace ${name} is no copy from a backup, so it cannot be promoted`);
   if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);
   const reason = auditText(request);
   const plan = [

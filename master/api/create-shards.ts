@@ -5,6 +5,7 @@
  */
 
 import { INITIAL_DEFAULTS, MEMBER_FIELDS } from "../../shared/client/masters/index.js";
+import { invalid } from "../../shared/codec/arguments.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
@@ -19,7 +20,6 @@ import {
 } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { type PlanView, placeNewShard, rulesProblem } from "../plan/index.js";
-import { invalid } from "./audit.js";
 
 const VOTERS_MAX = 7;
 const NON_VOTINGS_MAX = 64;
@@ -111,7 +111,7 @@ export function withDefaults(
   const members = replaced(request, defaulted, existing ?? db.shardDefaults ?? INITIAL_DEFAULTS);
   const problem = membersProblem(members);
   if (problem !== undefined && problem !== membersProblem(request)) {
-    invalid(`${problem}; defaults were used for ${defaulted.join(", ")}: see drumline shard defaults`);
+    throw invalid(`${problem}; defaults were used for ${defaulted.join(", ")}: see drumline shard defaults`);
   }
   return members;
 }
@@ -119,7 +119,7 @@ export function withDefaults(
 /** `base` with the named fields of `from`. Throws DL_ERR_INVALID_ARGUMENT for an unknown name. */
 export function replaced(base: ShardDefaults, fields: readonly string[], from: ShardDefaults): ShardDefaults {
   const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
-  if (unknown !== undefined) invalid(`field ${shown(unknown)}, expected some of ${MEMBER_FIELDS.join(", ")}`);
+  if (unknown !== undefined) throw invalid(`field ${shown(unknown)}, expected some of ${MEMBER_FIELDS.join(", ")}`);
   const of = <Field extends keyof ShardDefaults>(field: Field) => (fields.includes(field) ? from : base)[field];
   return { voters: of("voters"), nonVotings: of("nonVotings"), witnesses: of("witnesses"), placement: of("placement") };
 }
@@ -140,11 +140,11 @@ function shardRequestsOf(request: CreateRequest, members: ShardDefaults, setting
   const { key, app, name } = request;
   const { voters, nonVotings, witnesses, placement } = members;
   const count = request.count === 0 ? 1 : request.count;
-  if (app === "") invalid("app is missing");
+  if (app === "") throw invalid("app is missing");
   checkSpec({ ...members, name });
   checkNewName(name);
-  if (key !== "" && !KEY.test(key)) invalid(`key is ${shown(key)}, expected 1 to 128 printable characters`);
-  if (count > COUNT_MAX) invalid(`count is ${count}, expected 1 to ${COUNT_MAX}`);
+  if (key !== "" && !KEY.test(key)) throw invalid(`key is ${shown(key)}, expected 1 to 128 printable characters`);
+  if (count > COUNT_MAX) throw invalid(`count is ${count}, expected 1 to ${COUNT_MAX}`);
   if (request.shardId !== 0) throw new OpError("DL_ERR_NOT_IMPLEMENTED", "shard ids chosen by the caller");
   const shardRequests: ShardRequest[] = [];
   for (let n = 1; n <= count; n++) {
@@ -163,17 +163,17 @@ function shardRequestsOf(request: CreateRequest, members: ShardDefaults, setting
  */
 export function checkNewName(name: string): void {
   if (/^\d+$/.test(name))
-    invalid(`name is ${shown(name)}, expected a letter in it: digits alone are the id of a shard`);
+    throw invalid(`name is ${shown(name)}, expected a letter in it: digits alone are the id of a shard`);
 }
 
 /** Checks the spec of a new or changed shard. Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkSpec(spec: Pick<ShardSpec, "name" | "voters" | "nonVotings" | "witnesses" | "placement">): void {
   const { name } = spec;
   if (name !== "" && !NAME.test(name)) {
-    invalid(`name is ${shown(name)}, expected 1 to 128 letters, digits, ".", "_" or "-"`);
+    throw invalid(`name is ${shown(name)}, expected 1 to 128 letters, digits, ".", "_" or "-"`);
   }
   const problem = membersProblem(spec);
-  if (problem !== undefined) invalid(problem);
+  if (problem !== undefined) throw invalid(problem);
 }
 
 function membersProblem(members: ShardDefaults): string | undefined {
@@ -198,7 +198,7 @@ export function quorumAdvice({ voters, witnesses }: Pick<ShardSpec, "voters" | "
 function settingsOf(request: CreateRequest, defaults: ReplicaSettings): ReplicaSettings {
   const given = (key: keyof ReplicaSettings, max: number): number => {
     const value = request.settings?.[key] ?? 0;
-    if (value > max) invalid(`${key} is ${value}, expected at most ${max}`);
+    if (value > max) throw invalid(`${key} is ${value}, expected at most ${max}`);
     return value === 0 ? defaults[key] : value;
   };
   const settings = {
@@ -209,7 +209,7 @@ function settingsOf(request: CreateRequest, defaults: ReplicaSettings): ReplicaS
   };
   const { electionTicks, heartbeatTicks } = settings;
   if (electionTicks < 2 * heartbeatTicks) {
-    invalid(`electionTicks is ${electionTicks}, expected at least twice heartbeatTicks (${heartbeatTicks})`);
+    throw invalid(`electionTicks is ${electionTicks}, expected at least twice heartbeatTicks (${heartbeatTicks})`);
   }
   return settings;
 }

@@ -3,6 +3,8 @@
  * planner's own rules. If it would cost a shard its quorum, or could never finish, it is refused unless forced. A dry
  * run ends there.
  */
+
+import { invalid } from "../../shared/codec/arguments.js";
 import type { Env } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import type { HostId } from "../../shared/types/ids.js";
@@ -11,7 +13,7 @@ import type { Master } from "../loop/index.js";
 import { type DrainForecast, forecastAbsence, forecastDrain, type PlanView } from "../plan/index.js";
 import { inSlices, type Sliced } from "../views/time-slices.js";
 import { hostsShown } from "../views/views.js";
-import { type Audit, auditText, invalid, listed } from "./audit.js";
+import { type Audit, auditText, listed } from "./audit.js";
 
 const HOSTS_MAX = 1_000;
 const MAINTENANCE_MAX_MS = 7 * 24 * 3_600_000;
@@ -46,7 +48,7 @@ type Chosen = readonly HostRecord[];
 export async function setHostState(context: OrderContext, request: HostStateRequest) {
   const given = request.hostId === "" ? request.hostIds : [request.hostId, ...request.hostIds];
   const hosts = chosenHosts(context.view, given);
-  if (Object.keys(request.labels).length > 0) invalid("labels are given, expected none: a host has its own");
+  if (Object.keys(request.labels).length > 0) throw invalid("labels are given, expected none: a host has its own");
   const { commands, plan, against } = await inSlices(context.env.timers, orderOf(context, request, hosts));
   if (against !== "" && !request.force && !request.dryRun) throw new OpError("DL_ERR_UNSAFE", against);
   if (!request.dryRun) await give(context, commands);
@@ -65,7 +67,7 @@ async function give({ master }: OrderContext, commands: readonly Command[]): Pro
 export function chosenHosts(view: PlanView, hostIds: readonly string[]): Chosen {
   const unique = [...new Set(hostIds)];
   if (unique.length === 0 || unique.length > HOSTS_MAX) {
-    invalid(`${unique.length} hosts are named, expected 1 to ${HOSTS_MAX}`);
+    throw invalid(`${unique.length} hosts are named, expected 1 to ${HOSTS_MAX}`);
   }
   return unique.map((hostId) => {
     const host = view.db.hosts.get(hostId);
@@ -86,7 +88,7 @@ function* orderOf(context: OrderContext, request: HostStateRequest, hosts: Chose
     case "removed":
       return yield* removal(context, request, hosts);
     default:
-      return invalid(`wanted is ${JSON.stringify(request.wanted)}, expected none, maintenance, draining or removed`);
+      throw invalid(`wanted is ${JSON.stringify(request.wanted)}, expected none, maintenance, draining or removed`);
   }
 }
 
@@ -109,7 +111,7 @@ function backInUse({ env }: OrderContext, request: HostStateRequest, hosts: Chos
 function* maintenance({ env, view }: OrderContext, request: HostStateRequest, hosts: Chosen): Sliced<Order> {
   const { durationMs } = request;
   if (durationMs < 1 || durationMs > MAINTENANCE_MAX_MS) {
-    invalid(`duration_ms is ${durationMs}, expected 1 to ${MAINTENANCE_MAX_MS}`);
+    throw invalid(`duration_ms is ${durationMs}, expected 1 to ${MAINTENANCE_MAX_MS}`);
   }
   const reason = auditText(request);
   const atMs = env.wallClockMs();

@@ -4,6 +4,7 @@
  */
 
 import { MEMBER_FIELDS } from "../../shared/client/masters/index.js";
+import { invalid } from "../../shared/codec/arguments.js";
 import { SLOTS } from "../../shared/codec/slots.js";
 import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
@@ -19,7 +20,7 @@ import {
 import { placeChange } from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { stateOfShard } from "../views/shard-views.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, placesFor, quorumAdvice, withDefaults } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
 
@@ -73,9 +74,9 @@ export async function createKeyspace(
 
 function specOf(request: CreateRequest, db: MasterView, settings: ReplicaSettings): ShardSpec {
   const { name, app } = request;
-  if (app === "") invalid("app is missing");
+  if (app === "") throw invalid("app is missing");
   if (name === "" || name.length > NAME_MAX) {
-    invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
+    throw invalid(`name is ${JSON.stringify(name.slice(0, NAME_MAX))}, expected 1 to ${NAME_MAX} characters`);
   }
   const spec = { name, app, ...withDefaults(request, db, db.keyspaces.get(name)?.spec), settings, region: "" };
   checkSpec(spec);
@@ -92,17 +93,18 @@ function checkExisting(db: MasterView, request: CreateRequest): void {
     const other = given.find((field) => spec !== undefined && String(spec[field]) !== String(request[field]));
     if (other === undefined) continue;
     const [wanted, has] = [request[other], spec?.[other]].map((value) => JSON.stringify(value));
-    invalid(`${other} is ${wanted}, but shard ${shardId} has ${has}: leave it out, or change the shard first`);
+    throw invalid(`${other} is ${wanted}, but shard ${shardId} has ${has}: leave it out, or change the shard first`);
   }
 }
 
 function shardIdsOf({ shards, shardIds }: CreateRequest): readonly number[] {
   if (shardIds.length > 0) {
-    if (shards !== 0 && shards !== shardIds.length) invalid(`shards is ${shards}, and ${shardIds.length} are named`);
+    if (shards !== 0 && shards !== shardIds.length)
+      throw invalid(`shards is ${shards}, and ${shardIds.length} are named`);
     return shardIds;
   }
   const count = shards === 0 ? SHARDS_DEFAULT : shards;
-  if (count > SHARDS_MAX) invalid(`shards is ${count}, expected 1 to ${SHARDS_MAX}`);
+  if (count > SHARDS_MAX) throw invalid(`shards is ${count}, expected 1 to ${SHARDS_MAX}`);
   return new Array<number>(count).fill(0);
 }
 
@@ -159,8 +161,8 @@ function namedMembers(request: ChangeRequest): Partial<ShardDefaults> {
   const { fields } = request;
   const expected = `expected some of ${MEMBER_FIELDS.join(", ")}`;
   const unknown = fields.find((field) => !MEMBER_FIELDS.some((known) => known === field));
-  if (unknown !== undefined) invalid(`field ${JSON.stringify(unknown)}, ${expected}`);
-  if (fields.length === 0) invalid(`nothing to change is named, ${expected}`);
+  if (unknown !== undefined) throw invalid(`field ${JSON.stringify(unknown)}, ${expected}`);
+  if (fields.length === 0) throw invalid(`nothing to change is named, ${expected}`);
   const named = MEMBER_FIELDS.filter((field) => fields.includes(field));
   return Object.fromEntries(named.map((field) => [field, request[field]]));
 }

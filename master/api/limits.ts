@@ -1,8 +1,10 @@
 /** Operator command that changes the limits of concurrent work while the masters run. */
+
+import { invalid } from "../../shared/codec/arguments.js";
 import { BANDWIDTH_MAX, BANDWIDTH_MIN } from "../../shared/codec/bandwidth.js";
 import { bytesText } from "../../shared/codec/size-text.js";
 import { DEFAULT_LIMITS, type MasterLimits } from "../db/index.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 
 const LIMIT_MAX = 10_000;
@@ -31,7 +33,7 @@ export async function setLimits({ env, master, view }: OrderContext, request: Li
   const others = request.reset ? DEFAULT_LIMITS : before;
   const given = (name: keyof WireLimits, other: number): number => {
     const value = request.limits?.[name] ?? 0;
-    if (value > LIMIT_MAX) invalid(`${name} is ${value}, expected 1 to ${LIMIT_MAX}`);
+    if (value > LIMIT_MAX) throw invalid(`${name} is ${value}, expected 1 to ${LIMIT_MAX}`);
     return value === 0 ? other : value;
   };
   const limits: MasterLimits = {
@@ -42,7 +44,7 @@ export async function setLimits({ env, master, view }: OrderContext, request: Li
   };
   const rate = request.limits?.snapshotBytesPerSecond || (request.reset ? 0 : view.db.snapshotRate);
   if (rate !== 0 && (rate < BANDWIDTH_MIN || rate > BANDWIDTH_MAX)) {
-    invalid(`snapshotBytesPerSecond is ${rate}, expected ${BANDWIDTH_MIN} to ${BANDWIDTH_MAX}`);
+    throw invalid(`snapshotBytesPerSecond is ${rate}, expected ${BANDWIDTH_MIN} to ${BANDWIDTH_MAX}`);
   }
   const shown = toWire(limits);
   const isNewRate = rate !== view.db.snapshotRate;

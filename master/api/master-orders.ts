@@ -1,7 +1,8 @@
 /** Operator commands that add or remove a master. */
 import { checkAddress } from "../../nodehost/index.js";
+import { invalid } from "../../shared/codec/arguments.js";
 import { addMaster, planAdd, planRemove, removeMaster } from "../loop/index.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 
 interface ChangeRequest extends Audit {
@@ -16,7 +17,8 @@ interface ChangeRequest extends Audit {
  */
 export async function changeMasters({ env, master }: OrderContext, request: ChangeRequest) {
   const { action, raftAddress, dryRun } = request;
-  if (action !== "add" && action !== "remove") invalid(`action is ${JSON.stringify(action)}, expected add or remove`);
+  if (action !== "add" && action !== "remove")
+    throw invalid(`action is ${JSON.stringify(action)}, expected add or remove`);
   checkAddress("raft_address", raftAddress);
   const reason = auditText(request);
   const { store } = master;

@@ -5,6 +5,7 @@
  * caller, and also under another master (master/plan/repair/shard-recovery.ts). Both calls first ask the silent hosts.
  */
 import { createHash } from "node:crypto";
+import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import {
@@ -19,7 +20,7 @@ import {
 } from "../plan/index.js";
 import { ROLES } from "../views/shard-views.js";
 import { askSilentMembers } from "./ask-silent.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 import { messageLines } from "./message-lines.js";
 import { type Recovery, recoveryText } from "./recovery-text.js";
@@ -91,9 +92,9 @@ export async function recoverShards(context: OrderContext, plan: Plan, request: 
 }
 
 function namedChoices(choices: readonly Choice[]): ReadonlyMap<ShardId, ReplicaId> {
-  if (choices.length > SHARDS_MAX) invalid(`${choices.length} shards are named, expected at most ${SHARDS_MAX}`);
+  if (choices.length > SHARDS_MAX) throw invalid(`${choices.length} shards are named, expected at most ${SHARDS_MAX}`);
   const named = new Map(choices.map((c) => [c.shardId ?? 0, c.replicaId ?? 0]));
-  if (named.size !== choices.length) invalid("a shard is named twice");
+  if (named.size !== choices.length) throw invalid("a shard is named twice");
   return named;
 }
 
@@ -115,7 +116,7 @@ function survivorOf({ loss, survivor: best }: Recovery, replicaId: ReplicaId): S
   const survivor = loss.survivors.find((s) => s.replicaId === replicaId);
   if (survivor === undefined) {
     const ids = loss.survivors.map((s) => s.replicaId).join(", ");
-    return invalid(`replica ${replicaId} of shard ${loss.shardId} is not a survivor with data, expected one of ${ids}`);
+    throw invalid(`replica ${replicaId} of shard ${loss.shardId} is not a survivor with data, expected one of ${ids}`);
   }
   if (!holdsMore(best, survivor)) return survivor;
   const [mine, more] = [survivor, best].map((s) => `index ${s.logEnd.index}, term ${s.logEnd.term}`);

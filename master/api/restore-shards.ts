@@ -5,14 +5,15 @@
 import * as path from "node:path";
 import { uploadedPath } from "../../nodehost/backups.js";
 import { exportedIds, importSnapshot } from "../../nodehost/index.js";
-import { errorText, isOpError, OpError } from "../../shared/errors.js";
+import { invalid } from "../../shared/codec/arguments.js";
+import { errorText, isOpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import { checkSupported } from "../db/index.js";
 import { readManifest } from "../loop/index.js";
 import { orderRestore, type Plan, type RestoreOrder, SOURCE } from "../plan/index.js";
 import { askSilentMembers } from "./ask-silent.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 import { messageLines } from "./message-lines.js";
 
@@ -50,7 +51,7 @@ export async function restoreShards(context: OrderContext, plan: Plan, request: 
   const isUploaded = directory === "";
   if (isUploaded) checkSupported(context.view.db, "createCopy");
   else if (!SOURCE.test(path.join(directory, "shard-1"))) {
-    invalid(`directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without blanks`);
+    throw invalid(`directory is ${JSON.stringify(directory.slice(0, 300))}, expected an absolute path without blanks`);
   }
   const why = auditText(request);
   const lost = plan.shards.filter(({ health }) => health === "quorumLost").map(({ shardId }) => shardId);
@@ -97,7 +98,7 @@ export async function restoreShards(context: OrderContext, plan: Plan, request: 
 
 function uploadedExport(shardId: ShardId, upload: Uploaded | undefined, dryRun: boolean): Exported {
   if (upload === undefined || !(dryRun || upload.hostId))
-    invalid(`directory is missing, and shard ${shardId} is not uploaded`);
+    throw invalid(`directory is missing, and shard ${shardId} is not uploaded`);
   return { index: upload.index ?? 0, exportedAtMs: upload.exportedAtMs ?? 0, highest: upload.highest ?? 0 };
 }
 
@@ -112,7 +113,7 @@ async function readExported(shardId: ShardId, from: string): Promise<Exported> {
     exportedAtMs,
     shardId: found,
   } = await importSnapshot({ from, dataDir, replicaId, members, dryRun: true });
-  if (found !== shardId) throw new OpError("DL_ERR_INVALID_ARGUMENT", `${from} is an export of shard ${found}`);
+  if (found !== shardId) throw invalid(`${from} is an export of shard ${found}`);
   return { index, exportedAtMs, highest };
 }
 

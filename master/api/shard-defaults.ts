@@ -1,8 +1,9 @@
 /** Operator command that changes the members and placement rules of future shards. Existing shards keep theirs. */
 import { INITIAL_DEFAULTS } from "../../shared/client/masters/index.js";
+import { invalid } from "../../shared/codec/arguments.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import { type ShardDefaults, specProblem } from "../db/index.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import { checkSpec, replaced } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
 
@@ -27,7 +28,7 @@ export async function setShardDefaults(
   const example = { ...defaults, name: "", app: "kv", region: "", settings };
   checkSpec(example);
   const problem = specProblem(example);
-  if (problem !== undefined) invalid(problem);
+  if (problem !== undefined) throw invalid(problem);
   if (!request.dryRun && textOf(defaults) !== textOf(before)) {
     await master.store.commit({ kind: "setShardDefaults", defaults });
     const event = { kind: "appendEvent", severity: "info", event: "shard.defaults", subject: "" } as const;

@@ -2,13 +2,15 @@
  * Operator commands for operations, shards and the scheduler: cancel, hold, delete, change, pause. Each one is recorded
  * with its reason and author.
  */
+
+import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
 import { checkNotHalfReplaced, placeChange } from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { shardDetails } from "../views/shard-views.js";
-import { type Audit, auditText, invalid } from "./audit.js";
+import { type Audit, auditText } from "./audit.js";
 import { checkNewName, checkSpec, quorumAdvice } from "./create-shards.js";
 import type { OrderContext } from "./host-orders.js";
 import { checkNotInKeyspace } from "./keyspaces.js";
@@ -39,7 +41,7 @@ export async function cancelOperation({ env, master, view }: OrderContext, reque
 }
 
 function checkHold(name: string, ms: number): void {
-  if (ms > HOLD_MAX_MS) invalid(`${name} is ${ms}, expected 0 to ${HOLD_MAX_MS}`);
+  if (ms > HOLD_MAX_MS) throw invalid(`${name} is ${ms}, expected 0 to ${HOLD_MAX_MS}`);
 }
 
 interface HoldRequest extends Audit {
@@ -147,9 +149,9 @@ export async function updateShard(context: OrderContext, { plan }: Leading, requ
 function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {
   const { fields } = request;
   for (const field of fields) {
-    if (!FIELDS.has(field)) invalid(`field ${JSON.stringify(field)}, expected some of ${[...FIELDS].join(", ")}`);
+    if (!FIELDS.has(field)) throw invalid(`field ${JSON.stringify(field)}, expected some of ${[...FIELDS].join(", ")}`);
   }
-  if (fields.length === 0) invalid(`no fields are named, expected some of ${[...FIELDS].join(", ")}`);
+  if (fields.length === 0) throw invalid(`no fields are named, expected some of ${[...FIELDS].join(", ")}`);
   const has = (field: string): boolean => fields.includes(field);
   return {
     ...spec,

@@ -2,6 +2,8 @@
  * Detection state of one host: the identity in its last report, the time of that report on the effective clock, and
  * repeated failures.
  */
+
+import { backoffMs } from "../../shared/codec/backoff.js";
 import type { NodeHostInfo, PeerContact } from "../../shared/types/control.js";
 import type { DataSetId, HostId, Incarnation, Target } from "../../shared/types/ids.js";
 import type { DetectTiming } from "./timing.js";
@@ -195,8 +197,8 @@ export class TrackedHost {
       return;
     }
     this.#flaps = [...this.#flaps.filter((at) => nowMs - at <= timing.flapWindowMs), nowMs];
-    const coolMs = timing.flapCoolMs * 2 ** Math.min(this.#flaps.length - 1, 10);
-    const untilMs = nowMs + Math.min(coolMs, Math.max(timing.downMs, timing.flapCoolMs));
+    const maxMs = Math.max(timing.downMs, timing.flapCoolMs);
+    const untilMs = nowMs + backoffMs(timing.flapCoolMs, maxMs, Math.min(this.#flaps.length - 1, 10));
     this.coolUntilMs = Math.max(this.coolUntilMs, untilMs);
   }
 

@@ -2,21 +2,15 @@
  * Validates the options of NodeHost.open before anything is opened. Each error names the field, its value and the valid
  * values. A field that is no option only gets a warning, because callers may pass an object that holds more.
  */
+
+import { invalidConfig, mismatch } from "../../shared/codec/arguments.js";
 import { isSocketAddress } from "../../shared/codec/host-port.js";
 import { ignoredText, type Names, type UnknownField, unknownFields } from "../../shared/codec/option-names.js";
-import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { MutualTls } from "../../shared/tls/index.js";
 import { isSafeUint } from "../../shared/types/ids.js";
 import { isHostId } from "../datadir/host-dir.js";
-import {
-  checkAddress,
-  type HostLimits,
-  type MasterLink,
-  type NodeHostOptions,
-  type PortFactories,
-  shown,
-} from "./options.js";
+import { checkAddress, type HostLimits, type MasterLink, type NodeHostOptions, type PortFactories } from "./options.js";
 import { warn } from "./warn.js";
 
 /** At a lower rate one chunk takes so long that the receiver considers the stream stalled. */
@@ -233,5 +227,5 @@ function hasMethods(value: object, names: readonly string[]): boolean {
 }
 
 function bad(name: string, value: unknown, expected: string): never {
-  throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is ${shown(value)}, expected ${expected}`);
+  throw invalidConfig(mismatch(name, value, expected));
 }

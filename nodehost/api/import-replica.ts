@@ -7,6 +7,7 @@
  * fence themselves. The config change index stays as it was at the snapshot. Writes after the snapshot are lost.
  */
 import * as path from "node:path";
+import { invalid } from "../../shared/codec/arguments.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
 import type { Files } from "../../shared/files/port.js";
@@ -126,7 +127,6 @@ export async function planImport(files: Files, crc32: Crc32, options: ImportedRe
   }
   const before = header.membership;
   const used = usedIds(before);
-  const invalid = (what: string): OpError => new OpError("DL_ERR_INVALID_ARGUMENT", what);
   if (!members.has(replicaId)) throw invalid(`replica ${replicaId} is not among the members given`);
   for (const [id, target] of members) {
     if (used.has(id)) throw invalid(`replica id ${id} was used before; take ids above ${Math.max(...used)}`);

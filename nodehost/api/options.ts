@@ -1,6 +1,7 @@
 /** Options of NodeHost.open and of its calls. check-options.ts validates them. */
 
 import type { Bus, ControlSignatures } from "../../shared/bus/port.js";
+import { invalid, invalidConfig, mismatch, shown } from "../../shared/codec/arguments.js";
 import { parseHostPort } from "../../shared/codec/host-port.js";
 import type { Env, Logger, Metrics } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
@@ -162,7 +163,7 @@ export const CLOSE_PATIENCE_MS = 60_000;
 export function checkAddress(name: string, address: string): void {
   const given: unknown = address;
   if (typeof given === "string" && isAddress(given)) return;
-  throw new OpError("DL_ERR_INVALID_ADDRESS", `${name} is ${shown(given)}, expected host:port`);
+  throw new OpError("DL_ERR_INVALID_ADDRESS", mismatch(name, given, "host:port"));
 }
 
 /** Throws DL_ERR_INVALID_TARGET unless `target` is a host id or host:port. */
@@ -177,7 +178,6 @@ export function checkTarget(target: Target): void {
 /** Throws DL_ERR_INVALID_ARGUMENT unless `members` is a Map with replica ids as its keys. */
 export function checkMembers(name: string, members: ReadonlyMap<ReplicaId, Target>): void {
   const given: unknown = members;
-  const invalid = (what: string): OpError => new OpError("DL_ERR_INVALID_ARGUMENT", what);
   // Maps of other libraries and of other realms, such as that of a test runner, are not instances of Map.
   if (typeof given !== "object" || given === null || !("get" in given && "has" in given)) {
     throw invalid(`${name} is ${shown(given)}, expected a Map such as new Map([[1, "host:port"]])`);
@@ -194,22 +194,7 @@ function isAddress(address: string): boolean {
 
 export function timeoutOf(options: CallOptions | undefined, defaultMs = DEFAULT_TIMEOUT_MS): number {
   const timeoutMs = options?.timeoutMs ?? defaultMs;
-  if (!Number.isFinite(timeoutMs) || timeoutMs <= 0) bad("timeoutMs", timeoutMs, "more than 0 milliseconds");
+  if (!Number.isFinite(timeoutMs) || timeoutMs <= 0)
+    throw invalidConfig(mismatch("timeoutMs", timeoutMs, "more than 0 milliseconds"));
   return timeoutMs;
-}
-
-function bad(name: string, value: unknown, expected: string): never {
-  throw new OpError("DL_ERR_INVALID_CONFIG", `${name} is ${shown(value)}, expected ${expected}`);
-}
-
-/**
- * Formats a value for an error message: keeps NaN and Infinity, which JSON cannot express, and truncates long values.
- */
-export function shown(value: unknown): string {
-  if (typeof value !== "object") return typeof value === "string" ? JSON.stringify(value) : String(value);
-  try {
-    return (JSON.stringify(value) ?? "an object").slice(0, 100);
-  } catch {
-    return "an object";
-  }
 }

@@ -2,6 +2,9 @@
  * Starts replicas, after checking their configuration and targets. A replica is restarted automatically if its state
  * machine was lost with its worker thread, or found the disk full.
  */
+
+import { shown } from "../../shared/codec/arguments.js";
+import { backoffMs } from "../../shared/codec/backoff.js";
 import type { Logger } from "../../shared/env/env.js";
 import { errorText, isDiskFull, OpError } from "../../shared/errors.js";
 import type { Index, ReplicaId, ShardId } from "../../shared/types/ids.js";
@@ -16,7 +19,7 @@ import {
   type OnDiskStateMachineFactory,
   type StateMachineFactory,
 } from "../rsm/index.js";
-import { checkMembers, checkTarget, shown } from "./options.js";
+import { checkMembers, checkTarget } from "./options.js";
 
 /** Delay before a restart after a full disk. It doubles while the disk is still full at the same entry. */
 const NO_ROOM_RETRY_MS = 1_000;
@@ -113,7 +116,7 @@ async function startWithRoom(
   if (times === 0) {
     again.logger.warn(nameOf(replica), "the state machine found its disk full: retrying until there is free space");
   }
-  await engine.pause(Math.min(NO_ROOM_RETRY_MS * 2 ** times, NO_ROOM_RETRY_MS_MAX));
+  await engine.pause(backoffMs(NO_ROOM_RETRY_MS, NO_ROOM_RETRY_MS_MAX, times));
   await startAgain(engine, replica, { spec, again: { ...again, stuckAt, times } }, "DL_ERR_DISK_FULL");
 }
 

@@ -6,6 +6,8 @@
  *   payload of that block: u32 count, at least 1; per file, in ascending order of id: u64 id, u64 bytes, u32 crc, blob
  *   metadata; then u32 length of the whole block, so that it can be found from the end of the file
  */
+
+import { invalid } from "../../shared/codec/arguments.js";
 import { ByteReader, ByteWriter, MalformedError } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { OpError } from "../../shared/errors.js";
@@ -133,7 +135,6 @@ export class FileCollector implements SnapshotFiles {
   }
 
   async addFile(fileId: number, path: string, metadata: Uint8Array = new Uint8Array(0)): Promise<void> {
-    const invalid = (what: string): OpError => new OpError("DL_ERR_INVALID_ARGUMENT", what);
     if (!isSafeUint(fileId)) throw invalid(`fileId is ${String(fileId)}, expected an integer from 0 on`);
     if (this.#found.has(fileId)) throw invalid(`fileId ${fileId} was added already`);
     if (this.#found.size >= LIMITS.snapshotFilesMax) throw invalid(`more than ${LIMITS.snapshotFilesMax} files`);

@@ -3,8 +3,9 @@
  * an operator carries it to the other hosts. Invariant: a plan depends only on the tokens and the members, not on their
  * order or on the host, so every host computes the same plan or the same refusal.
  */
+
+import { invalid } from "../../shared/codec/arguments.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
-import { OpError } from "../../shared/errors.js";
 import type { Index, ReplicaId, ShardId, Target, Term } from "../../shared/types/ids.js";
 import { normalizedTarget } from "../../shared/types/membership.js";
 import { checkMembers, checkTarget } from "../api/index.js";
@@ -92,8 +93,4 @@ function checkWanted(wanted: ReadonlyMap<ReplicaId, Target>, ids: readonly Repli
     if (id > highestId || ids.includes(id)) continue;
     throw invalid(`survivors lacks replica ${id}: add its token, or if its data is lost, use an id above ${highestId}`);
   }
-}
-
-function invalid(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

@@ -1,4 +1,6 @@
 /** Limits and timeouts of a transport. Values that other parts share come from shared/limits.ts. */
+
+import { backoffMs } from "../../shared/codec/backoff.js";
 import { LIMITS } from "../../shared/limits.js";
 
 export interface TransportLimits {
@@ -45,7 +47,7 @@ export const DEFAULT_TRANSPORT_LIMITS: TransportLimits = {
 };
 
 /** Backoff after failure number `failures`, counted from 0. `jitter` is uniform in [0, 1). */
-export function backoffMs(limits: TransportLimits, failures: number, jitter: number): number {
-  const full = Math.min(limits.reconnectMaxMs, limits.reconnectMinMs * 2 ** Math.min(failures, 16));
+export function reconnectDelayMs(limits: TransportLimits, failures: number, jitter: number): number {
+  const full = backoffMs(limits.reconnectMinMs, limits.reconnectMaxMs, failures);
   return full * (0.5 + jitter / 2);
 }

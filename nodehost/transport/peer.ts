@@ -18,7 +18,7 @@ import { Connection, type ConnectionOwner, type Ending } from "./connection.js";
 import type { TransportCore } from "./core.js";
 import { FrameKind } from "./frame.js";
 import { checkExpectedHost, Lane, singleFrame, toOpError } from "./hello.js";
-import { backoffMs } from "./limits.js";
+import { reconnectDelayMs } from "./limits.js";
 import { MessageBatch } from "./message-batch.js";
 import type { Hello } from "./port.js";
 import { connectTo } from "./tls-link.js";
@@ -189,7 +189,7 @@ export class Peer implements ConnectionOwner {
     const now = env.now();
     if (this.#openedAt !== 0 && now - this.#openedAt >= limits.reconnectMaxMs) this.#failures = 0;
     this.#openedAt = 0;
-    this.#nextAttemptAt = now + backoffMs(limits, this.#failures, env.random.next());
+    this.#nextAttemptAt = now + reconnectDelayMs(limits, this.#failures, env.random.next());
     this.#failures += 1;
     this.#connection = undefined;
     this.#drop();

@@ -12,6 +12,7 @@
  */
 import { Socket } from "node:net";
 import type { ConnectionOptions, Msg, NatsConnection } from "nats";
+import { backoffMs } from "../codec/backoff.js";
 import { type Env, pause, type TimerHandle } from "../env/env.js";
 import { errorText, OpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
@@ -245,7 +246,7 @@ class Connector {
     if (this.#abort.signal.aborted) return;
     const minMs = this.#options.reconnectMinMs ?? 200;
     const maxMs = Math.max(minMs, this.#options.reconnectMaxMs ?? 2000);
-    const ceilingMs = Math.min(maxMs, minMs * 2 ** (1 + Math.min(this.#failures, 16)));
+    const ceilingMs = backoffMs(minMs, maxMs, 1 + this.#failures);
     const delayMs = minMs + this.#env.random.next() * (ceilingMs - minMs);
     await pause(this.#env.timers, delayMs, this.#abort.signal);
   }

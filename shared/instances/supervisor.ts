@@ -4,6 +4,8 @@
  * Invariants: an instance never runs twice. The pause before a restart doubles with each failure, up to a limit. After
  * `stop` nothing is started.
  */
+
+import { backoffMs } from "../codec/backoff.js";
 import type { Env, TimerHandle } from "../env/env.js";
 import { errorText } from "../errors.js";
 import type { Child, ChildExit, StartChild } from "./child.js";
@@ -136,7 +138,7 @@ export class Supervisor {
       return;
     }
     if (readySinceMs !== undefined && env.now() - readySinceMs >= STEADY_MS) instance.failures = 0;
-    const delayMs = Math.min(RESTART_MIN_MS * 2 ** instance.failures, RESTART_MAX_MS);
+    const delayMs = backoffMs(RESTART_MIN_MS, RESTART_MAX_MS, instance.failures);
     instance.failures += 1;
     if (!this.#wasReady && this.#instances.every(({ failures }) => failures > 0)) {
       this.#giveUp();

@@ -5,7 +5,7 @@
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { pause } from "../../deploy/cli/local/wait.js";
+import { sleep } from "../../shared/env/real-env.js";
 import { awaitStrength, awaitWrites, checkAll, limitOf } from "./kit.js";
 import { LoadedCluster } from "./kit-cluster.js";
 
@@ -27,7 +27,7 @@ test("writes, elections and restarts continue without broker and masters; no rep
   await cluster.killBroker();
   const cutMs = performance.now();
   await awaitWrites(load, limit, 50);
-  await pause(CUT_MS - (performance.now() - cutMs));
+  await sleep(CUT_MS - (performance.now() - cutMs));
   await cluster.startBroker();
   await loaded.awaitCalm();
   assert.deepEqual(await repairs(), []);
@@ -48,7 +48,7 @@ test("writes, elections and restarts continue without broker and masters; no rep
   await cluster.startBroker();
   await Promise.all(cluster.masters.map((master) => cluster.restartMaster(master)));
   await loaded.awaitCalm();
-  await pause(DOWN_AFTER_MS);
+  await sleep(DOWN_AFTER_MS);
   await loaded.awaitCalm();
   assert.deepEqual(await repairs(), []);
   await checkAll(loaded);

@@ -1,5 +1,6 @@
 /** `--wait` of the commands that create shards: they end when each shard has a leader. */
 import type { Command } from "commander";
+import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import type { Call } from "../common/call.js";
 import type { Output } from "../common/output.js";
@@ -60,6 +61,6 @@ export async function untilCreated(
     });
     if (why === "") return;
     if (performance.now() - startMs >= QUIET_MS) await waiting.pause(why);
-    else await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    else await sleep(POLL_MS);
   }
 }

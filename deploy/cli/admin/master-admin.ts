@@ -3,6 +3,7 @@
  * separate membership change of shard 0, so an interrupted command can be repeated and continues.
  */
 import { pick } from "../../../shared/codec/pick.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Call } from "../common/call.js";
 import { confirmedCode, isDryRun, type OrderFlags, orderOf, tell } from "./orders.js";
@@ -84,7 +85,7 @@ async function isRemovedFirst({ admin }: Call, raftAddress: string): Promise<boo
     return voters.length % 2 === 1 && voters.some((m) => m.raftAddress === raftAddress && !m.reachable);
   };
   if (!(await isSilent())) return false;
-  await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+  await sleep(POLL_MS);
   return await isSilent();
 }
 
@@ -145,7 +146,7 @@ async function untilVoter({ output, admin, timeoutMs }: Call, raftAddress: strin
       const what = `${raftAddress} has no vote yet: start it, then give the same order again (or a longer --timeout)`;
       throw new OpError("DL_ERR_TIMEOUT", what);
     }
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    await sleep(POLL_MS);
   }
 }
 

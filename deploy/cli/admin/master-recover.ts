@@ -7,8 +7,8 @@
 import { existsSync } from "node:fs";
 import { join } from "node:path";
 import { exportedIds, importSnapshot, shrinkToSurvivors } from "../../../nodehost/index.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { addressesOf } from "../../../shared/config/index.js";
-import { OpError } from "../../../shared/errors.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
 import type { Call } from "../common/call.js";
@@ -27,7 +27,7 @@ export interface RecoverFlags extends OrderFlags {
 /** `settings`: settings of the master that will run in the directory. */
 export async function recoverMasters(call: Call, flags: RecoverFlags, settings: Flags): Promise<number | undefined> {
   const ways = [flags.from !== undefined, flags.survivor === true, flags.confirm === true].filter(Boolean).length;
-  if (ways !== 1) invalid("say one of --from <backup>, --survivor, --confirm");
+  if (ways !== 1) throw invalid("say one of --from <backup>, --survivor, --confirm");
   if (flags.survivor === true) return await shrink(call, flags, settings);
   if (flags.from !== undefined) return await rebuild(call, flags, settings);
   await confirm(call, flags);
@@ -89,7 +89,7 @@ async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<vo
   if (!output.json) await tell(output, { ...summary, dryRun: true, plan: looked.plan });
   const typed =
     flags.deployment ?? (await ask(`type the deployment id (${deploymentId}) to confirm: `, "--deployment <id>"));
-  if (typed !== String(deploymentId)) invalid(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
+  if (typed !== String(deploymentId)) throw invalid(`deployment is ${JSON.stringify(typed)}, expected ${deploymentId}`);
   const reply = await admin.confirmRecovery({ deploymentId, lineage, ...audit(flags) });
   if (output.json) output.object({ ...summary, confirmed: reply.confirmed, plan: reply.plan });
   else
@@ -101,9 +101,5 @@ async function confirm({ output, admin }: Call, flags: RecoverFlags): Promise<vo
 function count(name: string, text: string): number {
   const value = Number(text);
   if (/^\d+$/.test(text) && Number.isSafeInteger(value)) return value;
-  return invalid(`${name} is ${JSON.stringify(text)}, expected a number`);
-}
-
-function invalid(what: string): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+  throw invalid(`${name} is ${JSON.stringify(text)}, expected a number`);
 }

@@ -9,6 +9,8 @@
 
 import { readFile, writeFile } from "node:fs/promises";
 import type { RecoveryPlan } from "../../../shared/client/index.js";
+import { invalid } from "../../../shared/codec/arguments.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import { isSafeUint } from "../../../shared/types/ids.js";
 import { ask } from "../common/ask.js";
@@ -55,7 +57,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
   }
   const planHash = file?.planHash ?? flags.yes ?? looked.planHash;
   if (flags.yes === undefined) await confirm(looked.shards.length);
-  else if (flags.yes !== planHash) invalid(`--yes is ${flags.yes}, the plan file has ${planHash}`);
+  else if (flags.yes !== planHash) throw invalid(`--yes is ${flags.yes}, the plan file has ${planHash}`);
   // Names exactly the shards that were shown, even if more shards have lost their quorum meanwhile.
   const shards = looked.shards.map((s) => ({ shard: s.shardId, survivor: s.replicaId }));
   const reply = await admin.recoverShards({ shards, giveUp, planHash, ...audit(flags) });
@@ -67,7 +69,7 @@ export async function recoverShards(call: Call, words: readonly string[], flags:
 
 function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[] {
   const survivor = flags.survivor === undefined ? 0 : count("survivor", flags.survivor);
-  if (survivor !== 0 && words.length !== 1) invalid("--survivor is of one shard: name it");
+  if (survivor !== 0 && words.length !== 1) throw invalid("--survivor is of one shard: name it");
   return words.map((shard) => ({ shard, survivor }));
 }
 
@@ -75,7 +77,7 @@ function choicesOf(words: readonly string[], flags: RecoverShardFlags): Choice[]
 async function confirm(shards: number): Promise<void> {
   const words = `recover ${shards}`;
   const typed = await ask(`type "${words}" to go on: `, "--yes <hash>, as --dry-run tells it");
-  if (typed !== words) invalid(`typed was ${JSON.stringify(typed)}, expected "${words}"; nothing was changed`);
+  if (typed !== words) throw invalid(`typed was ${JSON.stringify(typed)}, expected "${words}"; nothing was changed`);
 }
 
 /** Rejects if one of the operations was not successful. */
@@ -95,7 +97,7 @@ async function untilEnded({ output, admin }: Call, operations: ReadonlyMap<numbe
       output.note(`shard ${shardId}: ${state}: ${detail}`);
       if (state === "failed" || state === "canceled") failed.push(`shard ${shardId}: ${detail}`);
     }
-    if (open.size > 0) await pause();
+    if (open.size > 0) await sleep(POLL_MS);
   }
   if (failed.length > 0) throw new OpError("DL_ERR_REJECTED", `not recovered: ${failed.join("; ")}`);
 }
@@ -108,14 +110,8 @@ export async function untilWhole({ output, admin }: Call, shardIds: ReadonlySet<
     if (left !== shown) output.note(`${shardIds.size - left} of ${shardIds.size} shards have all their replicas`);
     if (left === 0) return;
     shown = left;
-    await pause();
+    await sleep(POLL_MS);
   }
-}
-
-function pause(): Promise<void> {
-  return new Promise((resolve) => {
-    setTimeout(resolve, POLL_MS);
-  });
 }
 
 async function writePlan(path: string, plan: RecoveryPlan): Promise<void> {
@@ -134,29 +130,25 @@ interface PlanFile {
 }
 
 async function readPlan(path: string, words: readonly string[]): Promise<PlanFile> {
-  if (words.length > 0) invalid("shards are named beside --plan, which names its own");
+  if (words.length > 0) throw invalid("shards are named beside --plan, which names its own");
   let parsed: unknown;
   try {
     parsed = JSON.parse(await readFile(path, "utf8"));
   } catch (error) {
-    invalid(`${path}: ${errorText(error)}`);
+    throw invalid(`${path}: ${errorText(error)}`);
   }
   const { version, planHash, shards } = fieldsOf(parsed);
   if (version !== FILE_VERSION || typeof planHash !== "string" || !Array.isArray(shards) || shards.length === 0) {
-    return invalid(`${path} is no plan of drumline recover --out`);
+    throw invalid(`${path} is no plan of drumline recover --out`);
   }
   const choices = shards.map((shard) => {
     const { shardId, replicaId } = fieldsOf(shard);
     if (isSafeUint(shardId) && isSafeUint(replicaId)) return { shard: String(shardId), survivor: replicaId };
-    return invalid(`${path}: a shard without shardId and replicaId`);
+    throw invalid(`${path}: a shard without shardId and replicaId`);
   });
   return { planHash, shards: choices };
 }
 
 function fieldsOf(value: unknown): Readonly<Record<string, unknown>> {
   return typeof value === "object" && value !== null ? { ...value } : {};
-}
-
-function invalid(what: string): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

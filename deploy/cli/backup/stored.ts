@@ -17,6 +17,7 @@ import {
   SnapshotReader,
   usedIds,
 } from "../../../nodehost/backups.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { detailOf, errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -224,8 +225,4 @@ async function textOf(read: ReadFile, file: string): Promise<string> {
 
 function severalIn(directory: string, runs: readonly { readonly directory: string }[]): OpError {
   return invalid(`${directory} is a directory of backups: name one, such as ${runs.at(-1)?.directory}`);
-}
-
-function invalid(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

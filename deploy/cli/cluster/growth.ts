@@ -5,9 +5,9 @@
  * Invariants: each round compares the deployment with the order, so it may be interrupted anywhere. Once the masters
  * have all orders nothing is changed any more, so later decisions of operators hold.
  */
-import { setTimeout as pause } from "node:timers/promises";
 import type { MasterClient } from "../../../shared/client/index.js";
 import type { Logger } from "../../../shared/env/env.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { errorText } from "../../../shared/errors.js";
 import { appWith, type ObjectStorage } from "../../../shared/types/storage.js";
 import { DEFAULT_SHARDS, MAIN } from "../../server/names.js";
@@ -54,7 +54,7 @@ export async function carryOut(growth: Growth, options: GrowthOptions): Promise<
     }
     if (waiting !== said && !signal.aborted) logger.info({ waiting }, "the deployment is growing");
     said = waiting;
-    await pause(ROUND_MS);
+    await sleep(ROUND_MS);
   }
   return undefined;
 }

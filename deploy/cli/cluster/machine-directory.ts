@@ -5,8 +5,9 @@
  * machine that the order names. A copy of it on another machine would go on as a second deployment.
  */
 import { existsSync } from "node:fs";
-import { setTimeout as pause } from "node:timers/promises";
 import { lockDirectory } from "../../../nodehost/datadir/host-dir.js";
+import { invalidConfig } from "../../../shared/codec/arguments.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
 import { readGrowth } from "./growth-file.js";
@@ -21,18 +22,22 @@ export async function claimDirectory(data: string, { deploymentId, masters, mast
   const growth = await readGrowth(data);
   const empty = "on another machine, start with an empty directory";
   if (stored?.mode === "single") {
-    refuse(`${data} holds a deployment of one process: on the first machine, run drumline cluster grow; ${empty}`);
+    throw invalidConfig(
+      `${data} holds a deployment of one process: on the first machine, run drumline cluster grow; ${empty}`,
+    );
   }
   if (stored !== undefined && stored.deploymentId !== deploymentId) {
     const what = `${data} belongs to deployment ${stored.deploymentId}, but deploymentId is ${deploymentId}`;
     throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
   }
-  if (growth?.step === "move") refuse(`drumline cluster grow was interrupted in ${data}: run it again`);
+  if (growth?.step === "move") throw invalidConfig(`drumline cluster grow was interrupted in ${data}: run it again`);
   if (growth !== undefined && growth.master !== master?.raftAddress) {
     const own = masters.includes(growth.master)
       ? `start it with --host ${machineOf(growth.master)}`
       : `masters does not list that address: run drumline cluster ${growth.kind} again`;
-    refuse(`${data} is the directory of the master at ${growth.master}: on that machine, ${own}; ${empty}`);
+    throw invalidConfig(
+      `${data} is the directory of the master at ${growth.master}: on that machine, ${own}; ${empty}`,
+    );
   }
   if (stored === undefined) await writeServeFile(data, { deploymentId, mode: "cluster" });
 }
@@ -52,11 +57,7 @@ export async function untilVacated(data: string, limitMs: number): Promise<void>
       } catch (error) {
         if (!isOpError(error) || error.code !== "DL_ERR_DIRECTORY_LOCKED" || performance.now() > endMs) throw error;
       }
-      await pause(LOOK_AGAIN_MS);
+      await sleep(LOOK_AGAIN_MS);
     }
   }
-}
-
-function refuse(what: string): never {
-  throw new OpError("DL_ERR_INVALID_CONFIG", what);
 }

@@ -1,7 +1,8 @@
 /** Divides the settings of `drumline serve` among the processes of one machine of several. */
+
+import { invalidConfig } from "../../../shared/codec/arguments.js";
 import { hostPortText, isLoopback, parseHostPort } from "../../../shared/codec/host-port.js";
 import type { LoadedConfig, MasterConfig, NodeHostConfig, ServeConfig } from "../../../shared/config/index.js";
-import { OpError } from "../../../shared/errors.js";
 import { servePaths } from "../../server/directory.js";
 import { checkMachines, machineOf } from "./machines.js";
 import { natsServersOf } from "./nats-server.js";
@@ -27,12 +28,16 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
   const { values, origins } = config;
   const { deploymentId, masters = [], spareMasters = [], host, data } = values;
   if (deploymentId === undefined) {
-    invalid("deploymentId is missing: drumline cluster found or drumline cluster grow writes it to drumline.yaml");
+    throw invalidConfig(
+      "deploymentId is missing: drumline cluster found or drumline cluster grow writes it to drumline.yaml",
+    );
   }
   const all = [...masters, ...spareMasters];
   checkMachines(all);
   if (isLoopback(host) && !all.every((address) => isLoopback(machineOf(address)))) {
-    invalid(`host is ${host}, where the masters ${masters.join(", ")} cannot reach it: name this machine with --host`);
+    throw invalidConfig(
+      `host is ${host}, where the masters ${masters.join(", ")} cannot reach it: name this machine with --host`,
+    );
   }
   const runsNats = origins["nats"] === "default";
   const shared = { ...values, ...(runsNats ? ownNats(config, all) : {}), deploymentId };
@@ -55,11 +60,11 @@ export function machineSettingsOf(config: LoadedConfig<"serve">): MachineSetting
 function ownNats({ values, origins }: LoadedConfig<"serve">, masters: readonly string[]): Partial<ServeConfig> {
   const stray = OF_OTHER_NATS.find((key) => values[key] !== undefined && values[key] !== false);
   if (stray !== undefined)
-    invalid(`${stray} is set, but nats is not: name the servers that it is for, or leave it out`);
+    throw invalidConfig(`${stray} is set, but nats is not: name the servers that it is for, or leave it out`);
   const nats = natsServersOf(masters);
   const { tlsCa, natsCa, controlSignatures } = values;
   if (natsCa !== undefined && natsCa !== tlsCa) {
-    invalid("natsCa is set, but nats is not: the servers that serve runs use tlsCa, tlsCert and tlsKey");
+    throw invalidConfig("natsCa is set, but nats is not: the servers that serve runs use tlsCa, tlsCert and tlsKey");
   }
   if (tlsCa === undefined) return { nats };
   return {
@@ -75,8 +80,4 @@ function portsOf({ httpAddress }: ServeConfig, raftAddress: string): Partial<Mas
   const httpHost = httpAddress === undefined ? undefined : parseHostPort(httpAddress)?.host;
   const http = httpHost === undefined ? undefined : hostPortText(httpHost, ports + HTTP_OFFSET);
   return { ports, raftAddress, apiAddress: undefined, httpAddress: http };
-}
-
-function invalid(what: string): never {
-  throw new OpError("DL_ERR_INVALID_CONFIG", what);
 }

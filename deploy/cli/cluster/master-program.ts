@@ -5,11 +5,11 @@
  * found the deployment and every other machine of the list says that it runs no master.
  */
 import "../process/quiet-grpc.js";
-import { setTimeout as pause } from "node:timers/promises";
 import { checkSchedules, confirmMove, type KnownMasters } from "../../../master/loop/index.js";
 import { Access } from "../../../shared/access/index.js";
 import { portAbove } from "../../../shared/codec/host-port.js";
 import type { MasterConfig } from "../../../shared/config/index.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { awaitParent } from "../../../shared/instances/index.js";
 import { securityOf } from "../common/access.js";
 import { EXIT } from "../common/failure.js";
@@ -65,7 +65,7 @@ async function untilMember(
     }
     if (founds) onWaiting(`before it founds the deployment, it must know that no master runs at ${unsure.join(", ")}`);
     else onWaiting(isSpare && here === undefined ? "it is a spare, and no master is lost" : whyWaiting(known, others));
-    await pause(ASK_AGAIN_MS);
+    await sleep(ASK_AGAIN_MS);
   }
 }
 

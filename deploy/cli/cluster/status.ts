@@ -1,6 +1,6 @@
 /** `drumline cluster status`: says whether the deployment survives the loss of any one machine. */
-import { setTimeout as pause } from "node:timers/promises";
 import type { DetailedStatus, MasterClient } from "../../../shared/client/index.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { isOpError } from "../../../shared/errors.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
@@ -34,7 +34,7 @@ export async function showCluster(output: Output, { admin, listed, wait }: Statu
       if (error.code !== shown) output.note(`waiting for the masters: ${escaped(error.message)}`);
       shown = error.code;
     }
-    await pause(POLL_MS);
+    await sleep(POLL_MS);
   }
 }
 

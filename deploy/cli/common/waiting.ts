@@ -1,4 +1,6 @@
 /** Tells a person on stderr how far a long command is, and what it waits for. */
+
+import { sleep } from "../../../shared/env/real-env.js";
 import { escaped } from "./escape.js";
 import type { Output } from "./output.js";
 
@@ -31,6 +33,6 @@ export class Waiting {
   async pause(reason: string): Promise<void> {
     if (this.#last === "") this.#say(`waiting for ${reason}`);
     else this.progress(`waiting for ${reason}`);
-    await new Promise((resolve) => setTimeout(resolve, POLL_MS));
+    await sleep(POLL_MS);
   }
 }

@@ -4,23 +4,21 @@
  */
 
 import type { MasterClient, ShardDefaults } from "../../../shared/client/index.js";
+import { invalid, mismatch } from "../../../shared/codec/arguments.js";
 import { BANDWIDTH_FORM, parseBandwidth } from "../../../shared/codec/bandwidth.js";
 import { parseDuration } from "../../../shared/codec/duration.js";
-import { OpError } from "../../../shared/errors.js";
 import { hostsOnMachine } from "./machines.js";
-
-function invalid(name: string, word: string, expected: string): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${JSON.stringify(word)}, expected ${expected}`);
-}
 
 /** An id in digits, up to 2^53 − 1. Throws DL_ERR_INVALID_ARGUMENT. */
 export function idOf(name: string, word: string): number {
-  return /^\d+$/.test(word) && Number.isSafeInteger(Number(word)) ? Number(word) : invalid(name, word, "an id");
+  if (/^\d+$/.test(word) && Number.isSafeInteger(Number(word))) return Number(word);
+  throw invalid(mismatch(name, word, "an id"));
 }
 
 /** A non-negative integer of up to nine digits. Throws DL_ERR_INVALID_ARGUMENT. */
 export function count(name: string, word: string): number {
-  return /^\d{1,9}$/.test(word) ? Number(word) : invalid(name, word, "a number");
+  if (/^\d{1,9}$/.test(word)) return Number(word);
+  throw invalid(mismatch(name, word, "a number"));
 }
 
 /** Like `count`, for a flag that may be absent. */
@@ -36,12 +34,15 @@ export function given<T extends object>(options: T): { [Name in keyof T]?: Exclu
 /** Throws DL_ERR_INVALID_ARGUMENT. */
 export function durationOf(name: string, word: string): number {
   const ms = parseDuration(word);
-  return ms !== undefined && ms > 0 ? ms : invalid(name, word, "a duration such as 30m");
+  if (ms !== undefined && ms > 0) return ms;
+  throw invalid(mismatch(name, word, "a duration such as 30m"));
 }
 
 /** Bytes per second. Throws DL_ERR_INVALID_ARGUMENT. */
 export function bandwidthOf(name: string, word: string): number {
-  return parseBandwidth(word) ?? invalid(name, word, BANDWIDTH_FORM);
+  const bytesPerSecond = parseBandwidth(word);
+  if (bytesPerSecond !== undefined) return bytesPerSecond;
+  throw invalid(mismatch(name, word, BANDWIDTH_FORM));
 }
 
 /**
@@ -50,7 +51,7 @@ export function bandwidthOf(name: string, word: string): number {
  */
 export async function hostIdsOf(admin: MasterClient, words: readonly string[], machine?: string): Promise<string[]> {
   if (words.length === 0 && machine === undefined) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", "host is missing: name hosts, or a machine with --machine");
+    throw invalid("host is missing: name hosts, or a machine with --machine");
   }
   const named = words.length === 0 ? [] : await admin.hostIds(words);
   const placed = machine === undefined ? [] : await hostsOnMachine(admin, machine);

@@ -3,7 +3,7 @@
  * and until then writers do not use its host.
  */
 import { HostClient } from "../../../shared/client/index.js";
-import { pause } from "../local/wait.js";
+import { sleep } from "../../../shared/env/real-env.js";
 
 /** The leader of a shard as reported by one replica. */
 export interface LeaderRow {
@@ -63,7 +63,7 @@ export class LeaderView {
         // The host is not available. Try again.
       }
       for (const rows of this.#rows.values()) rows.delete(address);
-      if (!signal.aborted) await pause(RECONNECT_MS);
+      if (!signal.aborted) await sleep(RECONNECT_MS);
     }
     client.close();
   }

@@ -2,8 +2,8 @@
 
 import { encodeKvCommand, KvStatus, kvBytes } from "../../../nodehost/apps/index.js";
 import { HostClient } from "../../../shared/client/index.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
-import { pause } from "../local/wait.js";
 import { LeaderView } from "./demo-leaders.js";
 import { type ShardLedger, ShardWriter, type Write, type WriterPort } from "./demo-writer.js";
 
@@ -106,7 +106,7 @@ export class Load implements WriterPort {
   }
 
   pause(ms: number): Promise<void> {
-    return pause(ms);
+    return sleep(ms);
   }
 
   #client(address: string): HostClient {

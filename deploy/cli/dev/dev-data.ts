@@ -9,11 +9,10 @@ import { type DirectoryLock, IDENTITY, lockDirectory, writeDurably } from "../..
 import { shrinkToSurvivors } from "../../../nodehost/index.js";
 import type { MasterClient } from "../../../shared/client/index.js";
 import { newDeploymentId } from "../../../shared/config/index.js";
-import { createRealEnv } from "../../../shared/env/real-env.js";
+import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { isOpError, OpError, typedDiskError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { isSafeUint, MASTER_SHARD } from "../../../shared/types/ids.js";
-import { pause } from "../local/wait.js";
 
 const DEV_FILE = "dev.json";
 /** A directory with only these names counts as new. An interrupted first start leaves some of them. */
@@ -73,7 +72,7 @@ function parsed(text: string): { readonly deploymentId?: unknown; readonly app?:
 }
 
 async function untilUnused(dataDir: string): Promise<void> {
-  for (const endMs = performance.now() + ORPHANS_MS; ; await pause(100)) {
+  for (const endMs = performance.now() + ORPHANS_MS; ; await sleep(100)) {
     try {
       return await (await lockDirectory(dataDir)).release();
     } catch (error) {

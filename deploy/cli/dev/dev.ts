@@ -6,12 +6,11 @@ import { dirname, join, resolve } from "node:path";
 import { fileURLToPath } from "node:url";
 import { MasterClient } from "../../../shared/client/index.js";
 import { newDeploymentId, SCHEMAS, settingsOf } from "../../../shared/config/index.js";
-import { createRealEnv } from "../../../shared/env/real-env.js";
+import { createRealEnv, sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
 import { type ClusterLifeOptions, exitCodeOf, withCluster } from "../local/cluster-life.js";
 import type { LocalCluster } from "../local/local-cluster.js";
-import { pause } from "../local/wait.js";
 import { type CheckedModule, checkModule } from "./check-module.js";
 import { confirmMove, moveMaster, openDevData } from "./dev-data.js";
 import { DevHosts } from "./dev-hosts.js";
@@ -94,7 +93,7 @@ async function follow({ output, cluster, stop }: Running, path: string, first: C
   let isOutdated = false;
   let problem = "";
   let retryMs = 0;
-  for (; !stop.aborted; await pause(POLL_MS)) {
+  for (; !stop.aborted; await sleep(POLL_MS)) {
     if (sources.takeChanges()) [isOutdated, retryMs] = [true, 0];
     if (performance.now() < retryMs || (!isOutdated && hosts.ended.length === 0)) continue;
     let isDone = false;
@@ -138,7 +137,7 @@ async function start(cluster: LocalCluster, app: string, stop: AbortSignal): Pro
   const masters = new MasterClient(cluster.masters.map(({ apiAddress }) => apiAddress));
   try {
     // A new master first waits for hosts that it may not know yet.
-    for (const endMs = performance.now() + READY_LIMIT_MS; ; await pause(100)) {
+    for (const endMs = performance.now() + READY_LIMIT_MS; ; await sleep(100)) {
       try {
         await confirmMove(masters);
         await masters.createKeyspace(KEYSPACE, { app, shards: SHARDS });

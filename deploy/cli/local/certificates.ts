@@ -8,6 +8,7 @@ import { isIP } from "node:net";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { splitList } from "../../../shared/codec/host-port.js";
 import { ADMIN_CERTIFICATE } from "../../../shared/config/tls-directory.js";
 import { errorText, OpError, systemCode } from "../../../shared/errors.js";
@@ -56,7 +57,7 @@ export async function runCertificates(
   flags: CertificatesFlags,
 ): Promise<void> {
   if (machines.length === 0 && flags.client === undefined) {
-    invalid("the machines are missing: drumline certificates DIRECTORY a b c");
+    throw invalid("the machines are missing: drumline certificates DIRECTORY a b c");
   }
   const orders = [...machines.flatMap(machinesOf), ...(flags.client ?? DEFAULT_CLIENTS).map(clientOf)];
   checkNames(orders);
@@ -88,7 +89,7 @@ function machinesOf(word: string): Order[] {
   for (const name of names.length === 0 ? [word] : [...names, ...more]) {
     const isName = NAME.test(name) && !/^[\d.]+$/.test(name);
     if (isName || (isIP(name) !== 0 && !name.includes("%"))) continue;
-    invalid(`machine is ${JSON.stringify(name)}, expected a name in ASCII or an IP address, without a port`);
+    throw invalid(`machine is ${JSON.stringify(name)}, expected a name in ASCII or an IP address, without a port`);
   }
   return names.map((name) => ({ kind: "host", name, more }));
 }
@@ -96,7 +97,9 @@ function machinesOf(word: string): Order[] {
 function clientOf(word: string): Order {
   const [name = "", role = "data", ...rest] = word.split("=");
   if (!NAME.test(name) || !isRole(role) || rest.length > 0) {
-    invalid(`client is ${JSON.stringify(word)}, expected NAME or NAME=ROLE, with one of the roles ${ROLES.join(", ")}`);
+    throw invalid(
+      `client is ${JSON.stringify(word)}, expected NAME or NAME=ROLE, with one of the roles ${ROLES.join(", ")}`,
+    );
   }
   return { kind: "client", name, more: [role] };
 }
@@ -105,9 +108,11 @@ function checkNames(orders: readonly Order[]): void {
   const seen = new Set<string>();
   for (const { name } of orders) {
     if (name.length > NAME_CHARS_MAX) {
-      invalid(`${name} is longer than ${NAME_CHARS_MAX} characters: give it as a further name, as in short=${name}`);
+      throw invalid(
+        `${name} is longer than ${NAME_CHARS_MAX} characters: give it as a further name, as in short=${name}`,
+      );
     }
-    if (seen.has(name.toLowerCase()) || FILE_OF_CA.test(name)) invalid(`two things would have the name ${name}`);
+    if (seen.has(name.toLowerCase()) || FILE_OF_CA.test(name)) throw invalid(`two things would have the name ${name}`);
     seen.add(name.toLowerCase());
   }
 }
@@ -125,10 +130,6 @@ async function prepare(directory: string): Promise<void> {
   try {
     mkdirSync(directory, { recursive: true, mode: 0o700 });
   } catch (error) {
-    invalid(`cannot make the directory ${JSON.stringify(directory)}: ${errorText(error)}`);
+    throw invalid(`cannot make the directory ${JSON.stringify(directory)}: ${errorText(error)}`);
   }
-}
-
-function invalid(what: string): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

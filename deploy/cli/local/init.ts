@@ -4,6 +4,7 @@
  */
 import { writeFileSync } from "node:fs";
 import { checkAddress } from "../../../nodehost/index.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { splitList } from "../../../shared/codec/host-port.js";
 import { type ConfigFile, initFileText, loadConfig, newDeploymentId } from "../../../shared/config/index.js";
 import { shownValue } from "../../../shared/config/secrets.js";
@@ -36,7 +37,7 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
     if (error instanceof Error && "code" in error && error.code === "EEXIST") {
       throw new OpError("DL_ERR_FILE_EXISTS", path);
     }
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `cannot write ${path}: ${errorText(error)}`);
+    throw invalid(`cannot write ${path}: ${errorText(error)}`);
   }
   const shown = { ...init, nats: init.nats.map((url) => JSON.parse(shownValue("nats", url)) as string) };
   const { downAfter } = flags;
@@ -48,14 +49,14 @@ export function runInit(output: Output, flags: InitFlags, configPath: string | u
 function masterAddresses(text: string): string[] {
   const words = text.split(",").map((word) => word.trim());
   const masters = words.map((word) => (/^\d+$/.test(word) ? `127.0.0.1:${word}` : word));
-  if (masters.length > MASTERS_MAX) invalid(`${masters.length} masters, expected 1 to ${MASTERS_MAX}, usually 3`);
+  if (masters.length > MASTERS_MAX) throw invalid(`${masters.length} masters, expected 1 to ${MASTERS_MAX}, usually 3`);
   for (const address of masters) checkAddress("masters", address);
   for (const [i, a] of masters.entries()) {
-    if (portOf(a) < 1 || portOf(a) > 65_533) invalid(`port of master ${a}, expected 1 to 65533`);
+    if (portOf(a) < 1 || portOf(a) > 65_533) throw invalid(`port of master ${a}, expected 1 to 65533`);
     for (const b of masters.slice(i + 1)) {
       const apart = Math.abs(portOf(a) - portOf(b));
       if (hostOf(a) !== hostOf(b) || apart >= PORTS_PER_PROCESS) continue;
-      invalid(`masters ${a} and ${b} are too close: each takes ${PORTS_PER_PROCESS} ports (Raft, API, HTTP)`);
+      throw invalid(`masters ${a} and ${b} are too close: each takes ${PORTS_PER_PROCESS} ports (Raft, API, HTTP)`);
     }
   }
   return masters;
@@ -73,8 +74,4 @@ function hostOf(address: string): string {
 
 function portOf(address: string): number {
   return Number(address.slice(address.lastIndexOf(":") + 1));
-}
-
-function invalid(what: string): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

@@ -1,8 +1,7 @@
 /** Waits with a timeout. All waits of the demo share one total limit, and end at once when the user stops it. */
-import { setTimeout as pause } from "node:timers/promises";
-import { errorText } from "../../../shared/errors.js";
 
-export { pause };
+import { sleep } from "../../../shared/env/real-env.js";
+import { errorText } from "../../../shared/errors.js";
 
 /** Something did not happen. The message is shown to the user. */
 export class ClusterFailure extends Error {
@@ -56,7 +55,7 @@ export class Limit {
         const waited = ((performance.now() - startMs) / 1000).toFixed(1);
         throw new ClusterFailure(`did not happen within ${waited} s: ${what}${last}`);
       }
-      await pause(options.everyMs ?? 50);
+      await sleep(options.everyMs ?? 50);
     }
   }
 }

@@ -22,6 +22,7 @@ import { readIdentity } from "../../../nodehost/index.js";
 import { Access } from "../../../shared/access/index.js";
 import { portAbove, withPortOf } from "../../../shared/codec/host-port.js";
 import { addressesOf, listenAddressesOf, type MasterConfig } from "../../../shared/config/index.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { startHttp } from "../../server/http-server.js";
@@ -84,7 +85,7 @@ async function untilNeeded(
   for (;;) {
     const known = await ask();
     if (known?.members.some((member) => member.raftAddress === raftAddress)) return known;
-    await new Promise((resolve) => setTimeout(resolve, SPARE_POLL_MS));
+    await sleep(SPARE_POLL_MS);
   }
 }
 

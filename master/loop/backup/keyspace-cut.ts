@@ -11,6 +11,8 @@
  * - No hold ends before all states are pinned. Otherwise a shard, already pinned, could take a message, and its sender
  *   would be pinned without it. A hold also ends by itself, in case this master dies; `release` tells if it has.
  */
+
+import { backoffMs } from "../../../shared/codec/backoff.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -122,7 +124,7 @@ async function onAll<T>(
       } catch (error) {
         if (env.now() >= endMs || hasCode(error, "DL_ERR_INVALID_OPERATION")) return step.failed.set(shardId, error);
       }
-      await pause(env.timers, Math.min(RETRY_MS * 2 ** attempt, RETRY_MAX_MS));
+      await pause(env.timers, backoffMs(RETRY_MS, RETRY_MAX_MS, attempt));
     }
   };
   await Promise.all(shardIds.map(repeat));

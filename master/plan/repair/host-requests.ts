@@ -3,6 +3,8 @@
  * host's last report. So a request never takes effect after a restart of the host, on another disk, or after a newer
  * master's request (D15, M5).
  */
+
+import { backoffMs } from "../../../shared/codec/backoff.js";
 import type { HostAction, HostRequest } from "../../../shared/types/control.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import type { Command, Operation, ReplicaPlace } from "../../db/index.js";
@@ -47,9 +49,9 @@ export function stepRequestId(operation: Operation, replicaId: number): string {
 }
 
 /** Delay before attempt `attempt + 1`. */
-export function backoffMs(ctx: PlanContext, attempt: number): number {
+export function retryDelayMs(ctx: PlanContext, attempt: number): number {
   const { retryMs, retryMaxMs } = ctx.view.config;
-  return Math.min(retryMaxMs, retryMs * 2 ** Math.min(attempt - 1, 16));
+  return backoffMs(retryMs, retryMaxMs, attempt - 1);
 }
 
 /** Why the host of a new replica is given up; undefined = it works or may come back. */

@@ -13,7 +13,7 @@ import type { LeaderClaim } from "../../detect/index.js";
 import { handOver, hasSuccessor } from "../balance/leader-transfers.js";
 import type { PlanContext } from "../context.js";
 import type { MemberFacts, ShardFacts } from "../shard-status.js";
-import { advance, backoffMs, finish, requestTo, stepRequestId, whyHostLost } from "./host-requests.js";
+import { advance, finish, requestTo, retryDelayMs, stepRequestId, whyHostLost } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
@@ -357,7 +357,7 @@ export function ask(going: Going, hostId: string, replicaId: number, action: Hos
   const refusal = ctx.view.refusals.get(requestId);
   const saidNo = refusal === undefined ? "" : `${refusal.hostId} answered ${refusal.code}: ${refusal.detail}`;
   const key = `step.${operation.operationId}.${operation.step}.${operation.attempt}`;
-  if (ctx.held(key, backoffMs(ctx, operation.attempt))) {
+  if (ctx.held(key, retryDelayMs(ctx, operation.attempt))) {
     if (operation.attempt >= ctx.view.config.attemptsMax && action.kind !== "remove") {
       return acting(finish(ctx, operation, "failed", `no effect after ${operation.attempt} tries. ${saidNo}`), doing);
     }

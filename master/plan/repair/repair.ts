@@ -13,7 +13,7 @@ import type { OperationKind, OperationStep, ReplicaPlace, StepKind } from "../..
 import type { PlanContext } from "../context.js";
 import { crowdingOf, type Placement, type PlacementRequest, placeReplica } from "../placement/placement.js";
 import { hostsHolding, type MemberFacts, type ShardFacts } from "../shard-status.js";
-import { backoffMs } from "./host-requests.js";
+import { retryDelayMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
 import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
@@ -160,7 +160,7 @@ function adding(ctx: PlanContext, facts: ShardFacts, { kind, reason, victim }: N
   const failure = facts.shard.failure;
   if (failure !== undefined) {
     const key = `failure.${facts.shard.shardId}.${failure.count}`;
-    if (!ctx.held(key, backoffMs(ctx, failure.count))) {
+    if (!ctx.held(key, retryDelayMs(ctx, failure.count))) {
       return { waiting: `${reason}; trying again later, operation ${failure.operationId} failed: ${failure.reason}` };
     }
   }

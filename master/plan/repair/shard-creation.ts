@@ -10,7 +10,7 @@ import type { Operation, ReplicaPlace, ShardRecord } from "../../db/index.js";
 import type { LeaderClaim } from "../../detect/index.js";
 import type { PlanContext } from "../context.js";
 import type { PlannedAction } from "../types.js";
-import { advance, backoffMs, finish, requestTo, stepRequestId } from "./host-requests.js";
+import { advance, finish, requestTo, retryDelayMs, stepRequestId } from "./host-requests.js";
 import { acting, type Outcome, waiting } from "./operation-outcome.js";
 
 type Readiness = "running" | "askable" | "waiting" | "unable";
@@ -33,7 +33,7 @@ export function continueCreate(ctx: PlanContext, shard: ShardRecord, operation: 
   if (askable.length === 0)
     return waiting(doing, hopeless(shard, missing.length + apart.length, texts) ?? texts.join("; "));
   const key = `step.${operation.operationId}.${operation.step}.${operation.attempt}`;
-  if (ctx.held(key, backoffMs(ctx, operation.attempt))) {
+  if (ctx.held(key, retryDelayMs(ctx, operation.attempt))) {
     const note = `not all are running yet (${texts.join("; ")}), trying again`;
     return acting(advance(ctx, operation, { step: operation.step, lineage: 0, cci: 0, note }), doing);
   }

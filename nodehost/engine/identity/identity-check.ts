@@ -4,6 +4,8 @@
  * acknowledge anything before they have answered. The answer "known" stops the replica with DL_ERR_DATA_LOST whenever
  * it arrives.
  */
+
+import { backoffMs } from "../../../shared/codec/backoff.js";
 import type { ErrorCode } from "../../../shared/errors.js";
 import { HostMessageType, type RecallRespMessage, type WireMessage } from "../../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../../shared/types/ids.js";
@@ -209,7 +211,7 @@ export class IdentityCheck {
       return;
     }
     for (const [replicaId, target] of open.waiting) this.#send(open, replicaId, target);
-    open.retryAtMs = this.#now() + Math.min(RETRY_MAX_MS, RETRY_MS * 2 ** Math.min(open.tries, 8));
+    open.retryAtMs = this.#now() + backoffMs(RETRY_MS, RETRY_MAX_MS, open.tries);
     open.tries += 1;
     this.#plan(open);
     this.#options.flush();

@@ -5,7 +5,7 @@ import type { HostPulse } from "../../../shared/raft/pulse.js";
 import type { Target, TimeMs } from "../../../shared/types/ids.js";
 import { FrameKind } from "../../transport/frame.js";
 import { checkExpectedHost, Lane, singleFrame } from "../../transport/hello.js";
-import { backoffMs } from "../../transport/limits.js";
+import { reconnectDelayMs } from "../../transport/limits.js";
 import { MessageBatch } from "../../transport/message-batch.js";
 import type { Hello } from "../../transport/port.js";
 import { SimLine } from "./sim-line.js";
@@ -185,7 +185,8 @@ export class SimLink {
     if (core.closed) return;
     this.#drop();
     this.#state = "idle";
-    this.#nextAttemptAt = core.env.now() + backoffMs(core.limits, this.#failures, this.#network.env.random.next());
+    this.#nextAttemptAt =
+      core.env.now() + reconnectDelayMs(core.limits, this.#failures, this.#network.env.random.next());
     this.#failures += 1;
     core.env.logger.debug({ target: this.target, error: error.message }, "peer unreachable");
     core.unreachable(this.target, error);

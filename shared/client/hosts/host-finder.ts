@@ -6,9 +6,10 @@
  * - The first deployment is the one that most of the answering seeds name. A host that names none passes.
  * - The client moves to another one only if no host of its own answers, and most of all seeds name the same new one.
  */
+
+import { sleep } from "../../env/real-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { shuffled } from "./host-order.js";
-import { pause } from "./pause.js";
 
 /** How long after the first answer the other seeds can still take part in the first choice. */
 const SILENT_SEED_MS = 1_000;
@@ -84,7 +85,7 @@ export class HostFinder {
     await survey.until(() => answers.size > 0);
     const done = new AbortController();
     const isDecided = (): boolean => majorityOf(answers, this.#seeds.length) !== undefined;
-    await Promise.race([survey.until(isDecided), pause(SILENT_SEED_MS, done.signal)]);
+    await Promise.race([survey.until(isDecided), sleep(SILENT_SEED_MS, done.signal)]);
     done.abort();
     const named = [...answers].filter(([, deploymentId]) => deploymentId !== 0);
     if (named.length === 0) return;

@@ -7,6 +7,7 @@
  */
 import type { Client } from "@grpc/grpc-js";
 import { type Access, GrpcClient } from "../../access/index.js";
+import { sleep } from "../../env/real-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { callStream, callUnary, connectionProblem, type Method } from "../../wire/index.js";
 
@@ -85,7 +86,7 @@ export class MasterCalls {
       // Retry only if a master has answered that there is no leader yet. If no master is reachable, waiting does not
       // help.
       if (failures.busy === undefined || performance.now() + PAUSE_MS >= endMs) throw failures.last;
-      await new Promise((resolve) => setTimeout(resolve, PAUSE_MS));
+      await sleep(PAUSE_MS);
     }
   }
 

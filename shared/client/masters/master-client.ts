@@ -3,13 +3,14 @@
  * calls, roles and errors are the same there.
  */
 import { Access, type ClientAccess } from "../../access/index.js";
+import { invalid } from "../../codec/arguments.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
 import { pick } from "../../codec/pick.js";
+import { sleep } from "../../env/real-env.js";
 import { OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { pause } from "../hosts/pause.js";
 import {
   type Ask,
   type ChangedShard,
@@ -31,7 +32,7 @@ import {
 import { BackupCalls } from "./master-backups.js";
 import { DetailedMasterCalls } from "./master-detailed.js";
 import { auditOf, idOfShard, idsOfShards, MasterLink, orderOf, POLL_MS, pollOf, unlessSilent } from "./master-link.js";
-import { checkCount, checkOrder, checkQuery, checkSelection, invalid, NAMES } from "./master-options.js";
+import { checkCount, checkOrder, checkQuery, checkSelection, NAMES } from "./master-options.js";
 import type {
   AuditOptions,
   Backup,
@@ -205,7 +206,7 @@ export class MasterClient {
         }
         known = current;
       }
-      await pause(POLL_MS, signal);
+      await sleep(POLL_MS, signal);
     }
   }
 
@@ -237,7 +238,8 @@ export class MasterClient {
    */
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
     checkSelection(this.#link.check, selection);
-    if ("revision" in options && options.revision !== undefined) invalid("revision is of one shard: use changeShard");
+    if ("revision" in options && options.revision !== undefined)
+      throw invalid("revision is of one shard: use changeShard");
     const changed = await changeShards(this.#link.order(options, NAMES.changeShard), selection, changeOf(options));
     return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
   }
@@ -261,7 +263,7 @@ export class MasterClient {
 
   /** Stops the masters from starting or continuing operations of a shard, for `forMs` milliseconds. */
   async holdShard(shard: ShardRef, options: AuditOptions & { readonly forMs: number }): Promise<ShardHold> {
-    if (!(options.forMs > 0)) invalid(`forMs is ${options.forMs}, expected a number above 0`);
+    if (!(options.forMs > 0)) throw invalid(`forMs is ${options.forMs}, expected a number above 0`);
     return await this.#hold(this.#link.order(options, NAMES.holdShard), shard, {
       durationMs: options.forMs,
       ...auditOf(options),
@@ -364,7 +366,7 @@ export class MasterClient {
 
   /** Returns one keyspace. Rejects with DL_ERR_KEYSPACE_NOT_FOUND. */
   async keyspace(name: string, options?: ClientCallOptions): Promise<ManagedKeyspace> {
-    if (name === "") throw new OpError("DL_ERR_INVALID_ARGUMENT", "the name of the keyspace is empty");
+    if (name === "") throw invalid("the name of the keyspace is empty");
     const { keyspaces } = await this.#link.ask(options)(MASTER_SERVICE.listKeyspaces, { name });
     return keyspaceFromWire(keyspaces[0] ?? {});
   }

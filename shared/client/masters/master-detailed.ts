@@ -1,5 +1,6 @@
 /** `MasterClient.detailed`. The methods of MasterClient with the same names call these, and return a part. */
 
+import { invalid } from "../../codec/arguments.js";
 import { pick } from "../../codec/pick.js";
 import type { ShardId } from "../../types/ids.js";
 import { appWith } from "../../types/storage.js";
@@ -16,7 +17,7 @@ import {
   shardFromWire,
 } from "./index.js";
 import { idOfShard, idsOfShards, type MasterLink, orderOf, pollOf } from "./master-link.js";
-import { checkCount, invalid, NAMES } from "./master-options.js";
+import { checkCount, NAMES } from "./master-options.js";
 import type {
   BackupStatus,
   CertificateEnd,
@@ -94,7 +95,7 @@ export class DetailedMasterCalls {
     options: CreateShardOptions & Pick<OrderOptions, "dryRun">,
   ): Promise<Planned<{ shardIds: readonly ShardId[]; created: boolean; key: string }>> {
     const { app, key = crypto.randomUUID(), name = "" } = options;
-    if (!Number.isSafeInteger(count) || count < 1) invalid(`count is ${count}, expected a number from 1 on`);
+    if (!Number.isSafeInteger(count) || count < 1) throw invalid(`count is ${count}, expected a number from 1 on`);
     const ask = this.#link.order(options, { ...NAMES.createShard, dryRun: true });
     const request = { key, app, name, count, ...membersToWire(options), dryRun: options.dryRun === true };
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };

@@ -1,11 +1,12 @@
 /** What all calls of a MasterClient share: the check of their options, their timeouts, and polling. */
 import { OptionCheck } from "../../access/option-check.js";
+import { invalid } from "../../codec/arguments.js";
+import { sleep } from "../../env/real-env.js";
 import { OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
-import { pause } from "../hosts/pause.js";
 import { type Ask, callerName, type MasterCalls, shardIdOf } from "./index.js";
-import { checkOrder, checkQuery, invalid, NAMES } from "./master-options.js";
+import { checkOrder, checkQuery, NAMES } from "./master-options.js";
 import type { AuditOptions, OrderOptions, ShardRef, WaitOptions } from "./master-types.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
@@ -52,7 +53,7 @@ export class MasterLink {
       }
       if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
       if (performance.now() + POLL_MS >= endMs) throw new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms; ${waits}`);
-      await pause(POLL_MS, signal);
+      await sleep(POLL_MS, signal);
     }
   }
 }
@@ -78,12 +79,13 @@ export async function unlessSilent<T>(look: () => Promise<T>): Promise<T | undef
 
 export async function idOfShard(ask: Ask, shard: ShardRef): Promise<ShardId> {
   if (typeof shard === "string") return await shardIdOf(ask, shard);
-  return Number.isSafeInteger(shard) && shard > 0 ? shard : invalid(`shard is ${shard}, expected an id or a name`);
+  if (Number.isSafeInteger(shard) && shard > 0) return shard;
+  throw invalid(`shard is ${shard}, expected an id or a name`);
 }
 
 /** Refuses an empty list, which the masters would take for all shards. */
 export async function idsOfShards(ask: Ask, shards: readonly ShardRef[] | undefined, all: string): Promise<ShardId[]> {
-  if (shards?.length === 0) invalid(`shards is empty: name some, or leave it out to ${all}`);
+  if (shards?.length === 0) throw invalid(`shards is empty: name some, or leave it out to ${all}`);
   return await Promise.all((shards ?? []).map((shard) => idOfShard(ask, shard)));
 }
 

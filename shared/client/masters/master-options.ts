@@ -3,8 +3,8 @@
  * fields that have no effect get a warning.
  */
 import { CALL_OPTIONS, type OptionCheck } from "../../access/option-check.js";
+import { invalid } from "../../codec/arguments.js";
 import { type Names, unknownFields } from "../../codec/option-names.js";
-import { OpError } from "../../errors.js";
 import { isSafeUint } from "../../types/ids.js";
 import type { ShardSelection } from "./index.js";
 import type * as Client from "./master-types.js";
@@ -92,11 +92,14 @@ export function checkOrder(check: OptionCheck, options: object | undefined, name
     const isKnown = names[name] === true;
     // Whoever asks for a dry run must never get the change.
     if (/^dry[-_]?run$/i.test(name) && value && !(isKnown && value === true)) {
-      invalid(names["dryRun"] === true ? `${name} is given, expected dryRun: true` : `${name} is not possible here`);
+      throw invalid(
+        names["dryRun"] === true ? `${name} is given, expected dryRun: true` : `${name} is not possible here`,
+      );
     }
     const least = isKnown ? COUNTS.get(name) : undefined;
     if (least !== undefined) checkCount(name, value, least);
-    if (isKnown && name === "key" && value === "") invalid("key is empty, expected a text that identifies this call");
+    if (isKnown && name === "key" && value === "")
+      throw invalid("key is empty, expected a text that identifies this call");
   }
   checkQuery(check, options, names);
 }
@@ -105,7 +108,9 @@ export function checkOrder(check: OptionCheck, options: object | undefined, name
 export function checkCount(name: string, value: unknown, least: number): void {
   const number = typeof value === "string" && /^\d+$/.test(value) ? Number(value) : value;
   if (value === undefined || value === null || (isSafeUint(number) && number >= least)) return;
-  invalid(`${name} is ${typeof value === "string" ? JSON.stringify(value) : value}, expected an integer from ${least}`);
+  throw invalid(
+    `${name} is ${typeof value === "string" ? JSON.stringify(value) : value}, expected an integer from ${least}`,
+  );
 }
 
 /** A misspelt field would select more shards than it names. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -114,11 +119,7 @@ export function checkSelection(check: OptionCheck, selection: ShardSelection): v
   const selectsAll = Object.keys(SELECTION).every((name) => !given.has(name));
   for (const { name, meant } of unknownFields("", selection, SELECTION)) {
     if (!selectsAll && (meant === undefined || given.has(meant))) continue;
-    invalid(`the selection has ${JSON.stringify(name)}, expected ${meant ?? "named, app or place"}`);
+    throw invalid(`the selection has ${JSON.stringify(name)}, expected ${meant ?? "named, app or place"}`);
   }
   check.names(selection, SELECTION);
-}
-
-export function invalid(what: string): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

@@ -2,6 +2,8 @@
  * Resolves the names of shards and hosts that people type. The commands and the client share it, so that a name means
  * the same everywhere. Errors for empty, unknown and ambiguous names say how to find the right one.
  */
+
+import { invalid, mismatch } from "../../codec/arguments.js";
 import { OpError } from "../../errors.js";
 import { MASTER_SERVICE, type Method } from "../../wire/index.js";
 
@@ -10,15 +12,14 @@ const HOST_PREFIX_MIN = 4;
 /** Calls the masters; see calls.ts. */
 export type Ask = <Sent, Got>(method: Method<Sent, unknown, never, Got, false>, request: Sent) => Promise<Got>;
 
-function invalid(name: string, word: string, expected: string): never {
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${JSON.stringify(word)}, expected ${expected}`);
-}
-
 /** Resolves the id or name of a shard. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */
 export async function shardIdOf(ask: Ask, word: string): Promise<number> {
   const name = word.trim();
-  if (name === "") return invalid("shard", word, "an id or a name; drumline shard list has both");
-  if (/^\d+$/.test(name)) return Number.isSafeInteger(Number(name)) ? Number(name) : invalid("shard", name, "an id");
+  if (name === "") throw invalid(mismatch("shard", word, "an id or a name; drumline shard list has both"));
+  if (/^\d+$/.test(name)) {
+    if (Number.isSafeInteger(Number(name))) return Number(name);
+    throw invalid(mismatch("shard", name, "an id"));
+  }
   const [found] = (await ask(MASTER_SERVICE.listShards, { name })).shards;
   if (typeof found?.shardId === "number") return found.shardId;
   throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard has the name ${JSON.stringify(name)}, see drumline shard list`);
@@ -33,7 +34,7 @@ export async function hostIdsOf(ask: Ask, words: readonly string[]): Promise<str
   const { hosts } = await ask(MASTER_SERVICE.listHosts, {});
   return words.map((given) => {
     const word = given.trim().replace(/^\d+@(?=[0-9a-fA-F])|^[{("'<]|[…,;})"'>]+$/g, "");
-    if (word === "") return invalid("host", given, "an id, the beginning of one, a name, or a Raft address");
+    if (word === "") throw invalid(mismatch("host", given, "an id, the beginning of one, a name, or a Raft address"));
     const id = word.toLowerCase();
     const isCalled = (h: (typeof hosts)[number]): boolean => h.raftAddress === word || h.labels?.["name"] === word;
     const exact = hosts.filter((h) => h.hostId === id || (isCalled(h) && h.state !== "removed"));
@@ -45,6 +46,6 @@ export async function hostIdsOf(ask: Ask, words: readonly string[]): Promise<str
     }
     const all = [first, ...others].map((h) => `${h.hostId} (${h.raftAddress}, ${h.state})`).join(" and ");
     const what = `host is ${JSON.stringify(word)}, which matches ${all}: give more of its id`;
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", what);
+    throw invalid(what);
   });
 }

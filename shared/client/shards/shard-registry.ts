@@ -7,6 +7,7 @@
  */
 import { Access, type ClientAccess } from "../../access/index.js";
 import { OptionCheck } from "../../access/option-check.js";
+import { sleep } from "../../env/real-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { type KnownLeader, RegistryTable } from "../../registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/control.js";
@@ -17,7 +18,6 @@ import { Connection } from "../hosts/connection.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { HostFinder } from "../hosts/host-finder.js";
 import { HostLink } from "../hosts/host-link.js";
-import { pause } from "../hosts/pause.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Pause between two rounds over all hosts if none can be followed. Doubles after each round. */
@@ -218,7 +218,7 @@ export class ShardRegistry {
       }
       this.#hurry = new AbortController();
       if (signal.aborted) return;
-      await Promise.all([pause(Math.min(pauseMs, HURRIED_PAUSE_MS), signal), pause(pauseMs, this.#hurry.signal)]);
+      await Promise.all([sleep(Math.min(pauseMs, HURRIED_PAUSE_MS), signal), sleep(pauseMs, this.#hurry.signal)]);
     }
   }
 
@@ -275,7 +275,7 @@ export class ShardRegistry {
 async function within<T>(promise: Promise<T>, options: ClientCallOptions | undefined): Promise<T> {
   const { timeoutMs = DEFAULT_TIMEOUT_MS, signal } = options ?? {};
   const done = new AbortController();
-  const late = pause(timeoutMs, AbortSignal.any([done.signal, ...(signal === undefined ? [] : [signal])])).then(() => {
+  const late = sleep(timeoutMs, AbortSignal.any([done.signal, ...(signal === undefined ? [] : [signal])])).then(() => {
     throw signal?.aborted === true ? new OpError("DL_ERR_ABORTED") : new OpError("DL_ERR_TIMEOUT", `${timeoutMs} ms`);
   });
   try {

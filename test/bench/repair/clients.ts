@@ -3,9 +3,9 @@
  * its scheduled time. They find the leaders with ShardRegistry and ShardClient, as an application does.
  */
 import type { Histogram } from "hdr-histogram-js";
-import { pause } from "../../../deploy/cli/local/wait.js";
 import { encodeKvCommand, KvStatus, kvBytes } from "../../../nodehost/apps/index.js";
 import { ShardClient, type ShardRegistry } from "../../../shared/client/index.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { newHistogram } from "../load/meter.js";
 
 /** Timeout of one attempt. A shorter one would double the load just when hosts are slow. */
@@ -101,7 +101,7 @@ export class Clients {
         return;
       } catch {
         // Retry even if the outcome is unknown: the same key gets the same value.
-        await pause(PAUSE_MS);
+        await sleep(PAUSE_MS);
       }
     }
     shard.open.delete(write);

@@ -1,5 +1,6 @@
 /** Measures what clients notice of a rolling restart: each host stops in order when the previous one has caught up. */
-import { pause } from "../../../deploy/cli/local/wait.js";
+
+import { sleep } from "../../../shared/env/real-env.js";
 import type { Clients } from "./clients.js";
 import { caughtUp, type Deployment, type RepairBench } from "./run.js";
 
@@ -18,9 +19,9 @@ export async function restartAll(
   clients: Clients,
 ): Promise<RestartFigures> {
   clients.start();
-  await pause(quietMs);
+  await sleep(quietMs);
   clients.takeLatency();
-  await pause(quietMs);
+  await sleep(quietMs);
   const before = clients.takeLatency();
   const beganMs = performance.now();
   for (const host of cluster.hosts) {

@@ -6,8 +6,9 @@
 import type { Histogram } from "hdr-histogram-js";
 import { HostViews, type Placed, votersAtStrength } from "../../../deploy/cli/demo/demo-verify.js";
 import { CREATE_MS, LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
-import { Limit, pause } from "../../../deploy/cli/local/wait.js";
+import { Limit } from "../../../deploy/cli/local/wait.js";
 import { ShardRegistry } from "../../../shared/client/index.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import type { NodeHostInfo } from "../../../shared/types/control.js";
 import { Clients } from "./clients.js";
 import { type Filled, fill } from "./fill.js";
@@ -116,9 +117,9 @@ export async function killOne(
   const { control } = cluster;
   note(`clients write ${writesPerSecond} times a second`);
   clients.start();
-  await pause(quietMs);
+  await sleep(quietMs);
   clients.takeLatency();
-  await pause(quietMs);
+  await sleep(quietMs);
   const before = clients.takeLatency();
 
   const [most] = (await infos()).sort((a, b) => b.load.leaders - a.load.leaders);
@@ -142,7 +143,7 @@ export async function killOne(
   const during = clients.takeLatency();
   const stalls = [...clients.stalls()];
   const begun = (await control.operations({ finished: true })).filter((row) => !earlier.has(row.operationId));
-  await pause(quietMs);
+  await sleep(quietMs);
   const operationsAfter = (await control.operations({ finished: true })).length - begun.length - earlier.size;
 
   failover.add(during);
