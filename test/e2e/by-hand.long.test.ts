@@ -1,17 +1,22 @@
 /**
- * Runs the commands of "Masters, hosts and a repair" in README.md one by one, on free ports; once with `drumline broker`
- * and once with nats-server.
+ * Types the lines of README.md into one shell, in the order in which they are printed: the first object, the cluster,
+ * its repair and its end. Only the ports differ. Runs once with `drumline broker` and once with nats-server.
  */
 import assert from "node:assert/strict";
-import { execFileSync } from "node:child_process";
-import { readFileSync } from "node:fs";
+import { spawn } from "node:child_process";
+import { mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
+import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import { freePortTriples } from "../../deploy/cli/local/ports.js";
 import type { Limit } from "../../deploy/cli/local/wait.js";
 import { skipWithoutNatsServer, startNatsServer } from "../kit/bus/nats-server.js";
-import { limitOf, ROOT, tempDir } from "./kit.js";
-import { type OpenCommand, Terminals, TYPED } from "./kit-terminal.js";
+import { blocksOf, linesOf, printedBy, untilPrinted } from "../pack/reader.js";
+import { DRUMLINE, limitOf, ROOT, tempDir } from "./kit.js";
+import { OpenCommand, Terminals, TYPED } from "./kit-terminal.js";
+
+const OBJECT = "The first object";
+const CLUSTER = "Masters, hosts and a repair";
 
 interface Shards {
   readonly shards: readonly {
@@ -30,84 +35,118 @@ interface Operations {
   readonly operations: readonly { readonly kind: string; readonly state: string; readonly shardId: number }[];
 }
 
-/** Address of the broker, and a free port for every port on the page. */
-interface Places {
-  readonly brokerPort: number | undefined;
-  readonly nats: string;
-  readonly ports: ReadonlyMap<string, number>;
+/** A shell with job control, as in a terminal. Its jobs are killed when it ends. */
+class Shell {
+  readonly #input: NodeJS.WritableStream;
+  readonly #shell: OpenCommand;
+  #lines = 0;
+
+  constructor(t: TestContext, cwd: string) {
+    const child = spawn("bash", [], { cwd, env: { ...childEnvironment(), NODE: process.execPath, DRUMLINE } });
+    this.#input = child.stdin;
+    this.#shell = new OpenCommand(child);
+    this.#input.write("exec 2>&1; set -m; trap 'kill -9 $(jobs -p)' EXIT\n");
+    t.after(async () => {
+      this.#input.end();
+      await this.#shell.exited;
+    });
+  }
+
+  /** Types a line that must succeed, and print what its comment says. What jobs print goes to `log`. */
+  async type(line: string, log: string): Promise<string> {
+    const direct = line
+      .replace(/^node /, '"$NODE" ')
+      .replace(/^npx drumline /, '"$NODE" "$DRUMLINE" ')
+      .replace(/ &$/, () => ` >>"${log}" 2>&1 &`);
+    const mark = `line ${++this.#lines}`;
+    this.#input.write(`echo "${mark} begins"\n${direct}\necho "${mark} ends with $?"\n`);
+    const pattern = new RegExp(`${mark} begins\n(.*)${mark} ends with (\\d+)\n`, "s");
+    const [, output = "", code] = await untilPrinted(this.#shell, pattern);
+    assert.equal(code, "0", `${line}\n${output}`);
+    assert.equal(output.trim(), printedBy(line) ?? output.trim(), line);
+    return output;
+  }
 }
 
-test("manual steps with drumline broker", async (t) => {
-  const [brokerPort = 0] = await freePortTriples(1);
-  await walkThrough(t, { brokerPort, nats: `nats://127.0.0.1:${brokerPort}` });
+test("the lines of the README work in their order, with drumline broker", async (t) => {
+  const [port = 0] = await freePortTriples(1);
+  await walkThrough(t, port, (line) => line.replace("drumline broker", `drumline broker --port ${port}`));
 });
 
-test("manual steps with nats-server", { skip: skipWithoutNatsServer() }, async (t) => {
+test("the lines of the README work with nats-server", { skip: skipWithoutNatsServer() }, async (t) => {
   const server = await startNatsServer();
   t.after(() => server.stop());
-  await walkThrough(t, { brokerPort: undefined, nats: `nats://127.0.0.1:${server.port}` });
+  await walkThrough(t, server.port, (line) => line.replace(/^npx drumline broker &$| && kill %\?broker/, ""));
 });
 
-/** The lines of the section's code blocks, without comments: the kill, and the `drumline` commands around it. */
-function pageCommands(): { readonly before: string[]; readonly kill: string; readonly after: string[] } {
-  const text = readFileSync(join(ROOT, "README.md"), "utf8");
-  const section = text.split("\n## Masters, hosts and a repair\n")[1]?.split("\n## ")[0] ?? "";
-  const [before = "", kill = "", after = ""] = section.split(/^(kill .*)$/m);
-  const commandsIn = (part: string): string[] =>
-    [...part.matchAll(/^npx drumline ([^#&\n]+)/gm)].map((match) => (match[1] ?? "").trim());
-  return { before: commandsIn(before), kill, after: commandsIn(after) };
+/** A project that has the package, and the two files of the README. */
+async function createProject(): Promise<string> {
+  const project = await tempDir();
+  mkdirSync(join(project, "node_modules"));
+  symlinkSync(ROOT, join(project, "node_modules", "drumline"));
+  const [account = "", bank = ""] = blocksOf("README.md", OBJECT, "js");
+  writeFileSync(join(project, "account.mjs"), account);
+  writeFileSync(join(project, "bank.mjs"), bank);
+  return project;
 }
 
-async function placesOf(words: readonly string[], rest: Omit<Places, "ports">): Promise<Places> {
-  const named = [...new Set(words.flatMap((line) => line.match(/\b7\d\d0\b/g) ?? []))];
+/** The lines of the README, with a free port for each of its own. */
+async function readLines(natsPort: number): Promise<string[]> {
+  const lines = [...linesOf("README.md", OBJECT), ...linesOf("README.md", CLUSTER)];
+  const named = [...new Set(lines.flatMap((line) => line.match(/\b7\d\d0\b/g) ?? []))];
   const free = await freePortTriples(named.length);
-  return { ...rest, ports: new Map(named.map((port, i) => [port, free[i] ?? 0])) };
+  return lines.map((line) =>
+    line
+      .replaceAll(/\b7\d\d0\b/g, (port) => String(free[named.indexOf(port)]))
+      .replace("drumline init", `drumline init --nats nats://127.0.0.1:${natsPort}`),
+  );
 }
 
-function adapted(words: string, { brokerPort, nats, ports }: Places): string {
-  const moved = words.replaceAll(/\b7\d\d0\b/g, (port) => String(ports.get(port) ?? port));
-  if (words.startsWith("init ")) return `${moved} --nats ${nats}`;
-  return words === "broker" ? `broker --port ${brokerPort}` : moved;
-}
-
-async function walkThrough(t: TestContext, rest: Omit<Places, "ports">): Promise<void> {
+async function walkThrough(t: TestContext, natsPort: number, adapt: (line: string) => string): Promise<void> {
   const limit = limitOf(t);
-  const cwd = await tempDir();
-  const terminals = new Terminals(cwd);
-  t.after(() => terminals.close());
-  const { before, kill, after } = pageCommands();
-  const places = await placesOf(before, rest);
-  const open = new Map<string, OpenCommand>();
-  for (const words of before) {
-    if (words === "broker" && places.brokerPort === undefined) continue;
-    const typed = adapted(words, places);
-    if (/^(broker|master|nodehost)\b/.test(words)) {
-      const command = terminals.open(typed);
-      open.set(words, command);
-      await command.ready(limit);
-    } else if (words === "status") await awaitHosts(terminals, limit);
-    else await typeIn(terminals, typed);
+  const project = await createProject();
+  const log = join(await tempDir(), "jobs.log");
+  const shell = new Shell(t, project);
+  // Waits where the README says to wait, and checks what it says will happen.
+  const terminals = new Terminals(join(project, "cluster"));
+  const lines = (await readLines(natsPort)).map(adapt).filter((line) => line !== "");
+  const wordsOf = (part: string): string => lines.find((line) => line.includes(part)) ?? assert.fail(part);
+  const outputs = new Map<string, string>();
+  let dead = "";
+  for (const line of lines) {
+    if (line === "npx drumline status") {
+      await awaitHosts(terminals, limit);
+      await refusesSecondInit(terminals, wordsOf("drumline init").replace("npx drumline ", ""));
+    }
+    if (line.startsWith("kill -9 ")) {
+      const port = /--ports (\d+)/.exec(wordsOf("--data data/h1"))?.[1] ?? "";
+      dead = await checkRepair(terminals, limit, port, () => shell.type(line, log));
+    } else outputs.set(line, await shell.type(line, log));
   }
-  const isOpen = (verb: string): number => [...open.keys()].filter((words) => words.startsWith(verb)).length;
-  assert.deepEqual([isOpen("master"), isOpen("nodehost")], [3, 4]);
-  await refusesSecondInit(terminals, before, places);
+  assert.match(outputs.get(wordsOf("host list")) ?? "", new RegExp(`${dead.slice(0, 8)} +down`));
+  assert.match(outputs.get(wordsOf("op list")) ?? "", /replace +done/);
+  assert.equal(await shell.type("jobs -p", log), "", "no process is left");
+  assert.deepEqual(readdirSync(project).sort(), ["account.mjs", "bank.mjs", "node_modules"]);
+}
 
+/** Lets `kill` end the host with this port, and waits until its replicas are replaced. Resolves to its id. */
+async function checkRepair(
+  terminals: Terminals,
+  limit: Limit,
+  port: string,
+  kill: () => Promise<unknown>,
+): Promise<string> {
   await limit.until("all shards healthy", () => isHealthy(terminals), TYPED);
   const { hosts } = await asked<Hosts>(terminals, "host list");
-  const dead = hosts.find(({ raftAddress }) => raftAddress.endsWith(`:${places.ports.get("7500")}`))?.hostId ?? "";
+  const dead = hosts.find(({ raftAddress }) => raftAddress.endsWith(`:${port}`))?.hostId ?? "";
   const placed = (await asked<Shards>(terminals, "shard list")).shards;
   const lost = placed.filter(({ replicas }) => replicas.some(({ hostId }) => hostId === dead));
   assert.ok(lost.length > 0, "the host has replicas");
-  execFileSync("sh", ["-c", kill], { cwd });
+  await kill();
   assert.equal(await typeIn(terminals, "kv get 1 greeting"), "hello\n");
   await typeIn(terminals, "kv put 1 later world");
   await limit.until("status shows the host down", async () => /1 down/.test(await typeIn(terminals, "status")), TYPED);
   await limit.until("all shards healthy again", () => isHealthy(terminals), TYPED);
-  const answers = new Map<string, string>();
-  for (const words of after) answers.set(words, await typeIn(terminals, adapted(words, places)));
-  assert.equal(answers.get("kv get 1 greeting"), "hello\n");
-  assert.match(answers.get("host list") ?? "", new RegExp(`${dead.slice(0, 8)} +down`));
-  assert.match(answers.get("op list --all") ?? "", /replace +done/);
   const { operations } = await asked<Operations>(terminals, "op list --all");
   for (const { shardId } of lost) {
     assert.ok(operations.some((operation) => operation.kind === "replace" && operation.shardId === shardId));
@@ -118,12 +157,7 @@ async function walkThrough(t: TestContext, rest: Omit<Places, "ports">): Promise
     assert.ok(!shard.replicas.some((replica) => replica.hostId === dead), `shard ${shard.shardId} is still on ${dead}`);
   }
   assert.equal(await typeIn(terminals, "kv get 1 later"), "world\n");
-
-  for (const command of [...open.values()].reverse()) {
-    if (!command.running) continue;
-    command.signal("SIGTERM");
-    assert.equal(await command.exited, 0, command.output);
-  }
+  return dead;
 }
 
 /** Runs a command that must exit with code 0; resolves to its stdout. */
@@ -149,9 +183,8 @@ async function awaitHosts(terminals: Terminals, limit: Limit): Promise<void> {
   );
 }
 
-async function refusesSecondInit(terminals: Terminals, before: readonly string[], places: Places): Promise<void> {
-  const init = before.find((words) => words.startsWith("init ")) ?? "";
-  const { code, stderr } = await terminals.run(adapted(init, places));
+async function refusesSecondInit(terminals: Terminals, init: string): Promise<void> {
+  const { code, stderr } = await terminals.run(init);
   assert.equal(code, 1);
   assert.match(stderr, /^drumline: DL_ERR_FILE_EXISTS: .*\ntry: /);
 }

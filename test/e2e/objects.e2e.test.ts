@@ -1,5 +1,5 @@
 /**
- * The first programs of README.md in an empty directory, with real processes: define, `drumline dev`, call, change the
+ * The first programs of the manual in an empty directory, with real processes: define, `drumline dev`, call, change the
  * file, export. Money is moved between accounts while a host is killed; none of it may get lost or appear twice.
  */
 import assert from "node:assert/strict";
@@ -19,10 +19,19 @@ const KILLS = 1;
 /** Transfers of each client between two kills. */
 const TRANSFERS = 10;
 
-/** The object of README.md, and the program that calls it. */
-const [MODULE = "", PROGRAM = ""] = [...readFileSync(join(ROOT, "README.md"), "utf8").matchAll(/```js\n([^`]*)```/g)]
-  .map(([, code = ""]) => code)
-  .filter((code) => code.includes("drumline/objects"));
+const WITHDRAW = `commands: {
+  withdraw({ state }, amount) {
+    if (amount > state.balance) throw new Refusal("insufficient");
+    return (state.balance -= amount);
+  },`;
+
+/** The object of README.md with a further command, and the program that calls it. */
+const MODULE = firstProgramOf("README.md").replace("commands: {", WITHDRAW);
+const PROGRAM = firstProgramOf("docs/objects/developing.md");
+
+function firstProgramOf(page: string): string {
+  return /```js\n([^`]*)```/.exec(readFileSync(join(ROOT, page), "utf8"))?.[1] ?? "";
+}
 
 interface State {
   readonly balance: number;
@@ -65,7 +74,7 @@ test("objects defined in an empty directory keep every amount while their hosts 
   writeFileSync(program, PROGRAM.replace(/"127\.[^"]*"/, JSON.stringify(hosts)));
   assert.deepEqual(await runProgram([program], { cwd: directory, stallMs: HANG_MS }), {
     code: 0,
-    lines: ["70"],
+    lines: ["100"],
     errors: "",
   });
   const drumline = await connect(hosts, { timeoutMs: HANG_MS });
@@ -128,11 +137,11 @@ async function moveToAnotherKeyspace(ready: DevEvent | undefined, cwd: string): 
   assert.equal(statSync(join(cwd, "all.jsonl")).mode & 0o777, 0o600);
   assert.equal(await run("object import second all.jsonl"), "imported 9 objects into keyspace second");
   const post = { method: "POST", headers: { "content-type": "application/json", origin: ORIGIN }, body: "[1]" };
-  assert.equal(await (await fetch(`${http.replace(/main$/, "second")}/account/alice/deposit`, post)).json(), 71);
+  assert.equal(await (await fetch(`${http.replace(/main$/, "second")}/account/alice/deposit`, post)).json(), 101);
   assert.match(await run("object import second all.jsonl"), /^imported 0 objects.*9 exist already/);
   assert.match(
     await run("object export second"),
-    /^{"type":"account","key":"alice","version":1,"state":{"balance":71}}$/m,
+    /^{"type":"account","key":"alice","version":1,"state":{"balance":101}}$/m,
   );
   assert.match(await run("object status second"), /^ *5 +9 +0 +0 +0 +account: code 1, states up to 1$/m);
 }

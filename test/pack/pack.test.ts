@@ -164,24 +164,24 @@ test("the first object of the README keeps a deposit through kill -9, and refuse
   const reader = await Reader.begin(t, tarball);
   const section = "The first object";
   const program = blocksOf("README.md", section, "js")[1] ?? "";
-  assert.equal(program.split("\n").filter((line) => line !== "").length, 5);
-  reader.save("bank.mjs", program);
-  const [start = "", status = "", second = "", kill = "", again = "", ...more] = linesOf("README.md", section);
-  assert.deepEqual([printedBy(start), printedBy(again), more], ["100", "200", []]);
+  const [start = "", again = ""] = linesOf("README.md", section);
+  assert.deepEqual([printedBy(start), printedBy(again)], ["100", "200"]);
 
+  // Without `close`, the program goes on running.
+  reader.save("bank.mjs", program.replace("await drumline.close();", ""));
   const first = reader.start(start);
   await untilPrinted(first, /\n/);
-  assert.match(await reader.type(status), /hosts +1 up/);
-  const refused = reader.start(second);
+  assert.match(await reader.type("npx drumline status --master ./data"), /hosts +1 up/);
+  const refused = reader.start(start);
   assert.equal(await refused.exited, 1);
   assert.match(refused.output, /another process uses this directory: \S+data is used by process \d+/);
   assert.ok(first.running);
-  await reader.type(kill);
+  await reader.type("kill -9 $(cat data/LOCK)");
   await first.exited;
   assert.equal(first.output, "100\n");
 
   // With `close` at its end, the program must end by itself.
-  reader.save("bank.mjs", `${program}await drumline.close();\n`);
+  reader.save("bank.mjs", program);
   await reader.type(again);
 });
 

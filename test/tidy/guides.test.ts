@@ -1,4 +1,4 @@
-/** Checks that the code in the guides compiles against the package, and that README.md names each page. */
+/** Checks that the code in the guides compiles against the package, and that the index names each page. */
 import assert from "node:assert/strict";
 import { mkdtempSync, rmSync, writeFileSync } from "node:fs";
 import { tmpdir } from "node:os";
@@ -8,7 +8,7 @@ import { fileURLToPath } from "node:url";
 import ts from "typescript";
 import { ROOT, read, textFiles } from "./scan.js";
 
-const guides = textFiles().filter((path) => /^docs\/(guide\/.*|objects)\.md$/.test(path));
+const guides = textFiles().filter((path) => /^docs\/(start|objects|shards|operate)\/.*\.md$/.test(path));
 
 /** Files that the guides expect in the reader's own program. */
 const READERS = {
@@ -34,7 +34,7 @@ export const Room = defineObject("room", {
   collections: { messages: collection<{ text: string }>({ follow: true }) },
   commands: {},
 });`,
-  "order.ts": `export { Order } from "./docs-guide-effects-md-0.js";`,
+  "order.ts": `export { Order } from "./docs-objects-effects-md-0.js";`,
   "your-app.ts": `import type { App } from "drumline";
 export declare const app: App;`,
   "your-machine.ts": `import type { StateMachine } from "drumline";
@@ -56,7 +56,7 @@ test("the code of the guides compiles", () => {
         return file;
       }),
     );
-    assert.ok(files.length >= guides.length - 1, `${files.length} blocks`);
+    assert.ok(files.length > 20, `${files.length} blocks`);
     const program = ts.createProgram(files, {
       strict: true,
       noEmit: true,
@@ -89,9 +89,13 @@ test("the code of the guides compiles", () => {
   }
 });
 
-test("README.md links to every page of docs/", () => {
-  const pages = textFiles().filter((path) => /^docs\/.*\.md$/.test(path));
+test("the index links to every page of docs/", () => {
+  // The generated reference of the API has an index of its own.
+  const pages = textFiles().filter((path) => /^docs\/(?!README|reference\/api\/(?!README)).*\.md$/.test(path));
   assert.ok(pages.length > guides.length);
-  const list = read("README.md");
-  for (const path of pages) assert.ok(list.includes(`(${path})`), path);
+  const index = read("docs/README.md");
+  assert.deepEqual(
+    pages.filter((path) => !index.includes(`(${path.slice("docs/".length)})`)),
+    [],
+  );
 });
