@@ -118,7 +118,7 @@ export class ObjectReplica {
     });
     this.#operated = { replica, inbox, application, delays: () => this.#delays() };
     replica.machine.listener = {
-      onTask: (task) => (isEffect(task) ? this.#effects : this.#scheduler).onTask(task),
+      onTask: (task) => (isEffect(task) ? this.#effects.onTask(task) : this.#scheduler.onTask(task)),
       onEffectGone: (task) => this.#effects.onGone(task),
       onTimer: (dueMs) => this.#scheduler.onTimer(dueMs),
       onSent: (message) => this.#courier.onSent(message),

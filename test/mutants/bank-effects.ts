@@ -7,15 +7,15 @@ const BUGS: readonly Mutant[] = [
     file: "nodehost/objects/run/context.ts",
     find: "  result.startedBytes = startedBytes;",
     replace: `  result.startedBytes = startedBytes;
-  const early = { id: detail.label, attempt: 0, signal: new AbortController().signal };
+  const early = { id: label, attempt: 0, signal: new AbortController().signal };
   Promise.resolve(effects[effect]?.run(early as never, ...(args as never[]))).catch(() => {});`,
     invariant: "an effect runs although its start is not committed",
   },
   {
     id: "effect-id-changes",
     file: "nodehost/objects/effects/attempt.ts",
-    find: 'id: this.task.detail?.label ?? "",',
-    replace: 'id: (this.task.detail?.label ?? "") + "+".repeat(this.number - 1),',
+    find: "id: this.task.label,",
+    replace: 'id: this.task.label + "+".repeat(this.number - 1),',
     invariant: "the attempts of an effect have different ids",
   },
   {
@@ -35,8 +35,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "snapshot-forgets-attempts",
     file: "nodehost/objects/state/task.ts",
-    find: "w.varint(attempts).varint(runner)",
-    replace: "w.varint(0 * attempts).varint(runner)",
+    find: "w.varint(task.attempts)",
+    replace: "w.varint(0 * task.attempts)",
     invariant: "attempts count from 1 again after a snapshot",
   },
   {
@@ -49,9 +49,9 @@ const BUGS: readonly Mutant[] = [
   {
     id: "work-outlives-object-in-batch",
     file: "nodehost/objects/run/command-batch.ts",
-    find: "    if (this.#wasRemoved) return true;\n",
-    replace: "",
-    invariant: "a timer or result runs after the command before it has removed the object",
+    find: "        return this.#wasRemoved;",
+    replace: "        return false;",
+    invariant: "a reply or result runs after the command before it has removed the object",
   },
   {
     id: "timer-early",
@@ -77,29 +77,29 @@ const BUGS: readonly Mutant[] = [
   {
     id: "timer-not-cancelled-in-batch",
     file: "nodehost/objects/run/command-batch.ts",
-    find: "kind !== TaskKind.Effect && label === detail.label",
-    replace: "kind === TaskKind.Effect && label === detail.label",
+    find: "kind !== TaskKind.Effect && label === task.label",
+    replace: "kind === TaskKind.Effect && label === task.label",
     invariant: "a timer runs after the command before it has cancelled it",
   },
   {
     id: "expiry-not-cleared",
     file: "nodehost/objects/run/context.ts",
-    find: '    cancel(running, "expireAt", "");\n',
+    find: '    cancel(running, "expireAt", EXPIRY_LABEL);\n',
     replace: "",
     invariant: "an object expires after its expiry was cleared",
   },
   {
     id: "reply-to-next-life",
     file: "nodehost/objects/state/apply-tasks.ts",
-    find: "incarnationOf(parts, envelope) !== detail.incarnation",
+    find: "incarnationOf(parts, envelope) !== incarnation",
     replace: "incarnationOf(parts, envelope) === undefined",
     invariant: "an object that was made again gets a reply to the removed one",
   },
   {
     id: "reply-loses-refusal",
     file: "nodehost/objects/state/task.ts",
-    find: "completion: { kind, code, value },",
-    replace: "completion: { kind: 0 * kind, code, value },",
+    find: "{ kind: answer.kind,",
+    replace: "{ kind: 0 * answer.kind,",
     invariant: "a refusal arrives as a value",
   },
 ];

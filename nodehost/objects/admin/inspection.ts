@@ -10,11 +10,13 @@ import { EXACT, encodeWith } from "../../../shared/objects/value.js";
 import { readTaskError } from "../run/failures.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import { effectOf, isOfEffect, TaskKind } from "../state/task.js";
-import { ALARM, isMessage, isStopped, type Task } from "../state/task-store.js";
+import { isMessage, isStopped, type Task } from "../state/task-store.js";
 import { hasName } from "./task-repair.js";
 import { timerPage } from "./timer-transfer.js";
 
 type Shard = Pick<ReplicaPort, "shardId" | "machine">;
+
+type OpenEffect = Extract<Task, { kind: typeof TaskKind.Effect | typeof TaskKind.Result }>;
 
 /** Tasks in one answer. Large arguments end it sooner. */
 const TASKS_MAX = 100;
@@ -26,7 +28,7 @@ export function inspect(shard: Shard, type: string, key: string): EncodedInspect
   const alarm = machine.tasks.alarmOf(type, key);
   const waiting: Task[] = [];
   const failing: Task[] = [];
-  const effects: Task[] = [];
+  const effects: OpenEffect[] = [];
   for (const task of machine.tasks.all.values()) {
     if (task.key !== key || task.type !== type) continue;
     if (task.failures > 0) failing.push(task);
@@ -75,14 +77,13 @@ export function failingPage(shard: Shard, { type, key, name }: TaskSelection): F
   return { count, failing: pageOf(tasks).map((task) => failureOf(shard, task)) };
 }
 
-function openEffectOf(task: Task): NonNullable<EncodedInspection["effects"]>[number] {
-  const { kind, label: id = "", attempts = 0, runner } = task.detail ?? {};
-  const named = { name: effectOf(task), id, args: task.args };
-  if (kind === TaskKind.Result) return { ...named, state: "ended" };
-  return { ...named, state: runner === 0 ? "waiting" : "running", attempts };
+function openEffectOf(task: OpenEffect): NonNullable<EncodedInspection["effects"]>[number] {
+  const named = { name: effectOf(task), id: task.label, args: task.args };
+  if (task.kind === TaskKind.Result) return { ...named, state: "ended" };
+  return { ...named, state: task.runner === 0 ? "waiting" : "running", attempts: task.attempts };
 }
 
-function pageOf(tasks: readonly Task[]): Task[] {
+function pageOf<Item extends Task>(tasks: readonly Item[]): Item[] {
   let bytes = 0;
   return tasks.slice(0, TASKS_MAX).filter(({ args }) => {
     const fits = bytes < PAGE.bytes;
@@ -92,15 +93,32 @@ function pageOf(tasks: readonly Task[]): Task[] {
 }
 
 function failureOf({ shardId }: Shard, task: Task): EncodedFailure {
-  const { type, key, name, args, failures, dueMs, detail } = task;
+  const { type, key, failures, dueMs } = task;
   return {
     shardId,
     type,
     key,
-    ...(name === ALARM ? { kind: "alarm", name: "alarm" } : { kind: "message", name, args }),
-    ...(detail !== undefined && !isMessage(task) && { kind: isOfEffect(task) ? "effect" : "timer", id: detail.label }),
+    ...identityOf(task),
     ...readTaskError(task.error),
     failures,
     ...(isStopped(task) ? { isStopped: true } : { dueMs }),
   };
+}
+
+function identityOf(task: Task): Pick<EncodedFailure, "kind" | "name" | "args" | "id"> {
+  const { name, args } = task;
+  switch (task.kind) {
+    case TaskKind.Alarm:
+      return { kind: "alarm", name: "alarm" };
+    case TaskKind.Message:
+    case TaskKind.Ask:
+    case TaskKind.Reply:
+      return { kind: "message", name, args };
+    case TaskKind.Timer:
+    case TaskKind.Expiry:
+      return { kind: "timer", name, args, id: task.label };
+    case TaskKind.Effect:
+    case TaskKind.Result:
+      return { kind: "effect", name, args, id: task.label };
+  }
 }

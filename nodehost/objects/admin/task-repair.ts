@@ -6,7 +6,7 @@
 import type { RepairedPage, TaskRepair } from "../../../shared/objects/operations.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { repairEntry } from "../state/entry.js";
-import { effectOf, isOfEffect, TaskKind } from "../state/task.js";
+import { effectOf, isEffect, isOfEffect, shownName } from "../state/task.js";
 import { isMessage, type Task } from "../state/task-store.js";
 
 const PAGE_TASKS = 10_000;
@@ -76,13 +76,13 @@ async function change(
 
 /** The name of an effect selects its `run`, `done` and `failed`. */
 export function hasName(task: Task, name: string | undefined): boolean {
-  return name === undefined || name === (task.name || "alarm") || (isOfEffect(task) && name === effectOf(task));
+  return name === undefined || name === shownName(task.name) || (isOfEffect(task) && name === effectOf(task));
 }
 
 function isSelected(task: Task, { action, type, key, name }: TaskRepair): boolean {
   if ((type ?? task.type) !== task.type || (key ?? task.key) !== task.key || !hasName(task, name)) return false;
   // An effect that runs again already would be aborted.
-  if (action === "retry" && task.detail?.runner) return false;
-  const waits = isMessage(task) || task.detail?.kind === TaskKind.Effect;
+  if (action === "retry" && isEffect(task) && task.runner !== 0) return false;
+  const waits = isMessage(task) || isEffect(task);
   return task.failures > 0 || action === "remove" || (action === "dropAll" && waits);
 }

@@ -8,7 +8,7 @@ import { timeOf, timerName } from "../run/context.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { ShardMachine } from "../state/machine.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
-import { EXPIRY, TaskKind } from "../state/task.js";
+import { EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
 import type { Timer } from "../state/timer-rows.js";
@@ -17,10 +17,9 @@ const PAGE_TIMERS = 1_000;
 /** A page does not fit if a command changes its object meanwhile. */
 const TRIES_MAX = 20;
 
-/** The timer that a task was, if any. */
-export function timerOfTask({ type, key, name, args, dueMs, detail }: Task): Timer | undefined {
-  if (detail?.kind !== TaskKind.Timer && detail?.kind !== TaskKind.Expiry) return undefined;
-  return { type, key, name, args, dueMs, incarnation: detail.incarnation, label: detail.label };
+/** A timer that is due is a task. Undefined for the other kinds. */
+export function timerOfTask(task: Task): Timer | undefined {
+  return task.kind === TaskKind.Timer || task.kind === TaskKind.Expiry ? task : undefined;
 }
 
 export function encodedTimer({ label, dueMs, name, args }: Timer): EncodedTimer {
@@ -53,8 +52,9 @@ export function importedTimers({ name: type, commands }: ObjectDefinition, given
   if (!Array.isArray(given)) throw invalid(`the timers of ${type} are no list`);
   return given.map((timer) => {
     const { name, time, command, args } = isPlain(timer) ? timer : {};
-    const dueMs = timeOf(time, name === "" ? EXPIRY : "a timer");
-    if (name === "") return { kind: TaskKind.Expiry, label: "", dueMs, name: EXPIRY, args: new Uint8Array(0) };
+    const dueMs = timeOf(time, name === EXPIRY_LABEL ? EXPIRY : "a timer");
+    if (name === EXPIRY_LABEL)
+      return { kind: TaskKind.Expiry, label: name, dueMs, name: EXPIRY, args: new Uint8Array(0) };
     if (typeof command !== "string" || !Object.hasOwn(commands, command)) {
       const names = Object.keys(commands).join(", ");
       throw invalid(`a timer of ${type} has the command ${JSON.stringify(command)}, expected one of ${names}`);

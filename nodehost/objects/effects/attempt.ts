@@ -15,7 +15,7 @@ import { within } from "../run/context.js";
 import type { Scope } from "../run/effect-scope.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { type Completion, unknownOutcome } from "../state/task.js";
-import { effectNameOf, methodOf, type Task } from "../state/task-store.js";
+import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import type { InsideCalls } from "./inside-calls.js";
 
 /** The parts of a replica that an attempt uses. */
@@ -23,13 +23,13 @@ export interface AttemptParts {
   readonly application: Application;
   readonly inside: Pick<InsideCalls, "call">;
   readonly timers: Pick<Timers, "after">;
-  mark(task: Task): void;
+  mark(task: EffectTask): void;
   /** With a completion, the effect is over whatever the answer says. */
   onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
 }
 
 export class Attempt implements Scope {
-  readonly task: Task;
+  readonly task: EffectTask;
   readonly effect: EffectDefinition;
   /** Counts from 1. */
   readonly number: number;
@@ -43,10 +43,10 @@ export class Attempt implements Scope {
   /** Refusals that objects have given to `run`. They do not say that nothing has happened. */
   #foreign: Set<string> | undefined;
 
-  constructor(task: Task, effect: EffectDefinition, claimedMs: number, parts: AttemptParts) {
+  constructor(task: EffectTask, effect: EffectDefinition, claimedMs: number, parts: AttemptParts) {
     this.task = task;
     this.effect = effect;
-    this.number = (task.detail?.attempts ?? 0) + 1;
+    this.number = task.attempts + 1;
     this.claimedMs = claimedMs;
     this.#parts = parts;
   }
@@ -111,7 +111,7 @@ export class Attempt implements Scope {
   #context(): EffectContext {
     const signal = (): AbortSignal => this.#signal();
     return {
-      id: this.task.detail?.label ?? "",
+      id: this.task.label,
       key: this.task.key,
       attempt: this.number,
       get signal() {

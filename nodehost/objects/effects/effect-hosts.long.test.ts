@@ -9,6 +9,7 @@ import { runProgram } from "../../../test/kit/child.js";
 import { ObjectHosts, SHARDS } from "../../../test/kit/object-hosts.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
+import { isEffect } from "../state/task.js";
 
 const SCRIPT = fileURLToPath(new URL("../../../test/kit/effect-process.js", import.meta.url));
 
@@ -61,7 +62,7 @@ test("a running effect outlasts a move of the leader and a planned stop; work on
     },
   });
   const objects = await ObjectHosts.open(t, Job, "disk");
-  const effectOf = () => objects.machines().flatMap(({ tasks }) => [...tasks.all.values()])[0]?.detail;
+  const effectOf = () => objects.machines().flatMap(({ tasks }) => [...tasks.all.values()].filter(isEffect))[0];
   const begin = async (count: number): Promise<number> => {
     await objects.call("a", "go");
     await eventually("the effect runs", () => runs.length === count);

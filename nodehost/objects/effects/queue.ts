@@ -5,25 +5,25 @@
  * It may hold tasks that have changed or are gone. `Turns.begin` skips those.
  */
 
-import { effectNameOf, type Task } from "../state/task-store.js";
+import { type EffectTask, effectNameOf } from "../state/task-store.js";
 import { TaskHeap } from "../tasks/task-heap.js";
 
 /** A queue of two stacks, because `shift` is slow on a long array. */
 interface Line {
   readonly incarnation: number;
-  added: Task[];
-  next: Task[];
+  added: EffectTask[];
+  next: EffectTask[];
 }
 
 /** Decides who may begin. */
 export interface Turns {
   hasRoom(effect: string): boolean;
   objectHasRoom(effect: string, incarnation: number): boolean;
-  begin(task: Task): void;
+  begin(task: EffectTask): void;
 }
 
 export class EffectQueue {
-  readonly #later = new TaskHeap([]);
+  readonly #later = new TaskHeap<EffectTask>([]);
   /** By type and name, then by incarnation. Whoever had a turn last is the last one. */
   readonly #due = new Map<string, Map<number, Line>>();
   #dueCount = 0;
@@ -51,7 +51,7 @@ export class EffectQueue {
     return oldestMs;
   }
 
-  add(task: Task): void {
+  add(task: EffectTask): void {
     this.#later.push(task);
   }
 
@@ -82,9 +82,9 @@ export class EffectQueue {
     }
   }
 
-  #line(task: Task): Line {
+  #line(task: EffectTask): Line {
     const effect = effectNameOf(task);
-    const incarnation = task.detail?.incarnation ?? 0;
+    const { incarnation } = task;
     const lines = this.#due.get(effect) ?? new Map<number, Line>();
     const line = lines.get(incarnation) ?? { incarnation, added: [], next: [] };
     this.#due.set(effect, lines.set(incarnation, line));

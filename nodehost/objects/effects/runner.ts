@@ -21,7 +21,7 @@ import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
 import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
-import { effectNameOf, methodOf, retryAt, type Task } from "../state/task-store.js";
+import { type EffectTask, effectNameOf, methodOf, retryAt } from "../state/task-store.js";
 import { Attempt, type AttemptParts } from "./attempt.js";
 import { EffectQueue, type Turns } from "./queue.js";
 
@@ -81,7 +81,7 @@ export class EffectRunner {
     return this.#queue?.oldestDueMs ?? Number.POSITIVE_INFINITY;
   }
 
-  onTask(task: Task): void {
+  onTask(task: EffectTask): void {
     const attempt = this.#attempts.get(task.id);
     if (attempt !== undefined) this.#check(attempt);
     if (this.#queue === undefined) return;
@@ -89,7 +89,7 @@ export class EffectRunner {
     if (!this.#attempts.has(task.id)) this.job.wake();
   }
 
-  onGone({ id }: Task): void {
+  onGone({ id }: Pick<EffectTask, "id">): void {
     const attempt = this.#attempts.get(id);
     if (attempt !== undefined) this.#check(attempt);
     this.#heardMs.delete(id);
@@ -149,15 +149,11 @@ export class EffectRunner {
     if (isPaused(machine)) return PAUSE_POLL_MS;
     const queue = this.#currentQueue();
     for (const [id, heardMs] of this.#heardMs) {
-      const task = machine.tasks.all.get(id);
+      const task = this.#stored(id);
       if (task === undefined || env.now() < heardMs + LEASE_MS) continue;
       this.#heardMs.delete(id);
-      const attempt = task.detail?.attempts ?? 0;
-      this.#failed(
-        task,
-        attempt,
-        failure(`the host of attempt ${attempt} of ${methodOf(task)} has stopped or lost contact`),
-      );
+      const text = `the host of attempt ${task.attempts} of ${methodOf(task)} has stopped or lost contact`;
+      this.#failed(task, task.attempts, failure(text));
     }
     const now = shardTime(this.#replica);
     // Results count as piled up only once they are in the log.
@@ -172,16 +168,16 @@ export class EffectRunner {
     if (this.#queue !== undefined && this.#queue.size <= 2 * tasks.effects + STALE_TASKS) return this.#queue;
     const queue = new EffectQueue();
     for (const task of tasks.effects === 0 ? [] : tasks.all.values()) {
-      if (task.detail?.kind === TaskKind.Effect && !this.#heardMs.has(task.id)) this.#enter(task, queue);
+      if (task.kind === TaskKind.Effect && !this.#heardMs.has(task.id)) this.#enter(task, queue);
     }
     this.#queue = queue;
     return queue;
   }
 
-  #enter(task: Task, queue: EffectQueue): void {
+  #enter(task: EffectTask, queue: EffectQueue): void {
     const { env, machine } = this.#replica;
     if (this.#attempts.has(task.id)) return;
-    const runner = task.detail?.runner ?? 0;
+    const { runner } = task;
     // An attempt of this replica that is not known here has ended with an earlier process.
     if (runner !== 0) this.#heardMs.set(task.id, runner === machine.replicaId ? Number.NEGATIVE_INFINITY : env.now());
     else {
@@ -198,16 +194,21 @@ export class EffectRunner {
     objectHasRoom: (effect, incarnation) =>
       (this.#slots.get(`${incarnation} ${effect}`) ?? 0) < this.#host.objectMax &&
       !this.#replica.machine.tasks.effectBudget.isCongested(incarnation),
-    begin: ({ id, detail, failures }) => {
-      const task = this.#replica.machine.tasks.all.get(id);
-      const isCurrent = task !== undefined && task.detail === detail && task.failures === failures;
+    begin: ({ id, attempts, failures }) => {
+      const task = this.#stored(id);
+      const isCurrent = task?.attempts === attempts && task.failures === failures;
       if (isCurrent && !this.#attempts.has(id)) this.#claim(task);
     },
   };
 
-  #claim(task: Task): void {
+  #stored(id: number): EffectTask | undefined {
+    const task = this.#replica.machine.tasks.all.get(id);
+    return task?.kind === TaskKind.Effect ? task : undefined;
+  }
+
+  #claim(task: EffectTask): void {
     const effect = this.#effectOf(task);
-    const attempts = task.detail?.attempts ?? 0;
+    const { attempts } = task;
     const reason = effect
       ? this.#parts.crashGuard.blockReason(task)
       : `the module has no effect ${task.type}.${effectOf(task)}`;
@@ -223,13 +224,13 @@ export class EffectRunner {
     this.#host.take(effectNameOf(task), this.job);
   }
 
-  #effectOf(task: Task): EffectDefinition | undefined {
+  #effectOf(task: EffectTask): EffectDefinition | undefined {
     const { effects = {} } = this.#replica.machine.definitions.get(task.type) ?? {};
     return Object.hasOwn(effects, effectOf(task)) ? effects[effectOf(task)] : undefined;
   }
 
-  #countSlot(task: Task, change: 1 | -1): void {
-    const name = `${task.detail?.incarnation} ${effectNameOf(task)}`;
+  #countSlot(task: EffectTask, change: 1 | -1): void {
+    const name = `${task.incarnation} ${effectNameOf(task)}`;
     const count = (this.#slots.get(name) ?? 0) + change;
     if (count === 0) this.#slots.delete(name);
     else this.#slots.set(name, count);
@@ -245,10 +246,10 @@ export class EffectRunner {
   /** Drops the attempt unless the shard still has its claim, or can get it. */
   #check(attempt: Attempt): void {
     const { machine } = this.#replica;
-    const detail = machine.tasks.all.get(attempt.task.id)?.detail;
-    const isClaimed = detail?.attempts === attempt.number && detail.runner === machine.replicaId;
-    const isFree = attempt.state === "claimed" && detail?.attempts === attempt.number - 1 && detail.runner === 0;
-    if (detail === undefined) this.#drop(attempt, "the object was removed, or the effect has ended otherwise");
+    const task = this.#stored(attempt.task.id);
+    const isClaimed = task?.attempts === attempt.number && task.runner === machine.replicaId;
+    const isFree = attempt.state === "claimed" && task?.attempts === attempt.number - 1 && task.runner === 0;
+    if (task === undefined) this.#drop(attempt, "the object was removed, or the effect has ended otherwise");
     else if (!isClaimed && !isFree) this.#drop(attempt, "another host has taken the effect over");
   }
 
@@ -270,7 +271,7 @@ export class EffectRunner {
     this.#release(attempt);
   };
 
-  #failed(task: Task, attempt: number, answer: Answer): void {
+  #failed(task: EffectTask, attempt: number, answer: Answer): void {
     const { attempts = Number.POSITIVE_INFINITY } = this.#effectOf(task) ?? {};
     if (attempt >= attempts) {
       const text = `attempt ${attempt} of ${attempts} has failed: ${answer.thrown?.text ?? answer.code}`;
@@ -283,7 +284,7 @@ export class EffectRunner {
     this.#warn(task, answer, "an effect failed, and runs again later");
   }
 
-  #conclude(task: Task, attempt: number, completion: Completion, answer: Answer): void {
+  #conclude(task: EffectTask, attempt: number, completion: Completion, answer: Answer): void {
     const hasReturned = completion.kind === CompletionKind.Returned;
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined });
@@ -293,11 +294,11 @@ export class EffectRunner {
   }
 
   /** The exception is logged as a short text, because that of an HTTP client may hold whole requests and responses. */
-  #warn(task: Task, { code, thrown }: Answer, message: string): void {
+  #warn(task: EffectTask, { code, thrown }: Answer, message: string): void {
     const { env } = this.#replica;
     const leftOut = this.#host.takeLogLine(methodOf(task), env.now());
     if (leftOut === undefined) return;
-    const fields = { method: methodOf(task), key: task.key, id: task.detail?.label, reason: code, ...thrown };
+    const fields = { method: methodOf(task), key: task.key, id: task.label, reason: code, ...thrown };
     env.logger.warn({ ...fields, ...(leftOut > 0 && { leftOut }) }, message);
   }
 
@@ -313,7 +314,7 @@ export class EffectRunner {
   }
 
   /** The marker must not outlast the turn: a process that is killed while an effect waits is no reason to suspect it. */
-  readonly #mark = (task: Task): void => {
+  readonly #mark = (task: EffectTask): void => {
     this.#parts.crashGuard.begin(task);
     this.#marked ??= this.#replica.env.timers.soon(() => {
       this.#marked = undefined;

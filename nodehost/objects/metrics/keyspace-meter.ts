@@ -17,6 +17,7 @@ import {
   type ShardBudget,
 } from "../../../shared/types/object-reports.js";
 import { noTimedRuns, type TakenRuns, type TimedRuns } from "../run/method-counters.js";
+import { shownName } from "../state/task.js";
 import type { ShardFigures } from "./shard-figures.js";
 
 /** A replica, as far as it is measured. */
@@ -238,7 +239,7 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
 function addTaken(tables: Tables<TimedRuns>, keyspace: string, { runs }: TakenRuns): void {
   for (const [type, methods] of runs) {
     for (const [name, counts] of methods) {
-      const row = tables.row(keyspace, type, name || "alarm");
+      const row = tables.row(keyspace, type, shownName(name));
       addRuns(row, counts);
       row.sumMs += counts.sumMs;
     }

@@ -7,6 +7,7 @@ import type { WaitList } from "../run/backpressure.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { sentAtMs } from "../state/outbox.js";
 import { isPaused } from "../state/pause.js";
+import { shownName } from "../state/task.js";
 import type { Courier } from "../tasks/courier.js";
 import type { Scheduler } from "../tasks/scheduler.js";
 
@@ -79,7 +80,7 @@ export class ShardGauge {
       runningEffects: this.#workers.effects.running,
       // Nothing runs in a paused copy, so what had failed before its backup is no reason for an alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
-        return { type, method: name || "alarm", count: all.size, stopped };
+        return { type, method: shownName(name), count: all.size, stopped };
       }),
       waitingMs: this.#waitingMs(),
       budgets: {

@@ -124,7 +124,7 @@ export class Application {
     const result = answered(NO_ANSWER);
     let running: Running | undefined;
     const inherited = inheritedKeys();
-    this.#options.watchdog?.begin(what, "dueMs" in invocation);
+    this.#options.watchdog?.begin(what, invocation.kind !== undefined);
     try {
       const given = argumentsOf(invocation, method);
       const state = subject.state(method.definition);

@@ -8,9 +8,9 @@ import { TASK_FACTOR } from "../state/effect-budget.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
-import { type Envelope, TaskKind } from "../state/task.js";
+import { type Effect, type Envelope, plainMessage, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import { ALARM, effectNameOf, retryAt, type Task, type TaskResult } from "../state/task-store.js";
+import { effectNameOf, retryAt, type Task, type TaskResult } from "../state/task-store.js";
 import { failure, stateOf, writesState } from "./application.js";
 import { outcomeTooLarge } from "./collections.js";
 import type { RunResult, Subject } from "./method.js";
@@ -62,18 +62,26 @@ export class CommandBatch implements Subject {
   }
 
   /** True if an earlier command of this outcome has made the task stale: replaced it, or removed its object. */
-  cancels({ name, detail }: Task): boolean {
-    if (detail === undefined) return name === ALARM && this.#alarmMs !== undefined;
-    if (detail.kind === TaskKind.Ask) return false;
-    if (this.#wasRemoved) return true;
-    const isTimer = detail.kind === TaskKind.Timer || detail.kind === TaskKind.Expiry;
-    return (
-      isTimer &&
-      this.#taskChanges?.some(({ kind, label }) => kind !== TaskKind.Effect && label === detail.label) === true
-    );
+  cancels(task: Task): boolean {
+    switch (task.kind) {
+      case TaskKind.Message:
+      case TaskKind.Ask:
+        return false;
+      case TaskKind.Alarm:
+        return this.#alarmMs !== undefined;
+      case TaskKind.Reply:
+      case TaskKind.Effect:
+      case TaskKind.Result:
+        return this.#wasRemoved;
+      case TaskKind.Timer:
+      case TaskKind.Expiry: {
+        const replaces = ({ kind, label }: TaskChange) => kind !== TaskKind.Effect && label === task.label;
+        return this.#wasRemoved || this.#taskChanges?.some(replaces) === true;
+      }
+    }
   }
 
-  startBlockReason(effect: Envelope, bytes: number, isTask: boolean): string | undefined {
+  startBlockReason(effect: Effect, bytes: number, isTask: boolean): string | undefined {
     const incarnation = this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
     const { effectBudget } = this.machine.tasks;
     return effectBudget.blockReason(
@@ -121,7 +129,7 @@ export class CommandBatch implements Subject {
     }
     if (sent !== undefined) this.#sent.push(...sent);
     // The object may be made again in this outcome, and must not get the replies of the removed one.
-    if (removed) this.#sent = this.#sent.map((one) => (one.detail?.asker ? { ...one, detail: undefined } : one));
+    if (removed) this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one) : one));
     this.#bytes += sentBytes;
     return answer;
   }

@@ -17,7 +17,8 @@ import { isExactAt, ValueWriter } from "../../../shared/objects/value.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
 import { LEVEL_3 } from "../state/entry.js";
-import { type Envelope, EXPIRY, TaskKind } from "../state/task.js";
+import { type Envelope, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
+import type { TaskChange } from "../state/task-changes.js";
 import { bytesOf } from "../state/task-store.js";
 import { textOf } from "./failures.js";
 import type { Invocation, Method, RunResult, Subject } from "./method.js";
@@ -61,7 +62,8 @@ export function commandContext(seen: Record<string, unknown>, running: Running):
     unschedule: (name: unknown) => cancel(running, "unschedule", timerName(name)),
     expireAt: (timeMs: unknown) => expireAt(running, timeMs),
   };
-  return running.method.kind === "result" ? Object.assign(context, { id: running.invocation.detail?.label }) : context;
+  const { invocation } = running;
+  return invocation.kind === TaskKind.Result ? Object.assign(context, { id: invocation.label }) : context;
 }
 
 function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
@@ -118,8 +120,8 @@ export function timeOf(timeMs: unknown, what: string, otherwise = ""): number {
 function send(running: Running, message: Envelope): void {
   const reason = running.sendBlockReason?.(message);
   if (reason !== undefined)
-    throw new Mistake(`${message.detail ? "ask" : "send"}: ${reason}; see drumline object status`);
-  charge(running, message);
+    throw new Mistake(`${message.kind === TaskKind.Ask ? "ask" : "send"}: ${reason}; see drumline object status`);
+  charge(running, bytesOf(message));
   running.result.sent ??= [];
   running.result.sent.push(message);
 }
@@ -134,7 +136,7 @@ function ask(running: Running, reply: unknown, given: readonly unknown[]): void 
   }
   const { type, key, name, args } = messageOf(running, "ask", given);
   const asker = { type: method.type, key: invocation.key };
-  send(running, { type, key, name, args, detail: { kind: TaskKind.Ask, incarnation: 0, label, asker } });
+  send(running, { kind: TaskKind.Ask, type, key, name, args, incarnation: 0, label, asker });
   result.isAwaited = true;
 }
 
@@ -148,13 +150,14 @@ function start(running: Running, effect: unknown, args: readonly unknown[]): voi
     const expected = names === "" ? "add it to effects" : `expected one of ${names}`;
     throw new Mistake(`start: "${type}" has no effect "${textOf(effect)}", ${expected}`);
   }
-  const detail = { kind: TaskKind.Effect, incarnation: 0, label: running.random.uuid() };
+  const label = running.random.uuid();
   const schemas = effects[effect]?.args;
   const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
   const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`);
-  const task = { type, key: invocation.key, name: `${effect}.run`, args: bytes, detail };
+  const [{ key }, name] = [invocation, `${effect}.run`];
+  const task = { kind: TaskKind.Effect, type, key, name, args: bytes, incarnation: 0, label, attempts: 0, runner: 0 };
   const startedBytes = result.startedBytes + bytesOf(task);
-  const reason = subject.startBlockReason?.(task, startedBytes, "dueMs" in invocation);
+  const reason = subject.startBlockReason?.(task, startedBytes, invocation.kind !== undefined);
   if (reason !== undefined) throw new Mistake(`start: ${reason}; see drumline object status`);
   addTaskChange(running, task, subject.now);
   result.startedBytes = startedBytes;
@@ -167,45 +170,49 @@ function schedule(running: Running, [timer, timeMs, command, ...args]: readonly 
   const dueMs = timeOf(timeMs, "schedule");
   const name = commandOf(definition, command, "schedule");
   const bytes = checkedArguments(definition, name, args, "schedule of");
-  addTaskChange(running, { name, args: bytes, detail: { kind: TaskKind.Timer, incarnation: 0, label } }, dueMs);
+  addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes }, dueMs);
 }
 
 function expireAt(running: Running, timeMs: unknown): void {
   if (timeMs === undefined) {
-    cancel(running, "expireAt", "");
+    cancel(running, "expireAt", EXPIRY_LABEL);
     return;
   }
   checkAwaits(running, "expireAt");
-  const detail = { kind: TaskKind.Expiry, incarnation: 0, label: "" };
-  addTaskChange(running, { name: EXPIRY, args: NOTHING, detail }, timeOf(timeMs, "expireAt", ", or undefined"));
+  addTaskChange(
+    running,
+    { kind: TaskKind.Expiry, label: EXPIRY_LABEL, name: EXPIRY, args: NOTHING },
+    timeOf(timeMs, "expireAt", ", or undefined"),
+  );
 }
 
 /** Below feature level 3 there is no timer to cancel. */
 function cancel(running: Running, what: string, label: string): void {
   running.draft.checkOpen();
   if (running.subject.machine.level < LEVEL_3) return;
-  addTaskChange(running, { name: what, args: NOTHING, detail: { kind: TaskKind.Timer, incarnation: 0, label } }, null);
+  addTaskChange(running, { kind: TaskKind.Timer, label, name: what, args: NOTHING }, null);
 }
 
-type OwnTask = Pick<Envelope, "name" | "args"> & { readonly detail: NonNullable<Envelope["detail"]> };
-
-function addTaskChange(running: Running, { name, args, detail }: OwnTask, timeMs: number | null): void {
-  const { method, invocation, subject, result } = running;
-  charge(running, { type: method.type, key: invocation.key, name, args, detail });
+function addTaskChange(
+  running: Running,
+  { kind, label, name, args }: Omit<TaskChange, "dueMs">,
+  timeMs: number | null,
+): void {
+  const { invocation, subject, result } = running;
+  charge(running, bytesOf({ key: invocation.key, args, label }));
   // A time in the past counts as now, or an object that keeps setting such timers would go before all others.
   const dueMs = timeMs === null ? null : Math.max(timeMs, subject.now);
   result.taskChanges ??= [];
-  result.taskChanges.push({ kind: detail.kind, label: detail.label, dueMs, name, args });
+  result.taskChanges.push({ kind, label, dueMs, name, args });
   if (dueMs !== null) result.isAwaited = true;
 }
 
-function charge({ method, result }: Running, task: Envelope): void {
-  const bytes = result.sentBytes + bytesOf(task);
-  if (bytes > LIMITS.objectSentBytesMax) {
-    const kinds = task.detail === undefined ? "" : " of messages, timers and effects";
-    throw new Mistake(`${method.what} sends more than ${LIMITS.objectSentBytesMax} bytes${kinds}: send the rest later`);
+function charge({ method, result }: Running, bytes: number): void {
+  if (result.sentBytes + bytes > LIMITS.objectSentBytesMax) {
+    const what = `more than ${LIMITS.objectSentBytesMax} bytes of messages, timers and effects`;
+    throw new Mistake(`${method.what} sends ${what}: send the rest later`);
   }
-  result.sentBytes = bytes;
+  result.sentBytes += bytes;
 }
 
 /** Throws unless something may come back to the object later. */
@@ -239,7 +246,8 @@ function messageOf(
   }
   checkKey(key);
   const name = commandOf(target, command, what);
-  return { type, key, name, args: checkedArguments(target, name, args, what === "ask" ? "ask of" : "send to") };
+  const bytes = checkedArguments(target, name, args, what === "ask" ? "ask of" : "send to");
+  return { kind: TaskKind.Message, type, key, name, args: bytes };
 }
 
 function commandOf({ name: type, commands }: ObjectDefinition, name: unknown, what: string): string {

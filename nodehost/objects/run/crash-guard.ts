@@ -47,7 +47,7 @@ export class CrashGuard {
   }
 
   /** The task with the time at which this host runs it. */
-  scheduled(task: Task): Task {
+  scheduled<Given extends Task>(task: Given): Given {
     return this.#isCorrected(task) ? { ...task, dueMs: shardTime(this.#replica) } : task;
   }
 
@@ -59,9 +59,9 @@ export class CrashGuard {
   /** Says why the task must not run; undefined if it may. */
   blockReason(task: Task): string | undefined {
     // Below feature level 3 nothing can be reported, and each host has to find out for itself.
-    const marker = this.#unreported;
-    if (marker?.taskId === task.id && marker.hasHung && marker.code === this.#codeOf(task.type))
-      return stopReason(task, marker);
+    const found = this.#unreported;
+    if (found?.taskId === task.id && found.hasHung && found.code === this.#codeOf(task.type))
+      return stopReason(task, found);
     const { stopped } = this.#replica.machine.tasks;
     if (stopped.size === 0) return undefined;
     const alike = [...stopped].filter((other) => methodOf(other) === methodOf(task) && !this.#isCorrected(other));

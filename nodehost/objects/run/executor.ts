@@ -18,7 +18,7 @@ import type { RequestResult } from "../../engine/index.js";
 import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "../state/answers.js";
 import { LEVEL_3 } from "../state/entry.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
-import type { Envelope } from "../state/task.js";
+import { type Envelope, shownName, TaskKind } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 import { type Application, tooNew, tooOld } from "./application.js";
 import { type Backpressure, Sender } from "./backpressure.js";
@@ -374,9 +374,9 @@ export class Executor {
       this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
     }
     // The asker gets the refusal of an ask.
-    if ("call" in work || (work.detail?.asker !== undefined && !hasFailed(answer))) return;
+    if ("call" in work || (work.kind === TaskKind.Ask && !hasFailed(answer))) return;
     const what = answer.kind === AnswerKind.Refused ? "was refused, and is done" : "failed, and runs again later";
-    const fields = { type: work.type, key: work.key, command: work.name || "alarm", reason: answer.code };
+    const fields = { type: work.type, key: work.key, command: shownName(work.name), reason: answer.code };
     this.#replica.env.logger.warn(fields, `a task ${what}`);
   }
 

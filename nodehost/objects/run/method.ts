@@ -6,9 +6,9 @@ import { decodeValue, isPlain, type Tree } from "../../../shared/objects/value.j
 import type { Indexed } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
 import type { Answer } from "../state/outcome.js";
-import { type Completion, CompletionKind, type Detail, type Envelope, TaskKind } from "../state/task.js";
+import { ALARM, type Completion, CompletionKind, type Effect, type Envelope, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import { ALARM } from "../state/task-store.js";
+import type { Task } from "../state/task-store.js";
 import type { RowDraft } from "./row-draft.js";
 
 export interface Method {
@@ -24,12 +24,10 @@ export interface Method {
   readonly schemas: readonly ArgumentSchema[] | undefined;
 }
 
-export interface Invocation {
-  readonly key: string;
-  readonly args: Uint8Array;
-  readonly caller?: string | undefined;
-  readonly detail?: Detail | undefined;
-}
+/** A call from outside, which has no kind, or a task, which has no caller. */
+export type Invocation =
+  | { readonly kind?: undefined; readonly key: string; readonly args: Uint8Array; readonly caller?: string | undefined }
+  | (Task & { readonly caller?: undefined });
 
 /** The object on which a method runs, and its shard. */
 export interface Subject {
@@ -40,7 +38,7 @@ export interface Subject {
   /** Its rows, without tentative changes. */
   rows(): RowDraft;
   /** Says why there is no room for effects of this size; undefined if there is. */
-  startBlockReason?(effect: Envelope, bytes: number, isTask: boolean): string | undefined;
+  startBlockReason?(effect: Effect, bytes: number, isTask: boolean): string | undefined;
 }
 
 /** The answer of one run, and all that it has changed. */
@@ -99,13 +97,11 @@ export function publicNames({ commands, queries, internal = [] }: ObjectDefiniti
 }
 
 /** The arguments after the context. Throws WrongArguments or MalformedError. */
-export function argumentsOf({ args: bytes, detail }: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
-  let args = kind === "alarm" ? [] : decodeValue(bytes);
+export function argumentsOf(invocation: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
+  let args = kind === "alarm" ? [] : decodeValue(invocation.args);
   if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} are no array`);
-  if (detail?.completion !== undefined) {
-    if (detail.kind === TaskKind.Result) return [resultOf(detail.completion), ...args];
-    args = [replyOf(detail.completion), { key: detail.label, args }];
-  }
+  if (invocation.kind === TaskKind.Result) return [resultOf(invocation.completion), ...args];
+  if (invocation.kind === TaskKind.Reply) args = [replyOf(invocation.completion), { key: invocation.label, args }];
   return schemas === undefined ? (args as unknown[]) : checkArguments(args as unknown[], schemas, what);
 }
 

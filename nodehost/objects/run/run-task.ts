@@ -2,7 +2,7 @@
 
 import { LEVEL_3 } from "../state/entry.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
-import { CompletionKind, DROPPED, type Envelope, effectOf, replyTo, TaskKind } from "../state/task.js";
+import { type Completion, CompletionKind, DROPPED, type Envelope, effectOf, replyTo, TaskKind } from "../state/task.js";
 import { bytesOf, methodOf, type Task } from "../state/task-store.js";
 import { type Application, answered, failure, NO_ANSWER, tooNew, tooOld } from "./application.js";
 import { type Backpressure, Sender, senderOf } from "./backpressure.js";
@@ -27,7 +27,7 @@ export function runTask(task: Task, batch: CommandBatch, parts: TaskParts): Answ
   const { application, courier } = parts;
   const result = runMethod(task, batch, parts);
   const ofTask = senderOf(task, result.sentBytes);
-  const reply = hasFailed(result.answer) ? undefined : replyTo(task, result.answer);
+  const reply = task.kind === TaskKind.Ask && !hasFailed(result.answer) ? replyTo(task, result.answer) : undefined;
   if (reply !== undefined) {
     result.sent = [...(result.sent ?? []), reply];
     result.sentBytes += bytesOf(reply);
@@ -42,16 +42,16 @@ export function runTask(task: Task, batch: CommandBatch, parts: TaskParts): Answ
 }
 
 function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }: TaskParts): RunResult {
-  const { kind, completion } = task.detail ?? {};
+  const { kind } = task;
   if (kind === TaskKind.Expiry) return { ...answered(NO_ANSWER), removed: true };
   const definition = batch.machine.definitions.get(task.type);
   const methods = definition && application.methods(definition);
   const method = (kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
   if (method === undefined) {
     // `done` and `failed` are optional. And an effect that the module has lost must not fail again once it is dropped.
-    const isDropped = completion?.kind === CompletionKind.Unknown && completion.code === DROPPED;
     const isUnwanted =
-      kind === TaskKind.Result && (isDropped || Object.hasOwn(definition?.effects ?? {}, effectOf(task)));
+      kind === TaskKind.Result &&
+      (isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectOf(task)));
     return answered(isUnwanted ? NO_ANSWER : failure(`the module has no ${methodOf(task)}`));
   }
   const reason =
@@ -59,4 +59,8 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
   if (reason !== undefined) return answered(failure(reason));
   crashGuard.begin(task);
   return application.run(method, task, batch);
+}
+
+function isDropped({ kind, code }: Completion): boolean {
+  return kind === CompletionKind.Unknown && code === DROPPED;
 }

@@ -24,7 +24,7 @@ import { type AttemptBatch, effectsEntry, fireEntry } from "./task-changes.js";
 
 const args = encodeValue([], "arguments");
 const OBJECT = { type: "t", key: "a" };
-const ASK = { ...OBJECT, name: "c", args, detail: { kind: TaskKind.Ask, incarnation: 1, label: "r", asker: OBJECT } };
+const ASK = { ...OBJECT, name: "c", args, kind: TaskKind.Ask, incarnation: 1, label: "r", asker: OBJECT };
 const STARTED = encodeEntry(5, [
   {
     ...{ ...OBJECT, revision: 0, version: 1, calls: [], tasks: [], alarmMs: undefined, sent: [ASK] },
@@ -46,8 +46,8 @@ const completion = (kind: number) => ({ completion: { kind, code: "c", value: ar
 function tasksAfter(...commands: Uint8Array[]): string[] {
   const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
   machine.update(commands.map((cmd, at) => ({ index: at + 1, cmd })));
-  return [...machine.tasks.all.values()].map(({ name, failures, detail }) =>
-    [name, failures, detail?.attempts, detail?.runner].join(" ").trim(),
+  return [...machine.tasks.all.values()].map((task) =>
+    [task.name, task.failures, ...(task.kind === TaskKind.Effect ? [task.attempts, task.runner] : [])].join(" "),
   );
 }
 
@@ -80,13 +80,8 @@ test("the copy on disk follows an effect that changes under its id", async () =>
 });
 
 test("damaged entries of timers, effects and replies never stop a replica, and leave a state that snapshots hold", async () => {
-  const reply = {
-    ...OBJECT,
-    name: "r",
-    args,
-    detail: { kind: TaskKind.Reply, incarnation: 1, label: "a", ...completion(0) },
-  };
-  const letters = messagesEntry(7, [
+  const reply = { ...OBJECT, name: "r", args, kind: TaskKind.Reply, incarnation: 1, label: "a", ...completion(0) };
+  const envelopes = messagesEntry(7, [
     { ...ASK, number: 1 },
     { ...reply, number: 2 },
   ]);
@@ -94,7 +89,7 @@ test("damaged entries of timers, effects and replies never stop a replica, and l
   const good = [
     levelEntry(3),
     STARTED,
-    letters,
+    envelopes,
     claim(1, 1),
     report(1, retry),
     fireEntry(10),

@@ -14,13 +14,14 @@ import {
   CompletionKind,
   DROPPED,
   type Envelope,
+  EXPIRY_LABEL,
   replyTo,
   resultOfEffect,
   TaskKind,
   unknownOutcome,
 } from "./task.js";
 import type { AttemptBatch, Claim, Report, TaskChange } from "./task-changes.js";
-import { bytesOf, type Task, type TaskResult, type TaskStore } from "./task-store.js";
+import { bytesOf, type TaskResult, type TaskStore } from "./task-store.js";
 
 /** These numbers decide what an entry does, so they must not change. */
 const FIRED = { timers: 512, bytes: 1024 * 1024 };
@@ -46,7 +47,7 @@ function incarnationOf({ data }: TaskState, { type, key }: Named): number | unde
 
 /** True if the object of this outcome must have an incarnation, to which its work can belong. */
 export function needsIncarnation(taskChanges: readonly TaskChange[], sent: readonly Envelope[]): boolean {
-  return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ detail }) => detail?.kind === TaskKind.Ask);
+  return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ kind }) => kind === TaskKind.Ask);
 }
 
 /** Sets and cancels the timers of an outcome, and starts its effects. */
@@ -56,7 +57,7 @@ export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskCha
   if (incarnation === 0) return;
   for (const { kind, label, dueMs, name, args } of taskChanges) {
     if (kind === TaskKind.Effect) {
-      tasks.add({ type, key, name, args, detail: { kind, incarnation, label, attempts: 0, runner: 0 } }, dueMs ?? 0);
+      tasks.add({ kind, type, key, name, args, incarnation, label, attempts: 0, runner: 0 }, dueMs ?? 0);
       continue;
     }
     tasks.remove(tasks.timerOf(incarnation, label)?.id ?? 0);
@@ -70,22 +71,18 @@ export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskCha
 
 /** Puts a message into the outbox. An ask gets the incarnation that its sender has now. */
 export function send(parts: TaskState, envelope: Envelope): void {
-  const { detail } = envelope;
-  const incarnation = detail?.asker && (incarnationOf(parts, detail.asker) ?? 0);
   const stamped =
-    detail === undefined || incarnation === undefined ? envelope : { ...envelope, detail: { ...detail, incarnation } };
+    envelope.kind === TaskKind.Ask ? { ...envelope, incarnation: incarnationOf(parts, envelope.asker) ?? 0 } : envelope;
   const numbered = parts.outbox.add(stamped, parts.timeMs);
   parts.listener?.onSent(numbered);
 }
 
 /** Makes a task of a message that has arrived, unless it is a reply to an object that was removed. */
 export function receive(parts: TaskState, envelope: Envelope): void {
-  const { detail } = envelope;
-  if (
-    detail?.kind === TaskKind.Reply &&
-    (detail.incarnation === 0 || incarnationOf(parts, envelope) !== detail.incarnation)
-  )
-    return;
+  if (envelope.kind === TaskKind.Reply) {
+    const { incarnation } = envelope;
+    if (incarnation === 0 || incarnationOf(parts, envelope) !== incarnation) return;
+  }
   parts.tasks.add(envelope, parts.timeMs);
 }
 
@@ -94,10 +91,11 @@ export function fire(parts: TaskState, timeMs: number): void {
   let bytes = 0;
   for (const timer of parts.data.timers.takeDue(timeMs, FIRED.timers)) {
     const { type, key, name, args, incarnation, label, dueMs } = timer;
-    const kind = label === "" ? TaskKind.Expiry : TaskKind.Timer;
+    const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     if (incarnationOf(parts, timer) === incarnation)
-      parts.tasks.add({ type, key, name, args, detail: { kind, incarnation, label } }, dueMs);
-    bytes += bytesOf(timer);
+      parts.tasks.add({ kind, type, key, name, args, incarnation, label }, dueMs);
+    // The label must not count, or entries in existing logs would fire fewer timers.
+    bytes += bytesOf({ key, args });
     if (bytes >= FIRED.bytes) return;
   }
 }
@@ -112,12 +110,11 @@ export function applyRepair(parts: TaskState, changed: readonly TaskResult[], re
   for (const { id, retryMs, error } of changed) {
     const task = tasks.remove(id);
     if (task === undefined) continue;
-    if (retryMs > 0) tasks.add(unclaimed(task), retryMs, task.failures + (error === "" ? 0 : 1), error || task.error);
-    else if (task.detail?.kind === TaskKind.Effect) tasks.add(resultOfEffect(task, DROPPED_EFFECT), parts.timeMs);
-    else {
-      const reply = replyTo(task, DROPPED_ASK);
-      if (reply !== undefined) send(parts, reply);
-    }
+    if (retryMs > 0) {
+      const unclaimed = task.kind === TaskKind.Effect ? { ...task, runner: 0 } : task;
+      tasks.add(unclaimed, retryMs, task.failures + (error === "" ? 0 : 1), error || task.error);
+    } else if (task.kind === TaskKind.Effect) tasks.add(resultOfEffect(task, DROPPED_EFFECT), parts.timeMs);
+    else if (task.kind === TaskKind.Ask) send(parts, replyTo(task, DROPPED_ASK));
   }
   for (const { type, key } of removed) {
     data.remove(data.tables.objects.get(type, key));
@@ -134,29 +131,23 @@ export function applyAttemptBatch(parts: TaskState, { replicaId, claims, reports
 
 function applyClaim({ tasks, timeMs }: TaskState, { id, attempt }: Claim, runner: number): void {
   const task = tasks.all.get(id);
-  if (task?.detail?.kind !== TaskKind.Effect) return;
-  const { kind, incarnation, label, attempts = 0 } = task.detail;
-  if (attempt === attempts && task.detail.runner === runner) tasks.renew(task);
-  else if (attempt === attempts + 1 && task.detail.runner === 0) {
-    const detail = { kind, incarnation, label, attempts: attempt, runner };
+  if (task?.kind !== TaskKind.Effect) return;
+  if (attempt === task.attempts && task.runner === runner) tasks.renew(task);
+  else if (attempt === task.attempts + 1 && task.runner === 0) {
     // An effect that was stopped, and runs with corrected code, is not stopped any more.
-    tasks.replace(task, { detail, dueMs: Math.min(task.dueMs, timeMs) });
+    tasks.replace(task, { attempts: attempt, runner, dueMs: Math.min(task.dueMs, timeMs) });
   }
 }
 
 function applyReport({ tasks, timeMs }: TaskState, { id, attempt, completion, retry }: Report): void {
   const task = tasks.all.get(id);
-  if (task?.detail?.kind !== TaskKind.Effect) return;
+  if (task?.kind !== TaskKind.Effect) return;
   // The success of an earlier attempt is still true. Its failure says nothing about the later one.
-  if (attempt !== task.detail.attempts && completion?.kind !== CompletionKind.Returned) return;
+  if (attempt !== task.attempts && completion?.kind !== CompletionKind.Returned) return;
   if (retry === undefined) {
     tasks.remove(id);
     if (completion !== undefined) tasks.add(resultOfEffect(task, completion), timeMs);
-  } else if (task.detail.runner !== 0 || retry.dueMs !== task.dueMs) {
-    tasks.replace(task, { ...retry, detail: unclaimed(task).detail, failures: task.failures + 1 });
+  } else if (task.runner !== 0 || retry.dueMs !== task.dueMs) {
+    tasks.replace(task, { ...retry, runner: 0, failures: task.failures + 1 });
   }
-}
-
-function unclaimed(task: Task): Envelope {
-  return task.detail?.runner ? { ...task, detail: { ...task.detail, runner: 0 } } : task;
 }

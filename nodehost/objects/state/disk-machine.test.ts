@@ -17,7 +17,7 @@ import { ObjectMachine, type ShardMachine } from "./machine.js";
 const NEVER = new AbortController().signal;
 const giveWay = async (): Promise<void> => {};
 
-const CrashRecord = defineObject("note", {
+const Note = defineObject("note", {
   initial: () => ({ text: "" }),
   collections: { lines: collection<string>() },
   indexes: { length: (state) => state.text.length },
@@ -27,7 +27,7 @@ const CrashRecord = defineObject("note", {
       for (let i = 0; i < lines; i++) collections.lines.append(text.padEnd(2_000));
       wakeAt(now + 1e9);
       // Shard 2 is away, so the message stays in the outbox.
-      send(CrashRecord, "2", "erase");
+      send(Note, "2", "erase");
     },
     erase: ({ remove }) => remove(),
     copy({ state, collections }) {
@@ -51,7 +51,7 @@ async function opened(t: TestContext, directory: string): Promise<DiskObjectMach
 
 /** The log of a shard with objects, rows, answers of many clients, alarms and messages. It begins at level 2. */
 async function logOf(t: TestContext, commands: number) {
-  const shards = new ObjectShards([CrashRecord]);
+  const shards = new ObjectShards([Note]);
   shards.away.add(2);
   shards.level = 2;
   const update = t.mock.method(shards.machine(), "update");
@@ -161,7 +161,7 @@ test("a damaged page of a table is an error after a crash, and does not end the 
 });
 
 test("a damaged row fences its replica, and a command that catches the error runs again elsewhere", async (t) => {
-  const objects = await ObjectHosts.open(t, CrashRecord, "disk");
+  const objects = await ObjectHosts.open(t, Note, "disk");
   await objects.call("a", "write", "a precious text");
   await objects.call("a", "write", "another");
   await objects.settle([2]);

@@ -29,7 +29,7 @@ import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js"
 import { FEATURES } from "../../../shared/types/features.js";
 import { type Hold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
-import { readEnvelope, writeEnvelope } from "./task.js";
+import { TaskKind, writeEnvelope } from "./task.js";
 import type { TaskResult } from "./task-store.js";
 
 const VERSION = 1;
@@ -74,7 +74,7 @@ export function readKind(r: ValueReader): number {
 }
 
 export function messagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
-  const isPlain = messages.every(({ detail }) => detail === undefined);
+  const isPlain = messages.every(({ kind }) => kind === TaskKind.Message);
   const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Envelopes);
   w.varint(fromShardId).varint(messages.length);
   for (const message of messages) {
@@ -82,10 +82,6 @@ export function messagesEntry(fromShardId: number, messages: readonly SentMessag
     else writeEnvelope(w.varint(message.number), message);
   }
   return w.finish();
-}
-
-export function readSentEnvelope(r: ValueReader): SentMessage {
-  return { number: r.varint(), ...readEnvelope(r) };
 }
 
 export function deliveredEntry(messages: readonly SentMessage[]): Uint8Array {

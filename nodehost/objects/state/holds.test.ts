@@ -5,11 +5,19 @@ import { encodeValue } from "../../../shared/objects/value.js";
 import { holdEntry, LEVEL_3, levelEntry, messagesEntry } from "./entry.js";
 import { HoldState } from "./holds.js";
 import { HELD, ObjectMachine } from "./machine.js";
+import { TaskKind } from "./task.js";
 
 test("a delivery from a replica that did not know the hold yet is refused when it is applied", () => {
   const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
   const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }])[0];
-  const message = { number: 1, type: "account", key: "a", name: "deposit", args: encodeValue([], "arguments") };
+  const message = {
+    kind: TaskKind.Message,
+    number: 1,
+    type: "account",
+    key: "a",
+    name: "deposit",
+    args: encodeValue([], "arguments"),
+  };
   const hold = { id: "backup", untilMs: 1_000 };
   apply(levelEntry(LEVEL_3));
   apply(holdEntry({ ...hold, state: HoldState.Active }));

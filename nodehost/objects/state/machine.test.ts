@@ -21,6 +21,7 @@ import {
 import { HoldState } from "./holds.js";
 import { ObjectMachine } from "./machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "./outcome.js";
+import { TaskKind } from "./task.js";
 
 const LATEST_MS = 10_000;
 /** Entries of each kind, and a snapshot. What is stored must stay readable: change these only with a new version. */
@@ -54,7 +55,7 @@ const GOLDEN_3 = [
 ];
 
 const PLAIN = { stateChange: StateChange.None, version: 1, tasks: [], sent: [], alarmMs: undefined };
-const MESSAGE = { type: "t", key: "b", name: "c", args: encodeValue([1], "arguments") };
+const MESSAGE = { kind: TaskKind.Message, type: "t", key: "b", name: "c", args: encodeValue([1], "arguments") };
 
 const id = (number: number, confirmed = 0): CallId => ({ client: "c", number, latestMs: LATEST_MS, confirmed });
 

@@ -31,18 +31,9 @@ import {
 } from "./apply-tasks.js";
 import { readFill, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
-import {
-  EntryKind,
-  FIRST_LEVEL,
-  LEVEL_3,
-  readKind,
-  readLevel,
-  readSentEnvelope,
-  readVersions,
-  type Versions,
-} from "./entry.js";
+import { EntryKind, FIRST_LEVEL, LEVEL_3, readKind, readLevel, readVersions, type Versions } from "./entry.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
-import { Outbox, readSent, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
+import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
 import { memoryTables, ShardData, type Tables } from "./shard-data.js";
 import {

@@ -7,12 +7,18 @@
 
 import { readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { type Envelope, readDetail, writeDetail } from "./task.js";
+import {
+  type Envelope,
+  type ExtensionFields,
+  plainMessage,
+  readEnvelope,
+  readPlainMessage,
+  TaskKind,
+  writeExtension,
+} from "./task.js";
 import { bytesOf } from "./task-store.js";
 
-export interface SentMessage extends Envelope {
-  readonly number: number;
-}
+export type SentMessage = Envelope & { readonly number: number };
 
 /** Numbers follow the time, so that a shard that was restored from a backup uses none a second time. */
 const NUMBERS_PER_MS = 1000;
@@ -31,9 +37,9 @@ export class Outbox {
     return this.#bytes;
   }
 
-  add({ type, key, name, args, detail }: Envelope, timeMs: number): SentMessage {
+  add(envelope: Envelope, timeMs: number): SentMessage {
     this.lastNumber = Math.max(this.lastNumber + 1, Math.min(timeMs * NUMBERS_PER_MS, 2 ** 52));
-    const sent = { number: this.lastNumber, type, key, name, args, detail };
+    const sent = numbered(this.lastNumber, envelope);
     this.put(sent);
     return sent;
   }
@@ -51,22 +57,34 @@ export class Outbox {
   }
 }
 
+/** No spread, which would give each copy a hidden class of its own in Node 20. */
+function numbered(number: number, envelope: Envelope): SentMessage {
+  const { kind, type, key, name, args } = envelope;
+  if (kind === TaskKind.Message) return { kind, type, key, name, args, number };
+  const { incarnation, label, asker, completion }: ExtensionFields = envelope;
+  return { kind, type, key, name, args, number, incarnation, label, asker, completion } as SentMessage;
+}
+
 /** About the time at which the message was sent, in milliseconds since 1970. */
 export function sentAtMs({ number }: SentMessage): number {
   return number / NUMBERS_PER_MS;
 }
 
-/** As a frame of a snapshot. A message without a detail has the same form in an entry of messages. */
+/** Writes a frame of a snapshot. A plain message has the same form in an entry of messages. */
 export function writeSent(w: ValueWriter, message: SentMessage): ValueWriter {
-  return writeDetail(writeMessage(w.varint(message.number), message), message.detail);
+  return writeExtension(writeMessage(w.varint(message.number), message), message);
 }
 
 export function readSent(r: ValueReader): SentMessage {
-  return { number: r.varint(), ...readMessage(r) };
+  return numbered(r.varint(), readPlainMessage(r));
+}
+
+export function readSentEnvelope(r: ValueReader): SentMessage {
+  return numbered(r.varint(), readEnvelope(r));
 }
 
 /** Reads a frame of a snapshot. */
 export function readSentFrame(r: ValueReader): SentMessage {
-  const { number, type, key, name, args } = readSent(r);
-  return { number, type, key, name, args, detail: r.isAtEnd ? undefined : readDetail(r) };
+  const [number, message] = [r.varint(), readMessage(r)];
+  return numbered(number, r.isAtEnd ? plainMessage(message) : readEnvelope(r, message));
 }

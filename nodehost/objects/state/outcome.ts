@@ -14,12 +14,12 @@
  *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
  */
 import { OpError } from "../../../shared/errors.js";
-import { readMessage, writeMessage } from "../../../shared/objects/message.js";
+import { writeMessage } from "../../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
 import { type DataChanges, readData, writeData } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type Envelope, readEnvelope, writeEnvelope } from "./task.js";
+import { type Envelope, readEnvelope, readPlainMessage, TaskKind, writeEnvelope } from "./task.js";
 import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-changes.js";
 import { readTaskResult, type TaskResult } from "./task-store.js";
 
@@ -80,7 +80,7 @@ export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
 export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
   const isBound = outcomes.some(({ calls }) => calls[0]?.binding !== undefined);
   const hasTaskChanges = outcomes.some(
-    ({ taskChanges, sent }) => taskChanges !== undefined || sent.some(({ detail }) => detail),
+    ({ taskChanges, sent }) => taskChanges !== undefined || sent.some(({ kind }) => kind !== TaskKind.Message),
   );
   const hasData = hasTaskChanges || outcomes.some(({ data }) => data !== undefined);
   const plainKind = isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes;
@@ -145,7 +145,7 @@ export class EntryReader {
     const version = r.varint();
     const calls = r.items(this.#call);
     const tasks = r.items(readTaskResult);
-    const sent = r.items(this.#hasTaskChanges ? readEnvelope : readMessage);
+    const sent = r.items(this.#hasTaskChanges ? readEnvelope : readPlainMessage);
     const alarm = r.varint();
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
     const data = this.#hasData ? readData(r) : undefined;

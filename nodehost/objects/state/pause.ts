@@ -9,14 +9,17 @@ import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { rewindEntry } from "./entry.js";
 import type { SnapshotHead } from "./snapshot.js";
 
-export const PAUSE_ROW = [MASTER_SHARD, 1] as const;
+const PAUSE_SENDER = MASTER_SHARD;
+const PauseState = { Running: 0, Paused: 1 } as const;
+/** The row of `received` that pauses a shard. */
+export const PAUSE_ROW = [PAUSE_SENDER, PauseState.Paused] as const;
 /** Interval at which the runner of a paused shard looks whether it was resumed. */
 export const PAUSE_POLL_MS = 250;
 
 export function isPaused({ received }: Pick<SnapshotHead, "received">): boolean {
-  return received.get(PAUSE_ROW[0]) === PAUSE_ROW[1];
+  return received.get(PAUSE_SENDER) === PauseState.Paused;
 }
 
 export function resumeEntry(): Uint8Array {
-  return rewindEntry(...PAUSE_ROW, 0);
+  return rewindEntry(PAUSE_SENDER, PauseState.Paused, PauseState.Running);
 }

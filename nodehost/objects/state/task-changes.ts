@@ -13,11 +13,11 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { TIME_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
+import { ALARM, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
 
 /** A timer that is set or canceled, or an effect that is started. */
 export interface TaskChange {
-  readonly kind: number;
+  readonly kind: typeof TaskKind.Timer | typeof TaskKind.Expiry | typeof TaskKind.Effect;
   /** The name of the timer, or the id of the effect. */
   readonly label: string;
   /** `null` cancels. */
@@ -56,8 +56,9 @@ export function writeTaskChanges(w: ValueWriter, taskChanges: readonly TaskChang
 
 export function readTaskChange(r: ValueReader): TaskChange {
   const [kind, label, time, name] = [r.u8(), r.text(), r.varint(), r.text()];
-  if (kind < TaskKind.Timer || kind > TaskKind.Effect || name === "" || time > TIME_MAX_MS + 1) {
-    throw new MalformedError(`work of kind ${kind} at time ${time}`);
+  const isKnown = kind === TaskKind.Timer || kind === TaskKind.Expiry || kind === TaskKind.Effect;
+  if (!isKnown || name === ALARM || time > TIME_MAX_MS + 1) {
+    throw new MalformedError(`invalid change of a task: kind ${kind}, time ${time}`);
   }
   return { kind, label, dueMs: time === 0 ? null : time - 1, name, args: new Uint8Array(r.blob()) };
 }

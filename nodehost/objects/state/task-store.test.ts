@@ -6,7 +6,7 @@ import { TestObjects } from "../../testkit/test-objects.js";
 
 function open() {
   const code = { isBroken: false, rung: [] as [string, number][] };
-  const CrashRecord = defineObject("note", {
+  const Note = defineObject("note", {
     initial: () => ({ lines: [] as string[], everyMs: 0 }),
     args: { add: [String] },
     commands: {
@@ -16,7 +16,7 @@ function open() {
         state.lines.push(line);
       },
       tell({ send }, key: string, lines: string[], thenRefuse?: boolean) {
-        for (const line of lines) send(CrashRecord, key, "add", line);
+        for (const line of lines) send(Note, key, "add", line);
         if (thenRefuse) throw new Refusal("changed my mind");
       },
       wake({ state, wakeAt }, timeMs?: number, everyMs?: number) {
@@ -24,7 +24,7 @@ function open() {
         wakeAt(timeMs);
       },
       leave({ remove, send }) {
-        send(CrashRecord, "heir", "add", "farewell");
+        send(Note, "heir", "add", "farewell");
         remove();
       },
     },
@@ -35,12 +35,12 @@ function open() {
       if (state.everyMs > 0) wakeAt(now + state.everyMs);
     },
   });
-  const objects = new TestObjects([CrashRecord], 0);
+  const objects = new TestObjects([Note], 0);
   return {
     code,
     objects,
-    note: (key: string) => objects.object(CrashRecord, key),
-    keys: () => objects.keys(CrashRecord),
+    note: (key: string) => objects.object(Note, key),
+    keys: () => objects.keys(Note),
   };
 }
 

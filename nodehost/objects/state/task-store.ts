@@ -5,12 +5,27 @@
  * Invariant: an id is never used again. An outcome fits only while its tasks exist, and removes them, so each task
  * counts once however often it runs.
  */
+
+import { assertNever } from "../../../shared/assert.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { EffectBudget } from "./effect-budget.js";
-import { type Envelope, effectOf, isOfEffect, readDetail, TaskKind, writeDetail } from "./task.js";
+import {
+  ALARM,
+  type Effect,
+  type Envelope,
+  type ExtensionFields,
+  effectOf,
+  isOfEffect,
+  type NewTask,
+  plainMessage,
+  readExtension,
+  shownName,
+  TaskKind,
+  writeExtension,
+} from "./task.js";
 
-export interface Task extends Envelope {
+interface Progress {
   readonly id: number;
   readonly dueMs: number;
   /** Number of runs that threw, and the text of the last failure. */
@@ -18,7 +33,10 @@ export interface Task extends Envelope {
   readonly error: string;
 }
 
-/** An alarm or message that has run. */
+export type Task = NewTask & Progress;
+export type EffectTask = Effect & Progress;
+
+/** The result of one run of a task. */
 export interface TaskResult {
   readonly id: number;
   /** Time of the next run after a failure; 0 if the task is done. */
@@ -32,8 +50,6 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
   stopped: number;
 }
 
-/** No command can have this name. */
-export const ALARM = "";
 /** The time of a task that runs only after an operator's order or a change of its code: the last one of a Date. */
 export const NEVER_MS = 8.64e15;
 const NOTHING = new Uint8Array(0);
@@ -122,7 +138,7 @@ export class TaskStore {
   /** `null` clears the alarm. */
   setAlarm(type: string, key: string, dueMs: number | null): void {
     this.remove(this.alarmOf(type, key)?.id ?? 0);
-    if (dueMs !== null) this.add({ type, key, name: ALARM, args: NOTHING }, dueMs);
+    if (dueMs !== null) this.add({ kind: TaskKind.Alarm, type, key, name: ALARM, args: NOTHING }, dueMs);
   }
 
   timerOf(incarnation: number, label: string): Task | undefined {
@@ -134,9 +150,9 @@ export class TaskStore {
     return [...(this.#owned.get(incarnation) ?? [])].flatMap((id) => this.#tasks.get(id) ?? []);
   }
 
-  add({ type, key, name, args, detail }: Envelope, dueMs: number, failures = 0, error = ""): void {
+  add(given: NewTask, dueMs: number, failures = 0, error = ""): void {
     this.lastId += 1;
-    const task = { type, key, name, args, id: this.lastId, dueMs, failures, error, detail };
+    const task = taskOf(given, { id: this.lastId, dueMs, failures, error });
     this.#put(task);
     this.#listener?.onTask(task);
   }
@@ -147,13 +163,15 @@ export class TaskStore {
   }
 
   /** Changes an effect. It keeps its id over all attempts, so that a host that it has ended can name it. */
-  replace(old: Task, changes: Partial<Pick<Task, "dueMs" | "failures" | "error" | "detail">>): void {
-    const { type, key, name, args, id } = old;
-    const { dueMs = old.dueMs, failures = old.failures, error = old.error, detail = old.detail } = changes;
-    const task = { type, key, name, args, id, dueMs, failures, error, detail };
-    this.#tasks.set(id, task);
-    this.#noteFailure(old, -1);
-    this.#noteFailure(task, 1);
+  replace(
+    old: EffectTask,
+    changes: Partial<Pick<EffectTask, "dueMs" | "failures" | "error" | "attempts" | "runner">>,
+  ): void {
+    const changed = { ...old, ...changes };
+    const task = taskOf(changed, changed);
+    this.#tasks.set(task.id, task);
+    this.#trackFailure(old, -1);
+    this.#trackFailure(task, 1);
     this.#listener?.onTask(task);
   }
 
@@ -162,7 +180,7 @@ export class TaskStore {
     if (task === undefined) return undefined;
     this.#tasks.delete(id);
     this.suspects.delete(id);
-    this.#note(task, -1);
+    this.#track(task, -1);
     if (isOfEffect(task)) this.#listener?.onEffectGone(task);
     return task;
   }
@@ -173,46 +191,58 @@ export class TaskStore {
 
   /** Adds one task of a snapshot. */
   restore(r: ValueReader): void {
-    const { type, key, name, args } = readMessage(r);
-    const [id, dueMs, failures, error] = [r.varint(), r.varint(), r.varint(), r.text()];
-    this.#put({ type, key, name, args, id, dueMs, failures, error, detail: r.isAtEnd ? undefined : readDetail(r) });
+    const message = readMessage(r);
+    const progress = { id: r.varint(), dueMs: r.varint(), failures: r.varint(), error: r.text() };
+    this.#put(taskOf(r.isAtEnd ? plainMessage(message) : readExtension(r, message), progress));
   }
 
   #put(task: Task): void {
     this.#tasks.set(task.id, task);
-    this.#note(task, 1);
+    this.#track(task, 1);
   }
 
-  /** Enters the task into the other tables and sums, or takes it out. */
-  #note(task: Task, change: 1 | -1): void {
-    const { detail } = task;
-    if (isMessage(task)) this.#count(task, change * bytesOf(task));
-    else if (detail === undefined) setOrDelete(this.#alarms, objectOf(task), task, change);
-    else if (!isOfEffect(task)) setOrDelete(this.#timers, `${detail.incarnation} ${detail.label}`, task, change);
-    else {
-      const resultBytes = detail.completion?.value.length ?? 0;
-      this.#effects += change;
-      this.effectBudget.charge(detail.incarnation, effectNameOf(task), change * bytesOf(task), change * resultBytes);
+  /** Enters the task into the other maps and sums, or takes it out. */
+  #track(task: Task, change: 1 | -1): void {
+    switch (task.kind) {
+      case TaskKind.Message:
+      case TaskKind.Ask:
+      case TaskKind.Reply:
+        if (task.failures > 0) this.#parkedBytes += change * bytesOf(task);
+        else this.#messageBytes += change * bytesOf(task);
+        break;
+      case TaskKind.Alarm:
+        setOrDelete(this.#alarms, objectOf(task), task, change);
+        break;
+      case TaskKind.Timer:
+      case TaskKind.Expiry:
+        setOrDelete(this.#timers, `${task.incarnation} ${task.label}`, task, change);
+        break;
+      case TaskKind.Effect:
+      case TaskKind.Result: {
+        const resultBytes = task.kind === TaskKind.Result ? task.completion.value.length : 0;
+        this.#effects += change;
+        this.effectBudget.charge(task.incarnation, effectNameOf(task), change * bytesOf(task), change * resultBytes);
+        break;
+      }
+      default:
+        assertNever(task);
     }
-    if (detail !== undefined && detail.kind !== TaskKind.Ask) this.#noteOwner(detail.incarnation, task.id, change);
-    this.#noteFailure(task, change);
+    if (isOwned(task)) this.#trackOwner(task.incarnation, task.id, change);
+    this.#trackFailure(task, change);
   }
 
-  #noteOwner(incarnation: number, id: number, change: 1 | -1): void {
+  #trackOwner(incarnation: number, id: number, change: 1 | -1): void {
     const ids = this.#owned.get(incarnation) ?? new Set();
     if (change > 0) ids.add(id);
     else ids.delete(id);
     setOrDelete(this.#owned, incarnation, ids, ids.size);
   }
 
-  #noteFailure(task: Task, change: 1 | -1): void {
+  #trackFailure(task: Task, change: 1 | -1): void {
     if (task.failures === 0) return;
     if (isStopped(task) && change > 0) this.#stopped.add(task);
     else this.#stopped.delete(task);
-    this.#countFailing(task, change);
-  }
 
-  #countFailing(task: Task, change: 1 | -1): void {
     const { type, name } = task;
     const id = `${type} ${name}`;
     const method = this.#failing.get(id) ?? { type, name, all: new Set(), stopped: 0 };
@@ -222,11 +252,33 @@ export class TaskStore {
     if (method.all.size > 0) this.#failing.set(id, method);
     else this.#failing.delete(id);
   }
+}
 
-  #count({ failures }: Task, bytes: number): void {
-    if (failures > 0) this.#parkedBytes += bytes;
-    else this.#messageBytes += bytes;
+/**
+ * Gives every task one of two hidden classes, which keeps the code that reads tasks fast. A plain message with the name
+ * `ALARM` is an alarm, because their bytes do not differ.
+ */
+function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress): Task {
+  const { kind, type, key, name, args } = given;
+  if (kind === TaskKind.Message || kind === TaskKind.Alarm) {
+    return {
+      kind: name === ALARM ? TaskKind.Alarm : TaskKind.Message,
+      type,
+      key,
+      name,
+      args,
+      id,
+      dueMs,
+      failures,
+      error,
+    };
   }
+  const { incarnation, label, asker, completion, attempts, runner }: ExtensionFields = given;
+  // biome-ignore format: one line for the fields of every task, and one for those of the extensions
+  return {
+    kind, type, key, name, args, id, dueMs, failures, error,
+    incarnation, label, asker, completion, attempts, runner,
+  } as Task;
 }
 
 function setOrDelete<Key, Value>(map: Map<Key, Value>, key: Key, value: Value, change: number): void {
@@ -234,13 +286,18 @@ function setOrDelete<Key, Value>(map: Map<Key, Value>, key: Key, value: Value, c
   else map.delete(key);
 }
 
-/** True for what another object has sent: a plain message, an ask or a reply. */
-export function isMessage({ name, detail }: Envelope): boolean {
-  return detail === undefined ? name !== ALARM : detail.kind <= TaskKind.Reply;
+/** True for a task that another object has sent. */
+export function isMessage(task: Task): task is Envelope & Progress {
+  return task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply;
+}
+
+/** True for a task that ends with the incarnation of its object. */
+function isOwned(task: Task): task is Exclude<Extract<Task, { incarnation: number }>, { asker: unknown }> {
+  return task.kind !== TaskKind.Message && task.kind !== TaskKind.Alarm && task.kind !== TaskKind.Ask;
 }
 
 /** Type and name of the effect to which a task belongs. */
-export function effectNameOf(task: Envelope): string {
+export function effectNameOf(task: Pick<Message, "type" | "name">): string {
   return `${task.type} ${effectOf(task)}`;
 }
 
@@ -260,15 +317,14 @@ export function objectOf({ type, key }: Pick<Message, "type" | "key">): string {
 
 /** Type and command, for messages to people. */
 export function methodOf({ type, name }: Pick<Message, "type" | "name">): string {
-  return `${type}.${name || "alarm"}`;
+  return `${type}.${shownName(name)}`;
 }
 
-/** Approximate size, in memory and in an entry. */
-export function bytesOf({ key, args, detail }: Envelope): number {
-  const bytes = MESSAGE_BYTES + 3 * key.length + args.length;
-  if (detail === undefined) return bytes;
-  const { label, asker, completion } = detail;
-  return bytes + 3 * (label.length + (asker?.key.length ?? 0)) + (completion?.value.length ?? 0);
+/** Approximate size, in memory and in an entry. It decides how many timers an entry fires, so it must not change. */
+export function bytesOf(task: Omit<ExtensionFields, "type" | "name">): number {
+  const { key, args, label = "", asker, completion } = task;
+  const chars = key.length + label.length + (asker?.key.length ?? 0);
+  return MESSAGE_BYTES + 3 * chars + args.length + (completion?.value.length ?? 0);
 }
 
 export function readTaskResult(r: ValueReader): TaskResult {
@@ -277,5 +333,5 @@ export function readTaskResult(r: ValueReader): TaskResult {
 
 export function writeTask(w: ValueWriter, task: Task): ValueWriter {
   writeMessage(w, task).varint(task.id).varint(task.dueMs).varint(task.failures).text(task.error);
-  return writeDetail(w, task.detail);
+  return writeExtension(w, task);
 }

@@ -1,64 +1,117 @@
 /**
- * The extra fields of asks, replies, timers, effects and their results, and their bytes. Plain messages and alarms
- * have none. They need feature level 3.
+ * The eight kinds of tasks, and their bytes. A task is work that an object must do without a caller.
  *
- *   detail   u8 kind, varint incarnation, text label, then by kind:
- *   ask      text type and text key of the object that asks
- *   reply    completion, as is a result
- *   effect   varint attempts, varint runner
+ *   extension   u8 kind, varint incarnation, text label, then the fields of its kind:
+ *               ask: text type and text key of the asker · reply, result: completion · effect: varint attempts,
+ *               varint runner
  *   completion  u8 kind, text code, bytes of the value
- *   envelope   message (entry.ts), then u8 0 or a detail
+ *   envelope    message (entry.ts), then an extension, or u8 0 for a plain message
+ *
+ * Plain messages and alarms have no extension. The other kinds need feature level 3.
  */
+import { assertNever } from "../../../shared/assert.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import { encodeValue, type ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
 
-/** A result is what an effect becomes when it has ended: the task that runs its `done` or `failed`. */
-export const TaskKind = { Ask: 1, Reply: 2, Timer: 3, Expiry: 4, Effect: 5, Result: 6 } as const;
+/** These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with the name `ALARM`. */
+export const TaskKind = { Message: 0, Ask: 1, Reply: 2, Timer: 3, Expiry: 4, Effect: 5, Result: 6, Alarm: 7 } as const;
+type Kind = typeof TaskKind;
+
+/** The name of an alarm's task. No command can have this name. */
+export const ALARM = "";
+/** The name of the task that removes an object, and the label of its timer. `schedule` refuses this label. */
+export const EXPIRY = "expireAt";
+export const EXPIRY_LABEL = "";
+/** The code with which an operator's drop reaches the application. */
+export const DROPPED = "dropped";
 
 /** The first two have the values of `AnswerKind`. */
 export const CompletionKind = { Returned: 0, Refused: 1, Unknown: 2 } as const;
 
-/** How an effect or an asked command has ended. The value of an unknown outcome is the text of its error. */
+/** The end of an effect or of an asked command. The value of an unknown outcome is the text of its error. */
 export interface Completion {
   readonly kind: number;
   readonly code: string;
   readonly value: Uint8Array;
 }
 
-/** The fields that a kind does not use are 0 or undefined. */
-export interface Detail {
-  readonly kind: number;
-  /** The incarnation (stored-object.ts) of the object that owns the task, or that asks. */
+/** Made by `send`. */
+interface PlainMessage extends Message {
+  readonly kind: Kind["Message"];
+}
+
+/** Made by `wakeAt`. */
+interface Alarm extends Message {
+  readonly kind: Kind["Alarm"];
+}
+
+interface Extended<Of> extends Message {
+  readonly kind: Of;
+  /** The incarnation (stored-object.ts) of the object that owns the task. In an ask it is that of the asker. */
   readonly incarnation: number;
-  /** Ask: the command for the reply. Reply: the key that was asked. Timer: its name. Effect and result: the id. */
   readonly label: string;
-  readonly asker?: Pick<Message, "type" | "key"> | undefined;
-  readonly completion?: Completion | undefined;
+}
+
+/** A message whose sender wants the answer. The label is the asker's command that takes the reply. */
+export interface Ask extends Extended<Kind["Ask"]> {
+  readonly asker: Pick<Message, "type" | "key">;
+}
+
+/** Carries the answer to an ask back. The label is the key that was asked. */
+interface Reply extends Extended<Kind["Reply"]> {
+  readonly completion: Completion;
+}
+
+/** Made by `schedule`, once it is due. The label is the name of the timer. */
+type Timer = Extended<Kind["Timer"]>;
+
+/** Made by `expireAt`, once it is due. */
+type Expiry = Extended<Kind["Expiry"]>;
+
+/** Made by `start`. The label is the id of the effect. */
+export interface Effect extends Extended<Kind["Effect"]> {
   /** Number of attempts that have been claimed. */
-  readonly attempts?: number | undefined;
-  /** The replica that has claimed the last attempt, until that has ended. */
-  readonly runner?: number | undefined;
+  readonly attempts: number;
+  /** The replica that has claimed the last attempt, until that has ended; otherwise 0. */
+  readonly runner: number;
 }
 
-/** A message, or any other task before it has an id. */
-export interface Envelope extends Message {
-  readonly detail?: Detail | undefined;
+/** Runs `done` or `failed` of an effect that has ended, and keeps its label. */
+interface Result extends Extended<Kind["Result"]> {
+  readonly completion: Completion;
 }
 
-/** The name of the task that removes an object. Its timer has the name "", which `schedule` refuses. */
-export const EXPIRY = "expireAt";
-/** The code with which an operator's drop reaches the application. */
-export const DROPPED = "dropped";
+/** The kinds that travel between objects. */
+export type Envelope = PlainMessage | Ask | Reply;
+
+/** A task before it has an id and a time (task-store.ts). */
+export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
+
+/** The fields of all extensions, for copies that give several kinds one hidden class. */
+export type ExtensionFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
+
+export function plainMessage({ type, key, name, args }: Message): PlainMessage {
+  return { kind: TaskKind.Message, type, key, name, args };
+}
+
+/** The name of a task's method as people know it. */
+export function shownName(name: string): string {
+  return name === ALARM ? "alarm" : name;
+}
 
 /** The tasks of an effect are named "charge.run", "charge.done" and "charge.failed". */
 export function effectOf({ name }: Pick<Message, "name">): string {
   return name.slice(0, name.lastIndexOf("."));
 }
 
+export function isEffect<Given extends NewTask>(task: Given): task is Extract<Given, Effect> {
+  return task.kind === TaskKind.Effect;
+}
+
 /** True for an effect, and for its result. */
-export function isOfEffect({ detail }: Envelope): boolean {
-  return detail?.kind === TaskKind.Effect || detail?.kind === TaskKind.Result;
+export function isOfEffect<Given extends NewTask>(task: Given): task is Extract<Given, Effect | Result> {
+  return task.kind === TaskKind.Effect || task.kind === TaskKind.Result;
 }
 
 /** The completion of an effect that may have happened. */
@@ -66,29 +119,15 @@ export function unknownOutcome(code: string, text: string): Completion {
   return { kind: CompletionKind.Unknown, code, value: encodeValue(text, "an error") };
 }
 
-/** The message that carries a completion back to the object that asked; undefined unless `asked` is an ask. */
-export function replyTo({ key, args, detail }: Envelope, { kind, code, value }: Completion): Envelope | undefined {
-  if (detail?.asker === undefined) return undefined;
-  const reply = {
-    kind: TaskKind.Reply,
-    incarnation: detail.incarnation,
-    label: key,
-    completion: { kind, code, value },
-  };
-  return { type: detail.asker.type, key: detail.asker.key, name: detail.label, args, detail: reply };
+export function replyTo({ key: label, args, asker, incarnation, label: name }: Ask, answer: Completion): Reply {
+  const completion = { kind: answer.kind, code: answer.code, value: answer.value };
+  return { kind: TaskKind.Reply, type: asker.type, key: asker.key, name, args, incarnation, label, completion };
 }
 
-/** The task that delivers the completion of an effect. */
-export function resultOfEffect(effect: Envelope, completion: Completion): Envelope {
-  const { type, key, args, detail } = effect;
+export function resultOfEffect(effect: Effect, completion: Completion): Result {
+  const { type, key, args, incarnation, label } = effect;
   const name = `${effectOf(effect)}.${completion.kind === CompletionKind.Returned ? "done" : "failed"}`;
-  const result = {
-    kind: TaskKind.Result,
-    incarnation: detail?.incarnation ?? 0,
-    label: detail?.label ?? "",
-    completion,
-  };
-  return { type, key, name, args, detail: result };
+  return { kind: TaskKind.Result, type, key, name, args, incarnation, label, completion };
 }
 
 export function writeCompletion(w: ValueWriter, { kind, code, value }: Completion): ValueWriter {
@@ -97,47 +136,64 @@ export function writeCompletion(w: ValueWriter, { kind, code, value }: Completio
 
 export function readCompletion(r: ValueReader): Completion {
   const kind = r.u8();
-  if (kind > CompletionKind.Unknown) throw new MalformedError(`a verdict of kind ${kind}`);
+  if (kind > CompletionKind.Unknown) throw new MalformedError(`unknown kind ${kind} of a completion`);
   return { kind, code: r.text(), value: new Uint8Array(r.blob()) };
 }
 
-/** Writes nothing without a detail, so that a frame of a snapshot keeps the form of version 0.2. */
-export function writeDetail(w: ValueWriter, detail: Detail | undefined): ValueWriter {
-  if (detail === undefined) return w;
-  const { kind, incarnation, label, asker, completion, attempts = 0, runner = 0 } = detail;
-  w.u8(kind).varint(incarnation).text(label);
-  if (asker !== undefined) return w.text(asker.type).text(asker.key);
-  if (completion !== undefined) return writeCompletion(w, completion);
-  return kind === TaskKind.Effect ? w.varint(attempts).varint(runner) : w;
+/** Writes nothing for a plain message or an alarm, so that their frames in a snapshot keep the form of version 0.2. */
+export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
+  if (task.kind === TaskKind.Message || task.kind === TaskKind.Alarm) return w;
+  w.u8(task.kind).varint(task.incarnation).text(task.label);
+  switch (task.kind) {
+    case TaskKind.Ask:
+      return w.text(task.asker.type).text(task.asker.key);
+    case TaskKind.Reply:
+    case TaskKind.Result:
+      return writeCompletion(w, task.completion);
+    case TaskKind.Effect:
+      return w.varint(task.attempts).varint(task.runner);
+    case TaskKind.Timer:
+    case TaskKind.Expiry:
+      return w;
+    default:
+      return assertNever(task);
+  }
 }
 
-/** Reads a detail, or the u8 0 of an envelope without one. */
-export function readDetail(r: ValueReader): Detail | undefined {
+/** Reads the extension of this message, or the u8 0 of a plain one. */
+export function readExtension(r: ValueReader, message: Message): NewTask {
   const kind = r.u8();
-  if (kind === 0) return undefined;
+  if (kind === TaskKind.Message) return plainMessage(message);
+  const { type, key, name, args } = message;
   const [incarnation, label] = [r.varint(), r.text()];
-  if (kind === TaskKind.Ask) return { kind, incarnation, label, asker: { type: r.text(), key: r.text() } };
-  if (kind === TaskKind.Reply || kind === TaskKind.Result)
-    return { kind, incarnation, label, completion: readCompletion(r) };
-  if (kind === TaskKind.Effect) return { kind, incarnation, label, attempts: r.varint(), runner: r.varint() };
-  if (kind === TaskKind.Timer || kind === TaskKind.Expiry) return { kind, incarnation, label };
-  throw new MalformedError(`a task of kind ${kind}`);
+  switch (kind) {
+    case TaskKind.Ask:
+      return { kind, type, key, name, args, incarnation, label, asker: { type: r.text(), key: r.text() } };
+    case TaskKind.Reply:
+    case TaskKind.Result:
+      return { kind, type, key, name, args, incarnation, label, completion: readCompletion(r) };
+    case TaskKind.Effect:
+      return { kind, type, key, name, args, incarnation, label, attempts: r.varint(), runner: r.varint() };
+    case TaskKind.Timer:
+    case TaskKind.Expiry:
+      return { kind, type, key, name, args, incarnation, label };
+    default:
+      throw new MalformedError(`unknown kind ${kind} of a task`);
+  }
 }
 
 export function writeEnvelope(w: ValueWriter, envelope: Envelope): ValueWriter {
   writeMessage(w, envelope);
-  return envelope.detail === undefined ? w.u8(0) : writeDetail(w, envelope.detail);
+  return envelope.kind === TaskKind.Message ? w.u8(TaskKind.Message) : writeExtension(w, envelope);
 }
 
-/** Only asks and replies travel as messages. */
-export function readEnvelope(r: ValueReader): Envelope {
-  const { type, key, name, args } = readMessage(r);
-  const detail = readDetail(r);
-  if (detail !== undefined && detail.kind > TaskKind.Reply)
-    throw new MalformedError(`a message of kind ${detail.kind}`);
-  return { type, key, name, args, detail };
+export function readPlainMessage(r: ValueReader): Envelope {
+  return plainMessage(readMessage(r));
 }
 
-export function isEffect({ detail }: Envelope): boolean {
-  return detail?.kind === TaskKind.Effect;
+/** `message` is the beginning of the envelope, if the caller has read that already. */
+export function readEnvelope(r: ValueReader, message = readMessage(r)): Envelope {
+  const task = readExtension(r, message);
+  if (task.kind === TaskKind.Message || task.kind === TaskKind.Ask || task.kind === TaskKind.Reply) return task;
+  throw new MalformedError(`a task of kind ${task.kind} cannot be sent as a message`);
 }

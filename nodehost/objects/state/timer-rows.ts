@@ -13,7 +13,7 @@ import { bytesOfRow, latin1Of } from "./stored-object.js";
 
 export const TIMERS = "timers";
 
-/** A command that runs later. The timer of `expireAt` has the label "". */
+/** A command that runs later. The timer of `expireAt` has the label `EXPIRY_LABEL`. */
 export interface Timer extends Message {
   readonly incarnation: number;
   /** The name that `schedule` has given it. */

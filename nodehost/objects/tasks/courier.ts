@@ -18,7 +18,7 @@ import type { RunnerElection } from "../run/runner-election.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "../state/entry.js";
 import type { SentMessage } from "../state/outbox.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
-import type { Envelope } from "../state/task.js";
+import { type Envelope, TaskKind } from "../state/task.js";
 import { bytesOf } from "../state/task-store.js";
 import type { Inbox } from "./inbox.js";
 
@@ -81,7 +81,7 @@ export class Courier {
     const { machine, peers, shardId } = this.#replica;
     const factor = sender === Sender.Caller ? 1 : sender === Sender.Reply ? REPLY_FACTOR : TASK_FACTOR;
     const budget = LIMITS.objectMessagesBytesMax * factor;
-    const asker = message.detail?.asker;
+    const asker = message.kind === TaskKind.Ask ? message.asker : undefined;
     // Nothing holds replies back, so an object that does not get through them must not ask for more. A task is not
     // stopped by messages that wait, because they may wait for this task.
     const closed =

@@ -115,7 +115,7 @@ export class Scheduler {
     if (this.#heap !== undefined && this.#heap.size <= 2 * all.size + SLICE_TASKS) return this.#heap;
     const takesOver = this.#heap === undefined;
     this.reset();
-    const own = [...all.values()].filter(({ detail }) => detail?.kind !== TaskKind.Effect);
+    const own = [...all.values()].filter(({ kind }) => kind !== TaskKind.Effect);
     const heap = new TaskHeap(own.map((task) => this.#parts.crashGuard.scheduled(task)));
     this.#timerMs = this.#replica.machine.data.timers.firstDueMs;
     if (takesOver && (heap.first?.dueMs ?? now) < now - OVERDUE_MS) this.#pause();

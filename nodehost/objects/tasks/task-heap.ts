@@ -2,10 +2,10 @@
 import type { Task } from "../state/task-store.js";
 
 /** A binary heap by time, then id. */
-export class TaskHeap {
-  readonly #tasks: Task[] = [];
+export class TaskHeap<Item extends Task = Task> {
+  readonly #tasks: Item[] = [];
 
-  constructor(tasks: Iterable<Task>) {
+  constructor(tasks: Iterable<Item>) {
     for (const task of tasks) this.push(task);
   }
 
@@ -13,11 +13,11 @@ export class TaskHeap {
     return this.#tasks.length;
   }
 
-  get first(): Task | undefined {
+  get first(): Item | undefined {
     return this.#tasks[0];
   }
 
-  push(task: Task): void {
+  push(task: Item): void {
     const tasks = this.#tasks;
     let at = tasks.length;
     while (at > 0) {
@@ -35,7 +35,8 @@ export class TaskHeap {
     if (last === undefined || tasks.length === 0) return;
     let at = 0;
     for (;;) {
-      const [left = last, right = last] = [tasks[2 * at + 1], tasks[2 * at + 2]];
+      const left: Item = tasks[2 * at + 1] ?? last;
+      const right: Item = tasks[2 * at + 2] ?? last;
       const child = isBefore(right, left) ? right : left;
       if (!isBefore(child, last)) break;
       tasks[at] = child;
