@@ -48,6 +48,11 @@ const pageOf = (module) => module.name.replace("drumline/", "").replace("/", "-"
 const basesOf = (model) => (model.extendedTypes ?? []).flatMap(({ reflection }) => reflection ?? []);
 const purposeOf = (module) => entries.find(({ name }) => name === module.name).purpose;
 
+/** What has an example is what an application calls first, so it leads its page. */
+function hasExample({ comment, signatures = [], children = [] }) {
+  return comment?.getTag("@example") !== undefined || [...signatures, ...children].some(hasExample);
+}
+
 /** Headings are unique on their page, so an anchor stays the same when other exports come and go. */
 function titleOf(model) {
   return isExport(model) ? `${KEYWORDS.get(model.kind)} ${model.name}` : `${model.parent.name}.${model.name}`;
@@ -75,6 +80,11 @@ class Context extends MarkdownThemeContext {
         const title = usual.signatureTitle(model, options);
         if (title.length <= SIGNATURE_CHARS_MAX) return title;
         return `\`\`\`ts\n${model.name}(${model.parameters.map(({ name }) => name).join(", ")})\n\`\`\``;
+      },
+      signatureParameters: (parameters) => {
+        const texts = parameters.map((one) => usual.signatureParameters([one]).slice(1, -1).replaceAll(/\s+/g, " "));
+        const items = texts.map((text) => text.replace(": \\| ", ": "));
+        return items.join().length < 100 ? `(${items.join(", ")})` : `(\n  ${items.join(",\n  ")}\n)`;
       },
       comment: (model, options) => usual.comment(model, { ...options, headingLevel: undefined }),
       body: (model, options) => {
@@ -106,7 +116,7 @@ class Context extends MarkdownThemeContext {
     const shared = byName.filter((child) => child.isReference()).map((child) => child.getTargetReflectionDeep());
     const rows = [...groups, ["described on other pages", shared]].filter(([, models]) => models.length > 0);
     const contents = rows.map(([word, models]) => `| ${word} | ${this.links(models)} |`);
-    const own = groups.flatMap(([, models]) => models);
+    const own = groups.flatMap(([, models]) => models).sort((a, b) => hasExample(b) - hasExample(a));
     return [
       `${purposeOf(module)} Part of the [API reference](README.md).`,
       ["| kind | exports |", "|---|---|", ...contents].join("\n"),
@@ -152,7 +162,6 @@ class Theme extends MarkdownTheme {
 }
 
 function indexOf(project, context) {
-  const hasExample = (model) => [model, ...(model.signatures ?? [])].some((one) => one.comment?.getTag("@example"));
   const rows = entries.map(({ name, purpose }) => {
     const module = project.getChildByName([name]);
     const first = module.children.filter((child) => !child.isReference() && hasExample(child));
@@ -179,11 +188,11 @@ function removeInherited({ project }) {
   }
 }
 
-/** The compiler fills in the defaults of type parameters, so that `ObjectDefinition` would take a whole line. */
+/** The compiler fills in the defaults of type parameters, with which `ObjectDefinition` would take a whole line. */
 function withoutDefaults(type) {
-  const { typeArguments = [], reflection } = type;
-  const isDefault = (argument, at) => `${argument}` === `${reflection?.typeParameters?.[at]?.default}`;
-  return typeArguments.every(isDefault) ? Object.create(type, { typeArguments: {} }) : type;
+  const { typeArguments = [] } = type;
+  const value = typeArguments.length > 4 ? [] : typeArguments.filter((argument) => `${argument}` !== "any");
+  return Object.create(type, { typeArguments: { value } });
 }
 
 const app = await Application.bootstrapWithPlugins(

@@ -23,12 +23,24 @@ export interface OpenDeployment extends ObjectClient {
 }
 
 /**
- * Runs a master and a host in this process, with all data in one directory, and resolves to a client for the objects.
- * The first start creates the keyspace `main`. Every shard has one voter: an acknowledged call survives a crash, but not
- * the loss of the disk. The directory can later grow to several machines.
+ * Opens an embedded deployment: runs a master and a host in this process, with all data in one directory, and resolves
+ * to a client for the objects.
+ *
+ * The first start creates the keyspace `main`. Every shard has one voter: an acknowledged call survives a crash, but
+ * not the loss of the disk. The directory can later grow to several machines.
  *
  * Rejects with DL_ERR_DIRECTORY_LOCKED if the directory is in use, DL_ERR_INVALID_CONFIG, DL_ERR_APP_INVALID,
  * DL_ERR_ADDRESS_IN_USE, or an error of the storage.
+ *
+ * @example
+ * ```ts
+ * import { open } from "drumline/server";
+ * import { Account } from "./account.js";
+ *
+ * const drumline = await open({ objects: [Account], data: "data" });
+ * console.log(await drumline.object(Account, "alice").deposit(100));
+ * await drumline.close();
+ * ```
  */
 export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment> {
   const settings = await checkOptions(options);

@@ -16,8 +16,8 @@ import { openParts } from "./compose.js";
 import { type Services, startServices } from "./services.js";
 
 /**
- * Runs replicas of shards in this process. `open` a host, start replicas, propose and read, then `close` it. All
- * methods may be called at any time and concurrently; none of them blocks the process.
+ * A Raft node that runs replicas of many shards (Raft groups) in this process. `open` a host, start replicas, propose
+ * and read, then `close` it. All methods may be called at any time and concurrently; none of them blocks the process.
  */
 export class NodeHost extends HostCalls implements AsyncDisposable {
   #services: Services | undefined;
@@ -28,11 +28,27 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   }
 
   /**
-   * Opens the data directory, recovers the log and starts to listen. `startReplica` and similar methods start replicas.
+   * Starts a host: opens the data directory, recovers the log and begins to listen. `startReplica` and similar methods
+   * then start replicas.
+   *
    * Rejects with DL_ERR_INVALID_CONFIG, DL_ERR_INVALID_ADDRESS, DL_ERR_DIRECTORY_LOCKED, DL_ERR_HOST_MISMATCH,
    * DL_ERR_DEPLOYMENT_MISMATCH, DL_ERR_LOGDB_CORRUPT, DL_ERR_ADDRESS_IN_USE, DL_ERR_VERSION, DL_ERR_DISK_FULL or
-   * DL_ERR_STORAGE_FAILED. There is no time limit without `timeoutMs`. After any failure, also DL_ERR_TIMEOUT and
+   * DL_ERR_STORAGE_FAILED. There is no time limit without `timeoutMs`. After any failure, even DL_ERR_TIMEOUT and
    * DL_ERR_CANCELED, nothing stays open.
+   *
+   * @example
+   * ```ts
+   * import { NodeHost } from "drumline";
+   * import { Counter } from "./counter.js";
+   *
+   * const host = await NodeHost.open({ raftAddress: "127.0.0.1:7600", dataDir: "data/host-1" });
+   * const members = new Map([[1, "127.0.0.1:7600"]]); // the Raft address of each replica
+   * await host.startReplica(members, false, () => new Counter(), { shardId: 1, replicaId: 1 });
+   * await host.waitReady(1);
+   * await host.syncPropose(host.getNoOPSession(1), "abc");
+   * console.log(await host.syncRead(1, undefined));
+   * await host.close();
+   * ```
    */
   static async open(options: NodeHostOptions, call?: CallOptions): Promise<NodeHost> {
     checkOptions(options);

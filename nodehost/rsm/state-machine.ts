@@ -7,15 +7,19 @@
  * on-disk machine; refuse bad commands with a result instead. `lookup` never changes state.
  */
 
-/** The result of one command; keep it small. `value` is a safe integer. */
+/** The result of one command. Keep it small. */
 export interface Result {
+  /** A safe integer, whose meaning the application chooses. */
   readonly value: number;
+  /** More of the result, if a number is not enough. */
   readonly data?: Uint8Array;
 }
 
-/** One committed command. `index` is its log index; it rises, with gaps. */
+/** One committed command. */
 export interface SmEntry {
+  /** Its log index. It rises, with gaps. */
   readonly index: number;
+  /** The proposed bytes. They are valid only during the call, so copy what you keep. */
   readonly cmd: Uint8Array;
 }
 
@@ -49,7 +53,33 @@ export interface SnapshotFileInfo {
 }
 
 /**
- * A machine in memory. It starts empty and is rebuilt from snapshot and log. No update runs while it saves a snapshot.
+ * A replicated state machine in memory. It starts empty and is rebuilt from snapshot and log. No update runs while it
+ * saves a snapshot.
+ *
+ * @example
+ * ```ts
+ * // counter.ts
+ * import { text } from "node:stream/consumers";
+ * import type { SmEntry, SnapshotSink, SnapshotSource, StateMachine } from "drumline";
+ *
+ * // Counts the bytes of all commands.
+ * export class Counter implements StateMachine {
+ *   bytes = 0;
+ *   update({ cmd }: SmEntry) {
+ *     return { value: (this.bytes += cmd.length) };
+ *   }
+ *   lookup() {
+ *     return `${this.bytes}`;
+ *   }
+ *   saveSnapshot(sink: SnapshotSink) {
+ *     return sink.write(Buffer.from(`${this.bytes}`));
+ *   }
+ *   async recoverFromSnapshot(source: SnapshotSource) {
+ *     this.bytes = Number(await text(source));
+ *   }
+ *   close() {}
+ * }
+ * ```
  */
 export interface StateMachine {
   /** Applies one command, in log order. Must be deterministic. An error thrown here fences the replica. */

@@ -25,9 +25,21 @@ const NOWHERE: KitDisk = {
 };
 
 /**
- * Returns the problems of the app's machine, [] if none is found. `commands` should contain every kind of command.
- * On-disk machines and machines that add files to their snapshots need a `disk`; without it an on-disk machine is
- * DL_ERR_INVALID_ARGUMENT.
+ * Tests a state machine against its contract: determinism, snapshots and recovery. Resolves to the problems that it
+ * finds, or to an empty array. It needs no test runner.
+ *
+ * `commands` should contain every kind of command. On-disk machines and machines that add files to their snapshots need
+ * a `disk` from `kitDirectories`; without it an on-disk machine is DL_ERR_INVALID_ARGUMENT.
+ *
+ * @example
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { checkStateMachine } from "drumline/testing";
+ * import { Counter } from "./counter.js";
+ *
+ * const app = { name: "counter", kind: "memory", create: () => new Counter() } as const;
+ * assert.deepEqual(await checkStateMachine(app, [Buffer.from("a"), Buffer.from("bc")]), []);
+ * ```
  */
 export async function checkStateMachine(
   app: App,

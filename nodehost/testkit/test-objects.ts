@@ -52,8 +52,24 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
   : never;
 
 /**
- * Replicated objects for unit tests. A call resolves when the messages that it caused have run, too, and the effects
- * that wait for nothing, with their `done` or `failed`.
+ * Runs objects in memory for unit tests, with a fake clock and without hosts or disks.
+ *
+ * A call resolves when the messages that it caused have run, too. So have the effects that wait for nothing, with their
+ * `done` or `failed`.
+ *
+ * @example
+ * ```ts
+ * import assert from "node:assert/strict";
+ * import { TestObjects } from "drumline/objects/testing";
+ * import { Account } from "./account.js";
+ *
+ * const objects = new TestObjects([Account]);
+ * const alice = objects.object(Account, "alice");
+ * await alice.deposit(100);
+ * await assert.rejects(alice.withdraw(500), { code: "insufficient" });
+ * await objects.advance(60_000); // runs the alarms and timers of the next minute
+ * assert.equal(await alice.balance(), 100);
+ * ```
  */
 export class TestObjects {
   readonly #machine: ObjectMachine;

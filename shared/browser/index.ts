@@ -40,14 +40,29 @@ const TIMEOUT_MS = 30_000;
 const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
 
 /**
- * Connects to the `path` of `attach`, and returns at once; calls wait for the connection. `url` may be relative to the
- * page. A function is asked before each attempt, so its URL can carry a fresh token. Throws DL_ERR_INVALID_ARGUMENT.
+ * Opens a WebSocket from a web page to the gateway that `attach` has added to your web server, and returns a client for
+ * the objects. It returns at once, and calls wait for the connection.
+ *
+ * `url` is the `path` of `attach`, and may be relative to the page. If it is a function, it is called before each
+ * attempt to connect, so its URL can carry a fresh token. Throws DL_ERR_INVALID_ARGUMENT.
+ *
+ * @example
+ * ```ts
+ * import { connect } from "drumline/browser";
+ * import type { Room } from "./room.js"; // only the type, so its code stays out of the page
+ *
+ * const drumline = connect("/objects");
+ * await drumline.object<typeof Room>("room", "lobby").say("hello");
+ * for await (const { value } of drumline.follow<typeof Room, "messages">("room", "lobby", "messages")) {
+ *   console.log(value.text);
+ * }
+ * ```
  */
 export function connect(url: string | URL | (() => string | URL), options: BrowserOptions = {}): BrowserClient {
   return new BrowserClient(typeof url === "function" ? url : () => url, options);
 }
 
-/** The connection of a page. It connects again by itself until it is closed or refused. Made by `connect`. */
+/** The client of a web page. It reconnects by itself until it is closed or refused. Made by `connect`. */
 export class BrowserClient {
   readonly #link: Link;
   readonly #calls: Calls;
@@ -93,9 +108,9 @@ export class BrowserClient {
   }
 
   /**
-   * Returns one object, whose commands and queries are asynchronous methods: `object<typeof Room>("room", "lobby")`.
-   * The calls of one page to one object run in their order, and each command once. A method rejects with the `Refusal`
-   * that the object threw, or with an OpError.
+   * Returns the handle (a typed stub) of one object, whose commands and queries are asynchronous methods:
+   * `object<typeof Room>("room", "lobby")`. The calls of one page to one object run in their order, and each command
+   * once. A method rejects with the `Refusal` that the object threw, or with an OpError.
    */
   object<Definition extends ObjectDefinition>(
     type: string | Definition,

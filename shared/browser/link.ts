@@ -13,6 +13,7 @@ export type ConnectionState = "connecting" | "open" | "refused" | "closed";
 
 /** The part of a WebSocket that the client uses. */
 export interface Socket {
+  /** The client sets it to "arraybuffer". */
   binaryType: string;
   /** Sends one binary message. */
   send(data: never): void;

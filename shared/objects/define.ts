@@ -64,8 +64,32 @@ const PARTS: readonly string[] = [
 ];
 
 /**
- * Describes a type of objects. `commands` may change the state, `queries` only read it. Both run synchronously on one
- * host and may use any library; only their changes and answers are replicated. Throws DL_ERR_INVALID_ARGUMENT.
+ * Defines a type of replicated object: a virtual actor with durable state, like a Durable Object or an Orleans grain.
+ * Each key names one object, whose commands run one at a time.
+ *
+ * `definition` needs `initial` and `commands`; {@link ObjectDefinition} describes all of its parts. Commands may change
+ * the state, and queries only read it. Both run synchronously on one host and may use any library, because only their
+ * changes and answers are replicated. Throws DL_ERR_INVALID_ARGUMENT.
+ *
+ * @example
+ * ```ts
+ * // account.ts
+ * import { defineObject, Refusal } from "drumline/objects";
+ *
+ * export const Account = defineObject("account", {
+ *   initial: () => ({ balance: 0 }),
+ *   args: { deposit: [Number], withdraw: [Number] },
+ *   commands: {
+ *     deposit: ({ state }, cents) => (state.balance += cents),
+ *     withdraw({ state }, cents) {
+ *       if (cents > state.balance) throw new Refusal("insufficient", { balance: state.balance });
+ *       return (state.balance -= cents);
+ *     },
+ *   },
+ *   queries: { balance: ({ state }) => state.balance },
+ *   indexes: { byBalance: (state) => state.balance },
+ * });
+ * ```
  */
 export function defineObject<
   State extends object,

@@ -3,12 +3,13 @@ import type { CollectionDefinition, CollectionsOf, ReadonlyCollectionsOf } from 
 import type { IndexValue } from "./order.js";
 import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
-/** First argument of a query, which cannot change the state. */
+/** The first argument of a query: the object's state, key and time. A query cannot change anything. */
 export interface QueryContext<State, Collections = unknown> {
   /** A proxy of the object's state. A command changes it in place, and the changes count when the command returns. */
   readonly state: State;
   /** The collections of the object, by the names in its definition. */
   readonly collections: ReadonlyCollectionsOf<Collections>;
+  /** Key of this object. */
   readonly key: string;
   /** Time of the host in milliseconds since 1970. It never goes back, on whatever host the next command runs. */
   readonly now: number;
@@ -16,21 +17,87 @@ export interface QueryContext<State, Collections = unknown> {
   readonly caller: string | undefined;
 }
 
-/** First argument of a command. Its functions take effect together with the changes of the state, or not at all. */
+/**
+ * The first argument of a command. A command is a transaction: what it does with these functions is committed together
+ * with its changes of the state, or not at all.
+ */
 export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
   readonly collections: CollectionsOf<Collections>;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
   remove(): void;
-  /** Sets the object's one alarm, in milliseconds since 1970. `undefined` clears it. */
+  /**
+   * Sets the object's alarm: its `alarm` function runs at this time, in milliseconds since 1970. An object has one
+   * alarm, and `undefined` clears it. For several, use `schedule`.
+   *
+   * @example
+   * ```ts
+   * import { defineObject } from "drumline/objects";
+   *
+   * export const Lease = defineObject("lease", {
+   *   initial: () => ({ holder: "" }),
+   *   commands: {
+   *     take({ state, now, wakeAt }, holder: string) {
+   *       state.holder = holder;
+   *       wakeAt(now + 30_000);
+   *     },
+   *   },
+   *   alarm({ state }) {
+   *     state.holder = "";
+   *   },
+   * });
+   * ```
+   */
   wakeAt(timeMs: number | undefined): void;
-  /** Runs a command of an object of the same keyspace later, exactly once. Nobody gets its answer. */
+  /**
+   * Sends a one-way message: runs a command of an object of the same keyspace later, exactly once. The message is
+   * committed with this command, as in a transactional outbox. Nobody gets its answer.
+   *
+   * @example
+   * ```ts
+   * import { defineObject } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * export const Payroll = defineObject("payroll", {
+   *   initial: () => ({ paid: 0 }),
+   *   commands: {
+   *     pay({ state, send }, employee: string, cents: number) {
+   *       state.paid += cents;
+   *       send(Account, employee, "deposit", cents);
+   *     },
+   *   },
+   * });
+   * ```
+   */
   send<Target extends ObjectDefinition, Name extends keyof Target["commands"] & string>(
     target: Target,
     key: string,
     command: Name,
     ...args: CallArguments<Target, Name, Target["commands"][Name]>
   ): void;
-  /** Like `send`, and the answer comes back once, to this object's command `reply(context, answer, { key, args })`. */
+  /**
+   * Sends a request: like `send`, but the answer comes back, once. `reply` names the command of this object that gets
+   * it, with a {@link Reply} and an {@link Asked} as its arguments. List that command in `internal`, or a client could
+   * call it with a forged answer.
+   *
+   * @example
+   * ```ts
+   * import { defineObject, type Reply } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * export const Invoice = defineObject("invoice", {
+   *   initial: () => ({ status: "open" }),
+   *   internal: ["settle"],
+   *   commands: {
+   *     collect({ ask }, customer: string, cents: number) {
+   *       ask("settle", Account, customer, "withdraw", cents);
+   *     },
+   *     settle({ state }, reply: Reply<number>) {
+   *       state.status = reply.refusal ?? "paid";
+   *     },
+   *   },
+   * });
+   * ```
+   */
   ask<Target extends ObjectDefinition, Name extends keyof Target["commands"] & string>(
     reply: string,
     target: Target,
@@ -38,13 +105,84 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
     command: Name,
     ...args: CallArguments<Target, Name, Target["commands"][Name]>
   ): void;
-  /** Begins one of the definition's `effects` once this command is committed. */
+  /**
+   * Starts an effect: a durable asynchronous step, like an activity of a workflow, for work outside the object. It
+   * begins once this command is committed. Its `run` is retried, so it runs at least once. Then `done` or `failed` runs
+   * like a command, once.
+   *
+   * @example
+   * ```ts
+   * import { defineObject } from "drumline/objects";
+   *
+   * export const Parcel = defineObject("parcel", {
+   *   initial: () => ({ label: "" }),
+   *   commands: {
+   *     ship({ start }, address: string) {
+   *       start("buyLabel", address);
+   *     },
+   *   },
+   *   effects: {
+   *     buyLabel: {
+   *       async run({ id, signal }, address: string) {
+   *         const request = { method: "POST", headers: { "idempotency-key": id }, body: address, signal };
+   *         const response = await fetch("https://carrier.example/labels", request);
+   *         if (!response.ok) throw new Error(`status ${response.status}`);
+   *         return await response.text();
+   *       },
+   *       done({ state }, label) {
+   *         state.label = label;
+   *       },
+   *     },
+   *   },
+   * });
+   * ```
+   */
   start(effect: string, ...args: unknown[]): void;
-  /** Runs a command of this object at a time in milliseconds since 1970, once. Replaces the timer of this name. */
+  /**
+   * Sets a durable timer: runs a command of this object once, at a time in milliseconds since 1970. It replaces an
+   * earlier timer of the same name.
+   *
+   * @example
+   * ```ts
+   * import { defineObject } from "drumline/objects";
+   *
+   * export const Auction = defineObject("auction", {
+   *   initial: () => ({ isOpen: false }),
+   *   internal: ["end"],
+   *   commands: {
+   *     begin({ state, now, schedule }) {
+   *       state.isOpen = true;
+   *       schedule("deadline", now + 3_600_000, "end");
+   *     },
+   *     end({ state }) {
+   *       state.isOpen = false;
+   *     },
+   *   },
+   * });
+   * ```
+   */
   schedule(name: string, timeMs: number, command: string, ...args: unknown[]): void;
   /** Cancels the timer of this name, if there is one. */
   unschedule(name: string): void;
-  /** Removes the object at this time, in milliseconds since 1970. `undefined` keeps it. */
+  /**
+   * Sets the object's time to live (TTL): removes it at this time, in milliseconds since 1970, as `remove` does. A
+   * later call replaces the time, and `undefined` clears it.
+   *
+   * @example
+   * ```ts
+   * import { defineObject } from "drumline/objects";
+   *
+   * export const Session = defineObject("session", {
+   *   initial: () => ({ visits: 0 }),
+   *   commands: {
+   *     touch({ state, now, expireAt }) {
+   *       state.visits += 1;
+   *       expireAt(now + 30 * 60_000);
+   *     },
+   *   },
+   * });
+   * ```
+   */
   expireAt(timeMs: number | undefined): void;
 }
 
@@ -65,9 +203,9 @@ export interface Hooks<State, Collections = unknown> {
   readonly initial: () => State;
   /** Runs like a command when the time of `wakeAt` has come. */
   alarm?(context: CommandContext<State, NoInfer<Collections>>): void;
-  /** Version of the state's form, from 1. Raise it when older code could not work with the new form. Default 1. */
+  /** Version of the state's schema, from 1. Raise it when older code could not work with the new states. Default 1. */
   readonly version?: number;
-  /** Returns the state of this version for one that the older version `from` wrote. */
+  /** Upgrades a state that the older version `from` has written, and returns the new one. */
   migrate?(state: never, from: number): NoInfer<State>;
   /**
    * Returns true if the caller may call this command or query, or follow the collection of this name. `keys` and `find`
@@ -76,7 +214,7 @@ export interface Hooks<State, Collections = unknown> {
   authorize?(caller: string | undefined, key: string, name: string): boolean;
 }
 
-/** The type of an object: its name, its first state, and its methods. Made by `defineObject`. */
+/** A type of object, as `defineObject` takes and returns it. Only `initial` and `commands` must be given. */
 export interface ObjectDefinition<
   State extends object = object,
   Commands = Methods<never>,
@@ -87,14 +225,28 @@ export interface ObjectDefinition<
   Effects = unknown,
   Internal extends string = string,
 > extends Hooks<State, Collections> {
+  /** Name of the type: a letter, and then up to 63 letters, digits, "_", "-" or ".". */
   readonly name: string;
   readonly version: number;
+  /** Functions `(context, ...args)` that may change the state. The context is a {@link CommandContext}. */
   readonly commands: Commands;
+  /** Functions `(context, ...args)` that only read. The context is a {@link QueryContext}. */
   readonly queries: Queries;
+  /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
   readonly args: Args & Schemas;
+  /** Ordered tables of each object: `{ messages: collection<Message>() }`. */
   readonly collections?: Collections & CollectionDefinitions;
+  /**
+   * Secondary indexes for `find`: functions from the state to a value, or to `undefined`. After a change, raise
+   * `version`.
+   */
   readonly indexes?: Indexes & IndexFunctions<never>;
+  /**
+   * Asynchronous work for `start`, by name. Each has `run`, which gets an {@link EffectContext}, and optionally `done`,
+   * `failed`, `args`, `timeoutMs` (of one attempt, default 300,000) and `attempts` (default: no limit).
+   */
   readonly effects?: Effects & Readonly<Record<string, EffectDefinition>>;
+  /** Commands that only messages, replies, timers and effects may run. */
   readonly internal?: readonly Internal[];
 }
 
@@ -124,19 +276,47 @@ type PublicCommands<Definition extends ObjectDefinition> =
       ? Definition["commands"]
       : Omit<Definition["commands"], InternalOf<Definition>>;
 
-/** The answers to a watched query, for `for await`. */
+/** A subscription, for `for await`: the answers to a watched query, or the rows of `follow`. */
 export interface ObjectWatch<Answer> extends AsyncIterableIterator<Answer> {
   /** Ends the watch, also while a loop waits for its next answer. */
   return(): Promise<IteratorResult<Answer>>;
 }
 
-/** One object as its callers see it: every command and query is an asynchronous method. */
+/**
+ * A typed stub of one object: every command and query is an asynchronous method.
+ *
+ * Its `watch(query, ...args)` is a live query. It yields the present answer, and then the newest one after each change.
+ * A slow reader may skip answers, but never gets an older one.
+ *
+ * @example
+ * ```ts
+ * import type { ObjectHandle } from "drumline/objects";
+ * import type { Account } from "./account.js";
+ *
+ * declare const alice: ObjectHandle<typeof Account>; // from object(Account, "alice")
+ * await alice.deposit(100);
+ * for await (const balance of alice.watch("balance")) {
+ *   if (balance === 0) break; // leaving the loop ends the watch
+ * }
+ * ```
+ */
 export type ObjectHandle<Definition extends ObjectDefinition> = HandleWith<Definition, PublicCommands<Definition>>;
 
 /** The handle of an object that offers these of its commands. */
 export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<Definition, Commands> &
   Remote<Definition, Definition["queries"]> & {
-    /** Yields the present answer to a query, then the newest one after each change. It never goes back in time. */
+    /**
+     * A live query: yields the present answer, then the newest one after each change. It never goes back in time.
+     *
+     * @example
+     * ```ts
+     * import type { ObjectHandle } from "drumline/objects";
+     * import type { Account } from "./account.js";
+     *
+     * declare const alice: ObjectHandle<typeof Account>;
+     * for await (const balance of alice.watch("balance")) console.log(balance);
+     * ```
+     */
     watch<Name extends keyof Definition["queries"] & string>(
       query: Name,
       ...args: CallArguments<Definition, Name, Definition["queries"][Name]>
@@ -149,7 +329,7 @@ export interface EffectContext {
   readonly id: string;
   /** Key of the object that started the effect. */
   readonly key: string;
-  /** Counts from 1, over all hosts. */
+  /** Number of this attempt, from 1, counted over all hosts. */
   readonly attempt: number;
   /** Aborts at the timeout, when the object is removed, and when the host stops or another one takes over. */
   readonly signal: AbortSignal;
@@ -195,8 +375,10 @@ export type Reply<Value = unknown> =
   | { readonly value: Value; readonly refusal?: undefined; readonly data?: undefined }
   | { readonly value?: undefined; readonly refusal: string; readonly data: Readonly<Record<string, unknown>> };
 
-/** The message to which a reply belongs: the key of the object that was asked, and the arguments of its command. */
+/** The request that a reply answers: the third argument of the command that `ask` names. */
 export interface Asked<Args extends readonly unknown[] = readonly unknown[]> {
+  /** Key of the object that was asked. */
   readonly key: string;
+  /** The arguments that it was asked with. */
   readonly args: Args;
 }

@@ -10,13 +10,28 @@ function isCode(code: unknown): code is string {
 }
 
 /**
- * The answer "no" of a command or query: thrown there, it rejects the call with the same code and data, and leaves the
- * state as it was.
+ * An application error, such as "sold out". A command or query throws it to reject the call: the caller gets the same
+ * code and data, and the state stays as it was. Any other exception counts as a bug.
+ *
+ * @example
+ * ```ts
+ * import { isRefusal, type ObjectHandle } from "drumline/objects";
+ * import type { Account } from "./account.js"; // its withdraw throws new Refusal("insufficient", { balance })
+ *
+ * declare const alice: ObjectHandle<typeof Account>;
+ * try {
+ *   await alice.withdraw(500);
+ * } catch (error) {
+ *   if (!isRefusal(error, "insufficient")) throw error;
+ *   console.log(`only ${error.data["balance"]} left`);
+ * }
+ * ```
  */
 export class Refusal extends Error {
   override readonly name = "Refusal";
-  /** For programs: `isRefusal(error, "insufficient")`. */
+  /** Tells programs which refusal it is: `isRefusal(error, "insufficient")`. */
   readonly code: string;
+  /** Details for the caller. It may hold whatever a state may hold. */
   readonly data: Readonly<Record<string, unknown>>;
 
   /** `code` has up to 200 characters. */
@@ -36,7 +51,10 @@ Object.defineProperty(Refusal, Symbol.hasInstance, {
   },
 });
 
-/** True if a call was refused by the application, with this code if one is given. Any copy of the package counts. */
+/**
+ * True if the error is a `Refusal`, and has `code` if that is given. It also recognizes those of other copies of the
+ * package.
+ */
 export function isRefusal(error: unknown, code?: string): error is Refusal {
   if (!isError(error) || !("code" in error && "data" in error) || !isCode(error.code)) return false;
   // The refusals of version 0.2 have no mark, and a bundler may have renamed their class.

@@ -72,7 +72,10 @@ export function isExactAt(level: number): boolean {
   return level >= FEATURES.objectsOf03;
 }
 
-/** `what` names the value in the message of an error. Throws DL_ERR_INVALID_ARGUMENT with the path of a wrong part. */
+/**
+ * Encodes a state, an argument or an answer in the binary format of objects. `what` names the value in error messages.
+ * Throws DL_ERR_INVALID_ARGUMENT with the path of a part that cannot be stored.
+ */
 export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE);
 }
@@ -89,7 +92,7 @@ export function copyValue<Value>(value: Value): Value {
   return decodeValue(encodeWith(value, "the value to copy", EXACT)) as Value;
 }
 
-/** Throws MalformedError. */
+/** Decodes what `encodeValue` has encoded. Throws MalformedError for other bytes. */
 export function decodeValue(bytes: Uint8Array): unknown {
   const reader = new ValueReader(bytes);
   const value = reader.value();

@@ -17,7 +17,9 @@ import {
 
 /** Options of a call. */
 interface CallOptions {
+  /** Time limit of the call in milliseconds. */
   readonly timeoutMs?: number;
+  /** Cancels the call. */
   readonly signal?: AbortSignal;
 }
 
@@ -59,7 +61,22 @@ export interface KvEntry {
 const LIMIT = 1_000;
 const text = new TextDecoder("utf-8", { ignoreBOM: true });
 
-/** The keys and values of one shard. Reads are linearizable. Errors are OpErrors. */
+/**
+ * A client of the built-in key-value store, for one shard of the app `kv` or `kv-disk`. Keys and values are bytes, or
+ * strings that are stored as UTF-8. Reads are linearizable. Errors are OpErrors.
+ *
+ * @example
+ * ```ts
+ * import { ShardClient, ShardRegistry } from "drumline/client";
+ * import { KvClient } from "drumline/kv";
+ *
+ * const registry = await ShardRegistry.open(["10.0.0.1:7501"]);
+ * const { shardId } = await registry.waitFor({ name: "settings" });
+ * const kv = new KvClient(new ShardClient(registry), shardId);
+ * await kv.put("theme", "light");
+ * console.log(await kv.compareAndSet("theme", "light", "dark"), await kv.getText("theme"));
+ * ```
+ */
 export class KvClient {
   readonly #shards: KvShards;
   readonly #shardId: ShardId;
