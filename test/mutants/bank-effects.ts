@@ -17,6 +17,8 @@ const BUGS: readonly Mutant[] = [
     find: "id: this.task.label,",
     replace: 'id: this.task.label + "+".repeat(this.number - 1),',
     invariant: "the attempts of an effect have different ids",
+    quick: true,
+    tests: ["nodehost/objects/effects/effects.test.ts"],
   },
   {
     id: "effect-ends-twice",
@@ -106,5 +108,5 @@ const BUGS: readonly Mutant[] = [
 
 export const OUTSIDE_WORLD: readonly Mutant[] = BUGS.map((bug) => ({
   ...bug,
-  tests: ["nodehost/objects/effects/outside-world.test.ts"],
+  tests: [...(bug.tests ?? []), "nodehost/objects/effects/outside-world.test.ts"],
 }));

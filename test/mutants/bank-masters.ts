@@ -144,6 +144,7 @@ export const MASTERS: readonly Mutant[] = [
     find: '    if (heard === undefined) return "";\n',
     replace: '    if (heard === undefined || heard.fence.lineage === 0) return "";\n',
     invariant: "masters without data start a new deployment among hosts that obeyed others",
+    quick: true,
     tests: ["master/loop/bootstrap-guard.test.ts"],
   },
   {

@@ -48,7 +48,6 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: '        request.fail("timeout", error);\n',
     replace: "",
     invariant: "an unanswered proposal is forgotten instead of timing out at its deadline (R18)",
-    quick: true,
   },
   {
     id: "drop-settles-wrong",
@@ -106,7 +105,6 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
     find: "u32(results.size);\n      for (const [series, result] of results) writeResult(",
     replace: "u32(0);\n      for (const [series, result] of [...results].slice(0, 0)) writeResult(",
     invariant: "a snapshot loses the stored results, so that a retry after a restore applies again (R15, P36)",
-    quick: true,
   },
   {
     id: "session-order-not-saved",
