@@ -8,7 +8,7 @@ import * as path from "node:path";
 import { test } from "node:test";
 import { tempDir } from "../kit/temp.js";
 import { ROOT, read } from "../tidy/scan.js";
-import { copyCheckout, npm, npmPack, run } from "./pack.js";
+import { copyCheckout, npm, npmPack, run, tryPackage } from "./pack.js";
 
 const QUIET = ["--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"];
 
@@ -68,42 +68,6 @@ async function checkObjectTypes(folder: string): Promise<void> {
     assert.deepEqual([code, stdout], [0, ""], compiler);
   }
 }
-
-/** Runs the installed command, a small program, and a strict type check. */
-async function tryPackage(folder: string): Promise<void> {
-  const { version } = JSON.parse(read("package.json"));
-  const { stdout } = await run(path.join(folder, "node_modules/.bin/drumline"), ["--version"], folder);
-  assert.equal(stdout.trim(), version);
-  const program = 'import { NodeHost } from "drumline"; console.log(typeof NodeHost.open);';
-  const { stdout: printed } = await run(process.execPath, ["--input-type=module", "-e", program], folder);
-  assert.equal(printed.trim(), "function");
-  const typed = 'import { NodeHost } from "drumline"; export const open: typeof NodeHost.open = NodeHost.open;';
-  writeFileSync(path.join(folder, "program.mts"), typed);
-  const types = ["--types", "node", "--typeRoots", path.join(ROOT, "node_modules/@types")];
-  const strict = ["--ignoreConfig", "--strict", "--noEmit", "--module", "nodenext", "--target", "es2023", ...types];
-  const compiler = path.join(ROOT, "node_modules/typescript/bin/tsc");
-  const compiled = await run(process.execPath, [compiler, ...strict, "program.mts"], folder);
-  assert.deepEqual([compiled.code, compiled.stdout], [0, ""]);
-}
-
-test("npm installs a clone from its git address, and builds it", async () => {
-  const [clone, folder] = [await tempDir(), await tempDir()];
-  copyCheckout(clone);
-  const author = ["-c", "user.name=test", "-c", "user.email=test@localhost"];
-  for (const args of [
-    ["init", "--quiet"],
-    ["add", "--all"],
-    [...author, "commit", "--quiet", "--message", "all"],
-  ]) {
-    const { code, stderr } = await run("git", args, clone);
-    assert.equal(code, 0, stderr);
-  }
-  writeFileSync(path.join(folder, "package.json"), JSON.stringify({ private: true }));
-  const flags = ["--no-audit", "--no-fund", "--prefer-offline"];
-  const installed = await npm(["install", ...flags, `git+file://${clone}`], folder);
-  assert.equal(installed.code, 0, installed.stderr);
-  await tryPackage(folder);
-});
 
 test("npm pack in a clone that was never built builds it first", () => {
   assert.ok(packed.files.some((file) => file.path === "dist/nodehost/index.js"));

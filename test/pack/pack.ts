@@ -1,9 +1,10 @@
 /** Packs the package as it would be published, and installs it into an empty folder. */
+import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
-import { cpSync, existsSync, mkdirSync, readdirSync, symlinkSync } from "node:fs";
+import { cpSync, existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from "node:fs";
 import * as path from "node:path";
 import { promisify } from "node:util";
-import { ROOT } from "../tidy/scan.js";
+import { ROOT, read } from "../tidy/scan.js";
 
 export interface Outcome {
   readonly code: number;
@@ -67,4 +68,21 @@ export async function installPacked(tarball: string, folder: string): Promise<st
     if (!name.startsWith(".") && name !== "drumline") symlinkSync(path.join(from, name), path.join(modules, name));
   }
   return target;
+}
+
+/** Runs the installed command, a small program, and a strict type check. */
+export async function tryPackage(folder: string): Promise<void> {
+  const { version } = JSON.parse(read("package.json"));
+  const { stdout } = await run(path.join(folder, "node_modules/.bin/drumline"), ["--version"], folder);
+  assert.equal(stdout.trim(), version);
+  const program = 'import { NodeHost } from "drumline"; console.log(typeof NodeHost.open);';
+  const { stdout: printed } = await run(process.execPath, ["--input-type=module", "-e", program], folder);
+  assert.equal(printed.trim(), "function");
+  const typed = 'import { NodeHost } from "drumline"; export const open: typeof NodeHost.open = NodeHost.open;';
+  writeFileSync(path.join(folder, "program.mts"), typed);
+  const types = ["--types", "node", "--typeRoots", path.join(ROOT, "node_modules/@types")];
+  const strict = ["--ignoreConfig", "--strict", "--noEmit", "--module", "nodenext", "--target", "es2023", ...types];
+  const compiler = path.join(ROOT, "node_modules/typescript/bin/tsc");
+  const compiled = await run(process.execPath, [compiler, ...strict, "program.mts"], folder);
+  assert.deepEqual([compiled.code, compiled.stdout], [0, ""]);
 }
