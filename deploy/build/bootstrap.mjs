@@ -50,10 +50,12 @@ const OTHER_VERBS = [
   "fix",
   "test",
   "test:more",
+  "test:sim",
   "test:long",
   "test:root",
   "test:node",
   "test:package",
+  "test:manual",
   "coverage",
   "prepare",
 ];

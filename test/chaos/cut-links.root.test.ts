@@ -1,4 +1,4 @@
-/** Each link between three machines and their client is cut once. cut-links.soak.test.ts tries every direction. */
+/** Each link between three machines and their client is cut once. cut-links.manual.test.ts tries every direction. */
 import { test } from "node:test";
 import { MACHINE_TEST } from "../kit/machines.js";
 import { cutInTurn, linksOf } from "./cut-links.js";

@@ -1,7 +1,7 @@
 /**
  * Limits in the manual of objects, at their values and just above them, on real processes and on every route. The
  * numbers are written out, because they are promises: a change of shared/limits.ts must not change them unnoticed.
- * Those that take minutes or hundreds of megabytes are in object-limits.soak.test.ts.
+ * Those that take minutes or hundreds of megabytes are in object-limits.manual.test.ts.
  */
 import assert from "node:assert/strict";
 import { once } from "node:events";

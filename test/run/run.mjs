@@ -1,88 +1,38 @@
 /**
- * Runs the compiled tests in two concurrent groups. The e2e and chaos tests mostly wait for their processes, so one of
- * them at a time runs beside the other tests and uses the idle CPU time of two processors.
+ * Runs the compiled tests of one npm script, and prints a summary. suites.mjs chooses the files.
  *
- *   test                lint, then the quick tests (`QUICK`)
- *   test word…          the files of `test` and `test:more` whose path contains one of the words; no lint
- *   test:more [word…]   all other files that have no suffix of the suites below
- *   test:long [word…]   x.long.test.ts, and the files that import test/kit/volume.ts, with their long volume
- *   test:root           x.root.test.ts: tests that need root, strace or network namespaces
- *   test:package        x.registry.test.ts: tests that need the npm registry
- *   test:node <major>   unit tests (without pure calculations) with another Node, taken from the
- *                       npm package node-<os>-<arch>
+ *   test                lint, then the quick tests
+ *   test word…          the files without a suffix whose path contains one of the words; no lint
+ *   test:SUITE [word…]  the files of that suite, or those that the words choose
+ *   test:node [major]   test:node with that Node (default 24), taken from the npm package node-<os>-<arch>
  *
- * Test files are listed one by one (Node 20 has no globs), based on the sources, so that the output of a deleted test
- * cannot run. With DRUMLINE_TEST_NO_SKIP=1 a skipped test fails the run. `--minutes N` ends and fails a run that takes
- * longer, including installation and build. `--node <major>` runs any of these with another Node.
+ *   --node <major>      runs any of these with another Node
+ *   --minutes <n>       ends and fails a run that takes longer, including installation and build
+ *   --list              prints the files in the order of their start, and runs nothing
+ *
+ * With DRUMLINE_TEST_NO_SKIP=1 a skipped test fails the run.
  */
 import { execFile, spawn } from "node:child_process";
 import { existsSync, mkdirSync, readFileSync, rmSync } from "node:fs";
 import { delimiter, dirname, join } from "node:path";
 import { parseArgs, promisify } from "node:util";
-import { Failure, listFiles, npmCommand, root } from "../../deploy/build/build.mjs";
+import { Failure, npmCommand, root } from "../../deploy/build/build.mjs";
+import { planOf } from "./suites.mjs";
 
-/** Limit for a whole file: ends a hanging test, and is far longer than any machine needs. */
-const FILE_TIMEOUT_MS = 1_800_000;
-/** Number of files of a group that run at the same time, for two processors. */
-const AT_ONCE = 3;
-const GROUPS = [
-  { name: "tests", has: (path) => !isProcessTest(path), atOnce: AT_ONCE },
-  { name: "e2e", has: isProcessTest, atOnce: 1 },
-];
-/**
- * Tests that take minutes of calculation and behave the same with every Node, simulated disks included, and tests of
- * texts. Masters are still covered by the process tests of deploy/cli.
- */
-const ANY_NODE = /^(master\/(plan|db|detect|loop|api|views)|nodehost\/(raft|engine)|test\/tidy)\/|-crash\.test\.ts$/;
-
-/**
- * What a developer waits for: pure code, golden traces, the rules of the repository, a few seeds of each simulator, and
- * one repair on real processes. A pattern is the beginning of a path.
- */
-const QUICK = [
-  "shared/(types|codec|raft|config|env|registry|objects)/",
-  "nodehost/raft/(?!worlds|log/exhaustive)",
-  "master/(db|detect)/",
-  "test/(golden|drafts)/",
-  "test/(sim/regress|hosts/seeds|system-sim/smoke-1)\\.test",
-  "test/tidy/(tidy|docs|errors)",
-  "test/e2e/repair",
-];
-
-/** The import by which a file uses test/kit/volume.ts. */
-const VOLUME = /^import .* from "[./]+\/kit\/volume\.js";$/m;
 const SLOWEST = 10;
 
 export async function runTests(verb, args) {
-  const { words, budget, major } = optionsOf(verb, args);
-  const all = listFiles(["shared", "nodehost", "master", "deploy", "test"], ".test.ts");
-  const ordinary = all.filter((path) => !/\.(root|soak|registry|long)\.test\.ts$/.test(path));
-  const named = (path) => words.length === 0 || words.some((word) => path.includes(word));
-  let groups;
-  if (verb === "test:root" || verb === "test:package") {
-    const [name, ending] = verb === "test:root" ? ["root", ".root.test.ts"] : ["package", ".registry.test.ts"];
-    groups = [{ name, atOnce: AT_ONCE, files: all.filter((path) => path.endsWith(ending) && named(path)) }];
-  } else if (verb === "test:long") {
-    const long = all.filter((path) => path.endsWith(".long.test.ts") || (ordinary.includes(path) && hasVolume(path)));
-    groups = [{ name: "long", atOnce: AT_ONCE, files: long.filter(named) }];
-  } else if (verb === "test:node") {
-    groups = groupsOf(ordinary.filter((path) => isUnitTest(path) && !ANY_NODE.test(path)));
-  } else if (verb === "test:more") groups = groupsOf(ordinary.filter((path) => !isQuick(path) && named(path)));
-  else {
-    if (words.length === 0 && !(await lint())) return 1;
-    groups = groupsOf(ordinary.filter(words.length === 0 ? isQuick : named));
+  const { words, budget, major, list } = optionsOf(verb, args);
+  const groups = planOf(verb, words);
+  if (list) {
+    for (const path of groups.flatMap(({ files }) => files)) print(path);
+    return 0;
   }
+  if (verb === "test" && words.length === 0 && !(await lint())) return 1;
   const node = major === undefined ? process.execPath : await otherNode(major);
-  const options = { node, budget, verb };
-  const results = await Promise.all(
-    groups.filter(({ files }) => files.length > 0).map((group) => runGroup(group, options)),
-  );
+  const results = await Promise.all(groups.map((group) => runGroup(group, { node, budget, verb })));
   endBySignal(...results);
   return summarize(verb, results);
-}
-
-function groupsOf(paths) {
-  return GROUPS.map((group) => ({ ...group, files: paths.filter(group.has) }));
 }
 
 /** `budget` is the number of seconds from the start of this process until the run is ended. */
@@ -91,32 +41,17 @@ function optionsOf(verb, args) {
   const minutes = Number(values.minutes ?? Number.POSITIVE_INFINITY);
   if (!(minutes > 0)) throw new Failure(`--minutes is ${values.minutes}, expected a number above 0`, 2);
   const major = values.node ?? (verb === "test:node" ? (positionals[0] ?? "24") : undefined);
-  return { words: positionals, budget: minutes * 60, major };
+  const words = verb === "test:node" ? [] : positionals;
+  return { words, budget: minutes * 60, major, list: values.list === true };
 }
 
 function parsed(args) {
   try {
-    const options = { minutes: { type: "string" }, node: { type: "string" } };
+    const options = { minutes: { type: "string" }, node: { type: "string" }, list: { type: "boolean" } };
     return parseArgs({ args, options, allowPositionals: true });
   } catch (error) {
     throw new Failure(error.message, 2);
   }
-}
-
-function hasVolume(path) {
-  return VOLUME.test(readFileSync(join(root, path), "utf8"));
-}
-
-function isQuick(path) {
-  return QUICK.some((pattern) => new RegExp(`^${pattern}`).test(path));
-}
-
-function isUnitTest(path) {
-  return !path.startsWith("test/") || path.startsWith("test/tidy/");
-}
-
-function isProcessTest(path) {
-  return path.startsWith("test/e2e/") || path.startsWith("test/chaos/");
 }
 
 async function lint() {
@@ -130,7 +65,7 @@ async function lint() {
   return code === 0;
 }
 
-async function runGroup({ name, files, atOnce }, { node, budget, verb }) {
+async function runGroup({ name, files, atOnce, hasLongVolume, hasLowPriority }, { node, budget, verb }) {
   print(`== ${name}: ${files.length} files`);
   const folder = join(root, ".build", "test");
   mkdirSync(folder, { recursive: true });
@@ -139,17 +74,16 @@ async function runGroup({ name, files, atOnce }, { node, budget, verb }) {
   const env = testEnvironment({
     DRUMLINE_TEST_SUMMARY: summary,
     DRUMLINE_TEST_FILES: `${files.length}`,
-    DRUMLINE_TEST_LONG: verb === "test:long" ? "1" : "",
+    DRUMLINE_TEST_LONG: hasLongVolume ? "1" : "",
   });
   // Scripts that begin with `#!/usr/bin/env node` must run with the same Node as the tests.
   if (node !== process.execPath) env.PATH = [dirname(node), env.PATH].join(delimiter);
   // Only the npm registry may need the machine's extra certificates. Node 20 parses them at every start (60 ms).
   if (verb !== "test:package") delete env.NODE_EXTRA_CA_CERTS;
-  const flags = ["--test", `--test-concurrency=${atOnce}`, `--test-timeout=${FILE_TIMEOUT_MS}`];
-  const reporter = ["--test-reporter=./test/run/reporter.mjs", "--test-reporter-destination=stdout"];
+  const program = ["test/run/group.mjs", `--at-once=${atOnce}`, ...(hasLowPriority ? ["--low-priority"] : [])];
   const compiled = files.map((path) => `dist/${path.replace(/ts$/, "js")}`);
   const startedMs = performance.now();
-  const { code, ended, signal } = await run(node, [...flags, ...reporter, ...compiled], env, budget * 1000 - startedMs);
+  const { code, ended, signal } = await run(node, [...program, ...compiled], env, budget * 1000 - startedMs);
   const counts = existsSync(summary) ? JSON.parse(readFileSync(summary, "utf8")) : emptyCounts("the runner crashed");
   rmSync(summary, { force: true });
   if (ended) {
