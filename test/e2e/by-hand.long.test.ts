@@ -45,7 +45,7 @@ class Shell {
     const child = spawn("bash", [], { cwd, env: { ...childEnvironment(), NODE: process.execPath, DRUMLINE } });
     this.#input = child.stdin;
     this.#shell = new OpenCommand(child);
-    this.#input.write("exec 2>&1; set -m; trap 'kill -9 $(jobs -p)' EXIT\n");
+    this.#input.write("exec 2>&1; set -m; trap 'kill -9 $(jobs -rp)' EXIT\n");
     t.after(async () => {
       this.#input.end();
       await this.#shell.exited;
@@ -125,7 +125,7 @@ async function walkThrough(t: TestContext, natsPort: number, adapt: (line: strin
   }
   assert.match(outputs.get(wordsOf("host list")) ?? "", new RegExp(`${dead.slice(0, 8)} +down`));
   assert.match(outputs.get(wordsOf("op list")) ?? "", /replace +done/);
-  assert.equal(await shell.type("jobs -p", log), "", "no process is left");
+  assert.equal(await shell.type("jobs -rp", log), "", "no process is left");
   assert.deepEqual(readdirSync(project).sort(), ["account.mjs", "bank.mjs", "node_modules"]);
 }
 
