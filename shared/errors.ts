@@ -246,14 +246,65 @@ export const ERROR_CODES = {
 /** All error codes; docs/reference/errors.md describes each one and what to do. */
 export type ErrorCode = keyof typeof ERROR_CODES;
 
+const ERROR_REASONS = [
+  /** This host's module lacks the type or method. Other hosts were not asked, and may have it. */
+  "unknownHere",
+  /** The type, method, collection or index does not exist, and asking other hosts does not help. */
+  "unknownEverywhere",
+  /** Other hosts have the type or method, and this one does not. */
+  "deploying",
+  /** The host is too old for this operation on a shard. */
+  "unknownOperation",
+  /** The host is too old for calls in the name of a browser's user. */
+  "browsersUnsupported",
+  /** A command was watched, or called without a call id. */
+  "isCommand",
+  /** The arguments do not fit their schemas. The message holds nothing private, so a browser may see it. */
+  "schemaMismatch",
+  /** The call's latest time has passed on the shard, or is too far ahead. See `lateMs`. */
+  "deadline",
+  /** The module lacks the type of a record of an import. */
+  "unknownRecordType",
+  /** The connection failed in a way that suggests that only one side speaks TLS. */
+  "maybeTls",
+] as const;
+
+/** Tells apart errors of one code that code must treat differently. @internal */
+export type ErrorReason = (typeof ERROR_REASONS)[number];
+
+/** Checks a reason from a peer. A later version may have other reasons. @internal */
+export function isErrorReason(text: string): text is ErrorReason {
+  return (ERROR_REASONS as readonly string[]).includes(text);
+}
+
+/** What code may know of an error besides its code and outcome. The message is only for people. @internal */
+export interface ErrorFields {
+  readonly reason?: ErrorReason | undefined;
+  /** With the reason `deadline`: the time of the shard minus the latest time of the call. */
+  readonly lateMs?: number | undefined;
+}
+
 /** The error of every failed call. `message` names the invalid value and the valid ones. */
 export class OpError extends Error {
   override readonly name = "OpError";
   readonly code: ErrorCode;
   readonly outcome: Outcome;
   readonly retryable: boolean;
+  /** @internal */
+  declare readonly reason?: ErrorReason;
+  /** See ErrorFields. @internal */
+  declare readonly lateMs?: number;
 
-  constructor(code: ErrorCode, detail?: string, options?: { readonly outcome?: Outcome; readonly cause?: unknown }) {
+  constructor(
+    code: ErrorCode,
+    detail?: string,
+    options?: {
+      readonly outcome?: Outcome;
+      readonly cause?: unknown;
+      /** @internal */
+      readonly fields?: ErrorFields;
+    },
+  ) {
     const facts: CodeFacts = ERROR_CODES[code];
     super(
       detail === undefined ? facts.text : `${facts.text}: ${detail}`,
@@ -262,6 +313,9 @@ export class OpError extends Error {
     this.code = code;
     this.outcome = options?.outcome ?? facts.outcome;
     this.retryable = facts.retryable;
+    const { reason, lateMs } = options?.fields ?? {};
+    if (reason !== undefined) this.reason = reason;
+    if (lateMs !== undefined) this.lateMs = lateMs;
   }
 
   /** What to do next, in one line. */
@@ -274,6 +328,25 @@ export class OpError extends Error {
 export function detailOf(error: OpError): string {
   const { text } = ERROR_CODES[error.code];
   return error.message.startsWith(`${text}: `) ? error.message.slice(text.length + 2) : "";
+}
+
+/** Returns an error with the same code and fields, and with these changes. */
+export function copyError(
+  error: OpError,
+  changes: { readonly detail?: string; readonly outcome?: Outcome; readonly cause?: unknown },
+): OpError {
+  const { detail = detailOf(error), outcome = error.outcome, cause = error.cause } = changes;
+  return new OpError(error.code, detail === "" ? undefined : detail, { outcome, cause, fields: error });
+}
+
+/** DL_ERR_INVALID_ARGUMENT with a reason. @internal */
+export function invalidBecause(reason: ErrorReason, detail: string): OpError {
+  return new OpError("DL_ERR_INVALID_ARGUMENT", detail, { fields: { reason } });
+}
+
+/** True for an OpError with this reason. @internal */
+export function hasReason(value: unknown, reason: ErrorReason): boolean {
+  return isOpError(value) && value.reason === reason;
 }
 
 /** The host can no longer store data durably. The NodeHost stops itself. */

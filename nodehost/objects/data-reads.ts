@@ -1,5 +1,7 @@
 /** One shard's part of `find` and `follow`: pages of an index, and of the appended rows of a collection. */
-import { detailOf, errorText, isOpError, OpError } from "../../shared/errors.js";
+
+import { PHRASES } from "../../shared/codec/older-peers.js";
+import { detailOf, errorText, invalidBecause, isOpError, OpError } from "../../shared/errors.js";
 import { countOf } from "../../shared/objects/collection.js";
 import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
 import { type FindRequest, type FoundPage, type FoundPlace, PAGE_HITS } from "../../shared/objects/find.js";
@@ -44,14 +46,21 @@ export function followedOf(args: Uint8Array): Followed & { readonly after: numbe
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
 export function checkFollowed({ name: type, collections = {} }: ObjectDefinition, name: string): void {
-  if (!Object.hasOwn(collections, name)) throw invalid(`"${type}" has no collection "${name}"${choiceOf(collections)}`);
+  if (!Object.hasOwn(collections, name)) throw unknownMember(type, "collection", name, collections);
   if (collections[name]?.follow === true) return;
   throw invalid(`${type}.${name} cannot be followed: define it with collection({ follow: true })`);
 }
 
-function choiceOf(named: object): string {
-  const names = Object.keys(named);
-  return names.length === 0 ? "" : `, expected one of ${names.join(", ")}`;
+/** `known` has a property for each member of this kind that the type has. */
+export function unknownMember(
+  type: string,
+  kind: "query" | "collection" | "index",
+  name: string,
+  known: object,
+): OpError {
+  const names = Object.keys(known);
+  const choice = names.length === 0 ? "" : `, expected one of ${names.join(", ")}`;
+  return invalidBecause("unknownEverywhere", PHRASES.unknownMember(type, kind, name) + choice);
 }
 
 export function tailOf(machine: ShardMachine, { type, key, collection }: Followed): Tail {
@@ -121,7 +130,7 @@ function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: 
   const state = stored?.names.includes(name) === true ? stored : undefined;
   if (state !== undefined && state.next === undefined) return state;
   if (state === undefined && !Object.hasOwn(indexes, name)) {
-    throw invalid(`"${type}" has no index "${name}"${choiceOf(indexes)}`);
+    throw unknownMember(type, "index", name, indexes);
   }
   const count = machine.counts().get(type) ?? 0;
   if (count === 0) return undefined;

@@ -2,7 +2,9 @@
  * The objects of one replica: checks each call, answers queries, and passes commands to the executor. It lives as long
  * as its state machine, and connects that to the scheduler and the courier.
  */
-import { type ErrorCode, OpError } from "../../shared/errors.js";
+
+import { PHRASES } from "../../shared/codec/older-peers.js";
+import { type ErrorCode, invalidBecause, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { Followed } from "../../shared/objects/follow.js";
@@ -20,7 +22,15 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type Operated, runOperation } from "./admin/shard-operations.js";
-import { checkFollowed, findRequestOf, followedOf, followedPage, foundPage, tailOf } from "./data-reads.js";
+import {
+  checkFollowed,
+  findRequestOf,
+  followedOf,
+  followedPage,
+  foundPage,
+  tailOf,
+  unknownMember,
+} from "./data-reads.js";
 import { INSIDE, InsideCalls, insideCallOf } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
 import { type ShardFigures, ShardGauge } from "./metrics/shard-figures.js";
@@ -189,7 +199,8 @@ export class ObjectReplica {
       return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
     }
     const method = this.#admit(call);
-    if (method.kind !== "query") throw invalid(`${method.what} is a command, expected a query to watch`);
+    if (method.kind !== "query")
+      throw invalidBecause("isCommand", `${PHRASES.isCommand(method.what)}, expected a query to watch`);
     return this.#watch(call, options, (machine) => this.#query(machine, call, method, this.#replica.env.now()));
   }
 
@@ -246,7 +257,7 @@ export class ObjectReplica {
     const definition = this.#definition(type);
     this.#application.authorize(definition, caller, "", "keys");
     if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
-      throw invalid(`"${type}" has no query "${name}", expected one of ${Object.keys(definition.queries).join(", ")}`);
+      throw unknownMember(type, "query", name, definition.queries);
     }
     return this.#read(options, (machine) => {
       const answerOf = (key: string): ObjectAnswer => {
@@ -289,7 +300,7 @@ export class ObjectReplica {
     const definition = definitions.get(type);
     if (definition !== undefined) return definition;
     throw new UnknownMethod(
-      `there is no object "${type}", expected ${[...definitions.keys()].join(" or ")}`,
+      `${PHRASES.unknownType(type)}, expected ${[...definitions.keys()].join(" or ")}`,
       type,
       name,
     );
@@ -303,7 +314,11 @@ export class ObjectReplica {
     const method = this.#application.methods(definition).named.get(name);
     if (method === undefined || method.kind === "alarm") {
       const names = publicNames(definition).join(", ");
-      throw new UnknownMethod(`"${type}" has no command or query "${name}", expected one of ${names}`, type, name);
+      throw new UnknownMethod(
+        `${PHRASES.unknownMember(type, "command or query", name)}, expected one of ${names}`,
+        type,
+        name,
+      );
     }
     if (method.isInternal && !isInside) {
       throw new OpError(

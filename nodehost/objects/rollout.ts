@@ -4,9 +4,10 @@
  *
  * Invariant: however many unknown names arrive, a host asks at most `HOSTS_MAX` others once per `ROUND_MS` and app.
  */
+
+import { PHRASES } from "../../shared/codec/older-peers.js";
 import type { Env } from "../../shared/env/env.js";
-import { detailOf, OpError } from "../../shared/errors.js";
-import { DEPLOYING, UNKNOWN_EVERYWHERE } from "../../shared/objects/port.js";
+import { detailOf, invalidBecause, OpError } from "../../shared/errors.js";
 
 /** The commands and queries of a module, by type. */
 export type MethodNames = ReadonlyMap<string, ReadonlySet<string>>;
@@ -18,7 +19,7 @@ export class UnknownMethod extends OpError {
 
   /** Without `name`, only the type was asked for. */
   constructor(detail: string, type: string, name?: string) {
-    super("DL_ERR_INVALID_ARGUMENT", detail);
+    super("DL_ERR_INVALID_ARGUMENT", detail, { fields: { reason: "unknownHere" } });
     this.#type = type;
     this.#name = name;
   }
@@ -71,11 +72,10 @@ export class Rollout {
     await survey.done;
     const [address] = [...survey.names].find(([, names]) => unknown.isAmong(names)) ?? [];
     if (survey.names.size === 0) return unknown;
-    if (address === undefined) return new OpError(unknown.code, `${detailOf(unknown)}${UNKNOWN_EVERYWHERE}`);
-    return new OpError(
-      "DL_ERR_SHARD_NOT_READY",
-      `${DEPLOYING}: ${address} has ${unknown.what}, and this host does not`,
-    );
+    if (address === undefined)
+      return invalidBecause("unknownEverywhere", detailOf(unknown) + PHRASES.unknownEverywhere);
+    const detail = `${PHRASES.deploying}: ${address} has ${unknown.what}, and this host does not`;
+    return new OpError("DL_ERR_SHARD_NOT_READY", detail, { fields: { reason: "deploying" } });
   }
 
   #round(app: string, names: Map<string, MethodNames>): Promise<void> {

@@ -30,6 +30,17 @@ export interface LoadedConfig<Kind extends ProcessKind> {
   readonly warnings: readonly string[];
 }
 
+/** The settings cannot be used. */
+export class ConfigError extends OpError {
+  /** Required settings that have no value. */
+  readonly missing: readonly string[];
+
+  constructor(problems: readonly string[], missing: readonly string[]) {
+    super("DL_ERR_INVALID_CONFIG", [...new Set(problems)].join("; "));
+    this.missing = missing;
+  }
+}
+
 export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: ConfigSources): LoadedConfig<Kind> {
   const problems: string[] = [];
   const raw: Record<string, unknown> = {};
@@ -44,20 +55,21 @@ export function loadConfig<Kind extends ProcessKind>(kind: Kind, sources: Config
     entries.set(key, found);
   }
   const parsed = SCHEMAS[kind].safeParse(raw);
+  const missing: string[] = [];
   for (const issue of parsed.error?.issues ?? []) {
     const key = String(issue.path[0]);
+    if (!entries.has(key)) missing.push(key);
     problems.push(describeProblem(key, entries.get(key), issue.message));
   }
   if (parsed.data !== undefined) {
     addTlsFiles(parsed.data, origins);
     problems.push(...mismatches(parsed.data));
+    if (lacksPorts(parsed.data)) missing.push("ports");
   }
-  if (sources.file === undefined && problems.some((text) => text.startsWith("deploymentId is missing"))) {
+  if (sources.file === undefined && missing.includes("deploymentId")) {
     problems.push("there is no drumline.yaml here: `drumline init` makes one, --config names another file");
   }
-  if (parsed.data === undefined || problems.length > 0) {
-    throw new OpError("DL_ERR_INVALID_CONFIG", [...new Set(problems)].join("; "));
-  }
+  if (parsed.data === undefined || problems.length > 0) throw new ConfigError(problems, missing);
   const warnings = [...warningsOf(kind, parsed.data, origins), ...ofOtherKind(kind, layers, origins)];
   return { kind, values: parsed.data as Configs[Kind], origins, warnings };
 }
@@ -152,6 +164,10 @@ function describeProblem(key: string, found: Entry | undefined, message: string)
   return `${key} is ${shownValue(key, found.value)} (from ${found.place ?? found.origin}), ${message}`;
 }
 
+function lacksPorts({ ports, raftAddress }: Configs[ProcessKind]): boolean {
+  return ports === undefined && raftAddress === undefined;
+}
+
 /** Checks rules that involve several settings. */
 function mismatches(c: Configs[ProcessKind]): string[] {
   const problems = controlTimingProblems(deriveControlTiming(c.downAfter));
@@ -168,7 +184,7 @@ function mismatches(c: Configs[ProcessKind]): string[] {
   }
   const ways = [c.natsUser, c.natsToken, c.natsCreds, c.natsNkey].filter((value) => value !== undefined);
   if (ways.length > 1) problems.push("natsUser, natsToken, natsCreds and natsNkey are mutually exclusive: give one");
-  if (c.ports === undefined && c.raftAddress === undefined) problems.push("ports is missing, or give raftAddress");
+  if (lacksPorts(c)) problems.push("ports is missing, or give raftAddress");
   if ("instances" in c && c.instances !== 1) problems.push(...instanceMismatches(c));
   if (new Set(c.masters).size !== (c.masters?.length ?? 0)) problems.push("masters lists an address twice");
   const both = "spareMasters" in c ? c.spareMasters?.find((spare) => c.masters?.includes(spare)) : undefined;

@@ -13,8 +13,6 @@ import { PageError } from "./requests.js";
 
 /** Errors that a page causes by itself, and that need no operator. */
 const OF_PAGES: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
-/** Matches an error about arguments after its method name. Excludes schemas that threw, whose text may be private. */
-const OF_SCHEMAS = /^( has \d+ arguments, expected|, argument \d+(?!\d|: its schema (threw|is asynchronous)))/;
 
 /** Counts the error, logs it unless the page is at fault, and returns the reply. */
 export function failureOf(
@@ -26,16 +24,12 @@ export function failureOf(
   const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", errorText(thrown));
   const { code, outcome } = error;
   const { id, kind, type, key, name } = request;
-  const method = `${type}.${name}`;
-  const detail = detailOf(error);
-  const isOfSchema =
-    code === "DL_ERR_INVALID_ARGUMENT" && detail.startsWith(method) && OF_SCHEMAS.test(detail.slice(method.length));
-  const isTold = error instanceof PageError || isOfSchema || code === "DL_ERR_OBJECT_REPLACED";
+  const isTold = error instanceof PageError || error.reason === "schemaMismatch" || code === "DL_ERR_OBJECT_REPLACED";
   const timeMs = kind === "call" ? timeOfRefusal(error, request) : undefined;
   monitor.stats.failures[code] = (monitor.stats.failures[code] ?? 0) + 1;
   if (!isTold && timeMs === undefined && !OF_PAGES.includes(code)) {
     monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });
   }
   const isPassing = !isTold && (error.retryable || isElsewhere(error)) && code !== "DL_ERR_PERMISSION_DENIED";
-  return { kind: "failure", id, code, detail: isTold ? detail : undefined, outcome, timeMs, isPassing };
+  return { kind: "failure", id, code, detail: isTold ? detailOf(error) : undefined, outcome, timeMs, isPassing };
 }

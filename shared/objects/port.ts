@@ -113,8 +113,3 @@ export interface ObjectCalls {
 export const FOR_PAGE = "@";
 /** Name of a call without a type, which a host answers with the name of the caller. */
 export const ASK_CALLER = "caller";
-
-/** Begins the detail of the error for a command or query that only some hosts have. */
-export const DEPLOYING = "a rolling deployment is in progress";
-/** Ends the detail of the error for a name that the host has also looked for on other hosts. */
-export const UNKNOWN_EVERYWHERE = "; no other host has it";

@@ -1,4 +1,5 @@
 /** `Refusal`, the "no" of an application. Pages load this file too, so it imports nothing of Node. */
+import { isUnmarkedRefusal } from "../codec/older-peers.js";
 import { isError } from "../kinds.js";
 
 const CODE_CHARS_MAX = 200;
@@ -57,7 +58,6 @@ Object.defineProperty(Refusal, Symbol.hasInstance, {
  */
 export function isRefusal(error: unknown, code?: string): error is Refusal {
   if (!isError(error) || !("code" in error && "data" in error) || !isCode(error.code)) return false;
-  // The refusals of version 0.2 have no mark, and a bundler may have renamed their class.
-  const isMarked = REFUSAL in error || error.message === `refused: ${error.code}`;
+  const isMarked = REFUSAL in error || isUnmarkedRefusal(error, error.code);
   return isMarked && (code === undefined || error.code === code);
 }

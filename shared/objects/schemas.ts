@@ -2,7 +2,9 @@
  * Checks the arguments of commands and queries. A schema is `Number`, `String`, `Boolean`, or one of a library that
  * implements Standard Schema, such as zod, valibot or arktype.
  */
+
 import { types } from "node:util";
+import { PHRASES } from "../codec/older-peers.js";
 import { errorText } from "../errors.js";
 
 interface Issue {
@@ -64,17 +66,19 @@ export function isPromised(value: unknown): value is PromiseLike<unknown> {
 /** Returns the arguments as the schemas convert them. `what` names the method. Throws WrongArguments. */
 export function checkArguments(args: readonly unknown[], schemas: readonly ArgumentSchema[], what: string): unknown[] {
   if (args.length > schemas.length) {
-    throw new WrongArguments(`${what} has ${args.length} arguments, expected ${schemas.length}`);
+    throw new WrongArguments(`${PHRASES.argumentCount(what, args.length)} ${schemas.length}`);
   }
   return schemas.map((schema, i) => {
     const result = validate(args[i], schema);
     if ("thrown" in result) {
-      throw new WrongArguments(`${what}, argument ${i + 1}: its schema threw an exception`, { cause: result.thrown });
+      throw new WrongArguments(`${PHRASES.argument(what, i + 1)}: ${PHRASES.schemaThrew} an exception`, {
+        cause: result.thrown,
+      });
     }
     if (result.issues === undefined) return result.value;
     const [{ message, path = [] } = { message: "it does not fit its schema" }] = result.issues;
     const place = path.map((step) => `.${String(typeof step === "object" ? step.key : step)}`).join("");
-    throw new WrongArguments(`${what}, argument ${i + 1}${place}: ${message}`);
+    throw new WrongArguments(`${PHRASES.argument(what, i + 1)}${place}: ${message}`);
   });
 }
 
@@ -92,5 +96,5 @@ function validate(value: unknown, schema: ArgumentSchema): Validated<unknown> | 
   } catch (thrown) {
     if (!errorText(thrown).includes("during synchronous parse")) return { thrown };
   }
-  return { issues: [{ message: "its schema is asynchronous, but commands and queries run at once" }] };
+  return { issues: [{ message: `${PHRASES.schemaIsAsynchronous}, but commands and queries run at once` }] };
 }

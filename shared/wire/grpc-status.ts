@@ -3,10 +3,23 @@
  * `drumline-error-bin` has the complete error (ErrorDetail in proto/nodehost.proto), so that clients get its code and
  * outcome.
  */
+
 import { Metadata, type ServiceError, status } from "@grpc/grpc-js";
 import { drumline } from "#gen/drumline.js";
 import { MalformedError } from "../codec/bytes.js";
-import { detailOf, type ErrorCode, errorText, isErrorCode, isOpError, OpError, type Outcome } from "../errors.js";
+import { fieldsOfOlderError } from "../codec/older-peers.js";
+import {
+  copyError,
+  detailOf,
+  type ErrorCode,
+  type ErrorFields,
+  errorText,
+  isErrorCode,
+  isErrorReason,
+  isOpError,
+  OpError,
+  type Outcome,
+} from "../errors.js";
 import { decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -68,8 +81,8 @@ export function statusOf(error: unknown): { code: status; details: string; metad
 /** Returns the complete error, for the trailer or for an answer within a call stream. */
 export function errorToWire(error: unknown) {
   const opError = toOpError(error);
-  const { code, outcome, retryable, hint } = opError;
-  return { code, outcome, retryable, detail: cutBytes(detailOf(opError), DETAIL_BYTES_MAX), hint };
+  const { code, outcome, retryable, hint, reason = "other", lateMs = null } = opError;
+  return { code, outcome, retryable, detail: cutBytes(detailOf(opError), DETAIL_BYTES_MAX), hint, reason, lateMs };
 }
 
 /** Like `cut`, but limits the size in UTF-8. */
@@ -99,22 +112,30 @@ export function opErrorOf(error: ServiceError): OpError {
   }
 }
 
-type ErrorOnWire = { readonly [K in "code" | "outcome" | "detail"]?: string | null };
+type ErrorOnWire = drumline.v1.ErrorDetail.$Properties;
 
 export function errorFromWire(received: ErrorOnWire, cause?: unknown): OpError {
   const { code = "", detail } = received;
   const outcome = outcomeFrom(received.outcome ?? "");
   const options = cause === undefined ? { outcome } : { outcome, cause };
-  if (code !== null && isErrorCode(code)) return new OpError(code, detail ? detail : undefined, options);
+  if (code !== null && isErrorCode(code)) {
+    const fields = received.reason
+      ? fieldsFrom(received.reason, received.lateMs ?? 0)
+      : fieldsOfOlderError(code, detail ?? "");
+    return new OpError(code, detail ? detail : undefined, { ...options, fields });
+  }
   // A newer server may have codes that this client does not know.
   return new OpError(outcome === "rejected" ? "DL_ERR_REJECTED" : "DL_ERR_INTERNAL", `${code}: ${detail}`, options);
 }
 
+function fieldsFrom(reason: string, lateMs: number): ErrorFields {
+  if (reason === "deadline") return Number.isSafeInteger(lateMs) ? { reason, lateMs } : {};
+  return isErrorReason(reason) ? { reason } : {};
+}
+
 /** Returns the same error with another outcome. */
 export function errorWithOutcome(error: OpError, outcome: Outcome): OpError {
-  if (error.outcome === outcome) return error;
-  const detail = detailOf(error);
-  return new OpError(error.code, detail === "" ? undefined : detail, { outcome, cause: error.cause });
+  return error.outcome === outcome ? error : copyError(error, { outcome });
 }
 
 /** Converts errors without a trailer: of the connection, the deadline, or a server that is not Drumline. */
@@ -162,7 +183,8 @@ function notConnected(error: ServiceError): OpError {
     return new OpError("DL_ERR_TLS", `the server's certificate is refused: ${why}`, options);
   }
   const isEnded = /^Failed to connect/.test(why);
-  return new OpError("DL_ERR_UNREACHABLE", isEnded ? ENDED_AT_ONCE : why, options);
+  const fields: ErrorFields = isEnded || /TLS/.test(why) ? { reason: "maybeTls" } : {};
+  return new OpError("DL_ERR_UNREACHABLE", isEnded ? ENDED_AT_ONCE : why, { ...options, fields });
 }
 
 function outcomeFrom(text: string): Outcome {

@@ -3,8 +3,10 @@
  * there to healthy shards under their own ids. In a new deployment, and after a deletion, it makes a copy of each
  * keyspace and shard under its own name.
  */
+
 import { isRestoring, type MasterView, slotsByShard } from "../../../master/db/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
+import { isRestoreReason } from "../../../shared/codec/older-peers.js";
 import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { audit, confirmedCode, isDryRun, tell } from "../admin/orders.js";
@@ -47,7 +49,7 @@ export async function restoreEverything(call: Call, flags: CopyFlags): Promise<n
   });
   const restoring = { call, backup, masters, flags, waiting };
   if (status.deploymentId !== masters.deploymentId) return await asCopies(restoring);
-  const begun = (await admin.operations({ finished: true })).filter(({ reason }) => /^restore from /.test(reason));
+  const begun = (await admin.operations({ finished: true })).filter(({ reason }) => isRestoreReason(reason));
   const live = unhealthy.filter(({ state }) => state !== "tombstoned");
   const isRepeat = live.some(({ shardId }) => begun.some((operation) => operation.shardId === shardId));
   if (isRepeat || unhealthy.some(({ state }) => state === "unavailable")) {

@@ -1,8 +1,10 @@
 /**
  * `drumline config print`: shows every setting of a master or NodeHost with its value and origin. Secrets are masked.
  */
+
 import { describeConfig, type ProcessKind } from "../../../shared/config/index.js";
-import { isOpError, OpError } from "../../../shared/errors.js";
+import { ConfigError } from "../../../shared/config/load.js";
+import { OpError } from "../../../shared/errors.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 
@@ -42,9 +44,8 @@ async function loadedFor(kind: ProcessKind, flags: Flags, configPath: string | u
       if (kind === "master") (await import("../../../master/loop/index.js")).checkSchedules(loaded.values);
       return { loaded, missing };
     } catch (error) {
-      const lacks = Object.keys(TOLD_AT_START).find((key) => {
-        return isOpError(error) && !missing.has(key) && new RegExp(`\\b${key} is missing`).test(error.message);
-      });
+      const absent = error instanceof ConfigError ? error.missing : [];
+      const lacks = Object.keys(TOLD_AT_START).find((key) => absent.includes(key) && !missing.has(key));
       if (lacks === undefined) throw error;
       missing.add(lacks);
       filled[lacks] = TOLD_AT_START[lacks];

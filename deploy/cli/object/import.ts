@@ -34,7 +34,7 @@ export class ImportFile {
       const counts = await client.import(this.#firstPass(), { dryRun: true, placeOf });
       if (dryRun) return counts;
     } catch (error) {
-      if (!isOpError(error) || !error.message.includes(": expected type ")) throw error;
+      if (!isOpError(error) || error.reason !== "unknownRecordType") throw error;
       throw invalid(`${detailOf(error)}. Add the type to the hosts' module, or choose the other types with --type`);
     }
     return await client.import(this.#secondPass(), { replace, placeOf });

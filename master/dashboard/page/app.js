@@ -122,7 +122,7 @@ function showTrouble(error, page) {
     show(
       main,
       h("h1", {}, "Not found"),
-      h("p", {}, (error.message.includes(" is asked, ") && page.unknown) || error.message),
+      h("p", {}, (error.code === "DL_ERR_INVALID_ARGUMENT" && page.unknown) || error.message),
       h("p", {}, h("a", { href: "#/" }, "To the overview")),
     );
     return;

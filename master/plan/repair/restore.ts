@@ -9,6 +9,7 @@
  * The operation is a `makeUp` whose only step is `goOnAlone`, which masters of every version can store. Its reason
  * begins with the directory of the export (`reasonOf`, `sourceOf`).
  */
+import { isCopyGivenUp, PHRASES, restoreSourceOf } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
 import type { HostId, ShardId } from "../../../shared/types/ids.js";
 import { type Command, NEW_REPLICA, type Operation } from "../../db/index.js";
@@ -24,7 +25,6 @@ import { lossOf } from "./survivors.js";
 /** Lowest `controlLevel` of a host that supports the `restore` request. */
 const LEVEL = 4;
 /** Beginning of the note of a restore whose host or replica failed. */
-const GIVEN_UP = "the copy is given up: ";
 
 /** A directory that fits into the reason of an operation: an absolute path without blanks. */
 export const SOURCE = /^\/\S{1,299}$/;
@@ -83,7 +83,7 @@ export function orderRestore(view: PlanView, { shardId, from, why, hostId }: Res
   const { lineage, configChangeIndex: cci } = shard.confirmed;
   const open: Command = {
     ...{ kind: "openOperation", operation: "makeUp", shardId, lineage, cci, atMs: view.wallClockMs },
-    reason: reasonOf(from, why),
+    reason: PHRASES.restoreFrom(from) + why,
     steps: steps.map((step) => ({ ...step, expectedLineage: lineage, expectedCci: cci })),
   };
   const ended = before === undefined ? [] : [endOf(before, view.wallClockMs)];
@@ -95,14 +95,6 @@ function endOf({ operationId, step: fromStep }: Operation, atMs: number): Comman
   return { kind: "finishOperation", operationId, fromStep, state: "canceled", note: "the shard is restored", atMs };
 }
 
-function reasonOf(from: string, why: string): string {
-  return `restore from ${from} : ${why}`;
-}
-
-function sourceOf({ reason }: Operation): string {
-  return /^restore from (\S+) : /.exec(reason)?.[1] ?? "";
-}
-
 export function isRestore({ kind, steps }: Operation): boolean {
   return kind === "makeUp" && steps[0]?.kind === "goOnAlone";
 }
@@ -110,7 +102,7 @@ export function isRestore({ kind, steps }: Operation): boolean {
 export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: Operation): Outcome {
   const step = operation.steps[0];
   const target = step?.targets[0];
-  const from = sourceOf(operation);
+  const from = restoreSourceOf(operation.reason);
   if (step === undefined || target === undefined || from === "") {
     return acting(finish(ctx, operation, "failed", "no export is named"), "");
   }
@@ -125,7 +117,8 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   if (!ctx.view.detector.mayRestart || ctx.view.observeOnly !== "") return waiting(doing, ctx.restraints.join("; "));
   const info = ctx.view.image.replicaOn(hostId, facts.shard.shardId, replicaId);
   const lost = whyHostLost(ctx, target) ?? (info?.fault ? `the new replica failed: ${info.fault}` : undefined);
-  if (lost !== undefined) return acting(finish(ctx, operation, "failed", `${GIVEN_UP}${lost}; restore again`), doing);
+  if (lost !== undefined)
+    return acting(finish(ctx, operation, "failed", `${PHRASES.copyGivenUp}${lost}; restore again`), doing);
   if (!ctx.fresh(hostId)) return waiting(doing, `host ${hostId} is silent`);
   if (info !== undefined) return waiting(doing, "until it leads");
   const loss = lossOf(ctx, facts.shard);
@@ -138,7 +131,7 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
   }
   // A copy that was given up may have been made, and return. It must not have the lineage of this one.
   const { failure } = facts.shard;
-  const skipped = failure?.reason.startsWith(GIVEN_UP) === true ? failure.count : 0;
+  const skipped = failure !== undefined && isCopyGivenUp(failure.reason) ? failure.count : 0;
   return ask({ ctx, facts, operation, doing }, hostId, replicaId, {
     ...{ kind: "restore", replicaId, from, lineage: step.expectedLineage + 1 + skipped },
   });

@@ -2,7 +2,9 @@
  * One shard's part in exporting and importing rows. A small collection travels with its object. The rows of a large one
  * are staged first, and the object takes them in the step that creates it, so nobody sees half of a collection.
  */
-import { OpError } from "../../../shared/errors.js";
+
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { countOf } from "../../../shared/objects/collection.js";
 import { invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
@@ -49,7 +51,9 @@ export async function stageRows(replica: ReplicaPort, fields: Plain, timeoutMs: 
   const { definitions } = replica.machine;
   const type = String(fields["type"]);
   const definition = definitions.get(type);
-  if (definition === undefined) throw invalid(`${type}: expected type ${[...definitions.keys()].join(" or ")}`);
+  if (definition === undefined) {
+    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(type) + [...definitions.keys()].join(" or "));
+  }
   const rows = changesOf(fields["rows"], checkedName(definition, fields["collection"]));
   if (rows.length === 0) return;
   const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];

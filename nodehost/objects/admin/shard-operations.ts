@@ -4,7 +4,8 @@
  * demands role admin for them.
  */
 
-import { OpError } from "../../../shared/errors.js";
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkKey, checkState, invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
@@ -109,7 +110,7 @@ async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions)
     return void (await commit(replica, resumeEntry(), options.timeoutMs));
   }
   if (name !== "amend" && name !== "hold" && name !== "release" && name !== "stage" && name !== "setTimers") {
-    throw invalid('the type of the object is "", expected the name given to defineObject');
+    throw invalidBecause("unknownOperation", `${PHRASES.unknownOperation}, expected the name given to defineObject`);
   }
   await demandLevel(replica, options);
   if (name === "stage") return await stageRows(replica, fields, options.timeoutMs);
@@ -269,7 +270,10 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
   checkKey(key);
   const definition = machine.definitions.get(String(type));
   const what = `${String(type)} ${JSON.stringify(key)}`;
-  if (definition === undefined) throw invalid(`${what}: expected type ${[...machine.definitions.keys()].join(" or ")}`);
+  if (definition === undefined) {
+    const known = [...machine.definitions.keys()].join(" or ");
+    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(what) + known);
+  }
   const { version = definition.version } = rest;
   if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
     throw invalid(`${what} has version ${String(version)}, expected 1 to ${definition.version}, which the hosts have`);

@@ -1,5 +1,7 @@
 /** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
-import { OpError } from "../../../shared/errors.js";
+
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
 import { type EncodedTimer, PAGE, sizeOfTimer, type TimerPage } from "../../../shared/objects/operations.js";
@@ -71,7 +73,10 @@ export async function setTimers(replica: ReplicaPort, fields: Plain, timeoutMs?:
   const { machine } = replica;
   const { key, timers } = fields;
   const definition = machine.definitions.get(String(fields["type"]));
-  if (definition === undefined) throw invalid(`expected type ${[...machine.definitions.keys()].join(" or ")}`);
+  if (definition === undefined) {
+    const known = [...machine.definitions.keys()].join(" or ");
+    throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(String(fields["type"])) + known);
+  }
   const taskChanges = importedTimers(definition, timers);
   if (typeof key !== "string") return;
   const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };

@@ -2,10 +2,9 @@
 import type { OutgoingHttpHeaders } from "node:http";
 import { UnknownCaller } from "../../../shared/access/index.js";
 import { escapeJson } from "../../../shared/codec/json-text.js";
-import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
-import { invalid, isRefusal } from "../../../shared/objects/define.js";
+import { type ErrorCode, type ErrorReason, isOpError, OpError } from "../../../shared/errors.js";
+import { isRefusal } from "../../../shared/objects/define.js";
 import { valueToJson } from "../../../shared/objects/json.js";
-import type { Message } from "../../../shared/objects/message.js";
 
 /** Time after which a client should repeat a request that failed for a passing reason. */
 export const RETRY_SECONDS = 1;
@@ -42,15 +41,16 @@ const STATUS: Partial<Record<ErrorCode, number>> = {
   DL_ERR_SYSTEM_BUSY: 429,
 };
 
-/** `call` is undefined if the request could not be read. */
-export function failureOf(thrown: unknown, call: Message | undefined): Failure {
+const NOT_FOUND: readonly (ErrorReason | undefined)[] = ["unknownHere", "unknownEverywhere", "browsersUnsupported"];
+
+export function failureOf(thrown: unknown): Failure {
   if (isRefusal(thrown)) {
     const json = valueToJson({ refusal: thrown.code, data: thrown.data });
     return { status: 409, headers: {}, json, isPassing: false };
   }
   const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", undefined, { outcome: "unknown" });
   const { code, message, outcome } = error;
-  const { status, headers = {} } = statusOf(error, call);
+  const { status, headers = {} } = statusOf(error);
   return {
     status,
     headers: status === 429 || status === 503 ? { ...headers, "retry-after": `${RETRY_SECONDS}` } : headers,
@@ -59,17 +59,12 @@ export function failureOf(thrown: unknown, call: Message | undefined): Failure {
   };
 }
 
-function statusOf(error: OpError, call: Message | undefined): { status: number; headers?: OutgoingHttpHeaders } {
+function statusOf(error: OpError): { status: number; headers?: OutgoingHttpHeaders } {
   if (error instanceof HttpError) return error;
   if (error instanceof UnknownCaller)
     return { status: 401, headers: { "www-authenticate": 'Bearer realm="drumline"' } };
   if (error.outcome === "unknown") return { status: 504 };
-  if (call !== undefined) {
-    // Hosts report these with the same code as wrong arguments, so only the text tells them apart.
-    const says = (beginning: string): boolean => error.message.startsWith(invalid(beginning).message);
-    const { type, name } = call;
-    if (says(`there is no object "`) || says(`"${type}" has no `)) return { status: 404 };
-    if (says(`${type}.${name} is a command`)) return { status: 405, headers: { allow: "POST" } };
-  }
+  if (NOT_FOUND.includes(error.reason)) return { status: 404 };
+  if (error.reason === "isCommand") return { status: 405, headers: { allow: "POST" } };
   return { status: STATUS[error.code] ?? (error.retryable ? 503 : 500) };
 }

@@ -147,7 +147,7 @@ class Gateway {
         this.#env.logger.error({ error: errorText(error) }, "an HTTP call failed");
       // The rest of a body is discarded, because many clients read no answer before they have sent it.
       request.resume();
-      const failure = failureOf(error, call);
+      const failure = failureOf(error);
       if (response.headersSent || (watch !== undefined && failure.isPassing)) sendFailure(response, failure.json);
       else this.#send(exchange, failure);
     } finally {

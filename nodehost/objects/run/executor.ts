@@ -7,10 +7,10 @@
  * of the entry. If an outcome does not fit any more, because another leader was faster, its commands run again.
  */
 
-import { type ErrorCode, isOpError, OpError } from "../../../shared/errors.js";
+import { PHRASES } from "../../../shared/codec/older-peers.js";
+import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
-import { invalid } from "../../../shared/objects/define.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { CallOptions } from "../../api/call-options.js";
@@ -121,7 +121,8 @@ export class Executor {
   /** Throws an OpError if the command is not accepted. */
   command(call: ObjectCall, method: Method, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Promise<ObjectAnswer> {
     const { id, shardId } = call;
-    if (id === undefined) throw invalid(`${method.what} is a command: it needs a call id, and POST over HTTP`);
+    if (id === undefined)
+      throw invalidBecause("isCommand", `${PHRASES.isCommand(method.what)}: it needs a call id, and POST over HTTP`);
     checkId(id);
     const now = shardTime(this.#replica);
     checkNotTooFar(id, now);

@@ -13,6 +13,7 @@
  *   answer   u8 kind, text code, bytes of the value
  *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
  */
+import { fieldsOfWrongArguments } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
 import { writeMessage } from "../../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
@@ -197,7 +198,8 @@ export function answerOfCall({ kind, code, value }: AnsweredCall): Answer {
 export function resultOf({ kind, code, value }: Answer, index: number): ObjectAnswer | OpError {
   if (kind === AnswerKind.Returned) return { value, index };
   if (kind === AnswerKind.Refused) return { value, refusal: code, index };
-  return new OpError(kind === AnswerKind.Failed ? "DL_ERR_COMMAND_FAILED" : "DL_ERR_INVALID_ARGUMENT", code);
+  if (kind === AnswerKind.Failed) return new OpError("DL_ERR_COMMAND_FAILED", code);
+  return new OpError("DL_ERR_INVALID_ARGUMENT", code, { fields: fieldsOfWrongArguments(code) });
 }
 
 /** Ties an answer to its caller and its call. */

@@ -126,9 +126,9 @@ class Failures {
     else throw error;
   }
 
-  #noMaster(address: string, { message }: OpError): OpError {
+  #noMaster(address: string, { message, reason }: OpError): OpError {
     const where = this.#addresses.length > 1 ? `no master at ${this.#addresses.join(", ")}` : `no master at ${address}`;
-    const why = /TLS/.test(message) ? `; ${message}` : "";
+    const why = reason === "maybeTls" ? `; ${message}` : "";
     return new OpError("DL_ERR_UNREACHABLE", `${where}${why}`);
   }
 }

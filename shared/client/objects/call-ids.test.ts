@@ -1,9 +1,11 @@
 /** Tests the ids of commands against a shard whose time differs from the client's. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { OpError } from "../../errors.js";
+import type { OpError } from "../../errors.js";
 import { checkNotTooFar, timeOfRefusal, tooLate } from "../../objects/deadline.js";
 import type { CallId } from "../../objects/port.js";
+import { errorFromWire } from "../../wire/grpc-status.js";
 import { errorWithOutcome } from "../../wire/index.js";
 import { CallIds } from "./call-ids.js";
 
@@ -80,8 +82,17 @@ test("a named command is recognized for five minutes, however far its shard is a
 test("the refusals of version 0.2 tell the time, and other errors do not", () => {
   const id = { client: "c", number: 3, latestMs: NOON, confirmed: 0 };
   const far = "the latest time of the call is 700 s away, at most 300 s";
-  assert.equal(timeOfRefusal(new OpError("DL_ERR_CALL_EXPIRED", "a.b, call 3: 25 ms late"), id), NOON + 25);
-  assert.equal(timeOfRefusal(new OpError("DL_ERR_INVALID_ARGUMENT", far), id), NOON - 700_000);
-  assert.equal(timeOfRefusal(new OpError("DL_ERR_CALL_EXPIRED", "a.b: its answer was confirmed"), id), undefined);
-  assert.equal(timeOfRefusal(new OpError("DL_ERR_COMMAND_FAILED", "a.b: 25 ms late"), id), undefined);
+  assert.equal(
+    timeOfRefusal(errorFromWire({ code: "DL_ERR_CALL_EXPIRED", detail: "a.b, call 3: 25 ms late" }), id),
+    NOON + 25,
+  );
+  assert.equal(timeOfRefusal(errorFromWire({ code: "DL_ERR_INVALID_ARGUMENT", detail: far }), id), NOON - 700_000);
+  assert.equal(
+    timeOfRefusal(errorFromWire({ code: "DL_ERR_CALL_EXPIRED", detail: "a.b: its answer was confirmed" }), id),
+    undefined,
+  );
+  assert.equal(
+    timeOfRefusal(errorFromWire({ code: "DL_ERR_COMMAND_FAILED", detail: "a.b: 25 ms late" }), id),
+    undefined,
+  );
 });

@@ -7,7 +7,7 @@ import { OptionCheck } from "../../access/option-check.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
-import { detailOf, isOpError, OpError } from "../../errors.js";
+import { copyError, isOpError, OpError } from "../../errors.js";
 import { type Attachment, attach, type WebServer } from "../../gateway/attach.js";
 import type { AttachOptions } from "../../gateway/options.js";
 import {
@@ -111,12 +111,11 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
     return decodeValue(value) as string | undefined;
   } catch (error) {
     if (!isOpError(error)) throw error;
-    // Hosts of version 0.2 take it for an operation that they do not know, or that needs role admin.
-    if (error.code === "DL_ERR_INVALID_ARGUMENT" || error.message.includes(`${ASK_CALLER} of objects needs role`)) {
+    if (error.reason === "unknownOperation") {
       throw new OpError("DL_ERR_VERSION", "with certificates, idempotencyKey needs hosts of version 0.3 or later");
     }
     // The command itself was not sent.
-    throw new OpError(error.code, detailOf(error) || undefined, { outcome: "rejected" });
+    throw copyError(error, { outcome: "rejected" });
   }
 }
 

@@ -1,11 +1,13 @@
 /** An operator's questions, and calls of new commands, while hosts differ or do not answer. The hosts are fakes. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { Hosts } from "../../../test/kit/hosts.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
-import { OpError } from "../../errors.js";
+import { PHRASES } from "../../codec/older-peers.js";
+import { invalidBecause, OpError } from "../../errors.js";
 import { operationCall } from "../../objects/operations.js";
-import { DEPLOYING, type ObjectCall } from "../../objects/port.js";
+import type { ObjectCall } from "../../objects/port.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import { ShardClient } from "../index.js";
 import { findFailures, sendOperation } from "./inspect.js";
@@ -17,7 +19,7 @@ type Answering = (call: ObjectCall) => unknown;
 
 const ofRelease: Answering = ({ name }) => {
   if (name === "status") return { failingCount: 1, failing: [TASK] };
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", 'the type of the object is "", expected the name given to defineObject');
+  throw invalidBecause("unknownOperation", 'the type of the object is "", expected the name given to defineObject');
 };
 
 test("hosts that are old, new or broken each tell what they can", async (t) => {
@@ -49,7 +51,7 @@ test("hosts that are old, new or broken each tell what they can", async (t) => {
 
   // Whichever attempt the time limit ends, the caller is not told about leaders.
   answers[0] = () => {
-    throw new OpError("DL_ERR_SHARD_NOT_READY", DEPLOYING);
+    throw new OpError("DL_ERR_SHARD_NOT_READY", PHRASES.deploying, { fields: { reason: "deploying" } });
   };
   answers[1] = () => {
     throw new OpError("DL_ERR_NOT_LEADER");
@@ -64,7 +66,7 @@ test("hosts that are old, new or broken each tell what they can", async (t) => {
   const refund = { ...operationCall(4, "status", undefined), type: "order", name: "refund" };
   const unknown: Answering = () => {
     asked += 1;
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", '"order" has no command or query "refund", expected one of pay');
+    throw invalidBecause("unknownHere", '"order" has no command or query "refund", expected one of pay');
   };
   answers[0] = (call) => (asked < 3 ? unknown(call) : "refunded");
   assert.equal(decodeValue((await shards.callObject(refund, { timeoutMs: HANG_MS })).value), "refunded");

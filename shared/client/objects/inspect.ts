@@ -1,5 +1,5 @@
 /** An operator's view of objects: one object as it is stored, and the runs that have failed. */
-import { errorText, isOpError, OpError } from "../../errors.js";
+import { errorText, hasReason, isOpError, OpError } from "../../errors.js";
 import {
   type EncodedFailure,
   type FailureReport,
@@ -22,17 +22,12 @@ export interface Links {
   readonly timeoutMs: number;
 }
 
-/** A host takes an operation that it does not know for a call of an object without a type. */
-function isUnknownOperation(error: unknown): boolean {
-  return isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && error.message.includes('object is ""');
-}
-
 /** Sends an operation to its shard. If the host that answers is too old for it, the other replicas are asked. */
 export async function sendOperation({ registry, shards, timeoutMs }: Links, call: ObjectCall): Promise<ObjectAnswer> {
   try {
     return await shards.callObject(call, { timeoutMs });
   } catch (error) {
-    if (!isUnknownOperation(error)) throw error;
+    if (!hasReason(error, "unknownOperation")) throw error;
   }
   const what = `the hosts of shard ${call.shardId} have version 0.2, and this needs version 0.3`;
   let failure: unknown = new OpError("DL_ERR_VERSION", what);
@@ -40,7 +35,7 @@ export async function sendOperation({ registry, shards, timeoutMs }: Links, call
     try {
       return await shards.host(address).callObject(call, { timeoutMs });
     } catch (error) {
-      if (!isUnknownOperation(error)) failure = error;
+      if (!hasReason(error, "unknownOperation")) failure = error;
     }
   }
   throw failure;
@@ -133,7 +128,7 @@ async function recentOf(
     return decodeValue((await shards.host(address).callObject(call, { timeoutMs })).value) as EncodedFailure[];
   } catch (error) {
     // A host of this version answers also without a replica of the shard.
-    const isOld = isUnknownOperation(error) || (isOpError(error) && error.code === "DL_ERR_SHARD_NOT_FOUND");
+    const isOld = hasReason(error, "unknownOperation") || (isOpError(error) && error.code === "DL_ERR_SHARD_NOT_FOUND");
     throw isOld
       ? new OpError("DL_ERR_VERSION", "it has version 0.2, which writes failed calls only to its log")
       : error;

@@ -4,7 +4,7 @@
  * Invariant: every call has `FOR_PAGE` before its type. A host of version 0.2 would ignore the named caller and run the
  * call as the web server, but it knows no such type.
  */
-import { detailOf, isOpError, OpError } from "../../errors.js";
+import { isOpError, OpError } from "../../errors.js";
 import type { CallerRoute } from "../../gateway/route.js";
 import type { FollowedPage } from "../../objects/follow.js";
 import { operationCall } from "../../objects/operations.js";
@@ -44,6 +44,6 @@ export function routeAs(caller: string, { shards, timeoutMs, shardOf }: PageLink
 }
 
 function explain(error: unknown): never {
-  if (!isOpError(error) || !detailOf(error).startsWith(`there is no object "${FOR_PAGE}`)) throw error;
+  if (!isOpError(error) || error.reason !== "browsersUnsupported") throw error;
   throw new OpError("DL_ERR_VERSION", "pages need hosts of version 0.3 or later", { outcome: error.outcome });
 }

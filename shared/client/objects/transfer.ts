@@ -1,5 +1,6 @@
 /** Export and import of the objects of a keyspace, page by page. */
-import { detailOf, isOpError, OpError } from "../../errors.js";
+import { refusesUntypedRecord } from "../../codec/older-peers.js";
+import { copyError, detailOf, isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { checkKey, checkState, invalid, TIME_MAX_MS } from "../../objects/define.js";
 import {
@@ -172,7 +173,7 @@ class Import {
     try {
       await this.#parts.write(shardId, [...records, last]);
     } catch (error) {
-      if (isOpError(error) && detailOf(error).startsWith(` "${last.key}": expected type`)) return;
+      if (isOpError(error) && refusesUntypedRecord(detailOf(error), last.key)) return;
       // Whatever became of the call, it has written nothing.
       throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
     }
@@ -221,10 +222,10 @@ class Import {
 
   #withCount(error: unknown): unknown {
     if (!isOpError(error)) return error;
-    const { code, outcome } = error;
+    const { outcome } = error;
     const unsure = outcome === "unknown" && this.#writing > 0 ? `, and perhaps the ${this.#writing} of this page` : "";
     const count = this.#imported === 0 && unsure === "" ? "nothing was" : `${this.#imported} objects were`;
-    return new OpError(code, `${detailOf(error)}; ${count} imported${unsure}`, { outcome, cause: error });
+    return copyError(error, { detail: `${detailOf(error)}; ${count} imported${unsure}`, cause: error });
   }
 }
 
@@ -253,5 +254,5 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
 function reworded(error: unknown, place: string): unknown {
   if (!isOpError(error)) return error;
   const detail = detailOf(error);
-  return new OpError(error.code, detail === "" ? place : `${place}: ${detail}`, { outcome: error.outcome });
+  return copyError(error, { detail: detail === "" ? place : `${place}: ${detail}` });
 }

@@ -3,10 +3,8 @@
  * normally finds out by itself whether others have the name (nodehost/objects/rollout.ts). One of version 0.2 does not,
  * so the client asks each other replica once before it believes that the name is a mistake.
  */
-import { detailOf, isOpError, OpError } from "../../errors.js";
-import { DEPLOYING, UNKNOWN_EVERYWHERE } from "../../objects/port.js";
-
-const UNKNOWN = /^(there is no object "|"[^"]*" has no command or query ")/;
+import { PHRASES } from "../../codec/older-peers.js";
+import { isOpError, OpError } from "../../errors.js";
 
 export class UnknownName {
   /** Hosts that have refused the name without asking the others. */
@@ -19,7 +17,7 @@ export class UnknownName {
   note(address: string, error: unknown): void {
     if (!isOpError(error)) return;
     if (error.code === "DL_ERR_NOT_LEADER") this.#isKnown = true;
-    else if (error.code === "DL_ERR_SHARD_NOT_READY" && error.message.includes(DEPLOYING)) this.#deploying = error;
+    else if (error.reason === "deploying") this.#deploying = error;
     else if (isUnchecked(error)) {
       if (this.#refusing.includes(address)) this.#isRepeated = true;
       else this.#refusing.push(address);
@@ -36,11 +34,11 @@ export class UnknownName {
     if (!isOpError(error) || (error.code !== "DL_ERR_NOT_LEADER" && !this.doubts(error))) return error;
     const [address] = this.#refusing;
     if (address === undefined || !this.#isKnown) return this.#deploying ?? error;
-    return new OpError("DL_ERR_SHARD_NOT_READY", `${DEPLOYING}: ${address} lacks a name that other hosts have`);
+    const detail = `${PHRASES.deploying}: ${address} lacks a name that other hosts have`;
+    return new OpError("DL_ERR_SHARD_NOT_READY", detail, { fields: { reason: "deploying" } });
   }
 }
 
-function isUnchecked(error: OpError): boolean {
-  if (error.code !== "DL_ERR_INVALID_ARGUMENT") return false;
-  return UNKNOWN.test(detailOf(error)) && !error.message.endsWith(UNKNOWN_EVERYWHERE);
+function isUnchecked({ reason }: OpError): boolean {
+  return reason === "unknownHere" || reason === "browsersUnsupported";
 }

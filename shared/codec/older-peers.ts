@@ -1,0 +1,108 @@
+/**
+ * The phrases that carry meaning between versions, and the only code that reads meaning out of our own messages.
+ *
+ * Versions before 0.4 send errors without a `reason`, and tell errors of one code apart by their text. So hosts keep
+ * writing these phrases, and an error from an older host gets its fields here, when it arrives. Answers of commands and
+ * operations of masters are stored as text alone, so they are read here too.
+ *
+ * Invariant: no phrase of this file ever changes, nor its place in a message. test/compat/error-phrases.test.ts tries
+ * them on the released builds. Other code reads `OpError.reason`, and all other messages may be reworded.
+ */
+import type { ErrorCode, ErrorFields } from "../errors.js";
+
+/** Each phrase begins the detail of an error, unless its comment says otherwise. `method` is "type.name". */
+export const PHRASES = {
+  unknownType: (type: string) => `there is no object "${type}"`,
+  unknownMember: (type: string, kind: "command or query" | "query" | "collection" | "index", name: string) =>
+    `"${type}" has no ${kind} "${name}"`,
+  /** Ends the detail. */
+  unknownEverywhere: "; no other host has it",
+  deploying: "a rolling deployment is in progress",
+  isCommand: (method: string) => `${method} is a command`,
+  unknownOperation: 'the type of the object is ""',
+  /** `record` is the type, and perhaps a space and the key in JSON. */
+  unknownRecordType: (record: string) => `${record}: expected type `,
+  /** Ends the detail. */
+  late: (ms: number) => `: ${ms} ms late`,
+  tooFar: (seconds: number) => `the latest time of the call is ${seconds} s away, at most`,
+  argumentCount: (method: string, count: number) => `${method} has ${count} arguments, expected`,
+  argument: (method: string, position: number) => `${method}, argument ${position}`,
+  /** The next two follow `argument` and ": ". They keep the message from browsers, as the fault is the server's. */
+  schemaThrew: "its schema threw",
+  schemaIsAsynchronous: "its schema is asynchronous",
+  /** Begins the stored reason of the operation that restores a shard. */
+  restoreFrom: (source: string) => `restore from ${source} : `,
+  /** Begins the stored failure of such an operation if its copy may still exist. */
+  copyGivenUp: "the copy is given up: ",
+} as const;
+
+/** Returns the fields that a host before 0.4 means with this error. */
+export function fieldsOfOlderError(code: ErrorCode, detail: string): ErrorFields {
+  switch (code) {
+    case "DL_ERR_INVALID_ARGUMENT":
+      return fieldsOfInvalidArgument(detail);
+    case "DL_ERR_CALL_EXPIRED": {
+      const [, ms] = /: (\d{1,16}) ms late$/.exec(detail) ?? [];
+      return ms === undefined ? {} : { reason: "deadline", lateMs: Number(ms) };
+    }
+    case "DL_ERR_SHARD_NOT_READY":
+      return detail.includes(PHRASES.deploying) ? { reason: "deploying" } : {};
+    case "DL_ERR_PERMISSION_DENIED":
+      // Version 0.2 demands role admin before it finds that it does not know the operation `caller`.
+      return detail.includes("caller of objects needs role") ? { reason: "unknownOperation" } : {};
+    default:
+      return {};
+  }
+}
+
+function fieldsOfInvalidArgument(detail: string): ErrorFields {
+  if (/^(there is no object "|"[^"]*" has no command or query ")/.test(detail)) {
+    if (detail.endsWith(PHRASES.unknownEverywhere)) return { reason: "unknownEverywhere" };
+    // Version 0.2 takes the mark of a browser's call for a part of the type.
+    return { reason: detail.startsWith('there is no object "@') ? "browsersUnsupported" : "unknownHere" };
+  }
+  if (/^"[^"]*" has no /.test(detail)) return { reason: "unknownEverywhere" };
+  if (detail.startsWith(PHRASES.unknownOperation)) return { reason: "unknownOperation" };
+  const [, seconds] = /^the latest time of the call is (\d{1,16}) s away, at most/.exec(detail) ?? [];
+  if (seconds !== undefined) return { reason: "deadline", lateMs: -1000 * Number(seconds) };
+  // Before the next two, whose phrases the message of an application's schema could contain.
+  if (ABOUT_ARGUMENTS.test(detail)) return fieldsOfWrongArguments(detail);
+  if (IS_COMMAND.test(detail)) return { reason: "isCommand" };
+  return /(^|: )expected type /.test(detail) ? { reason: "unknownRecordType" } : {};
+}
+
+/** Both begin with a type, a dot, and the name of a method, which may have spaces. */
+const IS_COMMAND = /^[A-Za-z][\w.-]{0,63}\..{0,64}? is a command/su;
+const ABOUT_ARGUMENTS =
+  /^[A-Za-z][\w.-]{0,63}\..{0,64}?(?: has \d+ arguments, expected|, argument \d+(: its schema (?:threw|is asynchronous))?)/su;
+
+/** Returns the fields for the text of an answer of the kind `WrongArguments`, which any version may have stored. */
+export function fieldsOfWrongArguments(text: string): ErrorFields {
+  const match = ABOUT_ARGUMENTS.exec(text);
+  return match === null || match[1] !== undefined ? {} : { reason: "schemaMismatch" };
+}
+
+/** True if this is the detail with which a host of any version refuses to import the record with this key and no type. */
+export function refusesUntypedRecord(detail: string, key: string): boolean {
+  return detail.startsWith(PHRASES.unknownRecordType(` ${JSON.stringify(key)}`));
+}
+
+/** True for the stored reason of an operation that restores a shard. */
+export function isRestoreReason(reason: string): boolean {
+  return reason.startsWith("restore from ");
+}
+
+/** The export that the stored reason of such an operation names, or "". */
+export function restoreSourceOf(reason: string): string {
+  return /^restore from (\S+) : /.exec(reason)?.[1] ?? "";
+}
+
+/** True for the stored failure of a restore whose copy may still exist. */
+export function isCopyGivenUp(failure: string): boolean {
+  return failure.startsWith(PHRASES.copyGivenUp);
+}
+
+/** True for a `Refusal` from a copy of version 0.2 in this process. It has no mark, and a bundler may have renamed it. */
+export function isUnmarkedRefusal({ message }: Error, code: string): boolean {
+  return message === `refused: ${code}`;
+}
