@@ -72,7 +72,10 @@ export interface Port {
 }
 
 /** Undefined if the port is not opened. */
-export function portOf(settings: FullSettings, name: keyof typeof SINGLE_PORTS | "objects"): Port | undefined {
+export function portOf(
+  settings: SingleSettings & { readonly host: string },
+  name: keyof typeof SINGLE_PORTS | "objects",
+): Port | undefined {
   const { host, listenHost = host, ports, apiAddress, httpAddress, objectsPort } = settings;
   const explicit = { api: apiAddress, http: httpAddress, admin: undefined, objects: undefined }[name];
   if (explicit !== undefined) return { address: explicit, listen: explicit };
@@ -80,8 +83,14 @@ export function portOf(settings: FullSettings, name: keyof typeof SINGLE_PORTS |
   return port === undefined ? undefined : { address: hostPortText(host, port), listen: hostPortText(listenHost, port) };
 }
 
-/** Certificates and tokens; undefined without certificates. */
-export function securityOf(settings: SingleSettings): { mutualTls: MutualTls; tokenFile?: string } | undefined {
+/** Certificates and tokens of a master or host. */
+export interface Security {
+  readonly mutualTls: MutualTls;
+  readonly tokenFile?: string;
+}
+
+/** Undefined without certificates. */
+export function securityOf(settings: SingleSettings): Security | undefined {
   const {
     tlsCa: caFile,
     tlsCert: certFile,

@@ -9,12 +9,11 @@ import { deriveTiming } from "../../master/detect/index.js";
 import { checkSchedules, Master, Schedules } from "../../master/loop/index.js";
 import { warn } from "../../nodehost/api/warn.js";
 import { CleanupStack } from "../../nodehost/host/cleanup-stack.js";
-import { type App, NodeHost, readIdentity, VERSION } from "../../nodehost/index.js";
-import { isObjectApp, type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
+import { type App, type NodeHost, readIdentity, VERSION } from "../../nodehost/index.js";
+import { isObjectApp, type ObjectCallsOptions } from "../../nodehost/objects.js";
 import { createLoopbackBus } from "../../shared/bus/loopback-bus.js";
 import type { Bus } from "../../shared/bus/port.js";
 import { isLoopback, parseHostPort, withPortOf } from "../../shared/codec/host-port.js";
-import { deriveControlTiming } from "../../shared/config/timing.js";
 import { type Env, type Logger, noMetrics } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
@@ -22,6 +21,7 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { newDeploymentId } from "../../shared/types/ids.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { lockServeDirectory, markServeFile, readServeFile, servePaths, writeServeFile } from "./directory.js";
+import { openHost, openObjectsPort } from "./host.js";
 import {
   ensureMain,
   faultOf,
@@ -172,7 +172,7 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
     return opened;
   });
   // Both logs are opened at the same time. The host's first report waits, because only a leader answers it.
-  const opening = openHost(context, leading);
+  const opening = openOwnHost(context, leading);
   await Promise.allSettled([leading, opening]);
   const [{ master, admin }, host] = [await leading, await opening];
   const problems: string[] = [];
@@ -187,7 +187,7 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
     throw new OpError("DL_ERR_SHARD_NOT_READY", [...problems, next].join("; "));
   }
   for (const text of problems) warn(env.logger, {}, text);
-  const objects = await openObjectsPort(context, host);
+  const objects = await openObjectsPort(host, settings, (close) => plain.cleanup.add("port of objects", close));
   const readiness = host.watchReadiness();
   started.notReady = () =>
     faultOf(host) || (problems.length === 0 ? "" : readiness.why || (hasObjects ? whyIncomplete(starting) : ""));
@@ -249,46 +249,26 @@ async function openMaster(context: Context): Promise<{ master: Master; admin: st
   return { master, admin: member.apiAddress };
 }
 
-async function openHost(context: Context, leading: Promise<unknown>): Promise<NodeHost> {
+function openOwnHost(context: Context, leading: Promise<unknown>): Promise<NodeHost> {
   const { options, settings, env, bus, deploymentId, sockets, cleanup, started } = context;
-  const { walDir, hostId, region, labels = {}, rttMs, sessionTimeout = 0 } = settings;
-  const { reportIntervalMs, peerEvidenceMs } = deriveControlTiming(settings.downAfter);
   const port = portOf(settings, "api");
-  const host = await NodeHost.open({
-    env,
-    deploymentId,
-    dataDir: servePaths(settings.data).host,
-    raftAddress: SINGLE_RAFT_ADDRESS,
-    factories: { transport: noNetwork(leading) },
-    apiAddress: port?.address ?? sockets.host,
-    ...(port === undefined ? {} : { apiListenAddress: port.listen }),
-    ...securityOf(settings),
-    master: { nats: bus, reportIntervalMs, peerSilenceMs: peerEvidenceMs },
-    apps: options.apps,
-    onFatal: options.onFatal,
-    rttMs,
-    labels,
-    sessionTimeoutMs: sessionTimeout,
-    ...(walDir === undefined ? {} : { walDir }),
-    ...(hostId === undefined ? {} : { hostId }),
-    ...(region === undefined ? {} : { region }),
+  return openHost(settings, {
+    options: {
+      env,
+      deploymentId,
+      dataDir: servePaths(settings.data).host,
+      raftAddress: SINGLE_RAFT_ADDRESS,
+      factories: { transport: noNetwork(leading) },
+      apiAddress: port?.address ?? sockets.host,
+      ...(port === undefined ? {} : { apiListenAddress: port.listen }),
+      apps: options.apps,
+      onFatal: options.onFatal,
+    },
+    master: { nats: bus },
+    calls: options.calls,
+    onOpen: (host) => {
+      started.host = host;
+      cleanup.add("host", () => host.close());
+    },
   });
-  started.host = host;
-  cleanup.add("host", () => host.close());
-  objectCalls(host, {
-    ...options.calls,
-    showKeys: settings.objectsShowKeys === true,
-    effectsMax: settings.objectsEffects,
-    effectsEachMax: settings.objectsEffectsEach,
-  });
-  return host;
-}
-
-async function openObjectsPort({ settings, cleanup }: Context, host: NodeHost): Promise<string | undefined> {
-  const port = portOf(settings, "objects");
-  if (port === undefined) return undefined;
-  const { objectsHosts: hosts, objectsOrigins: origins } = settings;
-  const server = await serveObjects(host, { address: port.listen, hosts, origins });
-  cleanup.add("port of objects", () => server.close());
-  return withPortOf(port.address, server.address);
 }

@@ -9,7 +9,7 @@ import { silentLogger } from "../../../shared/env/env.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
 import { errorText, isOpError, systemCode } from "../../../shared/errors.js";
 import { openCertificates } from "../../../shared/tls/index.js";
-import { securityOf } from "../common/access.js";
+import { securityOf } from "../../server/settings.js";
 import { hiddenLoopback, loopbackText, type Resolve } from "../process/own-name.js";
 import { natsAccess } from "../process/process-setup.js";
 import { type MachineSettings, machineSettingsOf } from "./machine-settings.js";
@@ -35,7 +35,7 @@ export async function checkGrowth(config: LoadedConfig<"serve">, resolve: Resolv
 
 /** Reads the files as a host does. */
 function certificateDoubts({ host: values }: MachineSettings): string[] {
-  const { mutualTls } = securityOf(values);
+  const mutualTls = securityOf(values)?.mutualTls;
   if (mutualTls === undefined) return [];
   const doubts: string[] = [];
   const warn = (_fields: object, text: string): void => void doubts.push(`${mutualTls.certFile}: ${text}`);

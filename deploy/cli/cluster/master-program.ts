@@ -11,7 +11,7 @@ import { portAbove } from "../../../shared/codec/host-port.js";
 import type { MasterConfig } from "../../../shared/config/index.js";
 import { sleep } from "../../../shared/env/real-env.js";
 import { awaitParent } from "../../../shared/instances/index.js";
-import { securityOf } from "../common/access.js";
+import { securityOf } from "../../server/settings.js";
 import { EXIT } from "../common/failure.js";
 import { Output } from "../common/output.js";
 import { askMasters } from "../process/find-shard-zero.js";
@@ -46,7 +46,7 @@ async function untilMember(
   const { masters = [], spareMasters = [], deploymentId } = values;
   const others = [...masters, ...spareMasters].filter((address) => address !== raftAddress);
   const apiAddresses = others.map((address) => portAbove(address, 1));
-  const access = new Access({ tls: securityOf(values).mutualTls });
+  const access = new Access({ tls: securityOf(values)?.mutualTls });
   const isSpare = spareMasters.includes(raftAddress);
   const waiting = { spareAddress: isSpare ? raftAddress : "", emptyAddress: present.length === 0 ? raftAddress : "" };
   for (;;) {

@@ -13,7 +13,7 @@ import { type StartChild, Supervisor, startChild } from "../../../shared/instanc
 import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { lockServeDirectory, servePaths } from "../../server/directory.js";
 import { asMain } from "../../server/names.js";
-import { securityOf } from "../common/access.js";
+import { securityOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { loggerOf } from "../process/logger.js";
 import { withReachablePorts } from "../process/own-name.js";
@@ -102,7 +102,7 @@ async function startNats(machine: Machine): Promise<void> {
   if (master === undefined || withNats.length === 0) return;
   checkNatsServer();
   const { data, host, listenHost = host } = config.values;
-  const tls = securityOf(master.values).mutualTls;
+  const tls = securityOf(master.values)?.mutualTls;
   const starter = await natsServerStarter({
     masters: withNats,
     own: master.raftAddress,
@@ -150,7 +150,7 @@ async function grow({ output, shards, storage, config, settings, logger, life }:
   if (growth === undefined) return;
   const { masters, deploymentId } = settings;
   const apiAddresses = masters.map((address) => portAbove(address, 1));
-  const admin = new MasterClient(apiAddresses, { tls: securityOf(settings.host).mutualTls });
+  const admin = new MasterClient(apiAddresses, { tls: securityOf(settings.host)?.mutualTls });
   try {
     const progress = await carryOut(growth, { data, admin, masters, shards, storage, logger, signal: life.signal });
     if (progress === undefined) return;

@@ -4,9 +4,7 @@
  * other users can see command lines.
  */
 import { Access, type ClientAccess } from "../../../shared/access/index.js";
-import type { MasterConfig, NodeHostConfig } from "../../../shared/config/index.js";
 import { type TlsFiles, tlsFilesIn } from "../../../shared/config/tls-directory.js";
-import type { MutualTls } from "../../../shared/tls/index.js";
 import { configFileKeys } from "./config-file.js";
 
 /** Throws DL_ERR_INVALID_CONFIG if a file cannot be used. */
@@ -38,17 +36,4 @@ export function credentialsOf(configPath: string | undefined, warn?: (text: stri
   const tls = caFile === undefined ? undefined : { caFile, ...own, checkHostName };
   const token = process.env["DRUMLINE_TOKEN"]?.trim();
   return { tls, token: token === "" ? undefined : token };
-}
-
-/** Security settings of a master or host process. */
-export function securityOf(settings: MasterConfig | NodeHostConfig): SecurityOptions {
-  const { tlsCa: caFile, tlsCert: certFile, tlsKey: keyFile, tlsCheckNames: checkHostName, tokenFile } = settings;
-  if (caFile === undefined || certFile === undefined || keyFile === undefined) return {};
-  const mutualTls = { caFile, certFile, keyFile, checkHostName };
-  return { mutualTls, ...(tokenFile === undefined ? {} : { tokenFile }) };
-}
-
-export interface SecurityOptions {
-  readonly mutualTls?: MutualTls;
-  readonly tokenFile?: string;
 }

@@ -15,7 +15,7 @@ import type { NodeHostConfig } from "../../../shared/config/index.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
-import { securityOf } from "../common/access.js";
+import { securityOf } from "../../server/settings.js";
 import { askStatus } from "./find-shard-zero.js";
 import { busOf } from "./process-setup.js";
 
@@ -83,7 +83,7 @@ export async function joinMasters(options: JoinOptions): Promise<Joined> {
 
 /** Asks the masters, and then on the bus, which may reach masters whose API this machine does not. */
 async function untilNamed({ values, env, signal, note }: JoinOptions, masters: Masters): Promise<Answer> {
-  const { mutualTls } = securityOf(values);
+  const mutualTls = securityOf(values)?.mutualTls;
   const unanswered = values.masters === undefined ? "" : `no master answers at ${masters.apiAddresses.join(", ")}`;
   let bus: Bus | undefined;
   let said = false;
@@ -125,7 +125,7 @@ class Masters {
   constructor({ values, env }: JoinOptions) {
     this.apiAddresses = (values.masters ?? []).map((address) => portAbove(address, 1));
     this.#env = env;
-    this.#access = new Access({ tls: values.masters === undefined ? undefined : securityOf(values).mutualTls });
+    this.#access = new Access({ tls: values.masters === undefined ? undefined : securityOf(values)?.mutualTls });
   }
 
   /** Undefined if none answers. Rejects with DL_ERR_DEPLOYMENT_MISMATCH if they belong to several deployments. */

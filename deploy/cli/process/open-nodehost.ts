@@ -1,19 +1,13 @@
 /** Opens a NodeHost with its apps, its ports and its connection to the masters. */
-import { type App, NodeHost, type NodeHostOptions } from "../../../nodehost/index.js";
-import { isObjectApp, objectCalls, serveObjects } from "../../../nodehost/objects.js";
-import type { Bus } from "../../../shared/bus/index.js";
-import { hostPortText, withPortOf } from "../../../shared/codec/host-port.js";
-import {
-  addressesOf,
-  deriveControlTiming,
-  listenAddressesOf,
-  type NodeHostConfig,
-} from "../../../shared/config/index.js";
-import type { Env } from "../../../shared/env/env.js";
+import type { NodeHost, NodeHostOptions } from "../../../nodehost/index.js";
+import { isObjectApp } from "../../../nodehost/objects.js";
+import { withPortOf } from "../../../shared/codec/host-port.js";
+import { addressesOf, listenAddressesOf, type NodeHostConfig } from "../../../shared/config/index.js";
+import { type Env, pause } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
+import { openHost, openObjectsPort } from "../../server/host.js";
 import { startHttp } from "../../server/http-server.js";
-import { securityOf } from "../common/access.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "./apps.js";
 import { joinMasters } from "./join-masters.js";
@@ -79,40 +73,31 @@ export async function openNodeHost({
   const note = (text: string): void => output.note(text);
   const { bus, deploymentId, onOpen } = await joinMasters({ values, hasNats, env, note, signal: life.signal });
   life.defer(() => bus.close());
-  const host = await NodeHost.open(hostOptions(values, { apps, bus, env, deploymentId, onFatal: life.fatal }));
-  late.host = host;
-  const readiness = host.watchReadiness();
-  late.readiness = readiness;
-  void readiness.whenReady.then(onCaughtUp);
-  if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env));
-  objectCalls(host, {
-    showErrors: process.env["NODE_ENV"] === "development",
-    showKeys: values.objectsShowKeys,
-    effectsMax: values.objectsEffects,
-    effectsEachMax: values.objectsEffectsEach,
-    effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
+  const host = await openHost(values, {
+    options: { ...networkOptions(values), dataDir: values.data, apps, env, deploymentId, onFatal: life.fatal },
+    master: { nats: bus, controlSignatures: values.controlSignatures },
+    calls: {
+      showErrors: process.env["NODE_ENV"] === "development",
+      effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
+    },
+    onOpen: (opened) => {
+      late.host = opened;
+      const readiness = opened.watchReadiness();
+      late.readiness = readiness;
+      void readiness.whenReady.then(onCaughtUp);
+      if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env));
+      const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
+      life.defer(() => closeHost(opened, env, { rttMs: values.rttMs, timeoutMs }));
+    },
   });
-  const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
-  life.defer(() => closeHost(host, env, { rttMs: values.rttMs, timeoutMs }));
   refuseMasterData(host, values.data);
   onOpen();
-  const objects = await startObjectsPort(host, values, life);
+  const objectsAddress = await openObjectsPort(host, values, (close) => life.defer(close));
+  const objects = objectsAddress === undefined ? {} : { objectsAddress };
   life.becomeReady();
   const { hostId, raftAddress, apiAddress } = host;
   const httpAddress = addresses.httpAddress === undefined ? "" : withPortOf(addresses.httpAddress, http);
   return { raftAddress, apiAddress, httpAddress, ...objects, hostId, deploymentId, pid: process.pid };
-}
-
-async function startObjectsPort(
-  host: NodeHost,
-  values: NodeHostConfig,
-  life: ProcessLife,
-): Promise<Pick<ReadyHost, "objectsAddress">> {
-  const { objectsPort, objectsHosts: hosts, objectsOrigins: origins, listenHost = values.host } = values;
-  if (objectsPort === undefined) return {};
-  const server = await serveObjects(host, { address: hostPortText(listenHost, objectsPort), hosts, origins });
-  life.defer(() => server.close());
-  return { objectsAddress: withPortOf(hostPortText(values.host, objectsPort), server.address) };
 }
 
 /** The line on stdout that announces a ready host: text, or a JSON object with `--json`. */
@@ -124,39 +109,18 @@ export function readyLine(json: boolean, host: ReadyHost, fields: object = {}): 
   return `host ${hostId} of deployment ${deploymentId} ready: ${listens.filter(Boolean).join(", ")}`;
 }
 
-interface HostParts {
-  readonly apps: readonly App[];
-  readonly bus: Bus;
-  readonly env: Env;
-  readonly deploymentId: number;
-  readonly onFatal: (error: unknown) => void;
-}
-
-function hostOptions(values: NodeHostConfig, parts: HostParts): NodeHostOptions {
-  const { bus, ...rest } = parts;
-  const { data: dataDir, walDir, hostId, region, labels, rttMs, controlSignatures } = values;
+function networkOptions(values: NodeHostConfig): Omit<NodeHostOptions, "dataDir"> {
   const { raftAddress, apiAddress } = addressesOf(values);
   const apiListenAddress = listenAddressesOf(values).apiAddress;
-  const { reportIntervalMs, peerEvidenceMs } = deriveControlTiming(values.downAfter);
   return {
-    ...rest,
     raftAddress,
     ...listenOption(values, raftAddress),
-    ...securityOf(values),
-    dataDir,
-    rttMs,
-    labels,
+    ...(apiAddress === undefined ? {} : { apiAddress }),
+    ...(apiListenAddress === undefined ? {} : { apiListenAddress }),
     limits: {
       snapshotSendBytesPerSecond: values.snapshotBandwidth,
       snapshotReceiveBytesPerSecond: values.snapshotBandwidth,
     },
-    master: { nats: bus, reportIntervalMs, peerSilenceMs: peerEvidenceMs, controlSignatures },
-    ...(walDir === undefined ? {} : { walDir }),
-    ...(hostId === undefined ? {} : { hostId }),
-    sessionTimeoutMs: values.sessionTimeout ?? 0,
-    ...(region === undefined ? {} : { region }),
-    ...(apiAddress === undefined ? {} : { apiAddress }),
-    ...(apiListenAddress === undefined ? {} : { apiListenAddress }),
   };
 }
 
@@ -165,7 +129,7 @@ async function closeHost(host: NodeHost, env: Env, limits: { rttMs: number; time
   const { rttMs, timeoutMs } = limits;
   const { moved, steppedDown } = await host.drain({ timeoutMs });
   if (moved + steppedDown > 0) env.logger.info({ moved, steppedDown }, "leaderships handed over");
-  if (steppedDown > 0) await new Promise<void>((resolve) => env.timers.after(rttMs * HANDOVER_TICKS, resolve));
+  if (steppedDown > 0) await pause(env.timers, rttMs * HANDOVER_TICKS);
   await host.close();
 }
 

@@ -27,7 +27,7 @@ import { OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { startHttp } from "../../server/http-server.js";
 import { updateMasterMetrics } from "../../server/master-metrics.js";
-import { securityOf } from "../common/access.js";
+import { type Security, securityOf } from "../../server/settings.js";
 import type { Output } from "../common/output.js";
 import { type Flags, loadSettings } from "../common/settings.js";
 import { programVersion } from "../common/version.js";
@@ -49,7 +49,7 @@ export async function runMaster(output: Output, flags: Flags, configPath: string
   const raftAddress = ownAddress(values, members);
   const spares = values.spareMasters ?? [];
   const all = [...members.map((m) => m.raftAddress), ...spares].filter((address) => address !== raftAddress);
-  const { mutualTls } = securityOf(values);
+  const mutualTls = securityOf(values)?.mutualTls;
   const ask = (spareAddress = "") =>
     askMasters(
       all.map((address) => portAbove(address, 1)),
@@ -114,7 +114,7 @@ export async function openMaster(context: MasterContext): Promise<Master> {
   const bus = busOf(values, env, `master-${raftAddress}`);
   // Its connection would keep the process alive after a failed start.
   life.defer(() => bus.close());
-  const security = securityOf(values);
+  const security: Partial<Security> = securityOf(values) ?? {};
   // Started before and closed after the master, so that the process reports "alive" while it recovers and "not ready"
   // while it stops.
   const http: string = await startHttp(life, {

@@ -1,0 +1,58 @@
+/** Composes a host from its settings, for `open`, `serve` and `nodehost` alike. The caller closes what is opened here. */
+import { type MasterLink, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
+import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
+import { withPortOf } from "../../shared/codec/host-port.js";
+import { deriveControlTiming } from "../../shared/config/timing.js";
+import { type FullSettings, portOf, type SingleSettings, securityOf } from "./settings.js";
+
+/** The settings that mean the same for every host. */
+export type HostSettings = SingleSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
+
+/** What differs between a host in the process of its master and a host on a network. */
+export interface HostParts {
+  /** Its directory, addresses, apps and environment. */
+  readonly options: NodeHostOptions;
+  readonly master: Pick<MasterLink, "nats" | "controlSignatures">;
+  readonly calls: ObjectCallsOptions;
+  /** Called as soon as the host is open, so that the caller closes it even if a later step fails. */
+  readonly onOpen: (host: NodeHost) => void;
+}
+
+/** Resolves when the host is open and takes calls of objects. */
+export async function openHost(settings: HostSettings, parts: HostParts): Promise<NodeHost> {
+  const { walDir, hostId, region, labels = {}, rttMs, sessionTimeout = 0 } = settings;
+  const { reportIntervalMs, peerEvidenceMs } = deriveControlTiming(settings.downAfter);
+  const host = await NodeHost.open({
+    ...parts.options,
+    ...securityOf(settings),
+    master: { ...parts.master, reportIntervalMs, peerSilenceMs: peerEvidenceMs },
+    rttMs,
+    labels,
+    sessionTimeoutMs: sessionTimeout,
+    ...(walDir === undefined ? {} : { walDir }),
+    ...(hostId === undefined ? {} : { hostId }),
+    ...(region === undefined ? {} : { region }),
+  });
+  parts.onOpen(host);
+  objectCalls(host, {
+    ...parts.calls,
+    showKeys: settings.objectsShowKeys === true,
+    effectsMax: settings.objectsEffects,
+    effectsEachMax: settings.objectsEffectsEach,
+  });
+  return host;
+}
+
+/** Serves objects over HTTP, and resolves to the address that others use. Undefined without `objectsPort`. */
+export async function openObjectsPort(
+  host: NodeHost,
+  settings: HostSettings,
+  defer: (close: () => Promise<void>) => void,
+): Promise<string | undefined> {
+  const port = portOf(settings, "objects");
+  if (port === undefined) return undefined;
+  const { objectsHosts: hosts, objectsOrigins: origins } = settings;
+  const server = await serveObjects(host, { address: port.listen, hosts, origins });
+  defer(() => server.close());
+  return withPortOf(port.address, server.address);
+}
