@@ -16,7 +16,7 @@ groups:
         annotations:
           summary: "The masters have no leader: shards keep serving, but are not repaired"
           runbook: "RUNBOOK.md#no-master-leads"
-      # A target is a master if it has had a master's metrics. The leader also misses one that is no target any more.
+      # A target is a master if it has had a master's metrics. The leader also misses one that is no longer a target.
       - alert: DrumlineMasterDown
         expr: >-
           (up == 0 and on (job, instance) last_over_time(drumline_master_term[1d]))

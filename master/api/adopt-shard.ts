@@ -24,7 +24,7 @@ interface AdoptRequest extends Audit {
 /**
  * Rejects with DL_ERR_SHARD_NOT_FOUND if no host runs the shard, with DL_ERR_SHARD_NOT_READY if it has no leader, and
  * with DL_ERR_REJECTED if masters could not manage it: it has no app, or its members are identified by address. A shard
- * that is already known is no error.
+ * that is already known is not an error.
  */
 export async function adoptShard(context: OrderContext, settings: ReplicaSettings, request: AdoptRequest) {
   const { env, master, view } = context;

@@ -157,7 +157,7 @@ export async function resumeCopy({ env, master, view }: OrderContext, request: R
   const state = copyStateOf(record, shards);
   // An ordinary keyspace may be resumed, because `keyspace create --existing` can make one from paused shards.
   if (state === "" && promoteAs !== "")
-    throw invalid(`keyspace ${name} is no copy from a backup, so it cannot be promoted`);
+    throw invalid(`keyspace ${name} is not a copy from a backup, so it cannot be promoted`);
   if (state === "restoring") throw new OpError("DL_ERR_REJECTED", `the restore of ${name} is not finished: repeat it`);
   const reason = auditText(request);
   const plan = [

@@ -24,7 +24,7 @@ interface CancelRequest extends Audit {
 
 /**
  * Rejects with DL_ERR_REJECTED if the cancellation would leave the shard in an intermediate state. An operation that
- * has already ended is no error.
+ * has already ended is not an error.
  */
 export async function cancelOperation({ env, master, view }: OrderContext, request: CancelRequest) {
   const { operationId, holdMs } = request;

@@ -11,9 +11,9 @@ import type { HostId, TimeMs } from "../../shared/types/ids.js";
 /** The median is cached for this long, because computing it for every report is too expensive with many hosts. */
 const MEDIAN_EVERY_MS = 1_000;
 const FORGET_MS = 60_000;
-/** `time` returns 0 until this many hosts have reported their clocks, or `PATIENCE_MS` after the first report. */
+/** `time` returns 0 until this many hosts have reported their clocks, or `WAIT_MAX_MS` after the first report. */
 const CLOCKS_MIN = 3;
-const PATIENCE_MS = 4_000;
+const WAIT_MAX_MS = 4_000;
 /** Smaller steps are followed at once. Delayed reports look like them, and call ids have a margin for them. */
 const STEP_MS = 10_000;
 /** A larger step is followed when it has lasted this long. */
@@ -44,7 +44,7 @@ interface Clock {
 export class DeploymentClock {
   readonly #clocks = new Map<HostId, Clock>();
   readonly #onStep: (step: ClockStep) => void;
-  readonly #patienceMs: number;
+  readonly #waitMaxMs: number;
   #offsetMs: number | undefined;
   /** The time rests on so few clocks that further hosts may outvote it. */
   #isProvisional = true;
@@ -55,7 +55,7 @@ export class DeploymentClock {
   /** `isAlone`: there is only one host, so no other clock is worth waiting for. */
   constructor(onStep: (step: ClockStep) => void = () => {}, isAlone = false) {
     this.#onStep = onStep;
-    this.#patienceMs = isAlone ? 0 : PATIENCE_MS;
+    this.#waitMaxMs = isAlone ? 0 : WAIT_MAX_MS;
   }
 
   /** The step that is held back; 0 if there is none. */
@@ -72,7 +72,7 @@ export class DeploymentClock {
 
   /** Milliseconds since 1970; 0 while too few hosts have reported their clocks. Only the leader calls it. */
   time(nowMs: TimeMs): number {
-    if (this.#clocks.size < CLOCKS_MIN && nowMs < this.#firstHeardMs + this.#patienceMs) return 0;
+    if (this.#clocks.size < CLOCKS_MIN && nowMs < this.#firstHeardMs + this.#waitMaxMs) return 0;
     if (this.#offsetMs === undefined || nowMs >= this.#dueMs) {
       this.#review(nowMs);
       this.#dueMs = nowMs + MEDIAN_EVERY_MS;

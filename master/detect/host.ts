@@ -30,7 +30,7 @@ export class TrackedHost {
   dataSetId: DataSetId | undefined;
   /** Effective time of the last report, or at which the timeout was last restarted. */
   baseMs: number;
-  /** True if a report arrived since `baseMs` was set. A restarted timeout alone is no sign of life. */
+  /** True if a report arrived since `baseMs` was set. A restarted timeout alone is not a sign of life. */
   heard = false;
   /** Number of interruptions of the clock at `baseMs`. */
   gaps: number;

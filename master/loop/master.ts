@@ -80,7 +80,7 @@ export interface MasterOptions {
   readonly controlSignatures?: ControlSignatures;
   readonly logger?: Logger;
   /**
-   * Called on a fatal error, also if this master can never take part (again) because it was removed or its data is
+   * Called on a fatal error, including when this master can never take part (again) because it was removed or its data is
    * lost.
    */
   readonly onFatal?: (error: unknown) => void;

@@ -55,7 +55,7 @@ export interface ScrubProgress {
 const AT_ONCE = 2;
 const PAUSE_MIN_MS = 10;
 /** A replica that has not applied the mark within this time is left out of the comparison. */
-const PATIENCE_MS = 30_000;
+const TIMEOUT_MS = 30_000;
 const ASK_AGAIN_MS = 50;
 const ASK_AGAIN_MAX_MS = 2_000;
 const FINDINGS_MAX = 1_000;
@@ -191,7 +191,7 @@ export class Scrubber {
     const none = (why: string): StateAnswer => ({ replicaId, votes, hash: undefined, why });
     const apiAddress = apiOf(view, hostId);
     if (apiAddress === undefined) return none(`host ${hostId} cannot be asked`);
-    const endMs = env.now() + PATIENCE_MS;
+    const endMs = env.now() + TIMEOUT_MS;
     let pauseMs = ASK_AGAIN_MS;
     while (!this.#stopped) {
       try {

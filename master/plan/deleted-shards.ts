@@ -11,7 +11,7 @@ import type { PlannedAction } from "./types.js";
 
 const AT_ONCE = 256;
 
-export class Forgetting {
+export class TombstoneCollector {
   readonly #ctx: PlanContext;
   readonly #shardIds: ShardId[] = [];
   #allNotified: boolean | undefined;

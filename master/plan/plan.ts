@@ -13,7 +13,7 @@ import { type Command, type ConfirmEntry, isReplicaId, membersOfShard, type Shar
 import { balance } from "./balance/balance.js";
 import { leaveSlowHosts } from "./balance/leader-transfers.js";
 import { PlanContext } from "./context.js";
-import { Forgetting } from "./deleted-shards.js";
+import { TombstoneCollector } from "./deleted-shards.js";
 import { registrations } from "./host-registration.js";
 import { missingShards } from "./keyspaces.js";
 import { orderedLeaders } from "./orders/leader-move.js";
@@ -58,8 +58,8 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
   }
   const ctx = new PlanContext(view, nowMs, seed);
   const notDone: Reason[] = ctx.restraints.map((text) => ({ shardId: 0, text }));
-  const forgetting = new Forgetting(ctx);
-  const { passes, statuses, open, ailing, leaderless } = yield* passAll(ctx, forgetting);
+  const tombstones = new TombstoneCollector(ctx);
+  const { passes, statuses, open, ailing, leaderless } = yield* passAll(ctx, tombstones);
   // The following functions look at all hosts, so they get a slice of their own.
   yield;
   const news = [...registrations(ctx), ...replicaIds(view)];
@@ -105,7 +105,7 @@ export function* planSliced(view: PlanView, nowMs: number, seed: number): Genera
     ...passes.flatMap((p) => p.leaderMoves),
     ...leaving,
     ...passes.flatMap((p) => p.zombies),
-    ...forgetting.actions(),
+    ...tombstones.actions(),
     ...followed,
     ...balanced.actions,
   ];
@@ -133,7 +133,7 @@ interface Passed {
   readonly leaderless: number;
 }
 
-function* passAll(ctx: PlanContext, forgetting: Forgetting): Generator<void, Passed, undefined> {
+function* passAll(ctx: PlanContext, tombstones: TombstoneCollector): Generator<void, Passed, undefined> {
   const passes: ShardPass[] = [];
   const statuses = new Map<ShardId, ShardStatus>();
   const open: ShardId[] = [];
@@ -145,7 +145,7 @@ function* passAll(ctx: PlanContext, forgetting: Forgetting): Generator<void, Pas
     if (count % SHARDS_PER_SLICE === 0) yield;
     const { shardId, tombstone } = shard;
     if (isQuiet(ctx, shard)) continue;
-    forgetting.see(shard);
+    tombstones.see(shard);
     const pass = passShard(ctx, shard);
     if (!tombstone && pass.status.health !== "healthy") ailing += 1;
     // A shard that never had a leader does not mean that reports are missing.

@@ -71,7 +71,7 @@ function lastLeader(ctx: PlanContext, shardId: ShardId): HostId | undefined {
 }
 
 /**
- * True if the members that may still vote are no quorum, counting those whose reports are merely missing, and those
+ * True if the members that may still vote are not a quorum, counting those whose reports are merely missing, and those
  * whose hosts are being asked or have answered.
  */
 export function isQuorumKnownLost(ctx: PlanContext, facts: ShardFacts): boolean {

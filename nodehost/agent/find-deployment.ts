@@ -14,7 +14,7 @@ import { warn } from "../api/warn.js";
 import { connectMasters, type MasterBusOptions } from "./master-bus.js";
 
 /** Time limit. Masters that start at the same time as the host need a moment. */
-const PATIENCE_MS = 10_000;
+const TIMEOUT_MS = 10_000;
 const ASK_MS = 2_000;
 const PAUSE_MS = 250;
 /** Pause between the questions of a host that is open. */
@@ -29,7 +29,7 @@ export async function findDeployment(
   const { env } = options;
   const masters = connectMasters(link, options);
   const client = masters.createAsker(hostToBe(hostId));
-  const endMs = env.now() + PATIENCE_MS;
+  const endMs = env.now() + TIMEOUT_MS;
   try {
     for (;;) {
       try {

@@ -1,6 +1,6 @@
 /**
  * Validates the options of NodeHost.open before anything is opened. Each error names the field, its value and the valid
- * values. A field that is no option only gets a warning, because callers may pass an object that holds more.
+ * values. A field that is not an option only gets a warning, because callers may pass an object that holds more.
  */
 
 import { invalidConfig, mismatch } from "../../shared/codec/arguments.js";
@@ -70,7 +70,7 @@ export function checkOptions(options: NodeHostOptions): void {
   ];
   for (const { name, meant } of unknown) {
     if ((meant !== "raftAddress" && meant !== "dataDir") || options[meant] !== undefined) continue;
-    bad(name, fieldOf(options, name), `${meant}: there is no option ${name}`);
+    bad(name, fieldOf(options, name), `${meant}: there is not an option ${name}`);
   }
   checkAddress("raftAddress", options.raftAddress);
   for (const name of ["listenAddress", "apiAddress", "apiListenAddress"] as const) {

@@ -11,7 +11,7 @@ const SAMPLES = 8;
 /** A warning is logged if the machine's clock differs from the agreed time by more than this. */
 const DIFFERENCE_MS = 1_000;
 /** A host with masters waits this long for their time before it trusts its own clock. */
-const PATIENCE_MS = 5_000;
+const WAIT_MAX_MS = 5_000;
 
 interface Sample {
   readonly offsetMs: number;
@@ -26,7 +26,7 @@ export class HostClock {
   readonly #settlesMs: number;
 
   constructor(env: Pick<Env, "now" | "wallClockMs" | "logger">, hasMasters = false) {
-    this.#settlesMs = env.now() + (hasMasters ? PATIENCE_MS : 0);
+    this.#settlesMs = env.now() + (hasMasters ? WAIT_MAX_MS : 0);
     this.#env = env;
     this.#warnings = new LogRateLimit(env.now);
     this.#offsetMs = env.wallClockMs() - env.now();

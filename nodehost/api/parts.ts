@@ -31,5 +31,5 @@ export interface Parts {
   /** Stops all replicas of this directory permanently, because it is an old copy or used twice. */
   readonly refuse: (refusal: DirectoryRefusal) => void;
   /** Rejects with DL_ERR_TIMEOUT if it takes longer; see cleanup-stack.ts. */
-  close(patienceMs: number): Promise<void>;
+  close(timeoutMs: number): Promise<void>;
 }

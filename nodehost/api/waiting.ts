@@ -22,7 +22,7 @@ export async function cancellable<T>(
 ): Promise<T> {
   const controller = new AbortController();
   const { signal } = controller;
-  const patience = watch(env, options, (code) => controller.abort(new OpError(code, what, { outcome: "rejected" })));
+  const deadline = watch(env, options, (code) => controller.abort(new OpError(code, what, { outcome: "rejected" })));
   const left = leftBehind(env, signal);
   try {
     signal.throwIfAborted();
@@ -30,7 +30,7 @@ export async function cancellable<T>(
   } catch (error) {
     throw typedError(error, what, "rejected");
   } finally {
-    patience.end();
+    deadline.end();
     left.end();
   }
 }
@@ -59,11 +59,11 @@ export async function noLongerThan<T>(
   // After a timeout nothing waits for `running`, so a later failure must not become an unhandled rejection.
   running.catch(() => {});
   return new Promise((resolve, reject) => {
-    const patience = watch(env, options, (code) => {
-      patience.end();
+    const deadline = watch(env, options, (code) => {
+      deadline.end();
       reject(new OpError(code, `${what} is still in progress`, { outcome: "unknown" }));
     });
-    running.then(resolve, reject).finally(patience.end);
+    running.then(resolve, reject).finally(deadline.end);
   });
 }
 

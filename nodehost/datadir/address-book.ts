@@ -31,7 +31,7 @@ export class DurableAddressBook implements AddressBook {
     this.#logger = logger;
   }
 
-  /** Reads the stored addresses. A damaged file is no error: the addresses are learned again. */
+  /** Reads the stored addresses. A damaged file is not an error: the addresses are learned again. */
   async open(): Promise<void> {
     const file = path.join(this.#directory, FILE);
     if (!(await this.#files.exists(file))) return;

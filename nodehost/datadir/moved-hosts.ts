@@ -51,8 +51,8 @@ export class MovedHosts {
     this.#line.beat(earlier.raftAddress);
     this.#line.flush();
     const answering = this.#line.peerAt(earlier.raftAddress)?.incarnation.nonce;
-    const isElsewhere = answering !== undefined && answering !== earlier.nonce;
-    if (isElsewhere || (answering === undefined && nowMs - sinceMs >= MOVED_MS)) {
+    const isOtherProcess = answering !== undefined && answering !== earlier.nonce;
+    if (isOtherProcess || (answering === undefined && nowMs - sinceMs >= MOVED_MS)) {
       this.#sinceMs.delete(nonce);
       return;
     }

@@ -37,8 +37,8 @@ function shortSegments(dir: string, bytes: number): LogDbFactory {
       onFatal,
       checkpointStore,
       segmentSizes,
-      // The default `patienceMs` suits full-size segments, which fill much more slowly than these.
-      relocation: { above: LIMITS.logSegmentsRelocate, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs: 20 },
+      // The default `delayMs` suits full-size segments, which fill much more slowly than these.
+      relocation: { above: LIMITS.logSegmentsRelocate, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs: 20 },
     });
   };
 }

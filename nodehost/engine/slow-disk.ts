@@ -8,8 +8,8 @@ import { targetOf } from "../../shared/types/membership.js";
 import type { RaftCore } from "../raft/types.js";
 import { bestTarget, hasQuorumOfPeers } from "./requests/leader-transfer.js";
 
-/** An append counts as hanging when its age exceeds this multiple of `#patienceMs`. */
-const HANGS_PATIENCES = 20;
+/** An append counts as hanging when its age exceeds this multiple of `#slowAfterMs`. */
+const HANG_FACTOR = 20;
 
 export interface SlowDiskPorts {
   readonly rttMs: number;
@@ -31,7 +31,7 @@ export interface LedReplica {
  * the leaders stay: their heartbeats need no disk, and each transfer would only cost an election. If a transfer does
  * not succeed within an election timeout, the leader steps down.
  *
- * A leader also stays while the other members are no quorum, as with two voters. Every commit needs the slow disk then,
+ * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk then,
  * and so does the vote for a successor: the shard would only lose its leader.
  */
 export class SlowDisk {
@@ -39,7 +39,7 @@ export class SlowDisk {
   /** Start of the transfer of each leadership. */
   readonly #since = new Map<ShardId, TimeMs>();
   /** Tolerated age of an append: half of the shortest election timeout of all replicas. */
-  #patienceMs = Number.POSITIVE_INFINITY;
+  #slowAfterMs = Number.POSITIVE_INFINITY;
   /** Age of the append at the last check. A lower age means that a new append has begun. */
   #ageMs = 0;
   /**
@@ -54,7 +54,7 @@ export class SlowDisk {
 
   /** Must be called for every replica that starts. */
   expect(replica: LedReplica): void {
-    this.#patienceMs = Math.min(this.#patienceMs, this.#electionTimeoutMs(replica) / 2);
+    this.#slowAfterMs = Math.min(this.#slowAfterMs, this.#electionTimeoutMs(replica) / 2);
   }
 
   /** Starts the transfers that are necessary. Returns the replicas concerned, whose cores have new output. */
@@ -62,16 +62,16 @@ export class SlowDisk {
     const ageMs = this.#ports.appendAgeMs();
     if (ageMs < this.#ageMs) this.#faster = undefined;
     this.#ageMs = ageMs;
-    if (ageMs <= this.#patienceMs / 2) {
+    if (ageMs <= this.#slowAfterMs / 2) {
       this.#since.clear();
       return [];
     }
     const all = [...replicas];
-    // After a stall of this process it is not known which hosts were ahead at half of `#patienceMs`. If the append
+    // After a stall of this process it is not known which hosts were ahead at half of `#slowAfterMs`. If the append
     // hangs, any host that is ahead later will do.
-    if (ageMs > HANGS_PATIENCES * this.#patienceMs) this.#faster = hostsAhead(all);
-    else this.#faster ??= ageMs <= this.#patienceMs ? hostsAhead(all) : new Set();
-    if (ageMs <= this.#patienceMs) return [];
+    if (ageMs > HANG_FACTOR * this.#slowAfterMs) this.#faster = hostsAhead(all);
+    else this.#faster ??= ageMs <= this.#slowAfterMs ? hostsAhead(all) : new Set();
+    if (ageMs <= this.#slowAfterMs) return [];
     return all.filter((replica) => this.#isConcerned(replica, ageMs, nowMs));
   }
 

@@ -6,7 +6,7 @@ import type { TimerHandle, Timers } from "../../shared/env/env.js";
 
 /** A turn with at least this many replicas marks the host as busy. */
 const BUSY_PARTS = 4;
-const PATIENCE_MS = 2;
+const WAIT_MAX_MS = 2;
 const HURRY_TICKS = 2;
 
 export interface PaceOptions {
@@ -19,14 +19,14 @@ export interface PaceOptions {
 
 /**
  * The replicas that depend on an append share the next turn with the input that arrives in the meantime. This only pays
- * off while appends are fast. A turn waits at most `PATIENCE_MS`; if the append takes longer, no turn waits for the
+ * off while appends are fast. A turn waits at most `WAIT_MAX_MS`; if the append takes longer, no turn waits for the
  * next few ticks. A slow disk therefore does not delay work that does not need it.
  */
 export class TurnPace {
   readonly #options: PaceOptions;
   #next: TimerHandle | undefined;
-  #patience: TimerHandle | undefined;
-  /** `PATIENCE_MS` passed before the append had finished. */
+  #waitTimer: TimerHandle | undefined;
+  /** `WAIT_MAX_MS` passed before the append had finished. */
   #waitedLong = false;
   #hurryTicks = 0;
   /** Number of replicas in the last turn. */
@@ -39,13 +39,13 @@ export class TurnPace {
 
   /** Requests a turn. */
   want(): void {
-    if (this.#stopped || this.#next !== undefined || this.#patience !== undefined) return;
+    if (this.#stopped || this.#next !== undefined || this.#waitTimer !== undefined) return;
     const { timers, writing } = this.#options;
     if (this.#parts < BUSY_PARTS || this.#hurryTicks > 0 || !writing()) {
       this.begin();
       return;
     }
-    this.#patience = timers.after(PATIENCE_MS, () => {
+    this.#waitTimer = timers.after(WAIT_MAX_MS, () => {
       this.#waitedLong = true;
       this.begin();
     });
@@ -53,15 +53,15 @@ export class TurnPace {
 
   /** Requests a turn without waiting for an append. */
   begin(): void {
-    this.#patience?.cancel();
-    this.#patience = undefined;
+    this.#waitTimer?.cancel();
+    this.#waitTimer = undefined;
     if (!this.#stopped) this.#next ??= this.#options.timers.soon(() => this.#run());
   }
 
   /** Called when an append has finished. */
   appended(): void {
     this.#waitedLong = false;
-    if (this.#patience !== undefined) this.begin();
+    if (this.#waitTimer !== undefined) this.begin();
   }
 
   tick(): void {
@@ -71,7 +71,7 @@ export class TurnPace {
   stop(): void {
     this.#stopped = true;
     this.#next?.cancel();
-    this.#patience?.cancel();
+    this.#waitTimer?.cancel();
   }
 
   #run(): void {

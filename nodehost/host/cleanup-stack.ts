@@ -27,12 +27,12 @@ export class CleanupStack {
 
   /**
    * Rejects with the first error, or with DL_ERR_TIMEOUT (outcome `unknown`) if the steps do not end within
-   * `patienceMs` in total.
+   * `timeoutMs` in total.
    */
-  async run(env: Env, patienceMs: number): Promise<void> {
+  async run(env: Env, timeoutMs: number): Promise<void> {
     const late: string[] = [];
     let failure: { readonly error: unknown } | undefined;
-    const overdue = new Patience(env, patienceMs);
+    const overdue = new Deadline(env, timeoutMs);
     try {
       for (const { name, close } of [...this.#steps].reverse()) {
         try {
@@ -44,7 +44,7 @@ export class CleanupStack {
     } finally {
       overdue.end();
     }
-    if (late.length > 0) throw notEnded(late, patienceMs);
+    if (late.length > 0) throw notEnded(late, timeoutMs);
     try {
       await this.#last?.close();
     } catch (error) {
@@ -54,22 +54,22 @@ export class CleanupStack {
   }
 }
 
-function notEnded(late: readonly string[], patienceMs: number): OpError {
+function notEnded(late: readonly string[], timeoutMs: number): OpError {
   const names = late.join(", ");
-  const what = `${names} did not end within ${patienceMs} ms; the directory stays locked until the process ends`;
+  const what = `${names} did not end within ${timeoutMs} ms; the directory stays locked until the process ends`;
   return new OpError("DL_ERR_TIMEOUT", what, { outcome: "unknown" });
 }
 
-class Patience {
+class Deadline {
   readonly #over: Promise<true>;
   readonly end: () => void;
 
-  constructor(env: Env, patienceMs: number) {
+  constructor(env: Env, timeoutMs: number) {
     const late: { resolve: (over: true) => void } = { resolve: () => {} };
     this.#over = new Promise((resolve) => {
       late.resolve = resolve;
     });
-    const timer = env.timers.after(patienceMs, () => late.resolve(true));
+    const timer = env.timers.after(timeoutMs, () => late.resolve(true));
     this.end = () => timer.cancel();
   }
 

@@ -104,9 +104,9 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
       const watch = new DirectoryWatch(env, files, directory, fatal.fromLog);
       cleanup.add("watch of the directory", async () => watch.stop());
     }
-    const close = async (patienceMs: number): Promise<void> => {
+    const close = async (timeoutMs: number): Promise<void> => {
       leaders.close();
-      await cleanup.run(env, patienceMs);
+      await cleanup.run(env, timeoutMs);
     };
     const refuse = (refusal: DirectoryRefusal): void => gate.refuse(refusal);
     const network = { raftAddress, transport, addressBook, contacts, level, takeDeployment };

@@ -146,5 +146,5 @@ function sumOf(sums: ReadonlyMap<string, number>): Uint8Array {
 function printable(key: unknown): string {
   return typeof key === "string"
     ? key.replace(/[^ -~]/g, "?").slice(0, 64)
-    : `of a key that is no text (${typeof key})`;
+    : `of a key that is not a string (${typeof key})`;
 }

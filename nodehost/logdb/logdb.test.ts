@@ -56,7 +56,7 @@ logDbSuite("WAL on SimDisk", async () => {
       checkpointStore: checkpoints.factory,
       onFatal: failed,
       segmentSizes: SEGMENTS,
-      relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs: 0 },
+      relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs: 0 },
     });
   return { open, cleanup: async () => undefined };
 });

@@ -41,7 +41,7 @@ export interface WalStart extends WriterStart {
   readonly removedNow: readonly ReplicaKey[];
   readonly store: CheckpointStore;
   readonly sealAfterMs: number;
-  readonly relocation: { readonly above: number; readonly bytesPerSecond: number; readonly patienceMs: number };
+  readonly relocation: { readonly above: number; readonly bytesPerSecond: number; readonly delayMs: number };
   readonly onFatal: (error: FatalStorageError) => void;
 }
 

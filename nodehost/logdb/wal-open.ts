@@ -61,7 +61,7 @@ export interface WalLogDbOptions {
    * With more than `above` segments, live blocks of the oldest one are moved at a limited rate. Defaults:
    * shared/limits.ts.
    */
-  readonly relocation?: { readonly above: number; readonly bytesPerSecond: number; readonly patienceMs: number };
+  readonly relocation?: { readonly above: number; readonly bytesPerSecond: number; readonly delayMs: number };
 }
 
 interface Opening {
@@ -264,7 +264,7 @@ function startOf(opening: Opening, found: ScanResult, incomplete: string | undef
     relocation: options.relocation ?? {
       above: LIMITS.logSegmentsRelocate,
       bytesPerSecond: LIMITS.logRelocateBytesPerSecond,
-      patienceMs: LIMITS.logRelocatePatienceMs,
+      delayMs: LIMITS.logRelocatePatienceMs,
     },
     onFatal: options.onFatal,
   };

@@ -9,7 +9,7 @@ import { hard, LogModel, logText, makeBlock, makeSnapshot, settle } from "../tes
 import type { ReplicaKey } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
 
-const FAST = { relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs: 0 } };
+const FAST = { relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs: 0 } };
 const QUIET_ENTRIES = 20;
 
 /** A is written once and stays live; B is written and compacted all the time. */
@@ -58,7 +58,7 @@ test("a quiet replica does not pin the log: its blocks move, and are found after
 
 test("without relocation the same run fills one segment after another", async () => {
   const host = new Host();
-  const db = await host.open({ relocation: { above: 1000, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs: 0 } });
+  const db = await host.open({ relocation: { above: 1000, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs: 0 } });
   await quietAndBusy(db, 200);
   assert.ok(db.metrics().segments > 8, `${db.metrics().segments} segments`);
   assert.deepEqual(db.pinning(), [A]);
@@ -67,7 +67,7 @@ test("without relocation the same run fills one segment after another", async ()
 
 test("a paced relocation continues with time, and ends with the log", async () => {
   const host = new Host();
-  const db = await host.open({ relocation: { above: 2, bytesPerSecond: 10_000, patienceMs: 0 } });
+  const db = await host.open({ relocation: { above: 2, bytesPerSecond: 10_000, delayMs: 0 } });
   await quietAndBusy(db, 60);
   const early = db.metrics().relocatedBytes;
   for (let i = 0; i < 400; i++) {
@@ -177,8 +177,8 @@ test("a full disk postpones a move, which continues when there is space", async 
 
 test("a segment full of live blocks is skipped while others free space, and moved if none does", async () => {
   const host = new Host();
-  const patienceMs = 1_000;
-  const db = await host.open({ relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs } });
+  const delayMs = 1_000;
+  const db = await host.open({ relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs } });
   await db.append([create(A), create(B)]);
   let index = 0;
   const fill = async (): Promise<void> => {
@@ -189,12 +189,12 @@ test("a segment full of live blocks is skipped while others free space, and move
   assert.equal(db.metrics().relocatedBytes, 0, "it may go by itself");
   // A is compacted step by step, so each check finds a shrinking segment.
   for (let to = 1; to <= 3; to++) {
-    host.clock.advance(patienceMs - 1);
+    host.clock.advance(delayMs - 1);
     await db.append([compacted(A, to)]);
   }
   assert.equal(db.metrics().relocatedBytes, 0, "others make room");
   // No append comes any more: the blocks must be moved all the same.
-  host.clock.advance(patienceMs);
+  host.clock.advance(delayMs);
   for (let i = 0; i < 200; i++) await settle();
   assert.ok(db.metrics().relocatedBytes > 20_000, "nothing else made room");
   await db.close();
@@ -202,8 +202,8 @@ test("a segment full of live blocks is skipped while others free space, and move
 
 test("the small rest of a segment is not moved while it shrinks, and is moved when it stops shrinking", async () => {
   const host = new Host();
-  const patienceMs = 1_000;
-  const db = await host.open({ relocation: { above: 3, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs } });
+  const delayMs = 1_000;
+  const db = await host.open({ relocation: { above: 3, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs } });
   const small: ReplicaKey[] = Array.from({ length: 8 }, (_, i) => ({ shardId: 100 + i, replicaId: 1 }));
   await db.append([create(A), ...small.map(create)]);
   let index = 0;
@@ -221,12 +221,12 @@ test("the small rest of a segment is not moved while it shrinks, and is moved wh
   assert.ok(before > 3 && before <= 5, `too many, and no hurry: ${before} segments`);
   assert.equal(db.metrics().relocatedBytes, 0, "they may go by themselves");
   for (const key of small.slice(0, 6)) {
-    host.clock.advance(patienceMs - 1);
+    host.clock.advance(delayMs - 1);
     await db.append([compacted(key, 2)]);
     for (let i = 0; i < 20; i++) await settle();
   }
   assert.equal(db.metrics().relocatedBytes, 0, "they become emptier");
-  host.clock.advance(patienceMs);
+  host.clock.advance(delayMs);
   for (let i = 0; i < 200; i++) await settle();
   assert.ok(db.metrics().relocatedBytes >= 2 * 100, "the last two stay as they are");
   assert.ok(db.metrics().segments < before);
@@ -236,7 +236,7 @@ test("the small rest of a segment is not moved while it shrinks, and is moved wh
 test("a log full of live blocks is moved no more than new writes need", async () => {
   const host = new Host();
   const above = 4;
-  const db = await host.open({ relocation: { above, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs: 0 } });
+  const db = await host.open({ relocation: { above, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs: 0 } });
   await db.append([create(A), create(B)]);
   // Five such entries fill a segment.
   for (let index = 1; db.metrics().segments < above + 6; index++) await db.append([entry(A, index, 24_000)]);

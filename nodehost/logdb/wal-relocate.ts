@@ -57,7 +57,7 @@ export interface RelocatorPorts {
   /** Rate limit; Infinity means no limit. */
   readonly bytesPerSecond: number;
   /** How long a segment's live bytes must stay unchanged before its blocks are moved. */
-  readonly patienceMs: number;
+  readonly delayMs: number;
 }
 
 interface Move {
@@ -145,12 +145,12 @@ export class Relocator {
    * would be useless, and with many such replicas a log that is too long would only rewrite itself.
    */
   #isLeft(oldest: Segment): boolean {
-    const { env, patienceMs } = this.#ports;
+    const { env, delayMs } = this.#ports;
     if (this.#isHurried && oldest.liveBytes <= oldest.length * REST_PART) return true;
     const quietMs = env.now() - (this.#seen.get(oldest)?.atMs ?? env.now());
-    if (quietMs >= patienceMs) return true;
+    if (quietMs >= delayMs) return true;
     // Check again later by timer, because no append may come until there is space.
-    this.#later ??= env.timers.after(patienceMs - quietMs, () => {
+    this.#later ??= env.timers.after(delayMs - quietMs, () => {
       this.#later = undefined;
       this.check();
     });

@@ -20,7 +20,7 @@ export const NOTICES_MAX = 1024;
  */
 export const CUT_OFF_TIMEOUTS = 3;
 /** A leader gives up a snapshot stream that has not ended after this number of election timeouts. */
-export const SNAPSHOT_PATIENCE_TIMEOUTS = 600;
+export const SNAPSHOT_WAIT_TIMEOUTS = 600;
 
 /**
  * Extra election timeouts before a replica that avoids leadership campaigns: enough for two or three campaigns of other

@@ -3,7 +3,7 @@
  * messages: they are derived from the durable state after `persisted` (P07–P10, R9, R10).
  */
 import type { EntryBlock } from "../../shared/raft/block.js";
-import { decide, payVote, voteIsDurable } from "./election.js";
+import { decide, sendPendingVote, voteIsDurable } from "./election.js";
 import { ackIndex, payAck } from "./follower.js";
 import { maybeCommit } from "./replication.js";
 import { releaseWaiting } from "./send.js";
@@ -11,7 +11,7 @@ import type { RaftState } from "./state.js";
 import type { RaftUpdate } from "./types.js";
 
 /**
- * True if something must be written. A new commit index alone is no reason: a restarted replica learns it from its
+ * True if something must be written. A new commit index alone is not a reason: a restarted replica learns it from its
  * leader, and every update includes it. The commit index of an applied membership change is written at once. Otherwise
  * replicas that restart without a leader would ask removed members for their votes, and a removed replica would
  * campaign because it does not know of its removal.
@@ -62,6 +62,6 @@ export function claimDue(s: RaftState): boolean {
 
 /** Sends the pending vote and acknowledgement if they are durable. */
 export function payClaims(s: RaftState): void {
-  if (s.owedVote !== 0 && voteIsDurable(s)) payVote(s);
+  if (s.owedVote !== 0 && voteIsDurable(s)) sendPendingVote(s);
   if (s.ackOwed) payAck(s);
 }

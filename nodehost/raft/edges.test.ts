@@ -6,7 +6,7 @@ import { BlockBuilder, EntryBlock, EntryType } from "../../shared/raft/block.js"
 import { type Message, MessageType } from "../../shared/raft/message.js";
 import { heartbeatOf, netOfDisks, replicateOf, voteRespOf } from "../../test/kit/raft/raft-logs.js";
 import { HEARTBEAT, membershipOf, Net, SHARD, T } from "../../test/kit/raft/raft-net.js";
-import { BUSY_BYTES_MAX, NOTICES_MAX, SNAPSHOT_PATIENCE_TIMEOUTS, WAITING_MESSAGES_MAX } from "./constants.js";
+import { BUSY_BYTES_MAX, NOTICES_MAX, SNAPSHOT_WAIT_TIMEOUTS, WAITING_MESSAGES_MAX } from "./constants.js";
 import { describeMessage } from "./describe.js";
 
 function led(config = {}): Net {
@@ -246,7 +246,7 @@ test("a snapshot stream without any report for a long time is abandoned and prob
   net.isolate();
   net.elapse(2 * HEARTBEAT);
   assert.equal(peerOf(net, 3)?.state, "snapshot");
-  net.elapse((SNAPSHOT_PATIENCE_TIMEOUTS - 1) * T, HEARTBEAT);
+  net.elapse((SNAPSHOT_WAIT_TIMEOUTS - 1) * T, HEARTBEAT);
   assert.equal(net.node(1).snapshotRequests.length, 1);
   net.elapse(2 * T);
   assert.equal(net.node(1).snapshotRequests.length, 2, "asked for again");

@@ -114,7 +114,7 @@ export function refuseVote(s: RaftState, to: ReplicaId): void {
 }
 
 /** Sends the pending vote. Requires `voteIsDurable`. */
-export function payVote(s: RaftState): void {
+export function sendPendingVote(s: RaftState): void {
   const { shardId, id: from, term, lineage, owedVote: to } = s;
   s.owedVote = 0;
   send(s, { type: MessageType.VoteResp, shardId, from, to, term, lineage, granted: true });

@@ -14,7 +14,7 @@ import {
   type ReplicateRespMessage,
 } from "../../shared/raft/message.js";
 import type { Index, Term } from "../../shared/types/ids.js";
-import { SNAPSHOT_PATIENCE_TIMEOUTS } from "./constants.js";
+import { SNAPSHOT_WAIT_TIMEOUTS } from "./constants.js";
 import type { Progress } from "./progress.js";
 import { countRound, isPromoting } from "./promotion.js";
 import { quorumValue } from "./quorum.js";
@@ -248,7 +248,7 @@ function heard(s: RaftState, peer: Progress): void {
 }
 
 function snapshotOverdue(s: RaftState, peer: Progress): boolean {
-  return s.nowMs - peer.snapshotSinceMs > SNAPSHOT_PATIENCE_TIMEOUTS * s.config.electionTimeoutMs;
+  return s.nowMs - peer.snapshotSinceMs > SNAPSHOT_WAIT_TIMEOUTS * s.config.electionTimeoutMs;
 }
 
 /**

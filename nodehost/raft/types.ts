@@ -430,7 +430,7 @@ export interface RaftCore {
    * success. See quiesce.ts for `hostOf`.
    */
   quiesce(nowMs: TimeMs, hostOf: (member: ReplicaId) => MemberHost): boolean;
-  /** Ends quiescence, also if other members may still be quiesced. Does nothing to a replica that is not quiesced. */
+  /** Ends quiescence, even if other members may still be quiesced. Does nothing to a replica that is not quiesced. */
   wake(nowMs: TimeMs): void;
   /** The leader's host has failed: a quiesced replica starts or awaits an election. */
   leaderGone(nowMs: TimeMs): void;

@@ -1,5 +1,5 @@
 /**
- * Checks the results of machines and formats their errors. Failure texts must be equal on all replicas, also when one
+ * Checks the results of machines and formats their errors. Failure texts must be equal on all replicas, even when one
  * of them runs its machine in a worker thread.
  */
 import { isBytes, isError } from "../../shared/kinds.js";

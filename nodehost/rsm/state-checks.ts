@@ -18,7 +18,7 @@ const KEPT_MAX = 4;
 
 /**
  * The state of a replica at a mark. `pending`: the mark is not applied yet. `passed`: there is no hash, because a
- * snapshot skipped the index, the entry is no mark, or its hash was dropped. `unhashed`: the machine has no hash.
+ * snapshot skipped the index, the entry is not a mark, or its hash was dropped. `unhashed`: the machine has no hash.
  */
 export type StateAt = { readonly state: "pending" | "passed" | "unhashed" | "hashed"; readonly hash: string };
 

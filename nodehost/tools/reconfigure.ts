@@ -38,7 +38,7 @@ export interface ReconfigureOptions extends SurvivorOptions {
   readonly survivors: readonly string[];
   /** All future voters with their addresses or host ids: survivors under their present ids, others under unused ids. */
   readonly members: ReadonlyMap<ReplicaId, Target>;
-  /** Continues although the survivors are no quorum. Writes that only other members have are lost. Default false. */
+  /** Continues although the survivors are not a quorum. Writes that only other members have are lost. Default false. */
   readonly force?: boolean;
   /** Reports the result without changing anything. Default false. */
   readonly dryRun?: boolean;
@@ -122,7 +122,7 @@ function planOf({ survivors, members, force }: ReconfigureOptions, scope: TokenS
   const plan = planMembership(parsed, members);
   if (plan.hasQuorum || force === true) return plan;
   const missing = plan.source.votingIds.filter((id) => !plan.newIds.has(id)).join(", ");
-  const what = `the survivors of shard ${scope.shardId} are no quorum: replica ${missing} may have newer writes`;
+  const what = `the survivors of shard ${scope.shardId} are not a quorum: replica ${missing} may have newer writes`;
   throw new OpError("DL_ERR_UNSAFE", `${what}; add their tokens, or keep them switched off and force it`);
 }
 

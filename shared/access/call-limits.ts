@@ -17,7 +17,7 @@ import { type CallBytes, CallMemory } from "../wire/call-memory.js";
 import { statusOf } from "../wire/grpc-status.js";
 
 /** A client with large unread answers is disconnected if it reads less than `TAKEN_BYTES_MIN` in this time. */
-const PATIENCE_MS = 30_000;
+const STALL_TIMEOUT_MS = 30_000;
 const TAKEN_BYTES_MIN = 64 * 1024;
 /** Connections without a call are closed after this time. Clients reconnect automatically. */
 const IDLE_MS = 300_000;
@@ -137,7 +137,7 @@ export class CallLimits {
 
   #watch(session: Http2Session): void {
     this.#connections.set(session, { isLarge: false, takenBytes: 0 });
-    this.#timer ??= this.#env.timers.every(PATIENCE_MS, () => this.#disconnectStalled());
+    this.#timer ??= this.#env.timers.every(STALL_TIMEOUT_MS, () => this.#disconnectStalled());
     session.once("close", () => {
       this.#connections.delete(session);
       if (this.#connections.size > 0) return;

@@ -1,4 +1,4 @@
-/** Finds fields of an options object that are no options, and so would be ignored. */
+/** Finds fields of an options object that are not options, and so would be ignored. */
 import { nearest } from "./nearest.js";
 
 /** The names of all options of a type. The compiler keeps such a list complete. */

@@ -39,7 +39,7 @@ export async function awaitParent(): Promise<Parent> {
   };
 }
 
-/** Resolves also if the parent has ended. */
+/** Resolves even if the parent has ended. */
 function send(message: FromInstance): Promise<void> {
   return new Promise((resolve) => {
     if (process.connected === true && process.send !== undefined) process.send(message, () => resolve());

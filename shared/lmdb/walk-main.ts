@@ -43,7 +43,7 @@ async function commitSome(db: Db, directory: string, fill: number): Promise<void
       else db.removeSync(KEY);
     };
     await commitLmdb(directory, () => db.transaction(change)).catch((error: unknown) => {
-      // A full disk is no evidence of damaged pages.
+      // A full disk is not evidence of damaged pages.
       if (!isDiskFull(error)) throw error;
     });
   }

@@ -156,7 +156,7 @@ function reconfigureText(report: ReconfigureReport): string[] {
     `  members: ${[...members].map(([id, target]) => `${id}=${target}`).join(",")}`,
     hasQuorum
       ? "  the survivors are a quorum: no acknowledged write is lost"
-      : "  the survivors are no quorum: writes that only the other members have are lost; keep those switched off",
+      : "  the survivors are not a quorum: writes that only the other members have are lost; keep those switched off",
     done ? "start this host, and give the same command on the other survivors" : "nothing was changed: add --yes",
   ];
 }

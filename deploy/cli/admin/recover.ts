@@ -139,7 +139,7 @@ async function readPlan(path: string, words: readonly string[]): Promise<PlanFil
   }
   const { version, planHash, shards } = fieldsOf(parsed);
   if (version !== FILE_VERSION || typeof planHash !== "string" || !Array.isArray(shards) || shards.length === 0) {
-    throw invalid(`${path} is no plan of drumline recover --out`);
+    throw invalid(`${path} is not a plan written by drumline recover --out`);
   }
   const choices = shards.map((shard) => {
     const { shardId, replicaId } = fieldsOf(shard);

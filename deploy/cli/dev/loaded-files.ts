@@ -46,7 +46,7 @@ export function trackLoadedFiles(): () => LoadedFile[] {
   session.post("Debugger.setSkipAllPauses", { skip: true });
   const { cache } = createRequire(import.meta.url);
   return () => {
-    // JSON files are no scripts. Node keeps them here, also those that were imported.
+    // JSON files are not scripts. Node keeps them here, also those that were imported.
     for (const path of Object.keys(cache)) add(path);
     return fresh.splice(0);
   };

@@ -1,6 +1,8 @@
 /** Loads the apps of a NodeHost process: built-in ones by name, others by the path of their module. */
+
 import { existsSync } from "node:fs";
 import { resolve } from "node:path";
+import { setImmediate as yieldToLoop } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
 import type { App } from "../../../nodehost/index.js";
@@ -14,7 +16,7 @@ import { isOwnFrame } from "./stray-errors.js";
 const NEEDS_COMPILER = ["ERR_UNKNOWN_FILE_EXTENSION", "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX"];
 /** Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
 export async function loadApps(wanted: readonly string[]): Promise<App[]> {
-  const builtin = new Map(builtinApps({ giveWay }).map((app) => [app.name, app]));
+  const builtin = new Map(builtinApps({ giveWay: yieldToLoop }).map((app) => [app.name, app]));
   const apps = new Map<string, App>();
   // A module may be listed in the configuration file and given as a flag, too.
   for (const word of new Map(wanted.map((word) => [builtin.has(word) ? word : resolve(word), word])).values()) {
@@ -26,12 +28,6 @@ export async function loadApps(wanted: readonly string[]): Promise<App[]> {
     apps.set(app.name, app);
   }
   return [...apps.values()];
-}
-
-function giveWay(): Promise<void> {
-  return new Promise((done) => {
-    setImmediate(done);
-  });
 }
 
 async function mainApp(path: string): Promise<App> {

@@ -35,7 +35,7 @@ function serve(path: string): void {
 
 if (isMainThread) {
   const [path = "", masterPid] = process.argv.slice(2);
-  // A signal to the master's whole process group is no failure of the module: the master ends this process.
+  // A signal to the master's whole process group is not a failure of the module: the master ends this process.
   for (const signal of ["SIGINT", "SIGTERM"]) process.on(signal, () => {});
   new Worker(new URL(import.meta.url), { workerData: Number(masterPid) }).unref();
   serve(path);

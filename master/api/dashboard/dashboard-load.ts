@@ -31,7 +31,7 @@ export function* loadLook(view: PlanView): Sliced<object> {
   return { total, hosts: shown, more: hosts.length - shown.length };
 }
 
-/** The newest value, also if the current step has none yet. */
+/** The newest value, even if the current step has none yet. */
 function lastOf(curve: Curve): number {
   return curve.findLast((value) => value !== null) ?? 0;
 }

@@ -5,7 +5,7 @@
 import { h } from "./dom.js";
 import { duration, number, pill, table, when } from "./parts.js";
 
-const PATIENCE_MS = 3_000;
+const FETCH_TIMEOUT_MS = 3_000;
 
 class Masters {
   /** Content of `api/masters`: `{ raftAddress, origin }`. */
@@ -14,7 +14,7 @@ class Masters {
   /** Requests the list only if the address of a shown master is missing. */
   async learn(shown) {
     if (shown.every(({ raftAddress }) => this.originOf(raftAddress) !== undefined)) return;
-    const response = await fetch("api/masters", { signal: AbortSignal.timeout(PATIENCE_MS) });
+    const response = await fetch("api/masters", { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
     this.pages = await response.json();
   }
 
@@ -29,7 +29,7 @@ class Masters {
   /** The origin of the first other master that answers; undefined if none does. */
   async alive() {
     const asked = this.others.map(async ({ origin }) => {
-      const response = await fetch(`${origin}/livez`, { signal: AbortSignal.timeout(PATIENCE_MS) });
+      const response = await fetch(`${origin}/livez`, { signal: AbortSignal.timeout(FETCH_TIMEOUT_MS) });
       if ((await response.text()).trim() !== "ok") throw new Error("another service");
       return origin;
     });

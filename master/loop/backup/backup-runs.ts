@@ -112,7 +112,7 @@ export async function readManifest(files: Files, directory: string): Promise<Run
   return bytes && parseManifest(new TextDecoder().decode(bytes));
 }
 
-/** Undefined if the text is no manifest. */
+/** Undefined if the text is not a manifest. */
 export function parseManifest(text: string): RunSummary | undefined {
   let parsed: unknown;
   try {

@@ -49,7 +49,7 @@ export interface SpareStep {
 
 export interface SpareState {
   readonly raftAddress: string;
-  /** ready: it runs and waits. silent: it is no member and has not asked lately. joining, voter: it is a member. */
+  /** ready: it runs and waits. silent: it is not a member and has not asked lately. joining, voter: it is a member. */
   readonly state: "ready" | "silent" | "joining" | "voter";
 }
 

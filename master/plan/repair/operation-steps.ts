@@ -31,7 +31,7 @@ const STEP_TEXTS: Readonly<Record<OperationStep["kind"], string>> = {
   goOnAlone: "the survivor continues alone",
 };
 
-interface Going {
+interface RunningOperation {
   readonly ctx: PlanContext;
   readonly facts: ShardFacts;
   readonly operation: Operation;
@@ -39,40 +39,44 @@ interface Going {
 }
 
 export function continueOperation(ctx: PlanContext, facts: ShardFacts, operation: Operation): Outcome {
-  const going: Going = { ctx, facts, operation, doing: describe(operation) };
+  const running: RunningOperation = { ctx, facts, operation, doing: describe(operation) };
   const current = operation.steps[operation.step];
-  if (current === undefined) return acting(finish(ctx, operation, "failed", "no such step"), going.doing);
+  if (current === undefined) return acting(finish(ctx, operation, "failed", "no such step"), running.doing);
   const m = facts.membership;
   if (current.expectedLineage !== m.lineage) {
-    return acting(finish(ctx, operation, "canceled", "the membership was forced meanwhile"), going.doing);
+    return acting(finish(ctx, operation, "canceled", "the membership was forced meanwhile"), running.doing);
   }
-  if (facts.leader === undefined) return waiting(going.doing, "no leader has reported the current members");
-  const end = whyEnd(going);
+  if (facts.leader === undefined) return waiting(running.doing, "no leader has reported the current members");
+  const end = whyEnd(running);
   const at = { lineage: m.lineage, cci: m.configChangeIndex };
   // Shard 0 blames a failure on the replica of the current step, and that must be the new one.
   if (end?.state === "failed" && current.kind === "remove" && operation.steps[operation.step + 1] !== undefined) {
     const step = operation.step + 1;
     const failure = finish(ctx, { ...operation, step }, end.state, end.note);
-    return { actions: [advance(ctx, operation, { step, ...at, note: "" }), failure], doing: going.doing, waiting: "" };
+    return {
+      actions: [advance(ctx, operation, { step, ...at, note: "" }), failure],
+      doing: running.doing,
+      waiting: "",
+    };
   }
-  if (end !== undefined) return acting(finish(ctx, operation, end.state, end.note), going.doing);
+  if (end !== undefined) return acting(finish(ctx, operation, end.state, end.note), running.doing);
 
   let next = operation.step;
   while (next < operation.steps.length && isDone(facts, operation.steps[next])) next += 1;
   if (next >= operation.steps.length)
-    return acting(finish(ctx, operation, "done", "all steps are complete"), going.doing);
+    return acting(finish(ctx, operation, "done", "all steps are complete"), running.doing);
   if (next > operation.step) {
     const note = STEP_TEXTS[(operation.steps[next] ?? current).kind];
-    return acting(advance(ctx, operation, { step: next, ...at, note }), going.doing);
+    return acting(advance(ctx, operation, { step: next, ...at, note }), running.doing);
   }
   const changes = current.kind !== "join" && current.kind !== "catchUp" && current.kind !== "create";
   if (changes && current.expectedCci !== m.configChangeIndex) {
     const note = "the members have changed meanwhile, so the step is tried again";
-    return acting(advance(ctx, operation, { step: next, ...at, note }), going.doing);
+    return acting(advance(ctx, operation, { step: next, ...at, note }), running.doing);
   }
   const step = stepToTake(ctx, facts, operation, current);
-  if ("waiting" in step) return waiting(going.doing, step.waiting);
-  return perform({ ...going, doing: describe(operation, step) }, step);
+  if ("waiting" in step) return waiting(running.doing, step.waiting);
+  return perform({ ...running, doing: describe(operation, step) }, step);
 }
 
 function describe(operation: Operation, current = operation.steps[operation.step]): string {
@@ -117,17 +121,17 @@ interface End {
 }
 
 /** Why the operation must end now; undefined = it continues. Checked in every pass. */
-function whyEnd(going: Going): End | undefined {
-  const { facts, operation } = going;
+function whyEnd(running: RunningOperation): End | undefined {
+  const { facts, operation } = running;
   const newcomer = targetOf(operation, "join");
   const victim = targetOf(operation, "remove");
-  if (newcomer === undefined) return whyNotRemove(going, victim);
+  if (newcomer === undefined) return whyNotRemove(running, victim);
   const promoted = operation.kind !== "addWitness" && facts.membership.voters.has(newcomer.replicaId);
-  if (promoted) return whyEndAfterPromotion(going, newcomer, victim);
+  if (promoted) return whyEndAfterPromotion(running, newcomer, victim);
   if (facts.membership.removed.has(newcomer.replicaId)) return { state: "failed", note: "the new member was removed" };
-  const unfit = newcomerUnfit(going, newcomer);
+  const unfit = newcomerUnfit(running, newcomer);
   if (unfit !== undefined) return unfit;
-  if (isLedByDiverged(going.ctx, facts)) {
+  if (isLedByDiverged(running.ctx, facts)) {
     return { state: "failed", note: "it may be a copy of a replica whose state differs" };
   }
   if (operation.kind === "makeUp" && facts.voters.length >= facts.shard.spec.voters) {
@@ -135,7 +139,7 @@ function whyEnd(going: Going): End | undefined {
   }
   const trouble = operation.kind === "addNonVoting" ? undefined : inTrouble(facts, newcomer, victim);
   if (trouble !== undefined) return trouble;
-  if (operation.kind === "move") return whyNotMove(going, victim);
+  if (operation.kind === "move") return whyNotMove(running, victim);
   if (operation.kind === "addWitness") return whyNotWitness(facts, newcomer, victim);
   const back = victim === undefined ? undefined : memberOf(facts, victim);
   if (operation.kind === "replace" && back === undefined && facts.voters.length >= facts.shard.spec.voters) {
@@ -163,8 +167,8 @@ function inTrouble(facts: ShardFacts, newcomer: ReplicaPlace, victim: ReplicaPla
   return { state: "canceled", note: `replica ${other.replicaId} on ${other.hostId} is lost and comes first` };
 }
 
-function whyNotMove(going: Going, victim: ReplicaPlace | undefined): End | undefined {
-  const { facts, operation } = going;
+function whyNotMove(running: RunningOperation, victim: ReplicaPlace | undefined): End | undefined {
+  const { facts, operation } = running;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   const isLastStep = operation.step === operation.steps.length - 1;
   // A move of a non-voting member has no promotion. If the old replica is gone at the last step, the move has succeeded
@@ -187,8 +191,8 @@ function whyNotWitness(facts: ShardFacts, newcomer: ReplicaPlace, victim: Replic
     : { state: "canceled", note: "the shard has enough witnesses now" };
 }
 
-function newcomerUnfit(going: Going, newcomer: ReplicaPlace): End | undefined {
-  const { ctx, facts, operation } = going;
+function newcomerUnfit(running: RunningOperation, newcomer: ReplicaPlace): End | undefined {
+  const { ctx, facts, operation } = running;
   const host = ctx.view.db.hosts.get(newcomer.hostId);
   const member = memberOf(facts, newcomer);
   const started = operation.step > operation.steps.findIndex((s) => s.kind === "join");
@@ -199,11 +203,11 @@ function newcomerUnfit(going: Going, newcomer: ReplicaPlace): End | undefined {
     return { state: "failed", note: `the new replica is ${troubleText(member.trouble)}` };
   }
   if (started && member?.lost === true) return { state: "failed", note: "the new replica lost its data" };
-  return fellBehind(going, member);
+  return fellBehind(running, member);
 }
 
 /** A new member that had caught up may lag again or be cut off, while its host goes on reporting. */
-function fellBehind({ ctx, operation }: Going, member: MemberFacts | undefined): End | undefined {
+function fellBehind({ ctx, operation }: RunningOperation, member: MemberFacts | undefined): End | undefined {
   const caughtUp = operation.step > operation.steps.findIndex((s) => s.kind === "catchUp");
   if (!caughtUp || member?.live !== false) return undefined;
   if (!ctx.held(`behind.${operation.operationId}`, ctx.view.config.catchUpStallMs)) return undefined;
@@ -214,8 +218,12 @@ function fellBehind({ ctx, operation }: Going, member: MemberFacts | undefined):
  * After the promotion the new replica stays and the old one is removed (D13), unless the new one died and the old one
  * is live.
  */
-function whyEndAfterPromotion(going: Going, newcomer: ReplicaPlace, victim: ReplicaPlace | undefined): End | undefined {
-  const { facts, operation } = going;
+function whyEndAfterPromotion(
+  running: RunningOperation,
+  newcomer: ReplicaPlace,
+  victim: ReplicaPlace | undefined,
+): End | undefined {
+  const { facts, operation } = running;
   const old = victim === undefined ? undefined : memberOf(facts, victim);
   if (old === undefined) return undefined;
   const trouble = inTrouble(facts, newcomer, victim);
@@ -223,11 +231,11 @@ function whyEndAfterPromotion(going: Going, newcomer: ReplicaPlace, victim: Repl
   const fresh = memberOf(facts, newcomer);
   if (fresh === undefined || fresh.live) return undefined;
   // In a move or drain the old replica is live all the time. So a new one that is slow for a moment is not given up.
-  if ((operation.kind === "move" || old.leaving) && !fresh.lost) return fellBehind(going, fresh);
+  if ((operation.kind === "move" || old.leaving) && !fresh.lost) return fellBehind(running, fresh);
   return { state: "canceled", note: `the new replica is not live, so replica ${old.replicaId} stays` };
 }
 
-function whyNotRemove({ facts, operation }: Going, victim: ReplicaPlace | undefined): End | undefined {
+function whyNotRemove({ facts, operation }: RunningOperation, victim: ReplicaPlace | undefined): End | undefined {
   const member = victim === undefined ? undefined : memberOf(facts, victim);
   if (member === undefined || operation.step > 0) return undefined;
   const { spec, failure } = facts.shard;
@@ -246,8 +254,8 @@ function whyNotRemove({ facts, operation }: Going, victim: ReplicaPlace | undefi
     : { state: "canceled", note: "the shard no longer has a surplus voter" };
 }
 
-function perform(going: Going, step: OperationStep): Outcome {
-  const { ctx, facts, operation, doing } = going;
+function perform(running: RunningOperation, step: OperationStep): Outcome {
+  const { ctx, facts, operation, doing } = running;
   const target = step.targets[0];
   const leader = facts.leader;
   if (target === undefined || leader === undefined) return waiting(doing, "no leader");
@@ -260,23 +268,23 @@ function perform(going: Going, step: OperationStep): Outcome {
       if (!ctx.fresh(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
       const refusal = guardStep(facts, { kind });
       if (refusal !== undefined) return waiting(doing, refusal);
-      return ask(going, leader.hostId, replicaId, { kind, replicaId, target: target.hostId, ...cci });
+      return ask(running, leader.hostId, replicaId, { kind, replicaId, target: target.hostId, ...cci });
     }
     case "join":
-      return join(going, target);
+      return join(running, target);
     case "catchUp":
-      return catchUp(going, target);
+      return catchUp(running, target);
     case "promote": {
       const refusal = guardStep(facts, { kind: "promote", replicaId });
       if (refusal !== undefined) return waiting(doing, refusal);
-      return ask(going, leader.hostId, replicaId, { kind: "promote", replicaId, target: target.hostId, ...cci });
+      return ask(running, leader.hostId, replicaId, { kind: "promote", replicaId, target: target.hostId, ...cci });
     }
     case "remove": {
       const refusal = guardStep(facts, { kind: "remove", replicaId });
       if (refusal !== undefined) return waiting(doing, refusal);
-      const first = handOverFirst(going, leader, replicaId);
+      const first = handOverFirst(running, leader, replicaId);
       if (first !== undefined) return first;
-      return ask(going, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
+      return ask(running, leader.hostId, replicaId, { kind: "remove", replicaId, ...cci });
     }
     case "goOnAlone":
     case "create":
@@ -288,8 +296,8 @@ function perform(going: Going, step: OperationStep): Outcome {
  * A leader hands over its shard before it is removed, so that the shard needs no election. After some time it is
  * removed anyway.
  */
-function handOverFirst(going: Going, leader: LeaderClaim, replicaId: ReplicaId): Outcome | undefined {
-  const { ctx, facts, operation, doing } = going;
+function handOverFirst(running: RunningOperation, leader: LeaderClaim, replicaId: ReplicaId): Outcome | undefined {
+  const { ctx, facts, operation, doing } = running;
   if (leader.info.replicaId !== replicaId) return undefined;
   if (ctx.held(`lead.${operation.operationId}.${operation.step}`, ctx.view.config.retryMs * 4)) return undefined;
   const { actions } = handOver(ctx, facts, `replica ${replicaId} is being removed`);
@@ -300,7 +308,7 @@ function handOverFirst(going: Going, leader: LeaderClaim, replicaId: ReplicaId):
  * The leader sends the copy, and a new leader would begin it again. So before a large copy the leadership leaves a host
  * that is taken out of use or slow. After some time the copy begins anyway.
  */
-function handOverBeforeCopy({ ctx, facts, operation, doing }: Going): Outcome | undefined {
+function handOverBeforeCopy({ ctx, facts, operation, doing }: RunningOperation): Outcome | undefined {
   const from = facts.leader?.hostId ?? "";
   const why = ctx.whySheds(from) ?? (ctx.slow.hosts.has(from) ? "slow" : undefined);
   if (why === undefined || !ctx.isLarge(facts.shard.shardId)) return undefined;
@@ -312,8 +320,8 @@ function handOverBeforeCopy({ ctx, facts, operation, doing }: Going): Outcome | 
   return { actions, doing, waiting: "transferring leadership before the copy" };
 }
 
-function join(going: Going, target: ReplicaPlace): Outcome {
-  const { ctx, facts, doing } = going;
+function join(running: RunningOperation, target: ReplicaPlace): Outcome {
+  const { ctx, facts, doing } = running;
   if (!ctx.fresh(target.hostId)) return waiting(doing, `host ${target.hostId} is silent`);
   const stored = ctx.view.image.dataOn(target.hostId, facts.shard.shardId);
   if (stored === undefined) return waiting(doing, `host ${target.hostId} has not listed its data yet`);
@@ -322,17 +330,17 @@ function join(going: Going, target: ReplicaPlace): Outcome {
   const { app, settings } = facts.shard.spec;
   const { replicaId } = target;
   const witness = facts.membership.witnesses.has(replicaId);
-  const first = witness ? undefined : handOverBeforeCopy(going);
+  const first = witness ? undefined : handOverBeforeCopy(running);
   if (first !== undefined) return first;
   const action: HostAction = witness
     ? { kind: "joinWitness", replicaId, settings }
     : { kind: "join", replicaId, app, settings };
-  return ask(going, target.hostId, replicaId, action);
+  return ask(running, target.hostId, replicaId, action);
 }
 
 /** A catch-up fails for lack of progress, not by total time: a large snapshot may take long. */
-function catchUp(going: Going, target: ReplicaPlace): Outcome {
-  const { ctx, facts, operation, doing } = going;
+function catchUp(running: RunningOperation, target: ReplicaPlace): Outcome {
+  const { ctx, facts, operation, doing } = running;
   const member = memberOf(facts, target);
   const match = member?.match ?? 0;
   const { progress = [], commit = 0 } = facts.leader?.info ?? {};
@@ -351,8 +359,8 @@ function catchUp(going: Going, target: ReplicaPlace): Outcome {
 }
 
 /** Sends the request. If it has no effect for a while, it is retried with a new request id. */
-export function ask(going: Going, hostId: string, replicaId: number, action: HostAction): Outcome {
-  const { ctx, facts, operation, doing } = going;
+export function ask(running: RunningOperation, hostId: string, replicaId: number, action: HostAction): Outcome {
+  const { ctx, facts, operation, doing } = running;
   const requestId = stepRequestId(operation, replicaId);
   const refusal = ctx.view.refusals.get(requestId);
   const saidNo = refusal === undefined ? "" : `${refusal.hostId} answered ${refusal.code}: ${refusal.detail}`;

@@ -36,8 +36,8 @@ export function continueRecover(ctx: PlanContext, facts: ShardFacts, operation: 
   return order({ ctx, facts, operation, doing }, survivor, loss);
 }
 
-function order(going: Parameters<typeof ask>[0], survivor: ReplicaPlace, loss: ShardLoss): Outcome {
-  const { ctx, operation, doing } = going;
+function order(running: Parameters<typeof ask>[0], survivor: ReplicaPlace, loss: ShardLoss): Outcome {
+  const { ctx, operation, doing } = running;
   const { replicaId, hostId } = survivor;
   const chosen = loss.survivors.find((s) => s.replicaId === replicaId);
   const [best] = loss.survivors;
@@ -49,5 +49,5 @@ function order(going: Parameters<typeof ask>[0], survivor: ReplicaPlace, loss: S
     return acting(finish(ctx, operation, "failed", note), doing);
   }
   const { lineage } = loss.membership;
-  return ask(going, hostId, replicaId, { kind: "goOnAlone", replicaId, lineage, logEnd: chosen.logEnd });
+  return ask(running, hostId, replicaId, { kind: "goOnAlone", replicaId, lineage, logEnd: chosen.logEnd });
 }

@@ -4,7 +4,7 @@
  * rules.
  *
  * The survivor whose last entry has the highest (term, index) holds every committed entry that any survivor holds, as
- * in a Raft election. The applied index is no criterion: a follower may have acknowledged a write without knowing that
+ * in a Raft election. The applied index is not a criterion: a follower may have acknowledged a write without knowing that
  * it was committed.
  *
  * Invariant: no member counts as lost before its silent host was asked, nor while it is known to run, unless the operator

@@ -7,7 +7,7 @@
  *   or are equally slow, none is to blame.
  * - Replicas cut their batches differently, so a voter counts as ahead only when it has applied the whole batch.
  * - The time of a stall counts from the moment at which another voter was known to be ahead. A long command ends at
- *   different moments on the replicas, and that alone is no stall.
+ *   different moments on the replicas, and that alone is not a stall.
  */
 import type { ApplyTrouble } from "../../../shared/types/control.js";
 import type { Index, ReplicaId, TimeMs } from "../../../shared/types/ids.js";

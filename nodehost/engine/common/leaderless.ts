@@ -10,7 +10,7 @@ import { blockedReasonText } from "../../raft/index.js";
 import type { Leaderless, RaftStatus } from "../../raft/types.js";
 
 /** A missing leader or a silent member is reported only after this many election timeouts. */
-const PATIENCE_TIMEOUTS = 3;
+const GRACE_TIMEOUTS = 3;
 /** A shard without a leader is logged after `LONG_MS`, and then every `REPEAT_MS`. */
 const LONG_MS = 5_000;
 const REPEAT_MS = 600_000;
@@ -36,7 +36,7 @@ export interface LeaderlessPorts {
 
 interface Moment {
   readonly nowMs: TimeMs;
-  readonly patienceMs: TimeMs;
+  readonly graceMs: TimeMs;
 }
 
 /** The part of a replica that the search for leaderless shards needs. */
@@ -67,10 +67,10 @@ export class LeaderlessShards {
     const { leaderless } = status;
     const reason = blockedReasonText(status);
     if (reason !== "" || leaderless === undefined) return reason;
-    const patienceMs = PATIENCE_TIMEOUTS * replica.electionTimeoutMs;
+    const graceMs = GRACE_TIMEOUTS * replica.electionTimeoutMs;
     const nowMs = this.#ports.env.now();
-    if (nowMs - leaderless.sinceMs < patienceMs) return "";
-    return this.#text(status, leaderless, { nowMs, patienceMs });
+    if (nowMs - leaderless.sinceMs < graceMs) return "";
+    return this.#text(status, leaderless, { nowMs, graceMs });
   }
 
   /** Logs shards that stay without a leader. A quiesced replica has one, so an idle host need not look. */
@@ -102,7 +102,7 @@ export class LeaderlessShards {
     if (more > 0) this.#ports.env.logger.warn({ shards: more }, "more shards have no leader");
   }
 
-  #text(status: RaftStatus, { sinceMs, answeredMs }: Leaderless, { nowMs, patienceMs }: Moment): string {
+  #text(status: RaftStatus, { sinceMs, answeredMs }: Leaderless, { nowMs, graceMs }: Moment): string {
     const { membership, replicaId } = status;
     const own = targetOf(membership, replicaId);
     if (own === undefined) return "waits for the shard's leader: this replica is not yet in the membership it knows";
@@ -116,8 +116,8 @@ export class LeaderlessShards {
       if (id === replicaId) continue;
       const atMs = answeredMs.get(id) ?? Number.NEGATIVE_INFINITY;
       const hostMs = this.#ports.hosts.heardMs(target);
-      const isHostHeard = nowMs - hostMs < patienceMs || this.#ports.transport.hostAt(target) !== undefined;
-      if (isAnswered ? nowMs - atMs < patienceMs : isHostHeard) continue;
+      const isHostHeard = nowMs - hostMs < graceMs || this.#ports.transport.hostAt(target) !== undefined;
+      if (isAnswered ? nowMs - atMs < graceMs : isHostHeard) continue;
       const silentMs = nowMs - Math.max(atMs, hostMs, sinceMs);
       const how = isHostHeard ? "silent though its host answers" : `silent for ${silenceText(silentMs)}`;
       missing.push(`replica ${id} at ${this.#ports.addressOf(target) ?? `host ${target}, address not known`}, ${how}`);

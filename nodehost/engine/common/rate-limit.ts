@@ -52,12 +52,12 @@ export class RateLimit {
   async *paced(chunks: AsyncIterable<Uint8Array>): AsyncGenerator<Uint8Array> {
     for await (const chunk of chunks) {
       await this.take(chunk.length);
-      await this.#giveWay(chunk.length);
+      await this.#yieldToLoop(chunk.length);
       yield chunk;
     }
   }
 
-  async #giveWay(bytes: number): Promise<void> {
+  async #yieldToLoop(bytes: number): Promise<void> {
     const { now, timers } = this.#env;
     const beganMs = now();
     await new Promise<void>((resolve) => timers.soon(resolve));

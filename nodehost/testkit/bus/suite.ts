@@ -23,8 +23,8 @@ export interface BusSetup {
   close(): Promise<void>;
 }
 
-const PATIENCE_MS = 20_000;
-const ANSWER = { timeoutMs: PATIENCE_MS };
+const TIMEOUT_MS = 20_000;
+const ANSWER = { timeoutMs: TIMEOUT_MS };
 
 const bytes = (text: string): Uint8Array => new TextEncoder().encode(text);
 const text = (payload: Uint8Array): string => new TextDecoder().decode(payload);

@@ -12,7 +12,7 @@ export function registerPulseTests(clusterTest: ClusterTest): void {
 }
 
 function registerOrderTests(clusterTest: ClusterTest): void {
-  clusterTest("a beat connects and tells the durable sequence, and is no message", async (c) => {
+  clusterTest("a beat connects and tells the durable sequence, and is not a message", async (c) => {
     const a = await c.host({ host: 1 });
     const b = await c.host({ host: 2 });
     a.transport.beat(b.hostId);

@@ -22,7 +22,7 @@ export interface HostQuestion {
  * 0.4 answers for itself, but rejects a question about another one with DL_ERR_NOT_IMPLEMENTED.
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
-  if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "it has no API port");
+  if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
   const client = new GrpcClient(apiAddress, access);
   const limit = { timeoutMs: about === undefined ? ASK_MS : ASK_MS + RELAY_MS, ...(signal && { signal }) };
   try {

@@ -92,7 +92,10 @@ export class HostFinder {
     const chosen = majorityOf(answers, named.length);
     if (chosen === undefined) {
       const list = named.map(([address, deploymentId]) => `${address} belongs to deployment ${deploymentId}`);
-      throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", `${list.sort().join(", ")}: give only hosts of one deployment`);
+      throw new OpError(
+        "DL_ERR_DEPLOYMENT_MISMATCH",
+        `${list.sort().join(", ")}: all addresses must be hosts of one deployment`,
+      );
     }
     this.#take(chosen);
     for (const [address, deploymentId] of named) this.#warnOfStranger(address, deploymentId);

@@ -113,7 +113,12 @@ class Failures {
   }
 
   get last(): OpError {
-    return this.busy ?? this.#denied ?? this.#unreachable ?? new OpError("DL_ERR_UNREACHABLE", "no master given");
+    return (
+      this.busy ??
+      this.#denied ??
+      this.#unreachable ??
+      new OpError("DL_ERR_UNREACHABLE", "no address of a master was given")
+    );
   }
 
   /** Records an error. Throws it if the other masters would return the same one. */

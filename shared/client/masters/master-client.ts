@@ -239,7 +239,7 @@ export class MasterClient {
   async changeShards(selection: ShardSelection, options: ChangeShardsOptions): Promise<readonly ChangedShard[]> {
     checkSelection(this.#link.check, selection);
     if ("revision" in options && options.revision !== undefined)
-      throw invalid("revision is of one shard: use changeShard");
+      throw invalid("revision belongs to a single shard: leave it out, or use changeShard");
     const changed = await changeShards(this.#link.order(options, NAMES.changeShard), selection, changeOf(options));
     return changed.map(({ shardId, name, plan }) => ({ shardId, name, plan }));
   }
@@ -291,7 +291,7 @@ export class MasterClient {
       const isOurs = now.startedAtMs === startedAtMs;
       if (now.running && isOurs) {
         await options?.onProgress?.({ checked, total });
-        return { waits: `${checked} of ${total} shards are compared` };
+        return { waits: `${checked} of ${total} shards have been compared` };
       }
       const findings = now.findings.map((f) => pick(f, "shardId", "verdict", "index", "replicaIds", "text"));
       return { done: { total, checked, equal, whole: isOurs && checked === total, findings } };
@@ -385,7 +385,7 @@ export class MasterClient {
       const found = await this.keyspace(name, options);
       const bad = found.shards.find(({ state }) => state !== "healthy");
       if (bad === undefined) return { done: found };
-      return { waits: `the shard from slot ${bad.firstSlot} on is ${bad.state}: ${bad.reason}` };
+      return { waits: `the shard that begins at slot ${bad.firstSlot} is ${bad.state}: ${bad.reason}` };
     });
   }
 
@@ -435,12 +435,12 @@ export class MasterClient {
     await this.#link.until(options, async () => {
       const ours = (await this.hosts(pollOf(options))).filter(({ hostId }) => hostIds.includes(hostId));
       if (ours.some(({ wanted }) => wanted !== "draining" && wanted !== "removed")) {
-        throw new OpError("DL_ERR_ABORTED", "the drain was ended");
+        throw new OpError("DL_ERR_ABORTED", "the drain was canceled: a host is no longer draining");
       }
       const left = ours.reduce((sum, { members }) => sum + members, 0);
       const from = ours.reduce((sum, { drainedFrom }) => sum + drainedFrom, 0);
       await options?.onProgress?.({ left, from, remainingMs: Math.max(0, ...ours.map((h) => h.drainRemainingMs)) });
-      return left === 0 ? { done: undefined } : { waits: `${left} members are left` };
+      return left === 0 ? { done: undefined } : { waits: `${left} replicas are still on these hosts` };
     });
   }
 

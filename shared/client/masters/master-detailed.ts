@@ -95,7 +95,8 @@ export class DetailedMasterCalls {
     options: CreateShardOptions & Pick<OrderOptions, "dryRun">,
   ): Promise<Planned<{ shardIds: readonly ShardId[]; created: boolean; key: string }>> {
     const { app, key = crypto.randomUUID(), name = "" } = options;
-    if (!Number.isSafeInteger(count) || count < 1) throw invalid(`count is ${count}, expected a number from 1 on`);
+    if (!Number.isSafeInteger(count) || count < 1)
+      throw invalid(`count is ${count}, expected an integer of at least 1`);
     const ask = this.#link.order(options, { ...NAMES.createShard, dryRun: true });
     const request = { key, app, name, count, ...membersToWire(options), dryRun: options.dryRun === true };
     return { ...pick(await ask(MASTER_SERVICE.createShard, request), "shardIds", "created", "plan"), key };

@@ -85,7 +85,7 @@ export async function idOfShard(ask: Ask, shard: ShardRef): Promise<ShardId> {
 
 /** Refuses an empty list, which the masters would take for all shards. */
 export async function idsOfShards(ask: Ask, shards: readonly ShardRef[] | undefined, all: string): Promise<ShardId[]> {
-  if (shards?.length === 0) throw invalid(`shards is empty: name some, or leave it out to ${all}`);
+  if (shards?.length === 0) throw invalid(`shards is empty: name at least one shard, or leave it out to ${all}`);
   return await Promise.all((shards ?? []).map((shard) => idOfShard(ask, shard)));
 }
 

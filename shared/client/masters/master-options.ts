@@ -93,13 +93,15 @@ export function checkOrder(check: OptionCheck, options: object | undefined, name
     // Whoever asks for a dry run must never get the change.
     if (/^dry[-_]?run$/i.test(name) && value && !(isKnown && value === true)) {
       throw invalid(
-        names["dryRun"] === true ? `${name} is given, expected dryRun: true` : `${name} is not possible here`,
+        names["dryRun"] === true
+          ? `${name} is not valid as given, expected dryRun: true`
+          : `${name} is not supported by this call`,
       );
     }
     const least = isKnown ? COUNTS.get(name) : undefined;
     if (least !== undefined) checkCount(name, value, least);
     if (isKnown && name === "key" && value === "")
-      throw invalid("key is empty, expected a text that identifies this call");
+      throw invalid("key is empty, expected a string that identifies this call");
   }
   checkQuery(check, options, names);
 }

@@ -15,7 +15,7 @@ export type Ask = <Sent, Got>(method: Method<Sent, unknown, never, Got, false>, 
 /** Resolves the id or name of a shard. Throws DL_ERR_INVALID_ARGUMENT or DL_ERR_SHARD_NOT_FOUND. */
 export async function shardIdOf(ask: Ask, word: string): Promise<number> {
   const name = word.trim();
-  if (name === "") throw invalid(mismatch("shard", word, "an id or a name; drumline shard list has both"));
+  if (name === "") throw invalid(mismatch("shard", word, "an id or a name; drumline shard list shows both"));
   if (/^\d+$/.test(name)) {
     if (Number.isSafeInteger(Number(name))) return Number(name);
     throw invalid(mismatch("shard", name, "an id"));
@@ -45,7 +45,7 @@ export async function hostIdsOf(ask: Ask, words: readonly string[]): Promise<str
       throw new OpError("DL_ERR_HOST_NOT_FOUND", `host ${JSON.stringify(word)} not found, see drumline host list`);
     }
     const all = [first, ...others].map((h) => `${h.hostId} (${h.raftAddress}, ${h.state})`).join(" and ");
-    const what = `host is ${JSON.stringify(word)}, which matches ${all}: give more of its id`;
+    const what = `host is ${JSON.stringify(word)}, which matches ${all}: use a longer prefix of its id`;
     throw invalid(what);
   });
 }

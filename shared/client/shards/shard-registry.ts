@@ -87,7 +87,8 @@ export class ShardRegistry {
     access: ClientAccess | Access = {},
     options?: ClientCallOptions,
   ): Promise<ShardRegistry> {
-    if (addresses.length === 0) throw new OpError("DL_ERR_INVALID_ARGUMENT", "no address is given, expected host:port");
+    if (addresses.length === 0)
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", "the list of addresses is empty, expected at least one host:port");
     const registry = new ShardRegistry(addresses, access);
     registry.#check.names(options);
     const isOpen = new Promise<void>((resolve, reject) => void registry.#follow(resolve, reject));
@@ -156,7 +157,7 @@ export class ShardRegistry {
       return await within(find(), options);
     } catch (error) {
       if (!isOpError(error) || error.code !== "DL_ERR_TIMEOUT") throw error;
-      throw new OpError("DL_ERR_SHARD_NOT_FOUND", `none with ${JSON.stringify(filter)}`);
+      throw new OpError("DL_ERR_SHARD_NOT_FOUND", `no shard matches ${JSON.stringify(filter)}`);
     } finally {
       void changes.return?.();
     }

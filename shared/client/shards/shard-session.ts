@@ -62,7 +62,11 @@ export class ShardSession {
   retry(options?: ClientCallOptions): Promise<ProposeAnswer> {
     return this.#inTurn(() => {
       const pending = this.#pending;
-      if (pending === undefined) throw new OpError("DL_ERR_INVALID_SESSION", "no proposal of it ended unknown");
+      if (pending === undefined)
+        throw new OpError(
+          "DL_ERR_INVALID_SESSION",
+          "there is nothing to retry: no proposal of this session has an unknown outcome",
+        );
       return this.#attempt(pending, options, true);
     });
   }
@@ -86,7 +90,7 @@ export class ShardSession {
 
   #inTurn<T>(call: () => Promise<T>): Promise<T> {
     const turn = this.#last.then(() => {
-      if (this.#closed) throw new OpError("DL_ERR_INVALID_SESSION", "it is closed");
+      if (this.#closed) throw new OpError("DL_ERR_INVALID_SESSION", "the session is closed: open a new one");
       return call();
     });
     this.#last = turn.catch(() => {});
@@ -133,7 +137,7 @@ export class ShardSession {
     if (lost) this.#session = undefined;
     else if (applied) this.#session = next(proposal.session);
     if (!uncertain || !isOpError(error) || error.outcome !== "rejected") return error;
-    const what = `an earlier attempt may have been applied; the last one: ${error.message}`;
+    const what = `an earlier attempt may have been applied; the last attempt failed: ${error.message}`;
     return new OpError(error.code, what, { outcome: "unknown", cause: error });
   }
 }

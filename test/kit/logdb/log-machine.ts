@@ -67,7 +67,7 @@ export class Machine {
         throw error;
       },
       segmentSizes: { firstBytes: 64 * 1024, maxBytes: 64 * 1024 },
-      relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, patienceMs: 0 },
+      relocation: { above: 2, bytesPerSecond: Number.POSITIVE_INFINITY, delayMs: 0 },
     });
   }
 
