@@ -1,4 +1,6 @@
-/** Composes a host from its settings, for `open`, `serve` and `nodehost` alike. The caller closes what is opened here. */
+/**
+ * Composes a host from its settings, for `open`, `serve` and `nodehost` alike. The caller closes what is opened here.
+ */
 import { type MasterLink, NodeHost, type NodeHostOptions } from "../../nodehost/index.js";
 import { type ObjectCallsOptions, objectCalls, serveObjects } from "../../nodehost/objects.js";
 import { withPortOf } from "../../shared/codec/host-port.js";

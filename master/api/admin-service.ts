@@ -32,13 +32,21 @@ import { acknowledgeLoss, type OrderContext, setHostState } from "./host-orders.
 import { changeKeyspace, createKeyspace, deleteKeyspace, listKeyspaces } from "./keyspaces.js";
 import { setLimits } from "./limits.js";
 import { changeMasters } from "./master-orders.js";
-import { moveLeader, moveReplica } from "./move-orders.js";
 import { recoverShards } from "./recover-shards.js";
 import { checkConfirmed, confirmRecovery } from "./recovery.js";
 import { restoreShards } from "./restore-shards.js";
-import { releaseQuarantine, scrub } from "./scrub-orders.js";
 import { setShardDefaults } from "./shard-defaults.js";
-import { cancelOperation, deleteShard, holdShard, setScheduler, updateShard } from "./shard-orders.js";
+import {
+  cancelOperation,
+  deleteShard,
+  holdShard,
+  moveLeader,
+  moveReplica,
+  releaseQuarantine,
+  scrub,
+  setScheduler,
+  updateShard,
+} from "./shard-orders.js";
 
 /** Timeout of dashboard queries that are forwarded to the leader. */
 const LOOK_TIMEOUT_MS = 5_000;

@@ -8,6 +8,7 @@ import { createHash } from "node:crypto";
 import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
+import type { ShardLoss } from "../plan/index.js";
 import {
   holdsMore,
   type NoLoss,
@@ -23,7 +24,11 @@ import { askSilentMembers } from "./ask-silent.js";
 import { type Audit, auditText } from "./audit.js";
 import type { OrderContext } from "./host-orders.js";
 import { messageLines } from "./message-lines.js";
-import { type Recovery, recoveryText } from "./recovery-text.js";
+
+const LINES_MAX = 200;
+const STILL_RUNNING =
+  "if they still run out of the masters' reach, they may keep serving old members of these shards: " +
+  "what they acknowledge is lost when they meet a survivor, which then fences them. Make sure that they are off";
 
 /** Maximum number of shards per plan. Further ones are listed, and recovered by the next plan. */
 const SHARDS_MAX = 1_000;
@@ -50,7 +55,8 @@ interface NotNow {
  * Rejects with DL_ERR_CHANGED_MEANWHILE if the hash does not match the current plan, and with DL_ERR_HOLDS_LESS if
  * another survivor has more entries. For explicitly named shards also with DL_ERR_SHARD_NOT_FOUND,
  * DL_ERR_SHARD_NOT_READY (it is not yet clear which members are lost), DL_ERR_REJECTED (the shard has a quorum, or no
- * data is left), DL_ERR_UNSAFE (a silent member runs) or DL_ERR_OPERATION_OPEN. With DL_ERR_HOST_NOT_FOUND for `giveUp`.
+ * data is left), DL_ERR_UNSAFE (a silent member runs) or DL_ERR_OPERATION_OPEN. With DL_ERR_HOST_NOT_FOUND for
+ * `giveUp`.
  */
 export async function recoverShards(context: OrderContext, plan: Plan, request: RecoverRequest) {
   const { env, master } = context;
@@ -195,4 +201,50 @@ function toWire({ loss, survivor }: Recovery, operationId: number) {
   }));
   const known = { shardId, name, lineage, configChangeIndex, mayLose, knownLost };
   return { ...known, replicaId, hostId, survivors, lost, operationId };
+}
+
+/** A shard with the survivor that continues. */
+interface Recovery {
+  readonly loss: ShardLoss;
+  readonly survivor: Survivor;
+}
+
+/**
+ * The text that an operator reads before confirming a recovery: for each shard the survivor and the losses, then the
+ * consequences for all of them.
+ */
+function recoveryText(recoveries: readonly Recovery[], hosts: readonly HostId[]): string[] {
+  if (recoveries.length === 0) return ["no shard can be recovered: none is known to have lost its quorum permanently"];
+  const lines = recoveries.flatMap(shardLines);
+  const shown = lines.length <= LINES_MAX ? lines : [...lines.slice(0, LINES_MAX), "…"];
+  const losing = recoveries.filter(({ loss }) => loss.mayLose).length;
+  const known = recoveries.filter(({ loss }) => loss.knownLost > 0).length;
+  const sum = `${recoveries.length} shards continue from one survivor each`;
+  shown.push(`${sum}; acknowledged writes may be lost in ${losing}, and certainly are in ${known}`);
+  if (hosts.length > 0) {
+    shown.push(`these hosts count as lost from now on: ${hosts.join(", ")}`, STILL_RUNNING);
+  }
+  return shown;
+}
+
+function shardLines({ loss, survivor }: Recovery): string[] {
+  const { shardId, name, lost, mayLose, knownLost } = loss;
+  const title = name === "" ? `shard ${shardId}` : `shard ${shardId} (${name})`;
+  const { replicaId, hostId, logEnd, commit } = survivor;
+  const open = logEnd.index - commit;
+  const counts = open === 0 ? "" : `, of which ${open} were not known to be committed and count from now on`;
+  const others = loss.survivors.filter((s) => s !== survivor);
+  const lines = [
+    `${title}: replica ${replicaId} on ${hostId} continues alone, with entries up to ${logEnd.index}${counts}`,
+    ...others.map(
+      (s) => `  excluded, though available: replica ${s.replicaId} on ${s.hostId}, up to ${s.logEnd.index}`,
+    ),
+    ...lost.map(
+      (m) => `  ${m.runs ? "GIVEN UP, THOUGH IT RUNS" : "excluded"}: replica ${m.replicaId} on ${m.hostId}: ${m.why}`,
+    ),
+  ];
+  if (knownLost > 0) lines.push(`  LOST: at least ${knownLost} entries that were committed after ${logEnd.index}`);
+  else if (mayLose) lines.push("  MAY BE LOST: writes that only lost members had acknowledged");
+  else lines.push("  nothing that was acknowledged is lost: every quorum included a survivor");
+  return lines;
 }

@@ -1,13 +1,14 @@
 /**
- * Operator commands for operations, shards and the scheduler: cancel, hold, delete, change, pause. Each one is recorded
- * with its reason and author.
+ * Operator commands for operations, shards and the scheduler: cancel, hold, delete, change, move, scrub, pause. Each
+ * one is recorded with its reason and author.
  */
 
 import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
 import type { HostId, ReplicaId, ShardId } from "../../shared/types/ids.js";
 import { membersOfShard, type ShardRecord, type ShardSpec } from "../db/index.js";
-import { checkNotHalfReplaced, placeChange } from "../plan/index.js";
+import type { Master } from "../loop/index.js";
+import { checkNotHalfReplaced, orderLeader, orderMove, placeChange } from "../plan/index.js";
 import type { Leading } from "../views/leading.js";
 import { shardDetails } from "../views/shard-views.js";
 import { type Audit, auditText } from "./audit.js";
@@ -161,4 +162,76 @@ function changedSpec({ spec }: ShardRecord, request: UpdateRequest): ShardSpec {
     witnesses: has("witnesses") ? request.witnesses : spec.witnesses,
     placement: has("placement") ? [...request.placement] : spec.placement,
   };
+}
+
+interface MoveRequest extends Audit {
+  readonly shardId: ShardId;
+  readonly fromHostId: HostId;
+  readonly toHostId: HostId;
+  readonly dryRun: boolean;
+  readonly force: boolean;
+}
+
+/** Rejects with the errors of `orderMove`, and with DL_ERR_UNSAFE if the placement gets worse, unless forced. */
+export async function moveReplica({ master, view }: OrderContext, request: MoveRequest) {
+  const { shardId, fromHostId: from, toHostId: to, dryRun, force } = request;
+  const ordered = orderMove(view, { shardId, from, to, why: auditText(request) });
+  const { replicaId, command, lines, against } = ordered;
+  if (against !== "" && !force && !dryRun) throw new OpError("DL_ERR_UNSAFE", against);
+  const plan =
+    against === "" ? [...lines] : [...lines, `${force ? "forced despite this risk" : "refused"}: ${against}`];
+  if (dryRun || command === undefined) return { operationId: ordered.operationId, replicaId, plan };
+  const operationId = await master.store.commit(command);
+  master.loop.poke();
+  return { operationId, replicaId, plan };
+}
+
+interface LeaderRequest extends Audit {
+  readonly shardId: ShardId;
+  readonly hostId: HostId;
+  readonly dryRun: boolean;
+}
+
+/**
+ * Resolves when the command is accepted, without waiting for the transfer. Rejects with the errors of `orderLeader`.
+ */
+export async function moveLeader({ env, master, view }: OrderContext, request: LeaderRequest) {
+  const { shardId, hostId, dryRun } = request;
+  const why = auditText(request);
+  const { replicaId, leads, lines } = orderLeader(view, shardId, hostId);
+  if (!leads && !dryRun) {
+    const text = `moving the leader to replica ${replicaId} on ${hostId}: ${why}`;
+    const event = { kind: "appendEvent", severity: "info", event: "shard.leader" } as const;
+    await master.store.commit({ ...event, subject: `shard:${shardId}`, text, atMs: env.wallClockMs() });
+    master.loop.orderLeader(shardId, replicaId);
+  }
+  return { replicaId, leads, plan: [...lines] };
+}
+
+interface ScrubRequest extends Audit {
+  readonly shardIds: readonly ShardId[];
+  readonly progressOnly: boolean;
+}
+
+export function scrub({ master }: OrderContext, request: ScrubRequest) {
+  if (!request.progressOnly) master.scrubber.begin(request.shardIds, auditText(request));
+  return scrubProgress(master);
+}
+
+function scrubProgress(master: Master) {
+  const { findings, ...progress } = master.scrubber.progress;
+  return { ...progress, findings: findings.map((f) => ({ ...f, replicaIds: [...f.replicaIds] })) };
+}
+
+/** Rejects with DL_ERR_REJECTED if no replica of the shard is quarantined. */
+export async function releaseQuarantine(
+  { env, master, view }: OrderContext,
+  request: Audit & { readonly shardId: ShardId },
+): Promise<{ replicaIds: number[] }> {
+  const { shardId } = request;
+  const replicaIds = [...(view.db.quarantines.get(shardId)?.replicaIds ?? [])];
+  const atMs = Math.floor(env.wallClockMs());
+  await master.store.commit({ kind: "releaseQuarantine", shardId, reason: auditText(request), atMs });
+  master.loop.poke();
+  return { replicaIds };
 }

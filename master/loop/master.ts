@@ -13,17 +13,18 @@ import type { RegistryView } from "../../shared/types/control.js";
 import { encodeRegistryView } from "../../shared/wire/index.js";
 import type { Command } from "../db/index.js";
 import {
+  type ClockStep,
   DeploymentClock,
   type DetectTiming,
   FailureDetector,
   ObservationImage,
+  STEP_WAIT_MS,
   timingProblems,
 } from "../detect/index.js";
 import { derivePlanConfig, type PlanConfig } from "../plan/index.js";
 import type { BackupOptions, BackupResult } from "./backup/backup.js";
 import { type BackupOperation, BackupOperations } from "./backup/backup-operations.js";
 import { BootstrapGuard } from "./bootstrap-guard.js";
-import { reportClockStep } from "./clock-events.js";
 import { SelfWatch } from "./hearing-watch.js";
 import { Ingest } from "./ingest.js";
 import { LeaderLoop, type LoopStep } from "./leader-loop.js";
@@ -66,8 +67,8 @@ export interface MasterOptions {
    */
   readonly assumeNew?: boolean | undefined;
   /**
-   * The bus connects this master with one host of its own process, and with nobody else. So it does not listen for other
-   * masters before it founds the deployment, nor wait for the clocks of other hosts.
+   * The bus connects this master with one host of its own process, and with nobody else. So it does not listen for
+   * other masters before it founds the deployment, nor wait for the clocks of other hosts.
    */
   readonly isAlone?: boolean;
   readonly timing: DetectTiming;
@@ -80,8 +81,8 @@ export interface MasterOptions {
   readonly controlSignatures?: ControlSignatures;
   readonly logger?: Logger;
   /**
-   * Called on a fatal error, including when this master can never take part (again) because it was removed or its data is
-   * lost.
+   * Called on a fatal error, including when this master can never take part (again) because it was removed or its data
+   * is lost.
    */
   readonly onFatal?: (error: unknown) => void;
   /** For tests: overrides values that are derived from `timing`. */
@@ -330,4 +331,20 @@ export class Master {
       env.logger.debug({ error: errorText(error) }, "could not publish the registry; retrying");
     }
   }
+}
+
+/** Tells the operator, in the log and as an event, what the masters do about a step of the hosts' clocks. */
+function reportClockStep(store: Pick<Store, "commit">, env: Env, { kind, stepMs }: ClockStep): void {
+  const step = `${Math.round(Math.abs(stepMs) / 1000)} s ${stepMs > 0 ? "forward" : "back"}`;
+  const minutes = STEP_WAIT_MS / 60_000;
+  const text = {
+    held: `the clocks of the hosts stepped ${step}; objects follow in ${minutes} minutes unless they return`,
+    followed: `the time of objects followed the clocks of the hosts ${step}`,
+    returned: `the clocks of the hosts returned from their step of ${step}`,
+  }[kind];
+  const severity = kind === "returned" ? "info" : "warning";
+  env.logger[kind === "returned" ? "info" : "warn"]({ stepMs: Math.round(stepMs) }, text);
+  store
+    .commit({ kind: "appendEvent", severity, event: `clocks.${kind}`, subject: "", text, atMs: env.wallClockMs() })
+    .catch((error: unknown) => env.logger.debug({ error: errorText(error) }, "event not recorded"));
 }

@@ -4,11 +4,10 @@
  * spec. It must use the planner's own rules.
  */
 import type { HostId, ShardId } from "../../shared/types/ids.js";
-import type { ShardRecord, ShardSpec } from "../db/index.js";
+import type { HostRecord, MasterView, ReadonlyTable, ShardRecord, ShardSpec } from "../db/index.js";
 import { PlanContext } from "./context.js";
 import { diskOf } from "./placement/disk-load.js";
 import { readersOf } from "./placement/non-votings.js";
-import { withHosts } from "./placement/overlay.js";
 import { crowdingOf, placeReplica, whyUnfit } from "./placement/placement.js";
 import {
   type Held,
@@ -265,4 +264,41 @@ export function* forecastAbsence(
     lost.push({ shardId: shard.shardId, text: `${left} live voters would be left, quorum is ${quorum}` });
   }
   return lost;
+}
+
+class OverlayTable<K extends string | number, V> implements ReadonlyTable<K, V> {
+  readonly #base: ReadonlyTable<K, V>;
+  readonly #over: ReadonlyMap<K, V>;
+
+  /** All keys of `over` must exist in `base`. */
+  constructor(base: ReadonlyTable<K, V>, over: ReadonlyMap<K, V>) {
+    this.#base = base;
+    this.#over = over;
+  }
+
+  get size(): number {
+    return this.#base.size;
+  }
+  get(key: K): V | undefined {
+    return this.#over.get(key) ?? this.#base.get(key);
+  }
+  has(key: K): boolean {
+    return this.#base.has(key);
+  }
+  *entries(): IterableIterator<readonly [K, V]> {
+    for (const [key, value] of this.#base.entries()) yield [key, this.#over.get(key) ?? value];
+  }
+  *values(): IterableIterator<V> {
+    for (const [, value] of this.entries()) yield value;
+  }
+}
+
+/** A view of the state as if these hosts had been changed. Unknown hosts are ignored. */
+function withHosts(db: MasterView, hostIds: Iterable<HostId>, change: Partial<HostRecord>): MasterView {
+  const over = new Map<HostId, HostRecord>();
+  for (const hostId of hostIds) {
+    const host = db.hosts.get(hostId);
+    if (host !== undefined) over.set(hostId, { ...host, ...change });
+  }
+  return { ...db, hosts: new OverlayTable(db.hosts, over) };
 }

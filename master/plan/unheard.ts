@@ -25,8 +25,8 @@ export function answeredReplica(ctx: PlanContext, shard: ShardRecord, member: Me
 }
 
 /**
- * True if the host of this member is silent, and a voter that reports follows it as its leader. A voter gives a leader up
- * after an election timeout, so this also shows a host that cannot be asked.
+ * True if the host of this member is silent, and a voter that reports follows it as its leader. A voter gives a leader
+ * up after an election timeout, so this also shows a host that cannot be asked.
  */
 export function isFollowed(ctx: PlanContext, { shardId }: ShardRecord, { replicaId, hostId }: Member): boolean {
   if (ctx.host(hostId)?.inquiry === undefined) return false;
@@ -46,7 +46,9 @@ export function unheardLeader(ctx: PlanContext, shardId: ShardId): HostId | unde
   return lastLeader(ctx, shardId) ?? newLeader(ctx, shard);
 }
 
-/** The host of a leader that was elected after that host's last report, if the member with the highest term follows it. */
+/**
+ * The host of a leader that was elected after that host's last report, if the member with the highest term follows it.
+ */
 function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostId | undefined {
   const rows = ctx.view.image
     .replicasOf(shardId)

@@ -374,9 +374,9 @@ export abstract class HostCalls {
   /**
    * Adds a witness, which votes and stores no data. Start it on its host with `isWitness` and `join`. A witness cannot
    * become another kind of member, and no other member can become a witness: both changes fail with DL_ERR_REJECTED.
-   * Fails with DL_ERR_UNSAFE if the members that respond would not be a quorum without the witness. A shard with one voter
-   * only needs an answer from the witness's host, and pauses until the witness runs. All hosts of the shard must run
-   * version 0.2 or later.
+   * Fails with DL_ERR_UNSAFE if the members that respond would not be a quorum without the witness. A shard with one
+   * voter only needs an answer from the witness's host, and pauses until the witness runs. All hosts of the shard must
+   * run version 0.2 or later.
    */
   requestAddWitness(
     shardId: ShardId,

@@ -5,8 +5,12 @@
  * Invariant: each start increments the incarnation, and makes it durable before the host sends its first message.
  */
 
+import { execFile } from "node:child_process";
 import * as fs from "node:fs/promises";
+import { readdir, statfs } from "node:fs/promises";
 import * as path from "node:path";
+import { resolve } from "node:path";
+import { promisify } from "node:util";
 import { tryLock } from "fs-native-extensions";
 import type { Env } from "../../shared/env/env.js";
 import { OpError, systemCode, typedDiskError } from "../../shared/errors.js";
@@ -15,7 +19,10 @@ import { createRealFiles } from "../../shared/files/real-files.js";
 import { isError } from "../../shared/kinds.js";
 import { FEATURE_LEVEL, versionOfLevel } from "../../shared/types/features.js";
 import { type DataSetId, type HostId, type Incarnation, isSafeUint, isUuid } from "../../shared/types/ids.js";
-import { writeInPlace } from "./write-in-place.js";
+
+/** `type` in statfs(2). */
+const BTRFS = 0x9123683e;
+const CHATTR_TIMEOUT_MS = 5_000;
 
 /**
  * Identity of a data directory: the host, its deployment, the data set (a new one for each new directory), and the
@@ -244,4 +251,18 @@ function checkExpected(found: IdentityFile, expected: ExpectedIdentity, dataDir:
     const what = `${dataDir} belongs to deployment ${found.deploymentId}, expected ${expected.deploymentId}`;
     throw new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what);
   }
+}
+
+/**
+ * Makes btrfs write files in place, as ext4 does. By default it writes changed blocks to new locations, so overwriting
+ * existing data can fail on a full disk, which would stop the host. The attribute C of a directory turns this off for
+ * new files below it. Only works for an empty directory, because existing files keep their attributes. Failures are
+ * ignored; snapshots.md describes how to check the attribute.
+ */
+async function writeInPlace(directory: string): Promise<void> {
+  if (process.platform !== "linux" || (await statfs(directory)).type !== BTRFS) return;
+  if ((await readdir(directory)).length > 0) return;
+  await promisify(execFile)("chattr", ["+C", resolve(directory)], { timeout: CHATTR_TIMEOUT_MS }).catch(
+    () => undefined,
+  );
 }

@@ -3,16 +3,16 @@
  * (IdentityCheck), and telling other hosts how far this host's log is durable (DurabilityHeartbeat).
  */
 import { MalformedError } from "../../shared/codec/bytes.js";
+import { LIMITS } from "../../shared/limits.js";
 import { expandBytes, isCompressed } from "../../shared/raft/compressed-block.js";
 import { HostMessageType, type Message, MessageType, type WireMessage } from "../../shared/raft/message.js";
 import type { ReplicaId, ShardId, Target, TimeMs } from "../../shared/types/ids.js";
 import { membersOf } from "../../shared/types/membership.js";
-import type { RecoveredReplica } from "../logdb/port.js";
+import type { LogDb, RecoveredReplica } from "../logdb/port.js";
 import { uncompress } from "../rsm/index.js";
-import type { Hello, SnapshotHeader } from "../transport/port.js";
+import type { Hello, SnapshotHeader, Transport } from "../transport/port.js";
 import type { ApplyWatch } from "./apply-watch.js";
 import type { ReplicaPorts } from "./common/ports.js";
-import { DurabilityHeartbeat } from "./durability-heartbeat.js";
 import { HostProbes } from "./identity/host-probes.js";
 import { IdentityCheck } from "./identity/identity-check.js";
 import { PeerDataDirs } from "./identity/peer-data-dirs.js";
@@ -131,5 +131,50 @@ export function isReadable(message: Message): boolean {
   } catch (error) {
     if (error instanceof MalformedError) return false;
     throw error;
+  }
+}
+
+/**
+ * Tells the hosts of all other members how far this host's log is durable, once a second while the host writes.
+ * Acknowledgements reach only the leader of a shard. With these messages the host of every member knows the current
+ * incarnation of the others and roughly what they have acknowledged, so any of them can detect an old copy of a data
+ * directory.
+ */
+class DurabilityHeartbeat {
+  readonly #logDb: LogDb;
+  readonly #transport: Transport;
+  readonly #targets = new Set<Target>();
+  #stale = true;
+  #sentSequence = -1;
+  #nextMs: TimeMs = 0;
+
+  constructor(logDb: LogDb, transport: Transport) {
+    this.#logDb = logDb;
+    this.#transport = transport;
+  }
+
+  /** A replica started or stopped, or a membership changed. */
+  changed(): void {
+    this.#stale = true;
+  }
+
+  tick(nowMs: TimeMs, replicas: Iterable<Replica>): void {
+    if (nowMs < this.#nextMs) return;
+    const sequence = this.#logDb.durableSequence();
+    if (sequence <= this.#sentSequence && !this.#stale) return;
+    if (this.#stale) this.#collect(replicas);
+    this.#stale = false;
+    this.#sentSequence = sequence;
+    this.#nextMs = nowMs + LIMITS.peerBeatMs;
+    for (const target of this.#targets) this.#transport.beat(target);
+    this.#transport.flush();
+  }
+
+  #collect(replicas: Iterable<Replica>): void {
+    this.#targets.clear();
+    for (const { replicaId, raft, working } of replicas) {
+      if (!working) continue;
+      for (const [id, target] of membersOf(raft.membership)) if (id !== replicaId) this.#targets.add(target);
+    }
   }
 }

@@ -31,8 +31,8 @@ export interface LedReplica {
  * the leaders stay: their heartbeats need no disk, and each transfer would only cost an election. If a transfer does
  * not succeed within an election timeout, the leader steps down.
  *
- * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk then,
- * and so does the vote for a successor: the shard would only lose its leader.
+ * A leader also stays while the other members are not a quorum, as with two voters. Every commit needs the slow disk
+ * then, and so does the vote for a successor: the shard would only lose its leader.
  */
 export class SlowDisk {
   readonly #ports: SlowDiskPorts;

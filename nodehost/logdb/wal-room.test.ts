@@ -10,7 +10,7 @@ import { SimDisk } from "../testkit/files/sim-files.js";
 import { hard, logText, makeSnapshot, settle } from "../testkit/logdb/support.js";
 import type { ReplicaKey } from "./port.js";
 import type { WalLogDb } from "./wal-logdb.js";
-import { stepBytes } from "./wal-zeros.js";
+import { stepBytes } from "./wal-segments.js";
 
 const MIB = 1024 * 1024;
 

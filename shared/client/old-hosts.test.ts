@@ -9,7 +9,7 @@ import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { Access, CALLER_KEY } from "../access/index.js";
 import { decodeValue, encodeValue } from "../objects/value.js";
-import { askDeployment } from "./hosts/ask-deployment.js";
+import { askDeployment } from "./hosts/ask-host.js";
 import { HostClient } from "./index.js";
 
 test("a host of version 0.3 tells its deployment, takes forwarded calls in their caller's name, and forwards none", async (t) => {

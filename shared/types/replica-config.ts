@@ -85,9 +85,9 @@ export interface ReplicaConfig {
    */
   readonly promotionMaxLagEntries?: number;
   /**
-   * A leader refuses a membership change if the reachable members would not be a quorum afterwards (DL_ERR_UNSAFE). A new
-   * voter on which the quorum would depend joins as a non-voting member and is promoted when it has caught up. Default
-   * true.
+   * A leader refuses a membership change if the reachable members would not be a quorum afterwards (DL_ERR_UNSAFE). A
+   * new voter on which the quorum would depend joins as a non-voting member and is promoted when it has caught up.
+   * Default true.
    */
   readonly strictReconfig?: boolean;
   /**

@@ -4,11 +4,13 @@
  */
 
 import type { DrainProgress, HostOrderOptions, MasterClient, ShardHold } from "../../../shared/client/index.js";
+import { bytesText } from "../../../shared/codec/size-text.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Call } from "../common/call.js";
 import { EXIT } from "../common/failure.js";
 import { ageText, type Output, UNTIL_DONE } from "../common/output.js";
 import {
+  bandwidthOf,
   count,
   countIfGiven,
   durationOf,
@@ -17,6 +19,7 @@ import {
   type MemberFlags,
   membersOfFlags,
 } from "../common/words.js";
+import { waitForOperation } from "./show.js";
 
 export interface OrderFlags {
   readonly reason?: string;
@@ -263,4 +266,80 @@ export async function adoptShard({ output, admin }: Call, word: string, flags: A
   const dryRun = flags.dryRun === true;
   const { adopted, plan } = await admin.adoptShard(shardId, { name: flags.name ?? "", ...orderOf(flags) });
   await tell(output, { shardId, adopted, dryRun, plan });
+}
+
+export interface MoveFlags extends OrderFlags {
+  readonly from: string;
+  readonly to: string;
+}
+
+/** With --wait the exit code is 1 unless the move was done. */
+export async function moveReplica(
+  { output, admin }: Call,
+  word: string,
+  flags: MoveFlags,
+): Promise<number | undefined> {
+  const dryRun = flags.dryRun === true;
+  const options = { from: flags.from, to: flags.to, force: flags.force === true, ...orderOf(flags) };
+  const { shardId, replicaId, operationId, plan } = await admin.detailed.moveReplica(word, options);
+  await tell(output, { shardId, replicaId, operationId, dryRun, plan });
+  if (dryRun || operationId === 0) return undefined;
+  if (flags.wait === true) return await waitForOperation(output, admin, String(operationId));
+  output.note(`drumline op wait ${operationId} waits for its end`);
+  return undefined;
+}
+
+export interface LeadFlags extends OrderFlags {
+  readonly on: string;
+}
+
+/** Waits until the replica leads, for --timeout at most. */
+export async function moveLeader({ output, admin, timeoutMs }: Call, word: string, flags: LeadFlags): Promise<void> {
+  const endMs = performance.now() + timeoutMs;
+  const { plan, ...moved } = await admin.detailed.moveLeader(word, flags.on, {
+    ...orderOf(flags),
+    ...UNTIL_DONE,
+    onProgress({ shardId, replicaId }) {
+      const what = `replica ${replicaId} does not lead yet; drumline plan --shard ${shardId} says why`;
+      if (performance.now() > endMs) throw new OpError("DL_ERR_TIMEOUT", what);
+    },
+  });
+  await tell(output, { ...moved, dryRun: flags.dryRun === true, plan });
+}
+
+export interface LimitFlags extends OrderFlags {
+  readonly copies?: string;
+  readonly copiesPerHost?: string;
+  readonly restartsPerHost?: string;
+  readonly requestsPerHost?: string;
+  readonly snapshotBandwidth?: string;
+  readonly reset?: boolean;
+}
+
+/** `drumline scheduler limits`: shows or changes the masters' limits of concurrent work and snapshot bandwidth. */
+export async function changeLimits({ output, admin }: Call, flags: LimitFlags): Promise<void> {
+  const { snapshotBandwidth } = flags;
+  const limits = {
+    copies: countIfGiven("copies", flags.copies),
+    copiesPerHost: countIfGiven("copies-per-host", flags.copiesPerHost),
+    restartsPerHost: countIfGiven("restarts-per-host", flags.restartsPerHost),
+    requestsPerHost: countIfGiven("requests-per-host", flags.requestsPerHost),
+    snapshotBytesPerSecond:
+      snapshotBandwidth === undefined ? undefined : bandwidthOf("snapshot-bandwidth", snapshotBandwidth),
+  };
+  const now = await admin.setLimits(given(limits), { reset: flags.reset === true, ...orderOf(flags) });
+  const { copies, copiesPerHost, restartsPerHost, requestsPerHost, snapshotBytesPerSecond: rate } = now;
+  if (output.json) {
+    output.object(now);
+    return;
+  }
+  output.table(
+    ["AT A TIME", "IN ALL", "PER HOST"],
+    [
+      ["copies of replicas", copies, copiesPerHost],
+      ["restarts", "", restartsPerHost],
+      ["requests", "", requestsPerHost],
+      ["snapshot bandwidth", "", rate === 0 ? "its own setting" : `${bytesText(rate)}/s`],
+    ],
+  );
 }

@@ -1,6 +1,8 @@
-/** `status`, `host list`, `op list` and `events`: print the state of the deployment as tables or JSON. */
+/** `status`, `host list`, `op list`, `events` and `plan`: print the state of the deployment as tables or JSON. */
 
+import type { Access } from "../../../shared/access/index.js";
 import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
+import { HostClient } from "../../../shared/client/index.js";
 import { pick } from "../../../shared/codec/pick.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Call } from "../common/call.js";
@@ -11,7 +13,9 @@ import { byMachine, MACHINE_COLUMNS, machineRows } from "../common/machines.js";
 import { ageText, type Output, stateCell, UNTIL_DONE } from "../common/output.js";
 import { showProtection } from "../common/protection.js";
 import { given } from "../common/words.js";
-import { askVersions } from "./host-versions.js";
+
+const VERSION_TIMEOUT_MS = 2_000;
+const VERSIONS_AT_ONCE = 16;
 
 export async function showStatus(output: Output, admin: MasterClient): Promise<void> {
   const status = await admin.detailed.status();
@@ -246,4 +250,75 @@ export async function showEvents(
       output.named(e.text),
     ]),
   );
+}
+
+interface HostRow {
+  readonly state: string;
+  readonly apiAddress: string;
+  readonly version: string;
+  readonly featureLevel: number;
+}
+
+/**
+ * Asks the hosts for their versions if the masters do not report them. Masters of version 0.1 do not, and they are
+ * upgraded after the hosts. Returns the same rows in the same order. A host that does not answer stays without a
+ * version.
+ */
+async function askVersions<Row extends HostRow>(rows: readonly Row[], access: Access): Promise<Row[]> {
+  const answers = [...rows];
+  const open = answers.entries();
+  const worker = async (): Promise<void> => {
+    for (const [i, row] of open)
+      if (row.version === "" && row.state === "up") answers[i] = await askVersion(row, access);
+  };
+  await Promise.all(Array.from({ length: VERSIONS_AT_ONCE }, worker));
+  return answers;
+}
+
+async function askVersion<Row extends HostRow>(row: Row, access: Access): Promise<Row> {
+  const client = new HostClient(row.apiAddress, access);
+  try {
+    const { version, featureLevel } = await client.info({ timeoutMs: VERSION_TIMEOUT_MS });
+    return { ...row, version, featureLevel };
+  } catch {
+    return row;
+  } finally {
+    client.close();
+  }
+}
+
+export interface PlanFlags {
+  readonly dryRun?: boolean;
+  readonly shard?: string;
+}
+
+/** `plan`: prints the planned actions, those that are not planned, and the reasons. */
+export async function showPlan(output: Output, admin: MasterClient, flags: PlanFlags): Promise<void> {
+  const plan = await admin.plan({ dryRun: flags.dryRun === true, ...given({ shard: flags.shard }) });
+  if (output.json) {
+    output.object(plan);
+    return;
+  }
+  await output.learnNames(plan);
+  const { actions, notDone, shards, healthyShards } = plan;
+  for (const { text } of notDone.filter((r) => r.shardId === 0)) output.line(output.named(text));
+  output.line(`${healthyShards} shards are healthy, ${shards.length} have something to tell`);
+  if (shards.length > 0) {
+    output.line("");
+    output.table(
+      ["SHARD", "STATE", "MARGIN", "IS DONE", "IS NOT DONE, AND WHY"],
+      shards.map((s) => [s.shardId, stateCell(s.health), s.margin, ...[s.doing || "-", s.waiting].map(output.named)]),
+    );
+  }
+  if (actions.length > 0) {
+    output.line("");
+    output.table(
+      ["ACTION", "SHARD", "HOST", "WHY"],
+      actions.map((a) => [
+        a.kind,
+        a.shardId === 0 ? "-" : a.shardId,
+        ...[a.hostId || "masters", a.reason].map(output.named),
+      ]),
+    );
+  }
 }

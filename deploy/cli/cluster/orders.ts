@@ -5,24 +5,24 @@
  * Invariants: an order may be interrupted anywhere and repeated. A directory is closed to `open` before its master
  * moves. Only the first master of the list can hold an order, so one list never founds two deployments.
  */
-import { existsSync } from "node:fs";
+import { existsSync, realpathSync, renameSync, rmSync, statSync, writeFileSync } from "node:fs";
+import { parseDocument } from "yaml";
 import { readIdentity, shrinkToSurvivors } from "../../../nodehost/index.js";
 import { hostPortText, parseHostPort, parseMasterList, splitList } from "../../../shared/codec/host-port.js";
 import { type LoadedConfig, loadConfig, newDeploymentId } from "../../../shared/config/index.js";
 import { createRealEnv } from "../../../shared/env/real-env.js";
-import { isOpError, OpError } from "../../../shared/errors.js";
+import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { createRealFiles } from "../../../shared/files/real-files.js";
 import { MASTER_SHARD } from "../../../shared/types/ids.js";
 import { type Membership, membersOf } from "../../../shared/types/membership.js";
 import { lockServeDirectory, readServeFile, servePaths, writeServeFile } from "../../server/directory.js";
-import { configFileKeys, readConfigFile } from "../common/config-file.js";
+import { configFileKeys, DEFAULT_CONFIG_FILE, readConfigFile } from "../common/config-file.js";
 import { escaped, shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { type Resolve, resolveName } from "../process/own-name.js";
 import { checkGrowth } from "./growth-checks.js";
 import { type Growth, readGrowth, writeGrowth } from "./growth-file.js";
 import { checkMachines, machineOf, VOTERS } from "./machines.js";
-import { type SharedSettings, withSettingsFile } from "./settings-file.js";
 
 const MASTER_PORT = 7400;
 const MASTERS_MAX = 7;
@@ -205,4 +205,52 @@ function checkAlone(membership: Membership, data: string): void {
 
 function refusal(what: string): OpError {
   return new OpError("DL_ERR_INVALID_CONFIG", what);
+}
+
+const FILE_HEADER = " One Drumline deployment. Give every machine this file; never make a second one for it.";
+/** Not readable for others, because NATS URLs may contain a password. */
+const NEW_FILE_MODE = 0o600;
+
+/** The settings that an order writes. */
+interface SharedSettings {
+  readonly deploymentId?: number;
+  readonly masters?: readonly string[];
+  readonly nats?: readonly string[];
+  readonly tlsDir?: string;
+}
+
+/**
+ * Adds the settings that all machines share to `drumline.yaml`, and keeps whatever else the file says. Runs `work` only
+ * if the file can be written, and changes the file only if `work` succeeds. Resolves to its path, or to undefined if
+ * there is nothing to add. Rejects with DL_ERR_INVALID_CONFIG, and with the errors of `work`.
+ */
+async function withSettingsFile(
+  configPath: string | undefined,
+  settings: SharedSettings,
+  work: () => Promise<void>,
+): Promise<string | undefined> {
+  if (Object.keys(settings).length === 0) {
+    await work();
+    return undefined;
+  }
+  const file = configPath === undefined || existsSync(configPath) ? readConfigFile(configPath) : undefined;
+  const path = file?.path ?? configPath ?? DEFAULT_CONFIG_FILE;
+  const document = parseDocument(file?.text ?? "", { schema: "failsafe" });
+  if (file === undefined) document.commentBefore = FILE_HEADER;
+  for (const [key, value] of Object.entries(settings)) document.set(key, Array.isArray(value) ? value : String(value));
+  const target = file === undefined ? path : realpathSync(path);
+  const temporary = `${target}.new`;
+  try {
+    const mode = file === undefined ? NEW_FILE_MODE : statSync(target).mode;
+    writeFileSync(temporary, document.toString(), { mode, flush: true });
+  } catch (error) {
+    throw new OpError("DL_ERR_INVALID_CONFIG", `cannot write ${path}: ${errorText(error)}`);
+  }
+  try {
+    await work();
+    renameSync(temporary, target);
+  } finally {
+    rmSync(temporary, { force: true });
+  }
+  return path;
 }

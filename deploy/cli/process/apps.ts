@@ -1,17 +1,20 @@
 /** Loads the apps of a NodeHost process: built-in ones by name, others by the path of their module. */
 
 import { existsSync } from "node:fs";
-import { resolve } from "node:path";
+import { parse, resolve } from "node:path";
 import { setImmediate as yieldToLoop } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
-import type { App } from "../../../nodehost/index.js";
-import { isObjectApp, isObjectDefinition } from "../../../nodehost/objects.js";
+import type { App, OnDiskStateMachineFactory } from "../../../nodehost/index.js";
+import { isObjectApp, isObjectDefinition, objectApp } from "../../../nodehost/objects.js";
 import { errorText, OpError } from "../../../shared/errors.js";
+import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
+import { CREATE_ON_DISK } from "../../../shared/types/storage.js";
 import { AS_MAIN, MAIN } from "../../server/names.js";
-import { objectAppOf, withOwnObjects } from "./object-module.js";
 import { isTypeScript } from "./project-files.js";
 import { isOwnFrame } from "./stray-errors.js";
+
+const APP_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 
 const NEEDS_COMPILER = ["ERR_UNKNOWN_FILE_EXTENSION", "ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX"];
 /** Rejects with DL_ERR_APP_UNKNOWN or DL_ERR_APP_INVALID. */
@@ -88,4 +91,45 @@ function whyNotLoaded(error: unknown): string {
   const frames = lines.filter((line) => !isOwnFrame(line) && !line.includes("/node_modules/"));
   const [, place] = /^\s+at (?:.*? \()?((?:file:\/\/)?\/.*:\d+:\d+)\)?$/m.exec(frames.join("\n")) ?? [];
   return place === undefined ? errorText(error) : `${errorText(error)} (${place})`;
+}
+
+/**
+ * The app of a module that exports definitions made by `defineObject`; undefined if it exports none. The app has the
+ * name that the module exports as `app`, or else that of the file. Throws DL_ERR_APP_INVALID.
+ */
+function objectAppOf(namespace: object, path: string, named?: string): App | undefined {
+  const definitions = Object.values(namespace).filter(isObjectDefinition);
+  if (definitions.length === 0) return undefined;
+  const name = named ?? parse(path).name;
+  if (!APP_NAME.test(name)) {
+    const source =
+      named === undefined ? "the app gets the name of the file" : `export "app" is ${JSON.stringify(named)}`;
+    const what = `${path}: ${source}, expected 1 to 64 letters, digits, ".", "_" or "-"`;
+    throw new OpError("DL_ERR_APP_INVALID", what);
+  }
+  return objectApp(name, [...new Set(definitions)]);
+}
+
+/**
+ * A module may export an app that `objectApp` of another copy of the package has made. The host can run only its own
+ * state machine of objects, so it makes one with the same definitions. `exported` is the app as the module has it.
+ */
+function withOwnObjects(app: App, exported: unknown): App {
+  const marks = HOLDS_OBJECTS in Object(exported) && { [HOLDS_OBJECTS]: true };
+  if (app.kind !== "concurrent") return { ...app, ...marks };
+  let own: App | undefined;
+  const ownFor = (machine: object): App | undefined => {
+    if (!(HOLDS_OBJECTS in machine && "definitions" in machine)) return undefined;
+    const { cacheBytes } = Object(Object(exported)[CREATE_ON_DISK]);
+    own ??= objectApp(app.name, [...Object(machine.definitions).values()], { cacheBytes });
+    return own;
+  };
+  const create: typeof app.create = async (shardId, replicaId) => {
+    const machine = await app.create(shardId, replicaId);
+    const objects = ownFor(machine);
+    return objects?.kind === "concurrent" ? await objects.create(shardId, replicaId) : machine;
+  };
+  const onDisk: OnDiskStateMachineFactory = async (shardId, replicaId, place) =>
+    await Object(ownFor(await app.create(shardId, replicaId)))[CREATE_ON_DISK](shardId, replicaId, place);
+  return { ...app, create, ...marks, ...(marks && { [CREATE_ON_DISK]: onDisk }) };
 }

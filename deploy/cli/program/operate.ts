@@ -1,21 +1,25 @@
 /** Definitions of the commands that query or change a running deployment. Other files implement them. */
 import type { Command } from "commander";
-import { changeLimits, type LimitFlags } from "../admin/limits.js";
-import { type LeadFlags, type MoveFlags, moveLeader, moveReplica } from "../admin/moves.js";
 import {
   type AdoptFlags,
   acknowledge,
   adoptShard,
   type ChangeFlags,
   cancelOperation,
+  changeLimits,
   changeShard,
   deleteShard,
   drainHosts,
   type HoldFlags,
   type HostFlags,
   holdShard,
+  type LeadFlags,
+  type LimitFlags,
   type MaintenanceFlags,
+  type MoveFlags,
   maintainHosts,
+  moveLeader,
+  moveReplica,
   type OrderFlags,
   releaseShard,
   removeHosts,
@@ -28,14 +32,15 @@ import { changeDefaults, type DefaultsFlags, withMemberFlags } from "../admin/sh
 import {
   type HostListFlags,
   type OperationFlags,
+  type PlanFlags,
   showEvents,
   showHosts,
   showOperation,
   showOperations,
+  showPlan,
   showStatus,
   waitForOperation,
 } from "../admin/show.js";
-import { type PlanFlags, showPlan } from "../admin/show-plan.js";
 import type { Run } from "../common/call.js";
 import { idOf } from "../common/words.js";
 import { addBackupVerbs } from "./backup.js";

@@ -1,16 +1,28 @@
 /** `drumline serve` on one machine: what `open` runs, as a process of its own with signals, a log and ports. */
 import { isObjectApp } from "../../../nodehost/objects.js";
+import type { LoadedConfig } from "../../../shared/config/index.js";
+import type { ObjectStorage } from "../../../shared/types/storage.js";
 import { readServeFile } from "../../server/directory.js";
 import { asMain, MAIN } from "../../server/names.js";
 import { SINGLE_DEFAULTS, SINGLE_KEYS } from "../../server/settings.js";
 import { type Single, startSingle } from "../../server/single.js";
 import { shellWord } from "../common/escape.js";
+import type { Output } from "../common/output.js";
 import { loadApps } from "../process/apps.js";
 import { loggerOf } from "../process/logger.js";
 import { hiddenLoopback, loopbackText } from "../process/own-name.js";
 import { ProcessLife } from "../process/process-life.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";
-import type { Serving } from "./serving.js";
+
+/** The module and the checked settings of `drumline serve`, on one machine or on several. */
+interface Serving {
+  readonly output: Output;
+  /** Path of the module of objects. */
+  readonly module: string | undefined;
+  readonly shards: number | undefined;
+  readonly storage: ObjectStorage | undefined;
+  readonly config: LoadedConfig<"serve">;
+}
 
 const USED: ReadonlySet<string> = new Set([...SINGLE_KEYS, "apps", "logLevel", "shutdownTimeout", "tlsDir"]);
 

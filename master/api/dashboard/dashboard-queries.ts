@@ -15,6 +15,7 @@
  *   events                                     the latest events
  */
 import { OpError } from "../../../shared/errors.js";
+import type { PlanView } from "../../plan/index.js";
 import { inSlices, type Sliced } from "../../views/time-slices.js";
 import { eventList } from "../../views/views.js";
 import { hostLook, hostPage } from "./dashboard-hosts.js";
@@ -22,7 +23,6 @@ import { keyspaceLook } from "./dashboard-keyspaces.js";
 import { loadLook } from "./dashboard-load.js";
 import { operationLook } from "./dashboard-operations.js";
 import { headOf, type Looking, overview } from "./dashboard-overview.js";
-import { settingsLook } from "./dashboard-settings.js";
 import { shardLook, shardPage } from "./dashboard-shards.js";
 import { wholeNumber } from "./query-params.js";
 
@@ -93,4 +93,28 @@ function* namesIn({ view }: Looking, json: string): Sliced<Record<string, string
     if (count % NAMES_PER_SLICE === 0) yield;
   }
   return names;
+}
+
+interface Setting {
+  readonly text: string;
+  readonly value: number;
+  readonly unit: "" | "ms";
+}
+
+/** Dashboard query about the limits and times that the masters use for repair and balancing at the moment. */
+function settingsLook({ db, config }: PlanView): readonly Setting[] {
+  const { repairsMax, repairsPerHostMax } = db.limits;
+  const { movesMax, movesPerHostMax, transfersMax, calmMs, coolMs, timing } = config;
+  const count = (text: string, value: number): Setting => ({ text, value, unit: "" });
+  const time = (text: string, value: number): Setting => ({ text, value, unit: "ms" });
+  return [
+    time("Hosts report every", timing.reportIntervalMs),
+    count("Concurrent repairs", repairsMax),
+    count("Concurrent repairs to one host", repairsPerHostMax),
+    count("Concurrent balancing moves", movesMax),
+    count("Concurrent moves from or to one host", movesPerHostMax),
+    count("Concurrent leader transfers", transfersMax),
+    time("Balancing begins after hosts have been healthy for", calmMs),
+    time("Time between two moves of a shard", coolMs),
+  ];
 }

@@ -3,17 +3,18 @@
  * remembers the latest ones in memory; what lasts is in their directories, and in shard 0 (backup-results.ts).
  */
 import * as path from "node:path";
+import type { Logger } from "../../../shared/env/env.js";
 import { errorText, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { MASTER_SERVICE } from "../../../shared/wire/index.js";
 import type { BackupHistory, BackupRecord } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
+import type { MasterState } from "../members/master-members.js";
 import type { MasterPeers } from "../members/master-peers.js";
 import { type BackupContext, type BackupOptions, type BackupResult, runBackup } from "./backup.js";
-import { runsElsewhere } from "./backup-elsewhere.js";
 import { BackupHosts } from "./backup-hosts.js";
 import { BackupResults } from "./backup-results.js";
-import { runName } from "./backup-runs.js";
+import { isRunName, runName, type StoredRun } from "./backup-runs.js";
 import { type BackupTarget, directoryTarget } from "./backup-targets.js";
 import { resumeShards } from "./keyspace-cut.js";
 
@@ -195,4 +196,29 @@ function textOf({ failed, entries, warnings }: BackupResult): { readonly text: s
   const note = bad === undefined ? warnings[0] : `shard ${bad.shardId}: ${bad.error}`;
   const counts = `${entries.length - failed} of ${entries.length} shards`;
   return note === undefined ? { text: counts, isClean: true } : { text: `${counts}; ${note}` };
+}
+
+/**
+ * The backups in the `backupDir` of the other masters, for retention. Each master collects backups while it leads, so
+ * the newest ones may be anywhere. A master that does not answer keeps its backups, and they do not count.
+ */
+async function runsElsewhere(peers: MasterPeers, logger: Logger): Promise<StoredRun[]> {
+  const warn = ({ replicaId }: MasterState, error: unknown): void =>
+    logger.warn({ master: replicaId, error: errorText(error) }, "old backups stay on a master until the next backup");
+  const remove = async (master: MasterState, id: string): Promise<boolean> => {
+    const { reply, error } = await peers.ask(master, MASTER_SERVICE.removeOwnBackup, { id });
+    if (reply === undefined) warn(master, error);
+    return reply !== undefined;
+  };
+  const runs: StoredRun[] = [];
+  for (const { master, reply, error } of await Promise.all(peers.askEach(MASTER_SERVICE.listOwnBackups, {}))) {
+    if (reply === undefined) warn(master, error);
+    for (const { directory, mastersOnly, state } of reply?.backups ?? []) {
+      const name = path.basename(directory ?? "");
+      if (path.dirname(directory ?? "") !== reply?.base || !isRunName(name) || state === "running") continue;
+      const kind = { mastersOnly: mastersOnly === true, complete: state === "complete" };
+      runs.push({ name, ...kind, remove: () => remove(master, name) });
+    }
+  }
+  return runs;
 }

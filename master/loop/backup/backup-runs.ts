@@ -1,8 +1,9 @@
 /**
  * The runs in a backup directory: their names, their manifests, and the removal of old ones.
  *
- * Invariant: a run is removed only if enough newer runs can take its place. A run of shard 0 alone never takes the place
- * of one with other shards. An incomplete run only takes the place of an incomplete one, and only for its own shards.
+ * Invariant: a run is removed only if enough newer runs can take its place. A run of shard 0 alone never takes the
+ * place of one with other shards. An incomplete run only takes the place of an incomplete one, and only for its own
+ * shards.
  */
 import * as path from "node:path";
 import { type Files, readWhole } from "../../../shared/files/port.js";

@@ -5,13 +5,21 @@
  *
  * A replacement never weakens the shard: add as non-voting → join → catch up → promote and remove the old one, in the
  * order that replacement.ts explains. A non-voting member that a canceled operation left behind is reused, so that its
- * data is not copied again. A lost voter is replaced by another non-voting member if possible (stand-in.ts).
+ * data is not copied again. A lost voter is replaced by another non-voting member if possible (`standIn`).
  */
 import type { HostId, ReplicaId } from "../../../shared/types/ids.js";
 import type { Role } from "../../../shared/types/membership.js";
 import type { OperationKind, OperationStep, ReplicaPlace, StepKind } from "../../db/index.js";
 import type { PlanContext } from "../context.js";
-import { crowdingOf, type Placement, type PlacementRequest, placeReplica } from "../placement/placement.js";
+import {
+  compareRanks,
+  crowdingOf,
+  type Placement,
+  type PlacementRequest,
+  placeReplica,
+  spreadCost,
+  whyUnfit,
+} from "../placement/placement.js";
 import { hostsHolding, type MemberFacts, type ShardFacts } from "../shard-status.js";
 import { retryDelayMs } from "./host-requests.js";
 import type { WantedOperation } from "./operation-outcome.js";
@@ -19,7 +27,6 @@ import { isLedByDiverged } from "./quarantine.js";
 import { guardStep } from "./quorum-guard.js";
 import { lostVoting, promotionRaisesQuorum } from "./replacement.js";
 import { restartInPlace } from "./stalled.js";
-import { standIn } from "./stand-in.js";
 
 export type Decision =
   | { readonly wantedOperation: WantedOperation }
@@ -113,8 +120,8 @@ function describe(m: MemberFacts): string {
 }
 
 /**
- * The best extra voter to remove: not live, then stalled or slow, then not the leader, then the one whose removal improves the spread most,
- * then the one on the host with the most replicas, then the oldest.
+ * The best extra voter to remove: not live, then stalled or slow, then not the leader, then the one whose removal
+ * improves the spread most, then the one on the host with the most replicas, then the oldest.
  */
 function extraVoter(ctx: PlanContext, facts: ShardFacts): MemberFacts | undefined {
   const rank = (m: MemberFacts): readonly number[] => {
@@ -245,4 +252,48 @@ function step(kind: StepKind, place: ReplicaPlace): OperationStep {
 function placeOf(facts: ShardFacts, m: { readonly replicaId: ReplicaId; readonly hostId: HostId }): ReplicaPlace {
   const dataSetId = facts.shard.dataSets.get(m.replicaId) ?? "";
   return { replicaId: m.replicaId, hostId: m.hostId, dataSetId };
+}
+
+type Placed = Pick<MemberFacts, "hostId">;
+
+/**
+ * Chooses a non-voting member that takes the place of a lost voter. It has the data already, so the shard is at full
+ * strength within seconds. The non-voting member is replaced afterwards.
+ *
+ * Invariant: the placement rules for voters hold afterwards as before. Members of a group (`replica:…`) are never
+ * chosen, because their hosts were selected for another purpose. Nor is a member chosen while a free host would spread
+ * the voters better: its successor could take that host, and no voter could move there any more. Of the others, the one
+ * is chosen that shares the fewest failure domains with the remaining voters; undefined = none may vote.
+ */
+function standIn(ctx: PlanContext, facts: ShardFacts, lost: MemberFacts): MemberFacts | undefined {
+  const { spec } = facts.shard;
+  if (ctx.rules(spec).groups.length > 0) return undefined;
+  const staying = [...facts.voters, ...facts.witnesses].filter((m) => m !== lost && !m.lost).map((m) => m.hostId);
+  const request = { spec, role: "voter", staying } as const;
+  const costOf = ({ hostId }: Placed): readonly number[] => spreadCost(ctx, request, hostId);
+  const best = facts.nonVotings
+    .filter((m) => isUsable(ctx, facts, m) && fitsRules(ctx, m, request))
+    .sort((a, b) => compareRanks(costOf(a), costOf(b)) || b.match - a.match || a.replicaId - b.replicaId)[0];
+  if (best === undefined) return undefined;
+  const isFree = ({ hostId }: Placed): boolean =>
+    ctx.host(hostId)?.state === "Up" &&
+    ctx.whySheds(hostId) === undefined &&
+    !facts.members.some((m) => m.hostId === hostId);
+  const cost = costOf(best);
+  const hasBetter = ctx.hosts.some(
+    (host) => isFree(host) && compareRanks(costOf(host), cost) < 0 && fitsRules(ctx, host, request),
+  );
+  return hasBetter ? undefined : best;
+}
+
+function isUsable(ctx: PlanContext, { shard }: ShardFacts, { hostId, replicaId, live }: MemberFacts): boolean {
+  const dataSetId = shard.dataSets.get(replicaId);
+  return live && dataSetId !== undefined && ctx.steadyDataSet(hostId) === dataSetId && ctx.host(hostId)?.state === "Up";
+}
+
+function fitsRules(ctx: PlanContext, { hostId }: Placed, request: Parameters<typeof whyUnfit>[2]): boolean {
+  const host = ctx.view.db.hosts.get(hostId);
+  const { region } = request.spec;
+  if (host === undefined || (region !== "" && host.region !== region)) return false;
+  return whyUnfit(ctx, host, request) === undefined;
 }

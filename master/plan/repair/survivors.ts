@@ -4,11 +4,11 @@
  * rules.
  *
  * The survivor whose last entry has the highest (term, index) holds every committed entry that any survivor holds, as
- * in a Raft election. The applied index is not a criterion: a follower may have acknowledged a write without knowing that
- * it was committed.
+ * in a Raft election. The applied index is not a criterion: a follower may have acknowledged a write without knowing
+ * that it was committed.
  *
- * Invariant: no member counts as lost before its silent host was asked, nor while it is known to run, unless the operator
- * gives up its host by name. It may have writes that no survivor has, and acknowledge more.
+ * Invariant: no member counts as lost before its silent host was asked, nor while it is known to run, unless the
+ * operator gives up its host by name. It may have writes that no survivor has, and acknowledge more.
  */
 import type { ErrorCode } from "../../../shared/errors.js";
 import type { LogEnd } from "../../../shared/types/control.js";

@@ -1,7 +1,7 @@
 /** Progress of a copy: bytes that have been taken, and the speed since it began or was resumed. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
-import { CopyMeter } from "./copy-meter.js";
+import { CopyMeter } from "./snapshot-outbox.js";
 
 test("counts from where the transfer goes on, and only what was taken", async () => {
   let nowMs = 0;

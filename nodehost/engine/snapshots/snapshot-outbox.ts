@@ -4,6 +4,8 @@
  * PIN_ELECTION_TIMEOUTS after its end, the log keeps the entries after the snapshot. Otherwise the receiver would need
  * another snapshot at once.
  */
+
+import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import { type SnapshotMeta, witnessSnapshot } from "../../../shared/raft/message.js";
 import type { CopyProgress } from "../../../shared/types/control.js";
@@ -15,7 +17,6 @@ import type { ReplicaStateMachine, SnapshotStream } from "../../rsm/types.js";
 import type { SnapshotRange } from "../../transport/port.js";
 import type { FullReplicaConfig } from "../common/config.js";
 import type { ReplicaPorts } from "../common/ports.js";
-import { CopyMeter } from "./copy-meter.js";
 
 const PIN_ELECTION_TIMEOUTS = 20;
 /** Longest pause after a receiver had no room, in election timeouts. It also delays the receiver's recovery. */
@@ -210,5 +211,37 @@ export class SnapshotOutbox {
     if (!working) return;
     raft.snapshotSent(to, index, ok);
     this.#replica.ready();
+  }
+}
+
+/** Measures how far a snapshot has been sent, and how fast. Costs one addition per chunk. */
+export class CopyMeter {
+  readonly #now: Env["now"];
+  #sentBytes = 0;
+  /** A transfer that broke off goes on from this position. */
+  #firstByte = 0;
+  #beganMs: TimeMs;
+
+  constructor(now: Env["now"]) {
+    this.#now = now;
+    this.#beganMs = now();
+  }
+
+  /** Yields `chunks` and counts their bytes. `position` is the offset of the first chunk in the snapshot. */
+  async *count(chunks: AsyncIterable<Uint8Array>, position = 0): AsyncGenerator<Uint8Array> {
+    this.#firstByte = position;
+    this.#sentBytes = position;
+    this.#beganMs = this.#now();
+    for await (const chunk of chunks) {
+      yield chunk;
+      this.#sentBytes += chunk.length;
+    }
+  }
+
+  /** `totalBytes`: size of the snapshot, 0 if unknown. */
+  progress(totalBytes: number): CopyProgress {
+    const seconds = Math.max(1, this.#now() - this.#beganMs) / 1_000;
+    const bytesPerSecond = Math.round((this.#sentBytes - this.#firstByte) / seconds);
+    return { sentBytes: this.#sentBytes, totalBytes, bytesPerSecond };
   }
 }

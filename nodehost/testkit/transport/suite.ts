@@ -7,7 +7,6 @@ import { MessageType, type WireMessage } from "../../../shared/raft/message.js";
 import { codeIs, numbered, numberOf, sampleBlock, sampleMessages } from "./suite-kit.js";
 import { registerPulseTests } from "./suite-pulse.js";
 import { registerSnapshotTests } from "./suite-snapshot.js";
-import { registerVersionTests } from "./suite-versions.js";
 import { Cluster, type ClusterTest, type TransportHarness } from "./test-cluster.js";
 
 /** Registers the tests that every Transport must pass. */
@@ -275,5 +274,30 @@ function registerBadPeerTests(clusterTest: ClusterTest): void {
     await b.recorder.until(() => b.recorder.received.length === 11 && b.transport.stats().malformedFrames === 10);
     assert.deepEqual(b.recorder.numbers, [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11]);
     assert.equal(a.recorder.unreachable.length, 0);
+  });
+}
+
+/** Tests of hosts with different wire versions that every transport must pass. */
+function registerVersionTests(clusterTest: ClusterTest): void {
+  for (const version of [1, 3]) {
+    clusterTest(`a host that only speaks wire version ${version} is refused, typed on both sides`, async (c) => {
+      const a = await c.host({ host: 1 });
+      const b = await c.host({ host: 2, wireVersions: [version, version] });
+      c.send(a, b.hostId, numbered(1));
+      await a.recorder.until(() => a.recorder.refused.length === 1);
+      await b.recorder.until(() => b.recorder.refused.length === 1);
+      assert.equal(a.recorder.refused[0]?.code, "DL_ERR_VERSION");
+      assert.equal(b.recorder.refused[0]?.code, "DL_ERR_VERSION");
+      assert.equal(b.recorder.received.length, 0);
+    });
+  }
+
+  clusterTest("a host that also speaks other wire versions is accepted", async (c) => {
+    const a = await c.host({ host: 1 });
+    const b = await c.host({ host: 2, wireVersions: [1, 3] });
+    c.send(a, b.hostId, numbered(1));
+    c.send(b, a.hostId, numbered(2));
+    await b.recorder.until(() => b.recorder.numbers.includes(1));
+    await a.recorder.until(() => a.recorder.numbers.includes(2));
   });
 }

@@ -1,9 +1,11 @@
-/** Asks a host which replicas it runs, directly or through another host. Each question has its own connection. */
+/** Asks a host which deployment it belongs to, and which replicas it runs. Each question has its own connection. */
 import { type Access, GrpcClient } from "../../access/index.js";
 import { isOpError, OpError } from "../../errors.js";
 import { type HostAnswer, hostAnswerOf } from "../../types/host-answer.js";
 import type { HostId } from "../../types/ids.js";
 import { callUnary, NODE_HOST_SERVICE, nodeHostInfoFromWire } from "../../wire/index.js";
+import { CONNECT_MS, Connection } from "./connection.js";
+import { HostLink } from "./host-link.js";
 
 /** A machine that is off does not refuse connections, so each question about one takes this long. */
 export const ASK_MS = 3_000;
@@ -18,8 +20,8 @@ export interface HostQuestion {
 }
 
 /**
- * The caller must compare the ids in the answer, because another host may have the address by now. A host before version
- * 0.4 answers for itself, but rejects a question about another one with DL_ERR_NOT_IMPLEMENTED.
+ * The caller must compare the ids in the answer, because another host may have the address by now. A host before
+ * version 0.4 answers for itself, but rejects a question about another one with DL_ERR_NOT_IMPLEMENTED.
  */
 export async function askHost(access: Access, { apiAddress, about, signal }: HostQuestion): Promise<HostAnswer> {
   if (apiAddress === "") throw new OpError("DL_ERR_UNREACHABLE", "the host has no API port");
@@ -37,5 +39,32 @@ export async function askHost(access: Access, { apiAddress, about, signal }: Hos
     return hostAnswerOf(nodeHostInfoFromWire(info));
   } finally {
     client.close();
+  }
+}
+
+/**
+ * Asks the host at an address which deployment it belongs to. Resolves to 0 if the host names none. Rejects with an
+ * OpError if it does not answer.
+ */
+export async function askDeployment(address: string, access: Access, signal: AbortSignal): Promise<number> {
+  const link = new HostLink(new Connection(address, access));
+  // A signal of its own, because Node warns about many listeners on one.
+  const limit = { timeoutMs: CONNECT_MS, signal: AbortSignal.any([signal]) };
+  const close = (): void => link.close();
+  limit.signal.addEventListener("abort", close);
+  try {
+    if (signal.aborted) close();
+    const { deploymentId } = await link.call(NODE_HOST_SERVICE.ping, {}, limit);
+    if (deploymentId !== 0) return deploymentId;
+    // A host before 0.4 has it only in its report. Without replicas it may have a default that it will give up.
+    const info = await link.call(NODE_HOST_SERVICE.getNodeHostInfo, { skipLogInfo: true }, limit);
+    return info.clusterInfo.length === 0 ? 0 : info.deploymentId;
+  } catch (error) {
+    // Whatever else it objects to, it says again to the call that follows.
+    if (isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_TIMEOUT")) throw error;
+    return 0;
+  } finally {
+    limit.signal.removeEventListener("abort", close);
+    close();
   }
 }

@@ -54,8 +54,8 @@ export class HostFinder {
   }
 
   /**
-   * One round: yields the hosts of the client's deployment that answer, seeds first. Throws DL_ERR_DEPLOYMENT_MISMATCH if
-   * the first choice has no majority.
+   * One round: yields the hosts of the client's deployment that answer, seeds first. Throws DL_ERR_DEPLOYMENT_MISMATCH
+   * if the first choice has no majority.
    */
   async *candidates(): AsyncGenerator<string> {
     const seeds = this.#seeds;

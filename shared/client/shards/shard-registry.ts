@@ -13,7 +13,7 @@ import { type KnownLeader, RegistryTable } from "../../registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/control.js";
 import type { HostId, ShardId } from "../../types/ids.js";
 import { NODE_HOST_SERVICE, registryChangeFromWire } from "../../wire/index.js";
-import { askDeployment } from "../hosts/ask-deployment.js";
+import { askDeployment } from "../hosts/ask-host.js";
 import { Connection } from "../hosts/connection.js";
 import type { ClientCallOptions } from "../hosts/host-client.js";
 import { HostFinder } from "../hosts/host-finder.js";
