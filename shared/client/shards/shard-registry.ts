@@ -88,7 +88,7 @@ export class ShardRegistry {
     options?: ClientCallOptions,
   ): Promise<ShardRegistry> {
     if (addresses.length === 0)
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", "the list of addresses is empty, expected at least one host:port");
+      throw new OpError("DL_ERR_INVALID_ARGUMENT", "no address was given, expected at least one host:port");
     const registry = new ShardRegistry(addresses, access);
     registry.#check.names(options);
     const isOpen = new Promise<void>((resolve, reject) => void registry.#follow(resolve, reject));
