@@ -46,6 +46,7 @@ const PROGRAMS = {
 
 const OTHER_VERBS = [
   "build",
+  "docs",
   "lint",
   "fix",
   "test",
@@ -76,6 +77,7 @@ async function main(verb, args) {
   if (verb === "fix") return await biome("check", "--write", ".", ...args);
   await build();
   if (verb === "build") return 0;
+  if (verb === "docs") return await generateDocs();
   if (verb === "test" || verb.startsWith("test:")) {
     const { runTests } = await import("../../test/run/run.mjs");
     return await runTests(verb, args);
@@ -85,6 +87,14 @@ async function main(verb, args) {
     return await coverage(args);
   }
   return await runProgram(verb, args);
+}
+
+async function generateDocs() {
+  for (const name of ["errors", "reference", "api", "api-reference"]) {
+    const code = await exitCodeOf(process.execPath, [`deploy/build/gen-${name}.mjs`]);
+    if (code !== 0) return code;
+  }
+  return 0;
 }
 
 async function runProgram(verb, args) {

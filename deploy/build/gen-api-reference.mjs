@@ -167,7 +167,7 @@ function indexOf(project, context) {
     const first = module.children.filter((child) => !child.isReference() && hasExample(child));
     return `| ${context.links([module])} | ${purpose} | ${context.links(first)} |`;
   });
-  return `Everything that the package exports, by entry point. \`node deploy/build/gen-api-reference.mjs\` generates these pages from the comments that your
+  return `Everything that the package exports, by entry point. \`npm run docs\` generates these pages from the comments that your
 editor shows, and a test compiles their examples.
 
 | import from | for | begin with |

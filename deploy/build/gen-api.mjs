@@ -1,13 +1,13 @@
 /**
- * Writes docs/api.txt: every symbol that the package exports, with its members and their types, as declared in the
- * compiled .d.ts files. Every change of the public interface shows up as a change of that file.
+ * Writes test/api/api.txt: every symbol that the package exports, with its members and their types, as declared
+ * in the compiled .d.ts files. Every change of the public interface shows up as a change of that file.
  *
- *   node deploy/build/gen-api.mjs                 writes docs/api.txt from dist
+ *   node deploy/build/gen-api.mjs                 writes test/api/api.txt from dist
  *   node deploy/build/gen-api.mjs --print <dist>  prints the text for that directory (used by a test)
  *   node deploy/build/gen-api.mjs --whole <dist>  also prints types that exported ones refer to without being exported
  *   node deploy/build/gen-api.mjs --undocumented <dist>  prints exported symbols and methods without a comment
  *
- * Run it after `npm run build` whenever an exported declaration changes.
+ * `npm run docs` runs it. Do that whenever an exported declaration changes.
  */
 import { writeFileSync } from "node:fs";
 import { join, resolve } from "node:path";
@@ -235,4 +235,4 @@ if (flag === "--undocumented")
   );
 else if (flag === "--print") process.stdout.write(report.render());
 else if (flag === "--whole") process.stdout.write(report.renderWhole());
-else writeFileSync(join(root, "docs/api.txt"), report.render());
+else writeFileSync(join(root, "test/api/api.txt"), report.render());

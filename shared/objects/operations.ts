@@ -100,11 +100,15 @@ export interface ExportPage {
 
 /** An alarm, message, timer or effect that has thrown, and runs again. */
 export interface FailingTask {
+  /** Name of the object's type. */
   readonly type: string;
+  /** Key of the object. */
   readonly key: string;
   /** Name of the command, "alarm", or a function of an effect such as "charge.run". */
   readonly name: string;
+  /** Number of failed runs. */
   readonly failures: number;
+  /** Why the last run has failed. */
   readonly error: string;
   /** Time of the next run, in milliseconds since 1970. */
   readonly dueMs: number;
@@ -114,9 +118,11 @@ export interface FailingTask {
 
 /** Messages that wait for something other than their turn. */
 export interface Delay {
-  /** The object that they are for, or the shard. */
+  /** The object or shard that the messages are for. */
   readonly what: string;
+  /** Number of messages. */
   readonly messages: number;
+  /** What they wait for. */
   readonly reason: string;
 }
 
@@ -125,12 +131,15 @@ export interface IndexStatus {
   readonly type: string;
   /** Version of the definition that they belong to. */
   readonly version: number;
+  /** Names of the indexes. */
   readonly names: readonly string[];
-  /** False while they are filled. `filled` counts the objects that the fill has passed. */
+  /** False while the indexes are being built. */
   readonly isReady: boolean;
+  /** Number of objects that the build has visited. */
   readonly filled: number;
-  /** Objects that the fill has left out because `migrate` or an index function threw, and the first one's failure. */
+  /** Number of objects that it has left out because `migrate` or an index function threw. */
   readonly failed: number;
+  /** The error of the first of these. */
   readonly error: string;
 }
 
@@ -193,9 +202,11 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   readonly caller?: string;
   /** What a caller is told: the method and the id of the exception, or the rule that the run has broken. */
   readonly error: string;
-  /** Of an alarm or message: the number of its failed runs, and the time of the next one unless it is stopped. */
+  /** Number of failed runs. Absent for a call. */
   readonly failures?: number;
+  /** Time of the next run, in milliseconds since 1970. Absent for a call, and if it is stopped. */
   readonly dueMs?: number;
+  /** Set if it has ended a host, and runs again only after `retry` or with other code. */
   readonly isStopped?: true;
 }
 
@@ -213,8 +224,9 @@ export interface FailingPage {
 
 /** The failures in a keyspace. Both lists begin with the oldest. */
 export interface FailureReport {
-  /** Alarms and messages whose last run has thrown: up to 100 of each shard, and the number of all. */
+  /** Tasks whose last run has thrown, up to 100 of each shard. */
   readonly failing: readonly ObjectFailure[];
+  /** Number of all failing tasks. */
   readonly failingCount: number;
   /** Calls that have failed. Each host remembers its last 100, until it stops. */
   readonly calls: readonly ObjectFailure[];
@@ -241,10 +253,11 @@ export interface ObjectInspection {
   readonly type: string;
   readonly key: string;
   readonly shardId: ShardId;
-  /** Without a state it does not exist, but messages for it may wait or fail. */
+  /** False if the object has no state. Messages for it may still wait or fail. */
   readonly exists: boolean;
-  /** The state as `version` of the definition has written it, not migrated. */
+  /** The state as it is stored, without `migrate`. */
   readonly state?: unknown;
+  /** Version of the definition that wrote the state. */
   readonly version?: number;
   /** Log index of its last change. */
   readonly revision?: number;
@@ -258,17 +271,21 @@ export interface ObjectInspection {
   readonly wakeAt?: number;
   /** Time at which it is removed, in milliseconds since 1970. */
   readonly expireAt?: number;
-  /** Its first 100 timers by name, and whether it has more. Absent if there are none, as are the next two. */
+  /** Its first 100 timers by name. Absent if there are none. */
   readonly timers?: readonly ObjectTimer[];
+  /** Set if it has more timers than these. */
   readonly hasMoreTimers?: true;
-  /** Its first 100 unfinished effects, and the number of all. */
+  /** Its first 100 unfinished effects. Absent if there are none. */
   readonly effects?: readonly OpenEffect[];
+  /** Number of all unfinished effects. Absent if there are none. */
   readonly effectCount?: number;
-  /** The first 100 messages that have arrived and not run yet, and the number of all. */
+  /** The first 100 messages that have arrived and not run yet. */
   readonly waiting: readonly { readonly name: string; readonly args: readonly unknown[] }[];
+  /** Number of all such messages. */
   readonly waitingCount: number;
-  /** The first 100 of its messages, timers and effects, and its alarm, whose last run has thrown, and the number of all. */
+  /** The first 100 of its tasks (alarm, messages, timers, effects) whose last run has thrown. */
   readonly failing: readonly ObjectFailure[];
+  /** Number of all such tasks. */
   readonly failingCount: number;
 }
 
@@ -374,10 +391,11 @@ interface Cursor {
   readonly afterKey: string | undefined;
 }
 
-/** What an order has changed, or would change. */
+/** What `remove` has removed, or would remove in a dry run. */
 export interface AmendedCounts {
-  /** Alarms and messages. */
+  /** Number of alarms and messages. */
   readonly tasks: number;
+  /** Number of objects. */
   readonly objects: number;
 }
 

@@ -1,6 +1,6 @@
 /**
  * Every configuration field of hosts and replicas must be documented with its default, and a refusal must name the
- * field, the value and the valid values. The list of fields comes from docs/api.txt, so that none is forgotten.
+ * field, the value and the valid values. The list of fields comes from test/api/api.txt, so that none is forgotten.
  */
 import assert from "node:assert/strict";
 import { test } from "node:test";
@@ -100,9 +100,9 @@ const MASTER: Readonly<Record<string, Field>> = {
 
 const OPTIONS = { raftAddress: "127.0.0.1:0", dataDir: "/nowhere" };
 
-/** The fields of an interface in docs/api.txt. */
+/** The fields of an interface in test/api/api.txt. */
 function fieldsOf(name: string): string[] {
-  const [, block = ""] = new RegExp(`\\ninterface ${name}\\n((?:  .*\\n)+)`).exec(read("docs/api.txt")) ?? [];
+  const [, block = ""] = new RegExp(`\\ninterface ${name}\\n((?:  .*\\n)+)`).exec(read("test/api/api.txt")) ?? [];
   return [...block.matchAll(/^ {2}(\w+)\??: /gm)].map(([, field = ""]) => field).sort();
 }
 

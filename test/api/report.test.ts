@@ -1,5 +1,5 @@
 /**
- * Checks that docs/api.txt matches the compiled declarations, so that every change of the public interface is visible.
+ * Checks that api.txt matches the compiled declarations, so that every change of the public interface is visible.
  */
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
@@ -17,8 +17,8 @@ async function report(flag: string): Promise<string> {
   return stdout;
 }
 
-test("docs/api.txt is up to date (run: npm run build && node deploy/build/gen-api.mjs)", async () => {
-  assert.equal(read("docs/api.txt"), await report("--print"));
+test("test/api/api.txt is up to date (run: npm run docs)", async () => {
+  assert.equal(read("test/api/api.txt"), await report("--print"));
 });
 
 test("every exported symbol, and every method of an exported class or interface, has a doc comment", async () => {

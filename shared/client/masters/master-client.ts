@@ -68,8 +68,20 @@ import type {
 const DEFAULT_HOLD_MS = 600_000;
 
 /**
- * Calls the masters of a deployment. Rejects with OpErrors. A call that certainly had no effect is retried within its
- * timeout. Callers may repeat every call, too; `createShard` and `createShards` only with the same `key`.
+ * The admin client of a deployment: manages its shards, keyspaces, hosts and backups through the masters.
+ *
+ * Rejects with OpErrors. A call that certainly had no effect is retried within its timeout. Callers may repeat every
+ * call, too; `createShard` and `createShards` only with the same `key`.
+ *
+ * @example
+ * ```ts
+ * import { MasterClient } from "drumline/client";
+ *
+ * const masters = new MasterClient("10.0.0.1:7401,10.0.0.2:7401");
+ * const shardId = await masters.createShard({ app: "kv", name: "settings" });
+ * await masters.waitForShards([shardId]);
+ * masters.close();
+ * ```
  */
 export class MasterClient {
   /** Variants of the calls below that resolve to the masters' whole answer. */

@@ -73,10 +73,22 @@ export interface ConnectOptions extends ClientAccess {
 const CONNECT_OPTIONS: Names<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
 
 /**
- * Connects to the objects of a deployment. `hosts` are the `host:port` of the gRPC API of some hosts, as an array or a
- * comma-separated string. Resolves when all shards of the keyspace are known. Rejects with DL_ERR_INVALID_ADDRESS,
- * DL_ERR_UNREACHABLE, DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_KEYSPACE_NOT_FOUND, and with DL_ERR_SHARD_NOT_READY if the
- * keyspace is still in creation at the timeout.
+ * Connects to a running deployment, and resolves to a client for its objects. `hosts` are the gRPC addresses
+ * (`host:port`) of some of its hosts, as an array or a comma-separated string.
+ *
+ * Resolves when all shards of the keyspace are known. Rejects with DL_ERR_INVALID_ADDRESS, DL_ERR_UNREACHABLE,
+ * DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_KEYSPACE_NOT_FOUND, and with DL_ERR_SHARD_NOT_READY if the keyspace is still
+ * being created at the timeout.
+ *
+ * @example
+ * ```ts
+ * import { connect } from "drumline/objects";
+ * import { Account } from "./account.js";
+ *
+ * const drumline = await connect("10.0.0.1:7501,10.0.0.2:7501");
+ * console.log(await drumline.object(Account, "alice").deposit(100));
+ * drumline.close();
+ * ```
  */
 export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<ObjectClient> {
   const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
@@ -119,7 +131,7 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
   }
 }
 
-/** A connection to the objects of one keyspace. Made by `connect`. */
+/** A client for the objects of one keyspace. Made by `connect`; one is enough for a whole process. */
 export class ObjectClient {
   readonly #registry: ShardRegistry;
   readonly #slots: SlotMap;
@@ -150,13 +162,26 @@ export class ObjectClient {
   }
 
   /**
-   * Returns one object, whose commands and queries are asynchronous methods. `type` is its definition:
-   * `object(Account, "alice")`. A program that does not load the definition gives its name instead, and its type for the
-   * compiler: `object<typeof Account>("account", "alice")`. This call sends nothing; an object exists from its first
-   * command on.
+   * Returns the handle (a typed stub) of one object, whose commands and queries are asynchronous methods. This call
+   * sends nothing: an object exists from its first command on.
+   *
+   * `type` is its definition. A program that does not load the definition gives the name instead, and the type for the
+   * compiler: `object<typeof Account>("account", "alice")`.
    *
    * A method rejects with the `Refusal` that the object threw, or with an OpError. Each command is applied once,
    * although it may be sent to several hosts. Only after outcome `unknown` may it have been applied or not.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * const alice = drumline.object(Account, "alice");
+   * await alice.deposit(100); // a command
+   * console.log(await alice.balance()); // a query
+   * await drumline.object(Account, "alice", { idempotencyKey: "order-17" }).withdraw(30); // safe to repeat
+   * ```
    */
   object<Definition extends ObjectDefinition>(
     type: string | Definition,
@@ -211,9 +236,22 @@ export class ObjectClient {
   }
 
   /**
-   * Yields the objects of a type in the order of their values in an index, and of their keys. `type` is the definition,
-   * or its name. Each page of a shard is a linearizable read, so an object that changes meanwhile may be missing or come
-   * twice. Fails with DL_ERR_INDEX_NOT_READY while the index is filled.
+   * Queries a secondary index: yields the objects of a type in the order of their index values, and then of their keys.
+   * `type` is the definition, or its name.
+   *
+   * Each page of a shard is a linearizable read, so an object that changes meanwhile may be missing or come twice.
+   * Fails with DL_ERR_INDEX_NOT_READY while the index is being built.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * for await (const { key, value } of drumline.find(Account, "byBalance", { from: 1_000, limit: 10 })) {
+   *   console.log(key, value);
+   * }
+   * ```
    */
   async *find<
     Definition extends ObjectDefinition,
@@ -230,8 +268,21 @@ export class ObjectClient {
   }
 
   /**
-   * Yields the appended rows of a collection in order, first those that it has and then each new one, without a gap or
-   * a repeat. Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and made again.
+   * Subscribes to a collection as to a log: yields its appended rows in order, first the stored ones and then each new
+   * one, without a gap or a repeat. The collection needs `follow: true`.
+   *
+   * Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Room } from "./room.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * for await (const { key, value } of drumline.follow(Room, "lobby", "messages", { after: 120 })) {
+   *   console.log(key, value.text);
+   * }
+   * ```
    */
   follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
     type: Definition | string,
@@ -246,9 +297,23 @@ export class ObjectClient {
   }
 
   /**
-   * Lets pages call, watch and follow objects through the application's own web server, with `drumline/browser`. Each
-   * call is made in the name that `authenticate` returns, for which this client needs role web. Throws
+   * Adds a WebSocket gateway to the application's own web server, through which web pages call, watch and follow
+   * objects with `drumline/browser`.
+   *
+   * Each call is made in the name that `authenticate` returns, for which this client needs role web. Throws
    * DL_ERR_INVALID_ARGUMENT.
+   *
+   * @example
+   * ```ts
+   * import { createServer, type IncomingMessage } from "node:http";
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Room } from "./room.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * declare function userNameOf(request: IncomingMessage): Promise<string | undefined>; // your login
+   * const server = createServer().listen(8080);
+   * drumline.attach(server, { path: "/objects", types: [Room], authenticate: userNameOf });
+   * ```
    */
   attach(server: WebServer, options: AttachOptions): Attachment {
     if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });

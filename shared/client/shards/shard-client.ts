@@ -57,7 +57,21 @@ const READ_OPTIONS = { ...WATCH_OPTIONS, stale: true, maxAgeMs: true } as const;
 const SESSION_ATTEMPT_MS = 2_000;
 
 /**
- * Proposes to shards and reads from them. Tries one host after the other until `timeoutMs`, as long as that is safe.
+ * A client that proposes commands to Raft shards and reads from them, over gRPC. It finds the leader, and tries one
+ * host after the other until `timeoutMs`, as long as that is safe.
+ *
+ * @example
+ * ```ts
+ * import { ShardClient, ShardRegistry } from "drumline/client";
+ *
+ * const registry = await ShardRegistry.open(["10.0.0.1:7501", "10.0.0.2:7501"]);
+ * const { shardId } = await registry.waitFor({ name: "votes" });
+ * const shards = new ShardClient(registry);
+ * const { value } = await shards.propose(shardId, "yes"); // what `update` has returned
+ * console.log(value, await shards.read(shardId, "yes"));
+ * shards.close();
+ * registry.close();
+ * ```
  */
 export class ShardClient {
   readonly #route: Route | ShardRegistry;
