@@ -62,7 +62,7 @@ export async function stageRows(replica: ReplicaPort, fields: Plain, timeoutMs: 
 }
 
 export function importedCollections(definition: ObjectDefinition, collections: unknown = []): CollectionChange[] {
-  if (!Array.isArray(collections)) throw invalid(`the collections of a ${definition.name} are no list`);
+  if (!Array.isArray(collections)) throw invalid(`the collections of ${definition.name} must be an array`);
   return collections.map((collection) => {
     const { name: given, last, rows, staged } = isPlain(collection) ? collection : {};
     const name = checkedName(definition, given);
@@ -83,10 +83,11 @@ function checkedName({ name: type, collections = {} }: ObjectDefinition, name: u
 }
 
 function changesOf(rows: unknown, name: string): RowChange[] {
-  if (!Array.isArray(rows)) throw invalid(`the rows of ${name} are no list`);
+  if (!Array.isArray(rows)) throw invalid(`the rows of ${name} must be an array`);
   return rows.map((row) => {
     const [key, value] = Array.isArray(row) ? row : [];
-    if (!(value instanceof Uint8Array) || decodeValue(value) === undefined) throw invalid(`a row of ${name} is empty`);
+    if (!(value instanceof Uint8Array) || decodeValue(value) === undefined)
+      throw invalid(`a row of ${name} has no value`);
     if (value.length <= LIMITS.objectRowBytesMax) return [encodeRowKey(key, `a key of ${name}`), latin1Of(value)];
     const what = `a row of ${name} has ${value.length} bytes, at most ${LIMITS.objectRowBytesMax}`;
     throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);

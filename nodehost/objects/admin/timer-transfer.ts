@@ -51,7 +51,7 @@ export function timerPage(machine: ShardMachine, incarnation: number, after?: st
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
 export function importedTimers({ name: type, commands }: ObjectDefinition, given: unknown): TaskChange[] {
-  if (!Array.isArray(given)) throw invalid(`the timers of ${type} are no list`);
+  if (!Array.isArray(given)) throw invalid(`the timers of ${type} must be an array`);
   return given.map((timer) => {
     const { name, time, command, args } = isPlain(timer) ? timer : {};
     const dueMs = timeOf(time, name === EXPIRY_LABEL ? EXPIRY : "a timer");
@@ -85,5 +85,6 @@ export async function setTimers(replica: ReplicaPort, fields: Plain, timeoutMs?:
     const outcome = { ...nothing, type: definition.name, key, revision, taskChanges, stateChange: StateChange.None };
     if ((await commit(replica, encodeEntry(0, [outcome]), timeoutMs)).value === 0) return;
   }
-  throw new OpError("DL_ERR_DROPPED", `commands keep changing ${definition.name} ${JSON.stringify(key)}`);
+  const what = `${definition.name} ${JSON.stringify(key)}`;
+  throw new OpError("DL_ERR_DROPPED", `commands keep changing ${what}, so its timers were not set: import it again`);
 }

@@ -4,7 +4,6 @@
  */
 import { setMaxListeners } from "node:events";
 import type { TimerHandle, Timers } from "../../../shared/env/env.js";
-import { errorText } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { invalid, isObjectDefinition, isRefusal } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../../shared/objects/definition.js";
@@ -13,6 +12,7 @@ import { decodeValue, ValueWriter } from "../../../shared/objects/value.js";
 import { type Application, failure, NO_ANSWER } from "../run/application.js";
 import { within } from "../run/context.js";
 import type { Scope } from "../run/effect-scope.js";
+import { reasonOf } from "../run/failures.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { type Completion, unknownOutcome } from "../state/task.js";
 import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
@@ -125,7 +125,8 @@ export class Attempt implements Scope {
     const { application, inside } = this.#parts;
     const { scopes } = application.effects.options;
     const name = isObjectDefinition(type) ? type.name : type;
-    if (typeof name !== "string" || name === "") throw invalid("the first argument of object is no definition or name");
+    if (typeof name !== "string" || name === "")
+      throw invalid("the first argument of object() must be a definition, or the name of a type");
     return handleOf(name, key, {
       call: async (message) => {
         const call = () => inside.call(message, this.#signal());
@@ -134,7 +135,7 @@ export class Attempt implements Scope {
         return answer;
       },
       watch: () => {
-        throw invalid("an effect cannot watch: call the query");
+        throw invalid("an effect cannot watch a query: call the query instead");
       },
     });
   }
@@ -156,7 +157,7 @@ export class Attempt implements Scope {
       this.#end(answer, answer);
     } catch (error) {
       // The effect has happened, and another attempt would end the same way.
-      const answer = failure(errorText(error));
+      const answer = failure(reasonOf(error));
       this.#end(answer, unknownOutcome("result", answer.code));
     }
   }

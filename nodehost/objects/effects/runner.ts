@@ -289,8 +289,9 @@ export class EffectRunner {
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
     this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined });
     if (completion.kind === CompletionKind.Unknown)
-      this.#warn(task, answer, "an effect is given up, with an unknown outcome");
-    else if (!hasReturned && !isWanted) this.#warn(task, answer, "an effect was refused, and has no function failed");
+      this.#warn(task, answer, "an effect is not retried, and may or may not have happened");
+    else if (!hasReturned && !isWanted)
+      this.#warn(task, answer, "an effect was refused, and its definition has no `failed`");
   }
 
   /** The exception is logged as a short text, because that of an HTTP client may hold whole requests and responses. */

@@ -5,7 +5,7 @@
 
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { Env } from "../../../shared/env/env.js";
-import { errorText, isOpError, OpError } from "../../../shared/errors.js";
+import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { isRefusal, type ObjectDefinition, storedForm } from "../../../shared/objects/define.js";
@@ -23,7 +23,7 @@ import type { Stored } from "../state/stored-object.js";
 import { collectionsOf } from "./collections.js";
 import { commandContext, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, within } from "./context.js";
 import { EffectHost, type EffectHostOptions } from "./effect-host.js";
-import { detailsOf, ERROR_CHARS_MAX, Failures, textOf } from "./failures.js";
+import { detailsOf, ERROR_CHARS_MAX, Failures, reasonOf, textOf } from "./failures.js";
 import {
   argumentsOf,
   type Invocation,
@@ -215,7 +215,7 @@ export class Application {
       };
     }
     if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
-      return failure(errorText(error));
+      return failure(reasonOf(error));
     const isClone = isError(error) && error.name === "DataCloneError";
     const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
     return { ...failure(`${what}, ${this.#logged(error, what, key, logs)}${hint}`), thrown: detailsOf(error) };
@@ -307,20 +307,21 @@ function restorePrototype(before: readonly string[]): string | undefined {
 
 function atOnce(value: unknown, what: string): unknown {
   if (!isPromised(value)) return value;
-  throw new Mistake(`${what} returned a promise, but commands and queries run at once`);
+  throw new Mistake(`${what} returned a promise, but must be synchronous: do asynchronous work in an effect`);
 }
 
 /** Returns an error text if a newer version wrote the state, because older code must never run on it. */
 export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefinition): string | undefined {
   if (stored === undefined || stored.version <= version) return undefined;
-  return `version ${stored.version} wrote ${name} ${JSON.stringify(stored.key)}, and this host has version ${version}`;
+  const what = `${name} ${JSON.stringify(stored.key)}`;
+  return `version ${stored.version} wrote ${what}, and this host has version ${version}: deploy the newer code`;
 }
 
 /** Returns an error text if the shard's indexes are of a newer version, because this code could not keep them. */
 export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
-  return `version ${needed} made the indexes of ${name}, and this host has version ${version}`;
+  return `version ${needed} made the indexes of ${name}, and this host has version ${version}: deploy the newer code`;
 }
 
 /** The state of an object in the form of the definition's version. For `Subject.state`. */

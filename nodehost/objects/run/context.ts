@@ -132,7 +132,8 @@ function ask(running: Running, reply: unknown, given: readonly unknown[]): void 
   const label = commandOf(method.definition, reply, "ask, for the reply");
   const schemas = Object.hasOwn(method.definition.args, label) ? method.definition.args[label] : undefined;
   if (schemas !== undefined && (schemas.length < 2 || schemas.slice(0, 2).some((one) => !("~standard" in one)))) {
-    throw new Mistake(`ask: a reply is two objects, which args.${label} of "${method.type}" can never accept`);
+    const what = `a reply is two objects, which args.${label} of "${method.type}" can never accept`;
+    throw new Mistake(`ask: ${what}: give it two schemas, or none`);
   }
   const { type, key, name, args } = messageOf(running, "ask", given);
   const asker = { type: method.type, key: invocation.key };
@@ -238,7 +239,8 @@ function messageOf(
 ): Envelope {
   draft.checkOpen();
   if (!isObjectDefinition(target)) {
-    throw new Mistake(`the ${what === "ask" ? "second" : "first"} argument of ${what} is no definition of an object`);
+    const position = what === "ask" ? "second" : "first";
+    throw new Mistake(`the ${position} argument of ${what} must be a definition that defineObject has returned`);
   }
   const type = target.name;
   if (!subject.machine.definitions.has(type)) {

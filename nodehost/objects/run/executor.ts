@@ -127,7 +127,7 @@ export class Executor {
     const now = shardTime(this.#replica);
     checkNotTooFar(id, now);
     if (this.#openCount >= LIMITS.objectCallsMax) {
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId}`);
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId} are in progress`);
     }
     const arrivedMs = this.#replica.env.now();
     const command = { call, id, method, binding: bindingOf(call, id, now), arrivedMs };
@@ -205,7 +205,8 @@ export class Executor {
     this.#ready = [];
     try {
       this.#replica.checkReadable();
-      if (!this.#election.check()) throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun");
+      if (!this.#election.check())
+        throw new OpError("DL_ERR_SHARD_NOT_READY", "a new term has begun, and this replica must catch up first");
     } catch (error) {
       const refusal = isOpError(error) ? error : new OpError("DL_ERR_INTERNAL", undefined, { cause: error });
       for (const queue of ready) {
@@ -376,7 +377,8 @@ export class Executor {
     }
     // The asker gets the refusal of an ask.
     if ("call" in work || (work.kind === TaskKind.Ask && !hasFailed(answer))) return;
-    const what = answer.kind === AnswerKind.Refused ? "was refused, and is done" : "failed, and runs again later";
+    const what =
+      answer.kind === AnswerKind.Refused ? "was refused, and is not retried" : "failed, and runs again later";
     const fields = { type: work.type, key: work.key, command: shownName(work.name), reason: answer.code };
     this.#replica.env.logger.warn(fields, `a task ${what}`);
   }
@@ -386,7 +388,11 @@ export class Executor {
     const { calls, queue } = group;
     for (const pending of calls) pending.answer = undefined;
     if (calls.every(({ runs }) => runs < RUNS_MAX)) queue.waiting.unshift(...calls);
-    else this.#fail(group, new OpError("DL_ERR_DROPPED", `the outcome did not fit ${RUNS_MAX} times`));
+    else
+      this.#fail(
+        group,
+        new OpError("DL_ERR_DROPPED", `the object kept changing during ${RUNS_MAX} runs of the command`),
+      );
   }
 
   /** The waiting tasks of the object fail too, or a message would overtake one of this group. */

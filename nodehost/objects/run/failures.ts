@@ -8,6 +8,7 @@
  * on, because a host of version 0.2 shows the whole text of a task to role operate.
  */
 
+import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
@@ -93,12 +94,17 @@ export function cut(text: string, charsMax: number): string {
   return (text.length <= charsMax ? text : `${text.slice(0, charsMax - 1)}…`).toWellFormed();
 }
 
+/** The message of one of our own errors. A value that cannot be stored is reported as a wrong argument, which it is not. */
+export function reasonOf(error: unknown): string {
+  return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);
+}
+
 /** `String` throws for some values that an application may throw, such as objects without a prototype. */
 export function textOf(thrown: unknown): string {
   try {
     return String(thrown);
   } catch {
-    return "a value without a text";
+    return "a value that cannot be converted to a string";
   }
 }
 

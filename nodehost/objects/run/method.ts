@@ -99,7 +99,7 @@ export function publicNames({ commands, queries, internal = [] }: ObjectDefiniti
 /** The arguments after the context. Throws WrongArguments or MalformedError. */
 export function argumentsOf(invocation: Invocation, { what, kind, schemas }: Method): readonly unknown[] {
   let args = kind === "alarm" ? [] : decodeValue(invocation.args);
-  if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} are no array`);
+  if (!Array.isArray(args)) throw new WrongArguments(`the arguments of ${what} must be an array`);
   if (invocation.kind === TaskKind.Result) return [resultOf(invocation.completion), ...args];
   if (invocation.kind === TaskKind.Reply) args = [replyOf(invocation.completion), { key: invocation.label, args }];
   return schemas === undefined ? (args as unknown[]) : checkArguments(args as unknown[], schemas, what);

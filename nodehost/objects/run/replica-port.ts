@@ -58,7 +58,7 @@ export function shardTime(replica: ReplicaPort): number {
 /** The result of an applied entry, or why there is none. */
 export function appliedOf({ result, error }: RequestResult): Result | OpError {
   if (result !== undefined && result.value <= OUTCOMES_MAX) return result;
-  return error ?? new OpError("DL_ERR_INTERNAL", "the shard could not read an entry", { outcome: "unknown" });
+  return error ?? new OpError("DL_ERR_INTERNAL", "the shard found a log entry malformed", { outcome: "unknown" });
 }
 
 /** Resolves when the entry is applied. */

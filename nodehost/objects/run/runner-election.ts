@@ -79,7 +79,7 @@ export class RunnerElection {
     }
     // A clock that is ahead would advance the shard's time for good.
     if (!this.#replica.knowsTime())
-      throw new OpError("DL_ERR_SHARD_NOT_READY", "this host asks the masters for the time");
+      throw new OpError("DL_ERR_SHARD_NOT_READY", "this host is waiting for the time from the masters");
     return term === this.#caughtUpTerm && !this.#canRaise();
   }
 
@@ -172,7 +172,7 @@ export class RunnerElection {
       await commit(this.#replica, versionsEntry(replicaId, new Map()));
       env.logger.info(
         { shardId, replicaId },
-        "a replica with other versions of the objects is silent, and is not waited for",
+        "a replica with other versions of the objects is silent, so the leader stops waiting for it",
       );
     }
   }

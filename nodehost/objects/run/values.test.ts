@@ -54,6 +54,13 @@ test("a command whose effect cannot be stored fails, and names the place", async
   for (const [message, code] of FAILURES) await assert.rejects(run(code), { code: "DL_ERR_COMMAND_FAILED", message });
 });
 
+test("a value that cannot be stored is not called a wrong argument", async () => {
+  await assert.rejects(
+    run(({ state }) => state.list.push(new Date(0))),
+    (error: Error) => /after t\.c, state\.list\[1\] is a Date/.test(error.message) && !/argument/.test(error.message),
+  );
+});
+
 test("a long place does not push the reason out of the message", async () => {
   let deep: unknown = 1;
   for (let level = 0; level < 200; level++) deep = { ["k".repeat(500)]: deep };

@@ -276,5 +276,6 @@ export function storedResult(
 export function checkId({ client, number, latestMs, confirmed }: CallId): void {
   const isNamed = typeof client === "string" && client !== "" && client.length <= CLIENT_CHARS_MAX;
   if (isNamed && number > 0 && isSafeUint(number) && isSafeUint(latestMs) && isSafeUint(confirmed)) return;
-  throw invalid(`call id ${JSON.stringify({ client, number, latestMs, confirmed })}`);
+  const expected = `a client of 1 to ${CLIENT_CHARS_MAX} characters, a number from 1, and integers from 0 for the rest`;
+  throw invalid(`call id ${JSON.stringify({ client, number, latestMs, confirmed })} must have ${expected}`);
 }

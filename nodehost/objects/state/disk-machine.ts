@@ -114,7 +114,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   #sound(): DiskStore {
-    if (this.#disk === undefined) throw new Error("the table of objects is not open");
+    if (this.#disk === undefined) throw new Error("the store of objects is not open");
     if (this.#disk.damage !== undefined) throw this.#disk.damage;
     return this.#disk;
   }
@@ -130,7 +130,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   async #writeOnce(): Promise<void> {
     const disk = this.#sound();
     const { index } = this;
-    if (this.#mirror === undefined) throw new Error("the table of objects is not complete");
+    if (this.#mirror === undefined) throw new Error("the store of objects is not complete");
     this.#mirror.update(this.smallParts());
     await disk.write();
     this.#durableIndex = index;

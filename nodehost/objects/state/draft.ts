@@ -277,7 +277,7 @@ export function readChanges(tree: unknown, reader: ValueReader): Tree {
     if (op === Op.Set || op === Op.Add) next[key] = reader.value();
     else if (op === Op.Delete) delete next[key];
     else if (op === Op.Into) next[key] = readChanges(next[key], reader);
-    else throw new MalformedError(`change ${op} of ${key}`);
+    else throw new MalformedError(`unknown change ${op} of property ${key}`);
   }
   return next;
 }
@@ -288,10 +288,10 @@ function changedArray(list: readonly unknown[], reader: ValueReader): unknown[] 
   if (op === Op.Order) op = reader.u8();
   for (; op !== Op.End; op = reader.u8()) {
     const index = reader.varint();
-    if (index >= next.length) throw new MalformedError(`a change of element ${index} of ${next.length}`);
+    if (index >= next.length) throw new MalformedError(`a change of element ${index} in an array of ${next.length}`);
     if (op === Op.Set) next[index] = reader.value();
     else if (op === Op.Into) next[index] = readChanges(next[index], reader);
-    else throw new MalformedError(`change ${op} of an array`);
+    else throw new MalformedError(`unknown change ${op} of an array`);
   }
   return next;
 }
@@ -303,12 +303,13 @@ function reordered(list: readonly unknown[], reader: ValueReader): unknown[] {
     else if (run === Run.Copy) {
       const start = reader.varint();
       const end = start + reader.varint();
-      if (end > list.length) throw new MalformedError(`elements up to ${end} of ${list.length}`);
+      if (end > list.length)
+        throw new MalformedError(`a copy of elements up to ${end} from an array of ${list.length}`);
       for (let i = start; i < end; i++) {
         if (list[i] !== undefined || i in list) next.push(list[i]);
         else next.length += 1;
       }
-    } else throw new MalformedError(`run ${run} of an array`);
+    } else throw new MalformedError(`unknown kind ${run} of a run of elements`);
   }
   return next;
 }

@@ -454,7 +454,8 @@ function readNamed(r: ValueReader): Pick<Stored, "type" | "key"> {
 
 function readState(stateChange: number, before: Stored | undefined, reader: ValueReader, end: number): Tree {
   if (stateChange === StateChange.Whole) return readTree(reader);
-  if (stateChange !== StateChange.Changed || before === undefined) throw new MalformedError(`effect ${stateChange}`);
+  if (stateChange !== StateChange.Changed || before === undefined)
+    throw new MalformedError(`change ${stateChange} does not fit the state`);
   let { state } = before;
   while (reader.offset < end) state = readChanges(state, reader);
   return state;

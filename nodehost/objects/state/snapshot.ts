@@ -124,7 +124,7 @@ export function writeHead(w: ValueWriter, view: HeadView): ValueWriter {
 /** Also reads the numbers of the other parts. */
 export function readHead(r: ValueReader): HeadView {
   const version = r.u8();
-  if (version < 1 || version > 3) throw new MalformedError(`a snapshot of objects of version ${version}`);
+  if (version < 1 || version > 3) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
   return {
     index: r.varint(),
     timeMs: r.varint(),
@@ -168,7 +168,7 @@ export async function readSnapshot(
       for (const [at, section] of sections.entries()) section.left = counts[at]?.length ?? 0;
     } else {
       const section = sections.find(({ left }) => left > 0);
-      if (section === undefined) throw new MalformedError("a snapshot of objects goes on after its end");
+      if (section === undefined) throw new MalformedError("a snapshot of objects has bytes after its end");
       section.left -= 1;
       section.read(r, versionOf(head));
     }

@@ -88,7 +88,7 @@ export function readAttemptBatch(r: ValueReader): AttemptBatch {
 
 function readReport(r: ValueReader): Report {
   const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
-  if (form > 2) throw new MalformedError(`a report of form ${form}`);
+  if (form > 2) throw new MalformedError(`unknown form ${form} of a report`);
   const completion = form === 1 ? readCompletion(r) : undefined;
   return { id, attempt, completion, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
 }

@@ -110,11 +110,12 @@ export class DiskStore {
     const { db, file, isUnclean } = this.#lmdb;
     const record = this.#records.get(SUMMARY);
     if (record === undefined) {
-      for (const _ of db.getKeys({ limit: 1 })) throw this.#records.damaged("the summary of the table is gone");
+      for (const _ of db.getKeys({ limit: 1 })) throw this.#records.damaged("the summary record is missing");
       return;
     }
     const { version, isComplete, sheets: tables } = decodeValue(record.body) as Summary;
-    if (version !== VERSION) throw new OpError("DL_ERR_VERSION", `${file}: version ${version} of the table of objects`);
+    if (version !== VERSION)
+      throw new OpError("DL_ERR_VERSION", `${file} has format ${version}: install a newer version of Drumline`);
     if (!isComplete) return await this.clear();
     this.#stored = tables;
     if (isUnclean) for (const [at, totals] of tables.entries()) await this.#check(at + 1, totals);
@@ -129,6 +130,6 @@ export class DiskStore {
       if (++count % CHECKED_RECORDS === 0) await nextTurn();
     }
     if (count === expected && sum === totals.sum) return;
-    throw this.#records.damaged(`records are missing or changed: ${count} are there, ${expected} should be`);
+    throw this.#records.damaged(`records are missing or changed: found ${count}, expected ${expected}`);
   }
 }

@@ -157,7 +157,7 @@ export class DiskTable<Value> implements Table<Value> {
           count += 1;
           yield entry;
         }
-        if (count !== length) throw records.damaged(`${count} records are there, ${length} should be`);
+        if (count !== length) throw records.damaged(`found ${count} records, expected ${length}`);
       },
       close: () => transaction.done(),
     };

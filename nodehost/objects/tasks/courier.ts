@@ -135,7 +135,8 @@ export class Courier {
       routed += 1;
     }
     this.#unrouted.splice(0, routed);
-    if (this.#unrouted.length > 0) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `that of shard ${shardId}`);
+    if (this.#unrouted.length > 0)
+      throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `this host does not know the keyspace of shard ${shardId} yet`);
     return undefined;
   }
 

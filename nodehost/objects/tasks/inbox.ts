@@ -35,7 +35,8 @@ export class Inbox {
     const kind = readKind(r);
     // The sender's shard may have raised its level before this one.
     if (kind === EntryKind.Envelopes) await demandLevel(this.#replica);
-    else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind) throw invalid("the delivery holds no messages");
+    else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
+      throw invalid(`a delivery must hold messages, but is an entry of kind ${kind}`);
     const from = r.varint();
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
