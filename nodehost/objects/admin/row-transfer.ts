@@ -3,11 +3,12 @@
  * are staged first, and the object takes them in the step that creates it, so nobody sees half of a collection.
  */
 
+import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { countOf } from "../../../shared/objects/collection.js";
-import { invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { type EncodedCollection, type EncodedRow, PAGE, sizeOfRow } from "../../../shared/objects/operations.js";
 import { decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
 import { decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";

@@ -1,9 +1,10 @@
 /** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
 
+import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { type EncodedTimer, PAGE, sizeOfTimer, type TimerPage } from "../../../shared/objects/operations.js";
 import { isPlain, type Plain } from "../../../shared/objects/value.js";
 import { timeOf, timerName } from "../run/context.js";

@@ -3,9 +3,10 @@
  * aborted. It ends once: whatever `run` does after that is ignored.
  */
 import { setMaxListeners } from "node:events";
+import { invalid } from "../../../shared/codec/arguments.js";
 import type { TimerHandle, Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { invalid, isObjectDefinition, isRefusal } from "../../../shared/objects/define.js";
+import { isObjectDefinition, isRefusal } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../../shared/objects/definition.js";
 import { handleOf } from "../../../shared/objects/handle.js";
 import { decodeValue, ValueWriter } from "../../../shared/objects/value.js";

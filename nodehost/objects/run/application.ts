@@ -13,10 +13,10 @@ import { encodeIndexValue } from "../../../shared/objects/order.js";
 import { isPromised, WrongArguments } from "../../../shared/objects/schemas.js";
 import { copyValue, isExactAt, type Tree, ValueWriter } from "../../../shared/objects/value.js";
 import { placeOf } from "../../../shared/objects/value-kinds.js";
+import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import type { Declaration, Indexed } from "../state/data-changes.js";
 import { applyChanges, Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
-import { LEVEL_3 } from "../state/entry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
@@ -121,6 +121,7 @@ export class Application {
   ): RunResult {
     const { key, caller } = invocation;
     const { what, kind } = method;
+    const { indexes, collections } = method.definition;
     const result = answered(NO_ANSWER);
     let running: Running | undefined;
     const inherited = inheritedKeys();
@@ -129,7 +130,7 @@ export class Application {
       const given = argumentsOf(invocation, method);
       const state = subject.state(method.definition);
       const draft = new Draft(state, kind !== "query");
-      const rows = method.definition.collections === undefined ? undefined : subject.rows();
+      const rows = collections === undefined ? undefined : subject.rows();
       const { random } = this.#env;
       running = {
         method,
@@ -156,11 +157,9 @@ export class Application {
       if (kind === "query") this.#checkQuery(method, draft);
       else result.changes = finalChanges(context.state, running, this.#writer);
       result.rowBytes = rows?.bytes ?? 0;
-      if (method.definition.indexes !== undefined && subject.machine.level >= LEVEL_3 && writesState(result)) {
-        result.indexed = indexedOf(
-          method.definition,
-          result.changes === undefined ? state : applyChanges(state, result.changes),
-        );
+      if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && writesState(result)) {
+        const next = result.changes === undefined ? state : applyChanges(state, result.changes);
+        result.indexed = indexedOf(method.definition, next);
       }
       return result;
     } catch (error) {
@@ -278,8 +277,7 @@ function collectionsIn(running: Running): object {
     if (!writes) return;
     if (method.kind === "query") throw new Mistake(`${method.what} calls ${what}, but a query cannot change rows`);
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
-    if (subject.machine.level >= LEVEL_3) return;
-    throw new Mistake(`${what} needs feature level ${LEVEL_3}: install version 0.3 on all hosts and masters`);
+    if (!shardSupports(subject.machine.level, "collections")) throw new Mistake(levelNeeded(what, "collections"));
   };
   return collectionsOf(method.definition, { rows, draft, check });
 }

@@ -1,4 +1,6 @@
 /** Runs a background job of a replica when it is woken or due, never twice at the same time. */
+
+import { backoffMs } from "../../../shared/codec/backoff.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
 import { errorText } from "../../../shared/errors.js";
 import type { ReplicaPort } from "./replica-port.js";
@@ -60,7 +62,7 @@ export class BackgroundJob {
     if (this.#state === "stopped") return;
     const { env, shardId } = this.#replica;
     this.#state = "due";
-    this.#timer = env.timers.after(Math.min(BACKOFF_MS * 2 ** this.#failures, BACKOFF_MAX_MS), this.#run);
+    this.#timer = env.timers.after(backoffMs(BACKOFF_MS, BACKOFF_MAX_MS, this.#failures), this.#run);
     this.#failures += 1;
     if (this.#failures % FAILURES_PER_LINE === 0) env.logger.warn({ shardId, error: errorText(error) }, this.#problem);
   };

@@ -1,18 +1,34 @@
-/** Collects consecutive commands of one object into one outcome. Each runs on the state that the one before it left. */
+/**
+ * Collects consecutive commands and tasks of one object into one outcome. Each runs on the state that the one before it
+ * left.
+ */
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { DataChanges, Indexed } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
 import { TASK_FACTOR } from "../state/effect-budget.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
-import { type Effect, type Envelope, plainMessage, TaskKind } from "../state/task.js";
+import {
+  type Completion,
+  CompletionKind,
+  DROPPED,
+  type Effect,
+  type Envelope,
+  effectOf,
+  plainMessage,
+  replyTo,
+  TaskKind,
+} from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import { effectNameOf, retryAt, type Task, type TaskResult } from "../state/task-store.js";
-import { failure, stateOf, writesState } from "./application.js";
+import { bytesOf, effectNameOf, methodOf, retryAt, type Task, type TaskResult } from "../state/task-store.js";
+import { type Application, answered, failure, NO_ANSWER, stateOf, tooNew, tooOld, writesState } from "./application.js";
+import { type Backpressure, Sender, senderOf } from "./backpressure.js";
 import { outcomeTooLarge } from "./collections.js";
+import type { CrashGuard } from "./crash-guard.js";
 import type { RunResult, Subject } from "./method.js";
 import { RowDraft } from "./row-draft.js";
 
@@ -141,10 +157,9 @@ export class CommandBatch implements Subject {
   }
 
   /** A task is done if it returned or refused. Otherwise it keeps `error`. */
-  addTask({ id, failures }: Task, { kind }: Answer, error: string): void {
-    const isDone = kind === AnswerKind.Returned || kind === AnswerKind.Refused;
+  addTask({ id, failures }: Task, answer: Answer, error: string): void {
     const retryMs = retryAt(this.now, failures, RETRY_MAX_MS);
-    this.#tasks.push(isDone ? { id, retryMs: 0, error: "" } : { id, retryMs, error });
+    this.#tasks.push(hasFailed(answer) ? { id, retryMs, error } : { id, retryMs: 0, error: "" });
     this.#bytes += CALL_BYTES + error.length;
   }
 
@@ -216,8 +231,63 @@ export class CommandBatch implements Subject {
 }
 
 /** Upper bound of their size in an entry. */
-export function indexedBytes(indexed: Indexed | undefined): number {
+function indexedBytes(indexed: Indexed | undefined): number {
   return indexed === undefined
     ? 0
     : [...indexed.names, ...indexed.values].reduce((sum, text) => sum + 3 * text.length + 3, 0);
+}
+
+/** The parts of a replica that a task needs. */
+export interface TaskParts {
+  readonly application: Application;
+  readonly courier: { blockReason(message: Envelope, sender: number): string | undefined };
+  readonly crashGuard: Pick<CrashGuard, "blockReason" | "begin">;
+}
+
+/** False if the method has returned or refused. */
+export function hasFailed({ kind }: Answer): boolean {
+  return kind !== AnswerKind.Returned && kind !== AnswerKind.Refused;
+}
+
+/** Runs a task in the batch, and replies if it is an ask. If it must wait for room, nothing is recorded. */
+export function runTask(task: Task, batch: CommandBatch, parts: TaskParts): Answer | Backpressure {
+  const { application, courier } = parts;
+  const result = runMethod(task, batch, parts);
+  const ofTask = senderOf(task, result.sentBytes);
+  const reply = task.kind === TaskKind.Ask && !hasFailed(result.answer) ? replyTo(task, result.answer) : undefined;
+  if (reply !== undefined) {
+    result.sent = [...(result.sent ?? []), reply];
+    result.sentBytes += bytesOf(reply);
+  }
+  const blockReason = (message: Envelope) => courier.blockReason(message, message === reply ? Sender.Reply : ofTask);
+  const blocked = result.sent?.find((message) => blockReason(message) !== undefined);
+  if (blocked !== undefined) return () => blockReason(blocked);
+  const answer = batch.keep(result);
+  const keepsDetails = hasFailed(answer) && shardSupports(batch.machine.level, "failureDetails");
+  batch.addTask(task, answer, keepsDetails ? application.failures.textOfTask(answer, batch.now) : answer.code);
+  return answer;
+}
+
+function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }: TaskParts): RunResult {
+  const { kind } = task;
+  if (kind === TaskKind.Expiry) return { ...answered(NO_ANSWER), removed: true };
+  const definition = batch.machine.definitions.get(task.type);
+  const methods = definition && application.methods(definition);
+  const method = (kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
+  if (method === undefined) {
+    // `done` and `failed` are optional. And an effect that the module has lost must not fail again once it is dropped.
+    const isUnwanted =
+      kind === TaskKind.Result &&
+      (isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectOf(task)));
+    return answered(isUnwanted ? NO_ANSWER : failure(`the module has no ${methodOf(task)}`));
+  }
+  const reason =
+    crashGuard.blockReason(task) ?? tooNew(batch.stored, method.definition) ?? tooOld(batch.machine, method.definition);
+  if (reason !== undefined) return answered(failure(reason));
+  crashGuard.begin(task);
+  return application.run(method, task, batch);
+}
+
+function isDropped({ kind, code }: Completion): boolean {
+  return kind === CompletionKind.Unknown && code === DROPPED;
 }

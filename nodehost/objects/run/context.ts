@@ -2,21 +2,17 @@
  * The functions in the context of a command. They only record what the command wants, in its `RunResult`. Each checks all
  * that can be known now, because later nobody would get the error.
  */
+
+import { invalid } from "../../../shared/codec/arguments.js";
 import type { Random } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
-import {
-  checkKey,
-  invalid,
-  isObjectDefinition,
-  type ObjectDefinition,
-  TIME_MAX_MS,
-} from "../../../shared/objects/define.js";
+import { checkKey, isObjectDefinition, type ObjectDefinition, TIME_MAX_MS } from "../../../shared/objects/define.js";
 import { shown } from "../../../shared/objects/order.js";
 import { checkArguments } from "../../../shared/objects/schemas.js";
 import { isExactAt, ValueWriter } from "../../../shared/objects/value.js";
+import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
-import { LEVEL_3 } from "../state/entry.js";
 import { type Envelope, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { bytesOf } from "../state/task-store.js";
@@ -190,7 +186,7 @@ function expireAt(running: Running, timeMs: unknown): void {
 /** Below feature level 3 there is no timer to cancel. */
 function cancel(running: Running, what: string, label: string): void {
   running.draft.checkOpen();
-  if (running.subject.machine.level < LEVEL_3) return;
+  if (!shardSupports(running.subject.machine.level, "timersAndEffects")) return;
   addTaskChange(running, { kind: TaskKind.Timer, label, name: what, args: NOTHING }, null);
 }
 
@@ -221,8 +217,8 @@ function checkAwaits({ method, subject, draft, result }: Running, what: string):
   draft.checkOpen();
   if (result.removed)
     throw new Mistake(`${method.what} calls ${what} after remove(), but nothing reaches a removed object`);
-  if (subject.machine.level >= LEVEL_3) return;
-  throw new Mistake(`${what} needs feature level ${LEVEL_3}: install version 0.3 on all hosts and masters`);
+  if (shardSupports(subject.machine.level, "timersAndEffects")) return;
+  throw new Mistake(levelNeeded(what, "timersAndEffects"));
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */

@@ -10,7 +10,8 @@
 import { crc32 } from "node:zlib";
 import { hex32 } from "../../../shared/codec/mix.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { LEVEL_3, repairEntry, suspectEntry } from "../state/entry.js";
+import { shardSupports } from "../../../shared/types/features.js";
+import { repairEntry, suspectEntry } from "../state/entry.js";
 import { isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
 import { BackgroundJob } from "./background-job.js";
 import type { CrashMarker, CrashRecord } from "./crash-marker.js";
@@ -43,7 +44,7 @@ export class CrashGuard {
 
   /** No task may run on this replica meanwhile. */
   get isReporting(): boolean {
-    return this.#unreported !== undefined && this.#replica.machine.level >= LEVEL_3;
+    return this.#unreported !== undefined && shardSupports(this.#replica.machine.level, "crashReports");
   }
 
   /** The task with the time at which this host runs it. */
@@ -88,7 +89,7 @@ export class CrashGuard {
     this.#replica.checkReadable();
     const task = machine.tasks.all.get(marker.taskId);
     if (task !== undefined) {
-      if (machine.level < LEVEL_3) return LEVEL_POLL_MS;
+      if (!shardSupports(machine.level, "crashReports")) return LEVEL_POLL_MS;
       if (!marker.hasHung) await commit(this.#replica, suspectEntry(task.id, marker.processId));
       if (marker.hasHung || (machine.tasks.suspects.get(task.id) ?? marker.processId) !== marker.processId) {
         const error = stopReason(task, marker);

@@ -13,20 +13,19 @@ import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "../state/answers.js";
-import { LEVEL_3 } from "../state/entry.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
 import { type Envelope, shownName, TaskKind } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 import { type Application, tooNew, tooOld } from "./application.js";
 import { type Backpressure, Sender } from "./backpressure.js";
-import { CommandBatch } from "./command-batch.js";
+import { CommandBatch, hasFailed, runTask, type TaskParts } from "./command-batch.js";
 import type { Method } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
-import { hasFailed, runTask, type TaskParts } from "./run-task.js";
 import type { RunnerElection } from "./runner-election.js";
 
 /** Time for commands between two turns of the event loop. */
@@ -303,7 +302,7 @@ export class Executor {
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
     const { answers, level } = this.#replica.machine;
-    const shortage = answers.shortage(call, id, level >= LEVEL_3 ? binding : undefined);
+    const shortage = answers.shortage(call, id, shardSupports(level, "boundAnswers") ? binding : undefined);
     if (shortage === undefined) return undefined;
     // Stored answers expire only when an entry advances the shard's time, and all commands may be refused.
     if (this.#proposed.size === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
@@ -314,7 +313,7 @@ export class Executor {
     const answer = batch.keep(this.#application.run(method, call, batch, this.#sendBlockReason));
     // The caller may correct the request and keep its idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
-    batch.addCall({ id, answer, binding: batch.machine.level >= LEVEL_3 ? binding : undefined });
+    batch.addCall({ id, answer, binding: shardSupports(batch.machine.level, "boundAnswers") ? binding : undefined });
     return answer;
   }
 
@@ -371,7 +370,9 @@ export class Executor {
   #report(work: Command | Task, answer: Answer): void {
     const { shardId, machine } = this.#replica;
     const isRemembered =
-      "call" in work ? answer.kind === AnswerKind.Failed : hasFailed(answer) && machine.level < LEVEL_3;
+      "call" in work
+        ? answer.kind === AnswerKind.Failed
+        : hasFailed(answer) && !shardSupports(machine.level, "failureDetails");
     if (isRemembered) {
       this.#application.failures.remember(shardId, "call" in work ? work.call : work, answer, shardTime(this.#replica));
     }

@@ -7,10 +7,10 @@
  */
 
 import { crc32 } from "node:zlib";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { tooLate } from "../../../shared/objects/deadline.js";
-import { invalid } from "../../../shared/objects/define.js";
 import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { isSafeUint } from "../../../shared/types/ids.js";

@@ -7,6 +7,7 @@
  */
 
 import { assertNever } from "../../../shared/assert.js";
+import { backoffMs } from "../../../shared/codec/backoff.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { EffectBudget } from "./effect-budget.js";
@@ -303,7 +304,7 @@ export function effectNameOf(task: Pick<Message, "type" | "name">): string {
 
 /** The time at which a task runs again. The pause doubles with each earlier failure. */
 export function retryAt(now: number, failures: number, pauseMaxMs: number): number {
-  return now + Math.min(RETRY_MS * 2 ** failures, pauseMaxMs);
+  return now + backoffMs(RETRY_MS, pauseMaxMs, failures);
 }
 
 export function isStopped({ dueMs, failures }: Task): boolean {

@@ -1,13 +1,14 @@
 /** Accepts the messages that couriers bring to a shard, unless it is full or a backup holds it. Any replica can. */
 
+import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { invalid } from "../../../shared/objects/define.js";
 import type { ClosedTarget, Receipt } from "../../../shared/objects/operations.js";
 import { ValueReader } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import { closeLargest, Sender, type WaitList } from "../run/backpressure.js";
 import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { EntryKind, holdEntry, LEVEL_3, readKind } from "../state/entry.js";
+import { EntryKind, holdEntry, readKind } from "../state/entry.js";
 import { activeHold, HoldState } from "../state/holds.js";
 import { HELD } from "../state/machine.js";
 import { isMessage } from "../state/task-store.js";
@@ -40,7 +41,8 @@ export class Inbox {
     const from = r.varint();
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
-    return { closed: this.closed(), last: machine.level >= LEVEL_3 ? (machine.received.get(from) ?? 0) : 0 };
+    const last = shardSupports(machine.level, "holds") ? (machine.received.get(from) ?? 0) : 0;
+    return { closed: this.closed(), last };
   }
 
   /** The objects that take no more messages. */

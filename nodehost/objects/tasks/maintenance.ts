@@ -6,12 +6,12 @@
  */
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { justAfter } from "../../../shared/objects/order.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import { type Application, declarationOf, stateOf } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { type Fill, type FilledObject, fillEntry, sweepEntry } from "../state/data-changes.js";
-import { LEVEL_3 } from "../state/entry.js";
 import { type IndexState, replaces } from "../state/shard-data.js";
 
 /** A page of a fill ends when it reaches one of these. */
@@ -38,7 +38,7 @@ export class Maintenance {
 
   async #step(): Promise<number | undefined> {
     const { machine } = this.#replica;
-    if (machine.level < LEVEL_3 || !this.#election.isRunner) return undefined;
+    if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner) return undefined;
     this.#replica.checkReadable();
     const fill = this.#nextFill();
     const { data } = machine;
