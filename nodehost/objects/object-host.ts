@@ -1,7 +1,7 @@
 /** The interface between objects and the host that runs them. A NodeHost has all of it. */
 import type { HostCalls } from "../api/host-calls.js";
 
-/** What objects need of a host. */
+/** The calls and properties of a host that objects use. */
 export interface ObjectHost
   extends Pick<
     HostCalls,
@@ -29,7 +29,7 @@ export interface ObjectHost
   > {
   /** Messages and HTTP find the other shards through this address. */
   readonly apiAddress: string;
-  /** What the masters have published; undefined on a host without masters. @internal */
+  /** The registry that the masters have published; undefined on a host without masters. @internal */
   readonly registry?:
     | { keyspaceOf(shardId: number): string | undefined; apiAddresses(): readonly string[] }
     | undefined;

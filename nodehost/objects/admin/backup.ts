@@ -1,4 +1,6 @@
-/** Works on the snapshot of an object shard as a stream, without a host: makes that of a copy, and reads its objects. */
+/**
+ * Works on the snapshot of an object shard as a stream, without a host: prepares it for a copy, and reads its objects.
+ */
 
 import { timerFields } from "../../../shared/client/objects/timer-transfer.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -81,7 +83,7 @@ function copiedHead(r: ValueReader, shardIds: ReadonlyMap<ShardId, ShardId>): Ui
   return w.finish();
 }
 
-/** What a shard has beside the states of its objects. */
+/** The tasks and collections of a shard, without the states of its objects. */
 export interface StoredWork {
   readonly types: ReadonlySet<string>;
   /** Messages that wait to be delivered or to run. */

@@ -1,4 +1,7 @@
-/** Effects on one replica: their incarnation, failures, bounds and limits. For hosts that come and go, see effect-hosts.long.test.ts. */
+/**
+ * Effects on one replica: their incarnation, failures, bounds and limits. For hosts that come and go, see
+ * effect-hosts.long.test.ts.
+ */
 import assert from "node:assert/strict";
 import { Readable } from "node:stream";
 import { test } from "node:test";
@@ -321,7 +324,7 @@ test("an attempt whose process has ended counts, and a paused copy runs nothing 
   );
 });
 
-test("an attempt that another replica takes over is aborted, and the new one is waited for while it gives signs of life", async () => {
+test("an attempt that another replica takes over is aborted, and the new one is waited for while it sends heartbeats", async () => {
   const { run, runs } = recorded(never);
   const shards = new ObjectShards([jobOf(run)]);
   await shards.call("a", "go");

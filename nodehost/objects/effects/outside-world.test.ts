@@ -70,10 +70,10 @@ for (let seed = FIRST; seed <= LAST; seed++) {
     }
 
     const read = async (key: string) =>
-      returnedBy(await world.until(objects.call(key, "state"))) as { incarnation: number; notes: Note[] };
+      returnedBy(await world.until(objects.call(key, "state"))) as { life: number; notes: Note[] };
     const [ledgers, lives] = [new Map<string, Note[]>(), new Map<string, number>()];
     for (const key of [...KEYS, ...TELLERS]) ledgers.set(key, (await read(ledgerOf(key))).notes);
-    for (const key of KEYS) lives.set(key, (await read(key)).incarnation);
+    for (const key of KEYS) lives.set(key, (await read(key)).life);
     checkErrands({ runs: errands.runs, ledgers, lives, nowMs: world.nowMs });
     const kinds = new Set([...ledgers.values()].flat().map(({ kind }) => kind));
     for (const kind of ["end", "ring", "reply"] as const) assert.ok(kinds.has(kind), `the run had no ${kind}`);

@@ -15,7 +15,7 @@ interface Line {
   next: EffectTask[];
 }
 
-/** Decides who may begin. */
+/** Decides which effects may begin. */
 export interface Turns {
   hasRoom(effect: string): boolean;
   objectHasRoom(effect: string, incarnation: number): boolean;
@@ -24,7 +24,7 @@ export interface Turns {
 
 export class EffectQueue {
   readonly #later = new TaskHeap<EffectTask>([]);
-  /** By type and name, then by incarnation. Whoever had a turn last is the last one. */
+  /** By type and name, then by incarnation. The one that had a turn last is at the end. */
   readonly #due = new Map<string, Map<number, Line>>();
   #dueCount = 0;
 
@@ -55,7 +55,7 @@ export class EffectQueue {
     this.#later.push(task);
   }
 
-  /** Gives out turns until nobody has room. */
+  /** Gives out turns until no effect has room. */
   serve(now: number, turns: Turns): void {
     for (let task = this.#later.first; task !== undefined && task.dueMs <= now; task = this.#later.first) {
       this.#later.pop();

@@ -3,8 +3,8 @@
  * is applied, and reports how they ended. One entry is under way at a time, with all claims and reports since the last.
  *
  * When another replica begins to run the commands, the attempts go on where they are. Their replica repeats its claims
- * as a heartbeat, and still reports. The new runner gives up an attempt of which it has not heard for `LEASE_MS`, and
- * a replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock: an effect may run twice
+ * as a heartbeat, and still reports. The new runner gives up an attempt of which it has not heard for `LEASE_MS`, and a
+ * replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock: an effect may run twice
  * at once, and apply-tasks.ts takes only one result.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
@@ -314,7 +314,9 @@ export class EffectRunner {
     return this.#reports.slice(0, end < 0 ? undefined : end);
   }
 
-  /** The marker must not outlast the turn: a process that is killed while an effect waits is no reason to suspect it. */
+  /**
+   * The marker must not outlast the turn: a process that is killed while an effect waits is no reason to suspect it.
+   */
   readonly #mark = (task: EffectTask): void => {
     this.#parts.crashGuard.begin(task);
     this.#marked ??= this.#replica.env.timers.soon(() => {

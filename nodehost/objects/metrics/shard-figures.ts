@@ -1,4 +1,6 @@
-/** Measures the objects and the open work of a shard on its leader. It reads only totals, never all objects or tasks. */
+/**
+ * Measures the objects and the open work of a shard on its leader. It reads only totals, never all objects or tasks.
+ */
 import { isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { FailingCounts, MethodName, ShardBudget } from "../../../shared/types/object-reports.js";

@@ -291,7 +291,7 @@ function inheritedKeys(): readonly string[] {
 
 /**
  * Removes what was added to `Object.prototype`, and names it. Keys of callers lead there through an object in a Map, or
- * through `constructor`, also where the application made a dictionary: version 0.2 has stored those with a prototype.
+ * through `constructor`, even where the application made a dictionary: version 0.2 has stored those with a prototype.
  */
 function restorePrototype(before: readonly string[]): string | undefined {
   let added: string | undefined;

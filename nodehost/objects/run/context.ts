@@ -1,6 +1,6 @@
 /**
- * The functions in the context of a command. They only record what the command wants, in its `RunResult`. Each checks all
- * that can be known now, because later nobody would get the error.
+ * The functions in the context of a command. They only record what the command wants, in its `RunResult`. Each checks
+ * all that can be known now, because later nobody would get the error.
  */
 
 import { invalid } from "../../../shared/codec/arguments.js";

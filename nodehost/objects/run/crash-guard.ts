@@ -1,9 +1,8 @@
 /**
- * Stops tasks that end their host. A task is in the log, unlike a call, so it would end one host after the
- * other for ever. A restarted host reports the task of its marker (crash-marker.ts) in the shard's log, which spares the
- * other hosts. A task that did not return is stopped at once. After any other end it is only a suspect, because the
- * process may have been killed from outside, and it keeps its place in the order. The report of a second process stops
- * it.
+ * Stops tasks that end their host. A task is in the log, unlike a call, so it would end one host after the other for
+ * ever. A restarted host reports the task in its marker (crash-marker.ts) in the shard's log, which spares the other
+ * hosts. A task that did not return is stopped at once. After any other end it is only a suspect, because the process
+ * may have been killed from outside, and it keeps its place in the order. The report of a second process stops it.
  *
  * A stopped task runs again after `object retry`, or on a host whose definition of the type has other code.
  */
@@ -27,7 +26,7 @@ export class CrashGuard {
   readonly #marker: CrashMarker | undefined;
   readonly #onReported: () => void;
   readonly #codes = new Map<string, number>();
-  /** The marker of the previous process, if it names this shard, until it is in the log. */
+  /** The record of the previous process, if it names this shard, until it is in the log. */
   #unreported: CrashRecord | undefined;
   readonly job: BackgroundJob;
 

@@ -3,7 +3,7 @@
  * that leave no time to write anything, such as an exhausted heap, so the marker is written before each task. The next
  * process finds it and reports the task (crash-guard.ts). It is not flushed: a task cannot end the operating system.
  *
- *   marker   u8 state, 3 bytes unused, u32 checksum of the code, f64 shard, f64 task id, u32 random id of the process
+ *   marker  u8 state, 3 bytes unused, u32 checksum of the code, f64 shard, f64 task id, u32 random id of the process
  */
 import { closeSync, constants, openSync, readSync, writeSync } from "node:fs";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -24,7 +24,7 @@ export interface CrashRecord {
 
 export class CrashMarker {
   readonly fd: number;
-  /** What the previous process left. */
+  /** The record that the previous process left. */
   readonly found: CrashRecord | undefined;
   readonly #bytes = Buffer.alloc(MARKER_BYTES);
   /** The shard that the file names; undefined if it names no task of this process. */

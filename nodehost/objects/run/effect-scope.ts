@@ -3,9 +3,9 @@
  * an effect leaves unhandled does not end the process, and an effect that blocks or exits is named in the marker of its
  * host (crash-guard.ts).
  *
- * A listener for uncaught errors would change what happens to all other errors, and could not keep the application's own
- * listeners from ending the process. So `process.emit` is wrapped, once per process and only when the first effect runs.
- * Outside an effect, it passes everything on.
+ * A listener for uncaught errors would change what happens to all other errors, and could not keep the application's
+ * own listeners from ending the process. So `process.emit` is wrapped, once per process and only when the first effect
+ * runs. Outside an effect, it passes everything on.
  */
 import { AsyncLocalStorage } from "node:async_hooks";
 import type { Env, TimerHandle } from "../../../shared/env/env.js";

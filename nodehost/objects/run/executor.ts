@@ -239,7 +239,7 @@ export class Executor {
     if (groups.length > 0) this.#propose(groups, now);
   }
 
-  /** An outcome must not rest on a read of a damaged table, also if the command has caught the error. */
+  /** An outcome must not rest on a read of a damaged table, even if the command has caught the error. */
   #runUnlessDamaged(queue: Queue, now: number, endMs: number): Group | undefined {
     let group: Group | undefined;
     try {

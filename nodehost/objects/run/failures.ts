@@ -1,5 +1,5 @@
 /**
- * Keeps what an operator needs to know about a run that has thrown. Callers only learn the id of an exception.
+ * Keeps the details of a run that has thrown, for operators. Callers only learn the id of an exception.
  *
  * A failing alarm or message carries these details in its own text, in the shard's state, so that they outlive the host
  * that ran it. Failed calls change no state: each host remembers its last ones in memory.
@@ -94,7 +94,9 @@ export function cut(text: string, charsMax: number): string {
   return (text.length <= charsMax ? text : `${text.slice(0, charsMax - 1)}…`).toWellFormed();
 }
 
-/** The message of one of our own errors. A value that cannot be stored is reported as a wrong argument, which it is not. */
+/**
+ * The message of one of our own errors. A value that cannot be stored is reported as a wrong argument, which it is not.
+ */
 export function reasonOf(error: unknown): string {
   return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);
 }

@@ -9,7 +9,7 @@ export interface TimedRuns extends RunCounts {
   sumMs: number;
 }
 
-/** What a replica has run since the last `take`. */
+/** The runs of a replica since the last `take`. */
 export interface TakenRuns {
   /** By type and name. */
   readonly runs: ReadonlyMap<string, ReadonlyMap<string, TimedRuns>>;

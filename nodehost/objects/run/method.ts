@@ -1,4 +1,4 @@
-/** The functions of a definition that run on an object, what they are called with, and what a run leaves. */
+/** The functions of a definition that run on an object, their arguments, and the result of a run. */
 import { type ObjectDefinition, Refusal } from "../../../shared/objects/define.js";
 import type { EffectError, Reply } from "../../../shared/objects/definition.js";
 import { type ArgumentSchema, checkArguments, WrongArguments } from "../../../shared/objects/schemas.js";

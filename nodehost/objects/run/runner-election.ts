@@ -104,8 +104,8 @@ export class RunnerElection {
   }
 
   /**
-   * Call it when the host begins to close. The last old replica then lets the new version take over, once `effects` have
-   * ended. Undefined for any other replica. Never rejects.
+   * Call it when the host begins to close. The last old replica then lets the new version take over, once `effects`
+   * have ended. Undefined for any other replica. Never rejects.
    */
   withdraw(effects: Promise<void> | undefined): Promise<void> | undefined {
     this.#isClosing = true;

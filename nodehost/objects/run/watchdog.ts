@@ -2,10 +2,10 @@
  * Ends the process if a command or query does not return. It blocks the event loop, so the host could not even say that
  * it hangs. Another thread watches shared memory (watchdog-thread.ts), writes the command's name to stderr and kills
  * the process, so that other hosts take over. A call is in no log, so it does not come back with a restart. Alarms
- * and messages do, so the thread also marks their marker (crash-marker.ts).
+ * and messages do, so the thread also updates their marker (crash-marker.ts).
  *
- * An effect may block after any of its `await`s, where nothing marks its beginning. So while effects run, the event loop
- * gives heartbeats. If they stop, the thread interrupts the process and lets effect-scope.ts name the effect.
+ * An effect may block after any of its `await`s, where nothing marks its beginning. So while effects run, the event
+ * loop sends heartbeats. If they stop, the thread interrupts the process and lets effect-scope.ts name the effect.
  */
 import { Worker } from "node:worker_threads";
 

@@ -1,9 +1,9 @@
 /**
- * Applies what entries do to the open work of a shard: messages, timers and effects.
+ * Applies entries to the tasks of a shard: its messages, timers and effects.
  *
- * Invariants: a timer, an effect and a reply belong to one incarnation of their object (stored-object.ts), and end with it. A timer
- * is either a row or a task, never both. An effect becomes its result in one step, so it has at most one. An attempt is
- * claimed before it runs, so the count of attempts includes those whose host has died.
+ * Invariants: a timer, an effect and a reply belong to one incarnation of their object (stored-object.ts), and end with
+ * it. A timer is either a row or a task, never both. An effect becomes its result in one step, so it has at most one.
+ * An attempt is claimed before it runs, so the count of attempts includes those whose host has died.
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
@@ -31,7 +31,7 @@ const DROPPED_EFFECT = unknownOutcome(DROPPED, "an operator has dropped the effe
 
 type Named = Pick<Message, "type" | "key">;
 
-/** The parts of a machine that hold its work. */
+/** The parts of a machine that hold its tasks. */
 export interface TaskState {
   readonly data: ShardData;
   readonly tasks: TaskStore;
@@ -45,7 +45,7 @@ function incarnationOf({ data }: TaskState, { type, key }: Named): number | unde
   return data.tables.objects.get(type, key)?.refs?.incarnation;
 }
 
-/** True if the object of this outcome must have an incarnation, to which its work can belong. */
+/** True if the object of this outcome must have an incarnation, to which its tasks can belong. */
 export function needsIncarnation(taskChanges: readonly TaskChange[], sent: readonly Envelope[]): boolean {
   return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ kind }) => kind === TaskKind.Ask);
 }
@@ -101,8 +101,8 @@ export function fire(parts: TaskState, timeMs: number): void {
 }
 
 /**
- * An operator's or a restarted host's change of tasks, and removal of objects. Who waits for a dropped task is told.
- * Returns the number of tasks that were not found.
+ * Retries, stops or drops tasks and removes objects, for an operator or a restarted host. An object that waits for a
+ * dropped ask or effect gets a failure. Returns the number of tasks that were not found.
  */
 export function applyRepair(parts: TaskState, changed: readonly TaskResult[], removed: readonly Named[]): number {
   const { data, tasks } = parts;

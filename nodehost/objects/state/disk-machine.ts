@@ -1,5 +1,5 @@
 /**
- * The state machine of an object shard with its table on disk. It applies the same entries and writes the same
+ * The state machine of an object shard with its tables on disk. It applies the same entries and writes the same
  * snapshots as in memory. Answers, alarms and messages stay in memory, and a third table has a copy of them.
  *
  * Invariants: each transaction holds the whole state at one log index, and the log replays the rest. Once a read has

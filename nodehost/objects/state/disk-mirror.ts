@@ -1,5 +1,5 @@
 /**
- * Keeps a copy of everything that a machine has outside its table in a table: the head, answers, tasks and sent
+ * Mirrors the parts of a machine that live in memory to a table on disk: the head, answers, tasks and sent
  * messages. Each is stored as its frame of a snapshot (snapshot.ts), and only those that have changed are written.
  */
 import { encodeNumber } from "../../../shared/objects/order.js";
@@ -18,7 +18,7 @@ const NONE = { objects: { length: 0 }, rows: { length: 0 } };
 export class DiskMirror {
   readonly #table: Table<string>;
   readonly #writer = new ValueWriter();
-  /** What the table has. */
+  /** The parts as the table has them. */
   #copied: SmallParts | undefined;
 
   constructor(table: Table<string>) {

@@ -12,7 +12,7 @@ export class Mistake extends TypeError {}
 export interface PartOwner {
   /** Throws if the part may not be changed now. */
   checkWrite(part: Part, key: string | symbol | undefined): void;
-  /** What the command gets for an object that it reads from `parent`. */
+  /** Returns the proxy or copy that the command gets for an object that it reads from `parent`. */
   shown(value: object, parent: Part, key: string): unknown;
   /** The command puts this value into the state. */
   put(value: unknown): void;
@@ -49,12 +49,12 @@ export class Part implements ProxyHandler<Tree> {
   copy: Tree | undefined;
   /** Keys whose values the command has read, and so may have modified in place. */
   read: Set<string> | undefined;
-  /** Keys of an object that the command has deleted, also if it has set them again. */
+  /** Keys of an object that the command has deleted, even if it has set them again. */
   deleted: Set<unknown> | undefined;
-  /** An array got a property that is no element. It may be deleted again. */
+  /** An array got a property that is not an element. It may be deleted again. */
   hasNamedProperty = false;
   readonly #owner: PartOwner;
-  /** Where the command first found the part, for errors. */
+  /** The place where the command first found the part, for errors. */
   readonly #parent: Part | undefined;
   readonly #key: string;
 

@@ -33,7 +33,7 @@ const Run = { End: 0, Copy: 1, Value: 2 } as const;
 /** How far the elements of an array may have moved between two changes, to be found again. */
 const WINDOW = 16;
 
-/** What a command got for a Map, Set or Uint8Array. */
+/** The copy that a command got of a Map, Set or Uint8Array. */
 interface Copy {
   readonly value: object;
   /** The encoded original. */
@@ -48,7 +48,7 @@ export class Draft implements PartOwner {
   /** Objects that the command made and put into the state. */
   #fresh: Set<unknown> | undefined;
   readonly #root: Part;
-  /** Why nothing may be changed; undefined if it may. */
+  /** The reason why nothing may be changed; undefined if it may. */
   #closed: string | undefined;
   #isRemoved = false;
 
@@ -257,7 +257,7 @@ export class Draft implements PartOwner {
   }
 }
 
-/** Returns the next state. Throws MalformedError, also if the changes do not fit the state. */
+/** Returns the next state. Throws MalformedError, for example if the changes do not fit the state. */
 export function applyChanges(state: Tree, bytes: Uint8Array): Tree {
   const reader = new ValueReader(bytes);
   const next = readChanges(state, reader);

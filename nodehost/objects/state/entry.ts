@@ -2,7 +2,7 @@
  * The log entries of an object shard. Replicas apply them without the application.
  *
  *   entry      u8 version (1), u8 kind, then by kind:
- *   outcomes   (0) what commands have done: outcome.ts
+ *   outcomes   (0) the results of commands: outcome.ts
  *   messages   (1) varint sending shard; varint count, each a varint number and a message
  *   delivered  (2) varint count, numbers of messages that leave the outbox
  *   versions   (3) varint replica; varint count, each a text type and a varint version. Count 0 forgets the replica
@@ -11,14 +11,14 @@
  *   hold       (6) text id, varint end time, u8 state (holds.ts)
  *   rewind     (7) varint sending shard, varint its last number here, varint the lower number that replaces it
  *   suspect    (8) varint task, varint id of the process that ended while the task ran (crash-guard.ts)
- *   amend      (9) varint count, tasks as in an outcome, where an empty text keeps the failures as they are; varint
+ *   repair     (9) varint count, tasks as in an outcome, where an empty text keeps the failures as they are; varint
  *              count, each a text type and a text key of an object to remove
  *   data       (10) bound outcomes, each with the changes of its collections and indexes: outcome.ts
  *   fill       (11) indexes of a type, and their values for a page of objects: data-changes.ts, as are the next two
  *   stage      (12) rows that an import sends ahead of their object
  *   sweep      (13) removes rows that nothing leads to
- *   work       (14) outcomes with data, each also with its timers and effects, and with envelopes for messages: outcome.ts
- *   envelopes    (15) as messages, each a varint number and an envelope (task.ts)
+ *   tasks      (14) data outcomes, each also with its timers and effects, and with envelopes as messages: outcome.ts
+ *   envelopes  (15) as messages, each a varint number and an envelope (task.ts)
  *   fire       (16) makes tasks of timers that are due: task-changes.ts, as is the next one
  *   effects    (17) attempts of effects that a replica claims, or that have ended
  *   message    text type, text key, text command, bytes of the arguments

@@ -1,6 +1,6 @@
 /**
- * The state machine of an object shard: its objects with their rows (shard-data.ts), the answers of recent calls, and its
- * open work (apply-tasks.ts). It applies entries (entry.ts) and never runs code of the application.
+ * The state machine of an object shard: its objects with their rows (shard-data.ts), the answers of recent calls, and
+ * its tasks (apply-tasks.ts). It applies entries (entry.ts) and never runs code of the application.
  *
  * Invariants: an outcome changes something only if its object still has the revision on which the commands ran, none
  * of its calls has an answer already, and all its tasks exist. A revision is the log index of an object's last change,
@@ -82,7 +82,7 @@ const OUTCOME_KINDS: readonly number[] = [
 /** Bytes that are hashed between two turns of the event loop. */
 const SLICE_BYTES = 256 * 1024;
 
-/** Everything but the place of the table. */
+/** The whole state machine. Subclasses only decide whether its tables are in memory or on disk. */
 export abstract class ShardMachine {
   readonly [HOLDS_OBJECTS] = true;
   readonly replicaId: number;
@@ -314,7 +314,7 @@ export abstract class ShardMachine {
     });
   }
 
-  /** Throws DL_ERR_LOGDB_CORRUPT once a read has found the table damaged. */
+  /** Throws DL_ERR_LOGDB_CORRUPT once a read has found a table damaged. */
   checkSound(): void {}
 
   /** A query is a function of the same process, which runs while the state may be read. */
@@ -356,7 +356,7 @@ export abstract class ShardMachine {
     }
   }
 
-  /** Replaces the state by that of a snapshot, whose objects and rows are added to `table`. */
+  /** Replaces the state by that of a snapshot, whose objects and rows are added to `tables`. */
   protected async recoverInto(tables: Tables, source: SnapshotSource, signal: AbortSignal): Promise<void> {
     this.clear();
     const head = await readSnapshot(source, signal, {

@@ -4,14 +4,14 @@
  *   outcomes varint time, varint count, each an outcome
  *   outcome  text type, text key, varint revision, varint version; varint count, calls; varint count, tasks; varint
  *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); in an
- *            entry of data outcomes, data (data-changes.ts); in one of work outcomes, data and work
- *            (task-changes.ts), and its sent messages are envelopes (task.ts); effect
+ *            entry of data outcomes, data (data-changes.ts); in one of task outcomes, data and changes of
+ *            tasks (task-changes.ts), and its sent messages are envelopes (task.ts); state
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
  *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
  *            keyed; then comes a varint fingerprint (answers.ts), and the rest of the call
  *   answer   u8 kind, text code, bytes of the value
- *   effect   u8 kind, varint size, bytes: changes one after the other (draft.ts), or the whole state (value.ts)
+ *   state    u8 StateChange, varint size, bytes: changes in a row (draft.ts), or the whole state (value.ts)
  */
 import { fieldsOfWrongArguments } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
@@ -32,7 +32,7 @@ export interface Answer {
   /** Code of a refusal, or the text of a failure. */
   readonly code: string;
   readonly value: Uint8Array;
-  /** The exception of the application, for operators. It is no part of an entry. */
+  /** The exception of the application, for operators. It is not part of an entry. */
   readonly thrown?: { readonly text: string; readonly stack: string };
 }
 
@@ -57,7 +57,7 @@ export interface Outcome {
   readonly sent: readonly Envelope[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
-  /** From feature level 3 on, and only together with an effect. */
+  /** From feature level 3 on, and only together with a change of the state. */
   readonly data?: DataChanges | undefined;
   /** Its timers and effects. From feature level 3 on. */
   readonly taskChanges?: readonly TaskChange[] | undefined;
@@ -186,7 +186,7 @@ export class EntryReader {
 
 export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };
 
-/** May read the bytes of the effect, up to `end`. Returns false if the outcome does not fit. */
+/** May read the bytes of the state change, up to `end`. Returns false if the outcome does not fit. */
 export type ApplyOutcome = (outcome: AppliedOutcome, reader: ValueReader, end: number) => boolean;
 
 /** An answer as the executor passes it on. */

@@ -2,7 +2,7 @@
  * A shard that is a copy from a backup runs no alarms and no messages until an operator resumes it, because the
  * original may have run them already. Commands and queries work, and what they send waits in the outbox.
  *
- * The pause is the row of shard 0, which never sends, in the table of received message numbers. So it fits into the
+ * The pause is the row of shard 0, which never sends, in the map of received message numbers. So it fits into the
  * snapshots of every version, and a rewind of that row ends it.
  */
 import { MASTER_SHARD } from "../../../shared/types/ids.js";

@@ -1,5 +1,5 @@
 /**
- * The objects, collections and indexes of a shard, as entries of its table. Part of the replicated state.
+ * The objects, collections and indexes of a shard, as entries of its two tables. Part of the replicated state.
  *
  * The table of objects has one prefix for each type. The table of rows has these prefixes:
  *

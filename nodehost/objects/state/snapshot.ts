@@ -1,9 +1,10 @@
 /**
  * The snapshot of an object shard: frames of u32 length and content. The first frame is the head; each further one
- * holds one object (stored-object.ts), client (answers.ts), task (task-store.ts), sent message (outbox.ts) or row, in this order.
+ * holds one object (stored-object.ts), client (answers.ts), task (task-store.ts), sent message (outbox.ts) or row, in
+ * this order.
  *
- *   head    u8 version (1 to 3); varints: log index, time, last task id, last message number; varint count, each a varint
- *           sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
+ *   head    u8 version (1 to 3); varints: log index, time, last task id, last message number; varint count, each a
+ *           varint sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
  *           varint log index and its versions; from version 2 varint feature level, varint count and holds (holds.ts),
  *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages
  *           and in version 3 of rows
@@ -58,7 +59,7 @@ export interface MachineView extends SnapshotHead {
   readonly sent: readonly SentMessage[];
 }
 
-/** Everything that is not in the table. */
+/** Everything that is not in the tables. */
 export type SmallParts = Omit<MachineView, "objects" | "rows">;
 
 export interface MachineOptions {
@@ -95,7 +96,7 @@ export async function writeSnapshot(
   await flush();
 }
 
-/** What the head says of the other parts. */
+/** The head, with the number of frames in each of the other parts. */
 export type HeadView = SnapshotHead &
   Readonly<Record<Exclude<keyof MachineView, keyof SnapshotHead>, { readonly length: number }>>;
 

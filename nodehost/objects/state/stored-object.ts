@@ -1,9 +1,10 @@
 /**
- * One object in the table and in a snapshot.
+ * One object in its table and in a snapshot.
  *
  *   object  text type, text key, body
- *   body    varint revision, varint version, varint size, state; if it has an extra: varint count, each a text name
- *           and varints id, born, size and last; varint count, each the text of an index entry; varint incarnation, if any
+ *   body    varint revision, varint version, varint size, state; if it has refs: varint count, each a text name
+ *           and varints id, born, size and last; varint count, each the text of an index entry; varint incarnation
+ *           unless it is 0
  */
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../../shared/codec/mix.js";
@@ -25,7 +26,7 @@ export interface Stored {
   hash: number | undefined;
 }
 
-/** Leads to the rows of an object, so that a replica can remove them without the application. */
+/** References to the rows of an object, so that a replica can remove them without the application. */
 export interface ObjectRefs {
   readonly collections: readonly CollectionHead[];
   /** The keys of its index entries, without the object's key at their end. */

@@ -1,13 +1,13 @@
 /**
- * Timers and effects in the log: the work of an outcome (outcome.ts), and two kinds of entries.
+ * Timers and effects in the log: the changes of tasks in an outcome (outcome.ts), and two kinds of entries.
  *
- *   work     varint count, each a u8 kind (task.ts), text label, varint time (0: cancels the timer, otherwise
+ *   changes  varint count, each a u8 kind (task.ts), text label, varint time (0: cancels the timer, otherwise
  *            its time + 1), text name of the task, bytes of the arguments
  *   fire     varint time. The first timers that are due then become tasks
  *   effects  varint replica; varint count, claims; varint count, reports
  *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
- *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion · u8 2: varint
- *            time of the next attempt, text of the failure
+ *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion
+ *            (task.ts) · u8 2: varint time of the next attempt, text of the failure
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { TIME_MAX_MS } from "../../../shared/objects/define.js";
@@ -32,7 +32,7 @@ export interface Claim {
   readonly attempt: number;
 }
 
-/** How an attempt has ended. With neither field, the effect is over and the application wants no completion. */
+/** The end of an attempt. With neither field, the effect is over and the application wants no completion. */
 export interface Report extends Claim {
   readonly completion?: Completion | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;

@@ -1,6 +1,6 @@
 /**
- * The work that a shard's objects must do without a caller: alarms, messages that have arrived, timers that are due,
- * and effects. Part of the shard's replicated state.
+ * The tasks of a shard (task.ts): alarms, messages that have arrived, timers that are due, and effects. Part of the
+ * shard's replicated state.
  *
  * Invariant: an id is never used again. An outcome fits only while its tasks exist, and removes them, so each task
  * counts once however often it runs.

@@ -14,7 +14,9 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import { encodeValue, type ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
 
-/** These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with the name `ALARM`. */
+/**
+ * These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with the name `ALARM`.
+ */
 export const TaskKind = { Message: 0, Ask: 1, Reply: 2, Timer: 3, Expiry: 4, Effect: 5, Result: 6, Alarm: 7 } as const;
 type Kind = typeof TaskKind;
 

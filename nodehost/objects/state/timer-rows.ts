@@ -1,5 +1,5 @@
 /**
- * The timers that are not due yet, as rows of the shard's table. So they cost no work until their time, and on disk no
+ * The timers that are not due yet, in the shard's table of rows. So they cost no work until their time, and on disk no
  * memory. A timer that is due leaves the table and becomes a task (apply-tasks.ts).
  *
  *   timers  incarnation of the object, name → varint time, message (entry.ts)
@@ -61,7 +61,7 @@ export class TimerRows {
     this.deleteRow(encodeNumber(incarnation) + label);
   }
 
-  /** Takes a key of the prefix `timers`, and returns the timer that it had. */
+  /** Takes a key under the prefix `timers`, and returns the timer that it had. */
   deleteRow(key: string): Timer | undefined {
     const timer = this.#read(key);
     if (timer === undefined) return undefined;
@@ -84,7 +84,7 @@ export class TimerRows {
   }
 }
 
-/** Decodes a row of the prefix `timers`. Throws MalformedError. */
+/** Decodes a row under the prefix `timers`. Throws MalformedError. */
 export function readTimer(rowKey: string, row: string): Timer {
   const r = new ValueReader(bytesOfRow(row));
   const dueMs = r.varint();

@@ -1,6 +1,6 @@
 /**
  * The tables of one replica in one LMDB. Their changes are written behind, in one transaction with the record of table
- * 0: a value (value.ts) with the version of this layout, whether the table is complete, and the totals of each table.
+ * 0: a value (value.ts) with the version of this layout, whether the store is complete, and the totals of each table.
  *
  * Invariant: LMDB holds the tables as they were at one call of `write`, unless its record says that they are not
  * complete. Then a snapshot was being restored, and the next start drops everything.
@@ -67,7 +67,9 @@ export class DiskStore {
     return table;
   }
 
-  /** Takes the changes at once, and resolves when they are durable. One runs at a time. It may be repeated if it fails. */
+  /**
+   * Takes the changes at once, and resolves when they are durable. One runs at a time. It may be repeated if it fails.
+   */
   async write(isComplete = true): Promise<void> {
     const tables = this.#tables.map((table) => table.totals());
     let finishes: (() => void)[] = [];
@@ -78,7 +80,7 @@ export class DiskStore {
     for (const finish of finishes) finish();
   }
 
-  /** Drops all tables, and leaves the table incomplete. */
+  /** Drops all tables, and leaves the store incomplete. */
   async clear(): Promise<void> {
     this.#release();
     await this.#commit(() => {

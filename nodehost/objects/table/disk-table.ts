@@ -16,7 +16,7 @@ import type { CachedSlot, SlotCache } from "./slot-cache.js";
 const SLOT_BYTES = 400;
 const DECODED_BYTES = 4;
 
-/** What is stored of a table as a whole. */
+/** The number of keys under each prefix of a table, and the sum of its hashes. */
 export interface Totals {
   readonly counts: Map<string, number>;
   readonly sum: number;
@@ -39,7 +39,7 @@ class Slot<Value> implements CachedSlot {
   readonly key: string;
   /** Undefined if the key does not exist. */
   value: Value | undefined;
-  /** What the table's sum has for this key, and the value that it stands for. */
+  /** This key's share of the table's sum, and the value from which it was calculated. */
   hash = 0;
   hashed: Value | undefined;
   /** Size of the body in LMDB. */

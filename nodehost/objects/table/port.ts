@@ -1,6 +1,7 @@
 /**
- * The ordered table below the state machine of an object shard. A table holds values of one kind, in named prefixes. The
- * keys of a prefix are ordered as JavaScript compares strings. table.test.ts is the test suite of this port.
+ * An ordered table, in which the state machine of an object shard keeps values of one kind. Each key belongs to a named
+ * prefix. The keys under one prefix are ordered as JavaScript compares strings. table.test.ts is the test suite of this
+ * port.
  *
  * Invariant: values are never changed in place, so a view may share them with its table.
  */
@@ -27,7 +28,7 @@ export interface Table<Value> {
   delete(prefix: string, key: string): boolean;
   /** The first `limit` keys of the range, in its direction. */
   keys(prefix: string, range: KeyRange, limit: number): string[];
-  /** Numbers of keys of the prefixes that have any. */
+  /** The number of keys under each prefix that has any. */
   counts(): Map<string, number>;
   /** Resolves when `get` of this key will not wait for the disk. Undefined if that is so already. */
   prefetch(prefix: string, key: string): Promise<void> | undefined;
@@ -37,7 +38,7 @@ export interface Table<Value> {
   hash(): Promise<number>;
 }
 
-/** What a table must know of its values. */
+/** Tells a table how to hash, encode and measure its values. */
 export interface ValueKind<Value> {
   hash(prefix: string, key: string, value: Value): number;
   /** The bytes are valid until the next call. */

@@ -1,4 +1,6 @@
-/** The decoded values that tables on disk keep in memory, within one budget. Those that were not read lately go first. */
+/**
+ * The decoded values that tables on disk keep in memory, within one budget. Those that were not read lately go first.
+ */
 
 /** One key of a table. */
 export interface CachedSlot {

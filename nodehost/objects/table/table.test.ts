@@ -63,7 +63,7 @@ const BEGINNINGS = [
 const lineOf = ({ prefix, key, value }: Entry<string>): string => `${prefix} ${key} ${value}`;
 
 for (const [name, open] of Object.entries(KINDS)) {
-  test(`a sheet ${name} agrees with sorted Maps, and its views and hashes keep their moment`, async (t) => {
+  test(`a table ${name} agrees with sorted Maps, and its views and hashes keep their moment`, async (t) => {
     const opened = await open(t);
     const random = seededRandom(1);
     const model = new Map(PREFIXES.map((prefix) => [prefix, new Map<string, string>()]));

@@ -41,7 +41,7 @@ interface Link {
   readonly job: BackgroundJob;
   bytes: number;
   closed: readonly ClosedTarget[];
-  /** Why the last delivery failed; "" if it did not. */
+  /** The error of the last delivery; "" if it succeeded. */
   error: string;
 }
 
@@ -76,7 +76,7 @@ export class Courier {
     this.#unrouted = undefined;
   }
 
-  /** Says why there is no room for this message of a kind of `Sender`; undefined if there is. */
+  /** Says why there is no room for this message; undefined if there is. `sender` is a `Sender`. */
   blockReason(message: Envelope, sender: number): string | undefined {
     const { machine, peers, shardId } = this.#replica;
     const factor = sender === Sender.Caller ? 1 : sender === Sender.Reply ? REPLY_FACTOR : TASK_FACTOR;
