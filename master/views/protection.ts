@@ -2,14 +2,15 @@
  * What protects the data, and lapses with time: backups and certificates (proto/protection.proto). `status`, `cluster
  * status` and the dashboard show the same texts, which go by the clock of the master.
  */
+
+import { spanText } from "../../shared/codec/duration.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { CertificateExpiry } from "../../shared/types/control.js";
 import type { BackupHistory, BackupRecord } from "../db/index.js";
 import type { Master } from "../loop/index.js";
 import { type PlanView, successorsOf } from "../plan/index.js";
 
-const MINUTE_MS = 60_000;
-const HOUR_MS = 60 * MINUTE_MS;
+const HOUR_MS = 3_600_000;
 const DAY_MS = 24 * HOUR_MS;
 /** The alerts of deploy/monitoring/alerts.yml have the same two limits. */
 const OVERDUE_MS = 6 * HOUR_MS;
@@ -45,12 +46,12 @@ export function backupStatus(history: BackupHistory, schedule: Schedule | undefi
   const { running, last, lastComplete } = history;
   const hasFailed = last !== undefined && last.error !== "";
   const dueAtMs = schedule !== undefined && Number.isFinite(schedule.dueAtMs) ? schedule.dueAtMs : 0;
-  const ago = ({ endedAtMs }: BackupRecord): string => `${spanText(nowMs - endedAtMs)} ago`;
+  const ago = ({ endedAtMs }: BackupRecord): string => `${spanText(nowMs - endedAtMs, Math.floor)} ago`;
   const complete = lastComplete && `${hasFailed ? "the last complete one" : "complete"} ${ago(lastComplete)}`;
   const parts = [
     hasFailed && `failed ${ago(last)} (${last.error})`,
     complete ? `${complete} (${placeText(lastComplete)})` : hasFailed ? "no complete one" : "none is recorded",
-    running && `one has been running for ${spanText(nowMs - running.startedAtMs)}`,
+    running && `one has been running for ${spanText(nowMs - running.startedAtMs, Math.floor)}`,
     schedule === undefined
       ? "none is scheduled: set backupDir"
       : running === undefined && dueText(schedule.expression, dueAtMs, nowMs),
@@ -73,13 +74,9 @@ function placeText({ id, directory, masterId }: BackupRecord): string {
 
 function dueText(expression: string, dueAtMs: number, nowMs: number): string {
   if (dueAtMs === 0) return `the schedule ${expression} never matches`;
-  return dueAtMs > nowMs ? `next in ${spanText(dueAtMs - nowMs)}` : `the next was due ${spanText(nowMs - dueAtMs)} ago`;
-}
-
-function spanText(ms: number): string {
-  if (ms < MINUTE_MS) return `${Math.max(0, Math.floor(ms / 1_000))} s`;
-  if (ms < 2 * HOUR_MS) return `${Math.floor(ms / MINUTE_MS)} min`;
-  return ms < 2 * DAY_MS ? `${Math.floor(ms / HOUR_MS)} h` : `${Math.floor(ms / DAY_MS)} days`;
+  return dueAtMs > nowMs
+    ? `next in ${spanText(dueAtMs - nowMs, Math.floor)}`
+    : `the next was due ${spanText(nowMs - dueAtMs, Math.floor)} ago`;
 }
 
 interface Holder {

@@ -54,16 +54,17 @@ export class Session implements SessionState {
 
   /** A session that the shard does not know yet. `proposeSession` opens it. */
   static prepared(shardId: ShardId, clientId: string): Session {
-    if (!isClientId(clientId)) throw invalid(`client id ${JSON.stringify(clientId)}`);
+    if (!isClientId(clientId)) throw invalidSession(`client id ${JSON.stringify(clientId)}`);
     return new Session(shardId, clientId, "register");
   }
 
   /** Continues an open session that was used elsewhere before. Throws DL_ERR_INVALID_SESSION. */
   static resume(state: SessionState): Session {
     const { shardId, clientId, seriesId, respondedTo } = state;
-    if (!isClientId(clientId)) throw invalid(`client id ${JSON.stringify(clientId)}, expected 16 hexadecimal digits`);
+    if (!isClientId(clientId))
+      throw invalidSession(`client id ${JSON.stringify(clientId)}, expected 16 hexadecimal digits`);
     if (!isSafeUint(seriesId) || seriesId <= SERIES_NONE || seriesId > SERIES_MAX || respondedTo !== seriesId - 1) {
-      throw invalid(`series ${seriesId} responded to ${respondedTo}, expected a series and the one before it`);
+      throw invalidSession(`series ${seriesId} responded to ${respondedTo}, expected a series and the one before it`);
     }
     const session = new Session(shardId, clientId, "propose");
     session.#seriesId = seriesId;
@@ -91,7 +92,7 @@ export class Session implements SessionState {
    */
   proposalCompleted(): void {
     this.#mustBe("propose");
-    if (this.#seriesId >= SERIES_MAX) throw invalid("it has no series left");
+    if (this.#seriesId >= SERIES_MAX) throw invalidSession("it has no series left");
     this.#respondedTo = this.#seriesId;
     this.#seriesId += 1;
     this.#command = undefined;
@@ -115,10 +116,12 @@ export class Session implements SessionState {
    */
   beginProposal(command: string): boolean {
     this.#mustBe("propose");
-    if (this.#answered) throw invalid(`series ${this.#seriesId} is answered: call proposalCompleted first`);
+    if (this.#answered) throw invalidSession(`series ${this.#seriesId} is answered: call proposalCompleted first`);
     const repeats = this.#command !== undefined;
     if (repeats && this.#command !== command) {
-      throw invalid(`series ${this.#seriesId} has another command, of unknown outcome: call proposalCompleted first`);
+      throw invalidSession(
+        `series ${this.#seriesId} has another command, of unknown outcome: call proposalCompleted first`,
+      );
     }
     this.#command = command;
     this.#inFlight = true;
@@ -135,7 +138,7 @@ export class Session implements SessionState {
   /** @internal Begins to open or close the session. */
   beginTransition(): void {
     if (this.#phase !== "register" && this.#phase !== "unregister") throw this.#misused("opened or closed");
-    if (this.#inFlight) throw invalid("a request of it is in flight");
+    if (this.#inFlight) throw invalidSession("a request of it is in flight");
     this.#inFlight = true;
   }
 
@@ -154,13 +157,13 @@ export class Session implements SessionState {
 
   #mustBe(phase: "propose"): void {
     if (this.#phase !== phase) throw this.#misused("proposed with");
-    if (this.#inFlight) throw invalid(`its proposal of series ${this.#seriesId} is in flight`);
+    if (this.#inFlight) throw invalidSession(`its proposal of series ${this.#seriesId} is in flight`);
   }
 
   #misused(what: string): OpError {
     const is = { none: "no session", register: "not open yet", propose: "open", unregister: "being closed" };
     const phase = this.#phase === "closed" ? "closed" : is[this.#phase];
-    return invalid(`it is ${phase}, it cannot be ${what}`);
+    return invalidSession(`it is ${phase}, it cannot be ${what}`);
   }
 }
 
@@ -169,6 +172,6 @@ export function noOpSession(shardId: ShardId): Session {
   return Session.noOp(shardId);
 }
 
-function invalid(what: string): OpError {
+function invalidSession(what: string): OpError {
   return new OpError("DL_ERR_INVALID_SESSION", what);
 }

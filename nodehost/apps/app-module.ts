@@ -13,19 +13,19 @@ const NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
 export function appFromModule(namespace: unknown, file: string): App {
   const app = fieldOf(namespace, "app");
   if (typeof app !== "object" || app === null)
-    throw invalid(file, `export "app" is ${kindOf(app)}, expected an object`);
+    throw invalidApp(file, `export "app" is ${kindOf(app)}, expected an object`);
   const name = fieldOf(app, "name");
   if (typeof name !== "string" || !NAME.test(name)) {
-    throw invalid(file, `app.name is ${kindOf(name)}, expected 1 to 64 letters, digits, ".", "_" or "-"`);
+    throw invalidApp(file, `app.name is ${kindOf(name)}, expected 1 to 64 letters, digits, ".", "_" or "-"`);
   }
   const kind = fieldOf(app, "kind");
   if (kind !== "memory" && kind !== "concurrent" && kind !== "onDisk") {
-    throw invalid(file, `app.kind is ${kindOf(kind)}, expected "memory", "concurrent" or "onDisk"`);
+    throw invalidApp(file, `app.kind is ${kindOf(kind)}, expected "memory", "concurrent" or "onDisk"`);
   }
   if (typeof fieldOf(app, "create") !== "function") {
-    throw invalid(file, `app.create is ${kindOf(fieldOf(app, "create"))}, expected a function (shardId, replicaId)`);
+    throw invalidApp(file, `app.create is ${kindOf(fieldOf(app, "create"))}, expected a function (shardId, replicaId)`);
   }
-  if (!isApp(app)) throw invalid(file, "app has not the required form");
+  if (!isApp(app)) throw invalidApp(file, "app has not the required form");
   return checkedApp(app, file);
 }
 
@@ -35,10 +35,10 @@ function checkedApp(app: App, file: string): App {
     try {
       machine = await make();
     } catch (error) {
-      throw isOpError(error) ? error : invalid(file, `app.create threw: ${errorText(error)}`);
+      throw isOpError(error) ? error : invalidApp(file, `app.create threw: ${errorText(error)}`);
     }
     const missing = missingMethods(app.kind, machine);
-    if (missing.length > 0) throw invalid(file, `a machine of app "${app.name}" has no ${missing.join(", ")}`);
+    if (missing.length > 0) throw invalidApp(file, `a machine of app "${app.name}" has no ${missing.join(", ")}`);
     return machine;
   };
   const { name } = app;
@@ -67,6 +67,6 @@ function kindOf(value: unknown): string {
   return typeof value === "string" ? JSON.stringify(value.slice(0, 80)) : value === null ? "null" : `a ${typeof value}`;
 }
 
-function invalid(file: string, what: string): OpError {
+function invalidApp(file: string, what: string): OpError {
   return new OpError("DL_ERR_APP_INVALID", `${file}: ${what}`);
 }

@@ -20,18 +20,18 @@ async function loadFactory(): Promise<(...args: readonly unknown[]) => unknown> 
   try {
     factory = Reflect.get(await import(setup.module), setup.exportName);
   } catch (error) {
-    throw invalid(`cannot be loaded: ${failureText(error)}`);
+    throw invalidApp(`cannot be loaded: ${failureText(error)}`);
   }
   if (isFunction(factory)) return factory;
   const found = factory === undefined ? "missing" : `a ${typeof factory}`;
-  throw invalid(`export "${setup.exportName}" is ${found}, expected a function that makes a state machine`);
+  throw invalidApp(`export "${setup.exportName}" is ${found}, expected a function that makes a state machine`);
 }
 
 function isFunction(value: unknown): value is (...args: readonly unknown[]) => unknown {
   return typeof value === "function";
 }
 
-function invalid(what: string): OpError {
+function invalidApp(what: string): OpError {
   return new OpError("DL_ERR_APP_INVALID", `${setup.module}: ${what}`);
 }
 
@@ -47,7 +47,7 @@ function serveMachines(port: NonNullable<typeof parentPort>): void {
   const create = async ({ machine: id, kind, shardId, replicaId, place }: CreateRequest): Promise<Answer> => {
     const made = { kind, machine: await (await loading)(shardId, replicaId, place) };
     if (!isMachine(made)) {
-      throw invalid(`what it makes has no ${missingMethods(kind, made.machine).join(", ")}, as kind "${kind}" must`);
+      throw invalidApp(`what it makes has no ${missingMethods(kind, made.machine).join(", ")}, as kind "${kind}" must`);
     }
     const machine = new HostedMachine({
       machine: made,

@@ -34,9 +34,9 @@ export function parseServer(text: string): ServerAddress {
   try {
     url = new URL(withScheme);
   } catch {
-    throw invalid(text);
+    throw invalidAddress(text);
   }
-  if ((url.protocol !== "nats:" && url.protocol !== "tls:") || url.hostname === "") throw invalid(text);
+  if ((url.protocol !== "nats:" && url.protocol !== "tls:") || url.hostname === "") throw invalidAddress(text);
   return {
     host: url.hostname.replace(/^\[(.*)\]$/, "$1"),
     port: url.port === "" ? DEFAULT_PORT : Number(url.port),
@@ -139,11 +139,11 @@ function decode(part: string, text: string): string {
   try {
     return decodeURIComponent(part);
   } catch {
-    throw invalid(text);
+    throw invalidAddress(text);
   }
 }
 
-function invalid(text: string): OpError {
+function invalidAddress(text: string): OpError {
   const shown = text.replace(/\/\/[^@/]*@/, "//***@");
   return new OpError("DL_ERR_INVALID_ADDRESS", `${JSON.stringify(shown)}, expected nats://host:port`);
 }

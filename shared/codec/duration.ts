@@ -33,3 +33,10 @@ export function durationText(ms: number): string {
   }
   return `${ms}ms`;
 }
+
+/** A time span for people, as a whole number of one unit: "40 s", "100 min", "5 h", "3 days". */
+export function spanText(ms: number, round: (value: number) => number = Math.round): string {
+  if (ms < 90_000) return `${Math.max(0, round(ms / 1_000))} s`;
+  if (ms < 2 * 3_600_000) return `${round(ms / 60_000)} min`;
+  return ms < 2 * 86_400_000 ? `${round(ms / 3_600_000)} h` : `${round(ms / 86_400_000)} days`;
+}

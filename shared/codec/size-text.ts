@@ -1,5 +1,6 @@
 /** Sizes and the progress of copies as text for people. */
 import type { CopyProgress } from "../types/control.js";
+import { spanText } from "./duration.js";
 
 const UNITS = ["B", "kB", "MB", "GB", "TB", "PB"] as const;
 
@@ -23,10 +24,5 @@ export function copyLeftMs({ sentBytes, totalBytes, bytesPerSecond }: CopyProgre
 /** For example "12 MB of 400 MB, about 2 min left". Unknown values are 0. */
 export function copyText(sentBytes: number, totalBytes: number, leftMs: number): string {
   const total = totalBytes === 0 ? "" : ` of ${bytesText(totalBytes)}`;
-  return `${bytesText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${leftText(leftMs)} left`}`;
-}
-
-function leftText(ms: number): string {
-  if (ms < 90_000) return `${Math.ceil(ms / 1_000)} s`;
-  return ms < 5_400_000 ? `${Math.ceil(ms / 60_000)} min` : `${Math.ceil(ms / 3_600_000)} h`;
+  return `${bytesText(sentBytes)}${total}${leftMs === 0 ? "" : `, about ${spanText(leftMs, Math.ceil)} left`}`;
 }

@@ -13,7 +13,7 @@ import type { ClientAccess } from "../../../shared/client/index.js";
 import { type Env, pause } from "../../../shared/env/env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { FEATURES, versionOfLevel } from "../../../shared/types/features.js";
+import { FEATURES, shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import { type Index, MASTER_SHARD, type ShardId } from "../../../shared/types/ids.js";
 import { isRestoring } from "../../db/index.js";
 import type { PlanView } from "../../plan/index.js";
@@ -175,10 +175,9 @@ async function saveWhenFree({ env, target, signal }: Run, shardId: ShardId, sour
 async function exportKeyspace(run: Run, keyspace: Linked, attempt = 1): Promise<BackupEntry[]> {
   const { name, shardIds } = keyspace;
   const holdMs = LIMITS.backupHoldMs + LIMITS.backupHoldMsPerShard * shardIds.length;
-  const cut: Cut<PinnedSource> =
-    run.view().db.featureLevel < FEATURES.objectsOf03
-      ? { kind: "unsupported" }
-      : await cutKeyspace(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs);
+  const cut: Cut<PinnedSource> = shardSupports(run.view().db.featureLevel, "holds")
+    ? await cutKeyspace(run.env, run.hosts.cutPort(holdMs), shardIds, holdMs)
+    : { kind: "unsupported" };
   if (cut.kind === "pinned") {
     const entries = await exportShards(run, shardIds, cut.pins).finally(() => {
       for (const pin of cut.pins.values()) pin.close();

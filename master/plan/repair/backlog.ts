@@ -1,4 +1,6 @@
 /** Explains that repairs wait for a limit of copies, and estimates how long all of them will take. */
+
+import { spanText } from "../../../shared/codec/duration.js";
 import { type Operation, targetOf } from "../../db/index.js";
 import type { PlanView, Reason } from "../types.js";
 
@@ -46,6 +48,5 @@ function meanCopyMs({ db, wallClockMs }: PlanView): number | undefined {
 }
 
 function roughly(ms: number): string {
-  if (ms < 90_000) return `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s`;
-  return ms < 5_400_000 ? `${Math.round(ms / 60_000)} min` : `${Math.round(ms / 3_600_000)} h`;
+  return ms < 90_000 ? `${Math.max(1, Math.ceil(ms / 5_000)) * 5} s` : spanText(ms);
 }
