@@ -18,10 +18,10 @@ test("an order that would do something else than its options say is refused", as
   const masters = new MasterClient(NOWHERE);
   masters.close();
   const orders = [
-    [() => masters.createShard(loose({ app: "kv", dryRun: true })), /dryRun is not possible/],
+    [() => masters.createShard(loose({ app: "kv", dryRun: true })), /dryRun is not supported/],
     [() => masters.deleteShard(1, loose({ dryrun: true })), /expected dryRun: true/],
     [() => masters.removeHosts(["h"], loose({ dryRun: "true" })), /expected dryRun: true/],
-    [() => masters.setLimits(loose({ copies: 2, dryRun: true })), /dryRun is not possible/],
+    [() => masters.setLimits(loose({ copies: 2, dryRun: true })), /dryRun is not supported/],
     [() => masters.setLimits({ copiesPerHost: Number.NaN }), /copiesPerHost is NaN/],
     [() => masters.createShard({ app: "kv", key: "" }), /key is empty/],
     [() => masters.createShard({ app: "kv", voters: 2.5 }), /voters is 2.5/],
@@ -35,8 +35,8 @@ test("an order that would do something else than its options say is refused", as
     [() => masters.scrub({ shards: [] }), /shards is empty/],
     [() => masters.holdShard(1, { forMs: 0 }), /forMs is 0/],
     [() => masters.backup({ to: "/b", keep: -1 }), /keep is -1/],
-    [() => masters.pauseScheduler(loose({ dryRun: true })), /dryRun is not possible/],
-    [() => masters.cancelOperation(1, loose({ dryRun: true })), /dryRun is not possible/],
+    [() => masters.pauseScheduler(loose({ dryRun: true })), /dryRun is not supported/],
+    [() => masters.cancelOperation(1, loose({ dryRun: true })), /dryRun is not supported/],
   ] as const;
   for (const [order, message] of orders) await assert.rejects(order, { code: "DL_ERR_INVALID_ARGUMENT", message });
 });
