@@ -4,17 +4,20 @@
  * Invariant: a caller with role data reaches objects only through `authorize`, under its own name. One with role web
  * may name another caller, and still reaches objects only through `authorize`.
  */
+
 import type { Metadata } from "@grpc/grpc-js";
 import { CALLER_KEY, demandRole } from "../../shared/access/index.js";
+import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
+import { OPERATIONS, type OperationSpec, operationSpec } from "../../shared/objects/operations.js";
 import {
-  ASK_CALLER,
-  FOR_PAGE,
   HOLDS_OBJECTS,
+  isOperationCall,
   type ObjectCall,
   type ObjectCallOptions,
   type ObjectCalls,
   type ObjectWatchOptions,
+  typeForBrowser,
 } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
@@ -52,7 +55,7 @@ interface ObjectLimit {
 }
 
 const NOTHING = new Uint8Array(0);
-const PAGE_CALL = "a call in the name of a user";
+const BROWSER_CALL = "a call in the name of a user";
 
 export interface ObjectServiceOptions {
   readonly host: Pick<HostCalls, "objects" | "machineOf">;
@@ -83,13 +86,14 @@ export class ObjectService {
           alias: callId.alias ?? "",
         }
       : undefined;
-    if (!type && name === ASK_CALLER) {
-      const value = encodeValue(this.#callerOf(metadata, undefined), name);
+    const operation = operationOf(request);
+    if (operation === OPERATIONS.caller) {
+      const value = encodeValue(this.#callerOf(metadata, undefined), "caller");
       return { value, refusal: "", index: 0, leaderReplicaId: 0, leaderTerm: 0 };
     }
     demandRoleFor(request, metadata);
     // A backup must tell a shard of another app from one that is not ready, also on a host without objects.
-    if (!type && name === "hold") demandObjects(this.#options.host, shardId);
+    if (operation?.checksApp) demandObjects(this.#options.host, shardId);
     const caller = this.#callerOf(metadata, request.caller || undefined);
     const needsSchema = request.needsSchema === true;
     const call = {
@@ -102,9 +106,8 @@ export class ObjectService {
       caller,
       needsSchema,
     };
-    const admitted = call.type.startsWith(FOR_PAGE)
-      ? ofPage({ ...call, caller: request.caller ?? "" }, metadata)
-      : call;
+    const admitted =
+      typeForBrowser(call.type) !== undefined ? ofBrowser({ ...call, caller: request.caller ?? "" }, metadata) : call;
     const { value, refusal, index } = await this.#objects().call(admitted, optionsOf(request, limit));
     const leader = registry.leaderOf(shardId);
     return {
@@ -141,8 +144,8 @@ export class ObjectService {
       throw new OpError("DL_ERR_SHARD_NOT_READY", `objects are watched on a host with a replica of shard ${shardId}`);
     }
     const named = decodeWatchQuery(query);
-    if (named.type.startsWith(FOR_PAGE)) {
-      return this.#objects().watch(shardId, encodeWatchQuery(ofPage(named, metadata)), {
+    if (typeForBrowser(named.type) !== undefined) {
+      return this.#objects().watch(shardId, encodeWatchQuery(ofBrowser(named, metadata)), {
         ...options,
         needsAuthorize: true,
       });
@@ -164,21 +167,27 @@ export class ObjectService {
   }
 }
 
-/** Throws DL_ERR_PERMISSION_DENIED if the call needs more than the role data, and the caller lacks that. */
-function demandRoleFor({ type, name }: ObjectCallOnWire, metadata: Metadata): void {
-  if (type?.startsWith(FOR_PAGE)) demandRole(metadata, "web", PAGE_CALL);
-  // `find` and `follow` pass `authorize`.
-  if (type || name === "find" || name === "follow" || name === ASK_CALLER) return;
-  demandRole(metadata, name === "status" ? "operate" : "admin", `${name} of objects`);
+/** Undefined for the call of an object, and for an operation that this version does not know. */
+function operationOf({ type, name }: Pick<ObjectCallOnWire, "type" | "name">): OperationSpec | undefined {
+  return isOperationCall({ type: type ?? "" }) ? operationSpec(name ?? "") : undefined;
 }
 
-/** Returns the call that a web server makes for a page. Throws unless the server may name callers. */
-function ofPage<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
-  demandRole(metadata, "web", PAGE_CALL);
-  const type = call.type.slice(FOR_PAGE.length);
-  // All other operations on a shard bypass `authorize`.
-  if (!call.caller || (type === "" && call.name !== "follow")) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", "a call for a page needs a caller, and an object or a collection");
+/** Throws DL_ERR_PERMISSION_DENIED if the call needs more than the role data, and the caller lacks that. */
+function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
+  const type = request.type ?? "";
+  if (typeForBrowser(type) !== undefined) demandRole(metadata, "web", BROWSER_CALL);
+  if (!isOperationCall({ type })) return;
+  // This host may forward an operation of a later version, with its own certificate.
+  const role = operationOf(request)?.role ?? "admin";
+  if (role !== "data") demandRole(metadata, role, `${request.name} of objects`);
+}
+
+/** Returns the call that a web server makes for a browser. Throws unless the server may name callers. */
+function ofBrowser<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
+  demandRole(metadata, "web", BROWSER_CALL);
+  const type = typeForBrowser(call.type) ?? call.type;
+  if (!call.caller || (isOperationCall({ type }) && !operationSpec(call.name)?.isOpenToBrowsers)) {
+    throw invalid("a call for a page needs a caller, and an object or a collection");
   }
   return { ...call, type, needsSchema: true, needsAuthorize: true };
 }

@@ -1,48 +1,19 @@
 /** One shard's part of `find` and `follow`: pages of an index, and of the appended rows of a collection. */
 
 import { PHRASES } from "../../shared/codec/older-peers.js";
-import { detailOf, errorText, invalidBecause, isOpError, OpError } from "../../shared/errors.js";
-import { countOf } from "../../shared/objects/collection.js";
-import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
-import { type FindRequest, type FoundPage, type FoundPlace, PAGE_HITS } from "../../shared/objects/find.js";
+import { detailOf, invalidBecause, isOpError, OpError } from "../../shared/errors.js";
+import { invalid, type ObjectDefinition } from "../../shared/objects/define.js";
+import type { FindRequest, FoundPage, FoundPlace } from "../../shared/objects/find.js";
 import type { Followed, FollowedPage, Tail } from "../../shared/objects/follow.js";
 import { PAGE } from "../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey } from "../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../shared/objects/port.js";
-import { decodeValue, isPlain, type Plain } from "../../shared/objects/value.js";
-import { LEVEL_3 } from "./state/entry.js";
+import { shardSupports } from "../../shared/types/features.js";
 import type { ShardMachine } from "./state/machine.js";
 import type { IndexState } from "./state/shard-data.js";
 import { bytesOfRow, collectionOf } from "./state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
-
-/** Throws DL_ERR_INVALID_ARGUMENT. */
-function fieldsOf(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): Plain {
-  let value: unknown;
-  try {
-    value = decodeValue(args);
-  } catch (error) {
-    throw invalid(`the request of find or follow cannot be read: ${errorText(error)}`);
-  }
-  const fields = isPlain(value) ? value : {};
-  const given = [...texts, ...optionalTexts.filter((name) => fields[name] !== undefined)];
-  const wrong = given.find((name) => typeof fields[name] !== "string");
-  if (wrong === undefined) return fields;
-  throw invalid(`${wrong} of find or follow is no string`);
-}
-
-export function findRequestOf(args: Uint8Array): FindRequest {
-  const fields = fieldsOf(args, ["type", "index"], ["from", "to", "query"]);
-  const limit = countOf(fields["limit"], "the size of a page", PAGE_HITS);
-  return { ...(fields as Plain & FindRequest), reverse: fields["reverse"] === true, limit };
-}
-
-export function followedOf(args: Uint8Array): Followed & { readonly after: number } {
-  const fields = fieldsOf(args, ["type", "collection"]);
-  checkKey(fields["key"]);
-  return { ...(fields as Plain & Followed), after: countOf(fields["after"] ?? 0, "after of follow") };
-}
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
 export function checkFollowed({ name: type, collections = {} }: ObjectDefinition, name: string): void {
@@ -134,8 +105,9 @@ function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: 
   }
   const count = machine.counts().get(type) ?? 0;
   if (count === 0) return undefined;
-  const waits =
-    machine.level < LEVEL_3 ? "all hosts and masters have version 0.3" : "all hosts have the code with this index";
+  const waits = !shardSupports(machine.level, "indexes")
+    ? "all hosts and masters have version 0.3"
+    : "all hosts have the code with this index";
   const progress =
     state === undefined
       ? `it is filled when ${waits}`

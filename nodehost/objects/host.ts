@@ -1,4 +1,5 @@
 /** Connects objects to a NodeHost: the app that its object shards run, and the calls of its objects. */
+
 import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
@@ -8,7 +9,7 @@ import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { countOf } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
-import { operationCall } from "../../shared/objects/operations.js";
+import { operateWith } from "../../shared/objects/operations.js";
 import type {
   ObjectAnswer,
   ObjectCall,
@@ -16,14 +17,14 @@ import type {
   ObjectListing,
   ObjectWatchOptions,
 } from "../../shared/objects/port.js";
-import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
-import { decodeValue, encodeValue, isPlain } from "../../shared/objects/value.js";
+import { HOLDS_OBJECTS, isOperationCall } from "../../shared/objects/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
 import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/types/storage.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
+import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
@@ -137,6 +138,7 @@ class HostObjects implements ObjectCalls {
   readonly #replicas = new Map<unknown, ObjectReplica>();
   readonly #meter: KeyspaceMeter;
   readonly #rollout: Rollout;
+  readonly #operated: OperatedHost;
   readonly #finishMs: number;
   #isClosed = false;
 
@@ -160,6 +162,7 @@ class HostObjects implements ObjectCalls {
       countsKeys: showsKeys,
       effects: { ...bounds, scopes: new EffectScopes(this.#env, watchdog) },
     });
+    this.#operated = { application: this.#application, methodsOf: (app) => this.#methodsOf(app) };
     this.#meter = new KeyspaceMeter({
       now: () => this.#env.now(),
       replicas: () => this.#replicas.values(),
@@ -171,8 +174,7 @@ class HostObjects implements ObjectCalls {
       others: () => host.registry?.apiAddresses().filter((address) => address !== host.apiAddress) ?? [],
       ask: async (address, app, timeoutMs) => {
         const other = (await peers.connection()).shards.host(address);
-        const { value } = await other.callObject(operationCall(0, "methods", { app }), { timeoutMs });
-        return decodeValue(value) as MethodNames;
+        return await operateWith((call) => other.callObject(call, { timeoutMs }))(0, "methods", { app });
       },
     });
     this.#peers = options.peers ?? peers;
@@ -190,9 +192,8 @@ class HostObjects implements ObjectCalls {
 
   call(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
     try {
-      const own = call.type === "" ? this.#answerOfHost(call) : undefined;
-      if (own !== undefined) return Promise.resolve({ value: encodeValue(own, call.name), index: 0 });
-      return this.#replica(call.shardId).call(call, options);
+      const own = isOperationCall(call) ? runOnHost(this.#operated, call) : undefined;
+      return own === undefined ? this.#replica(call.shardId).call(call, options) : Promise.resolve(own);
     } catch (error) {
       return this.#refuse(call.shardId, error);
     }
@@ -233,12 +234,7 @@ class HostObjects implements ObjectCalls {
     return objectMetrics(this.#meter.measure());
   }
 
-  /** The result of an operation that asks the host and not one of its replicas; undefined for other operations. */
-  #answerOfHost({ name, args }: ObjectCall): unknown {
-    if (name !== "failedCalls" && name !== "methods") return undefined;
-    const argument = decodeValue(args);
-    const { shardIds, app } = isPlain(argument) ? argument : {};
-    if (name === "failedCalls") return this.#application.failures.recent(Array.isArray(shardIds) ? shardIds : []);
+  #methodsOf(app: string): MethodNames {
     for (const replica of this.#replicas.values())
       if (this.#appOf(replica.shardId) === app) return replica.methodNames();
     return new Map();

@@ -7,8 +7,10 @@ import { PHRASES } from "../../shared/codec/older-peers.js";
 import { type ErrorCode, invalidBecause, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
+import type { FindRequest } from "../../shared/objects/find.js";
 import type { Followed } from "../../shared/objects/follow.js";
 import type { Delay } from "../../shared/objects/operations.js";
+import { OPERATIONS } from "../../shared/objects/operations.js";
 import type {
   ObjectAnswer,
   ObjectCall,
@@ -16,22 +18,15 @@ import type {
   ObjectListing,
   ObjectWatchOptions,
 } from "../../shared/objects/port.js";
+import { isOperationCall } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type Operated, runOperation } from "./admin/shard-operations.js";
-import {
-  checkFollowed,
-  findRequestOf,
-  followedOf,
-  followedPage,
-  foundPage,
-  tailOf,
-  unknownMember,
-} from "./data-reads.js";
-import { INSIDE, InsideCalls, insideCallOf } from "./effects/inside-calls.js";
+import { checkFollowed, followedPage, foundPage, tailOf, unknownMember } from "./data-reads.js";
+import { InsideCalls } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
 import { type ShardFigures, ShardGauge } from "./metrics/shard-figures.js";
 import { type MethodNames, UnknownMethod } from "./rollout.js";
@@ -126,7 +121,15 @@ export class ObjectReplica {
       effects: this.#effects,
       waiting: this.#waiting,
     });
-    this.#operated = { replica, inbox, application, delays: () => this.#delays() };
+    this.#operated = {
+      replica,
+      inbox,
+      application,
+      delays: () => this.#delays(),
+      find: (request, call, options) => this.#find(request, call, options),
+      follow: (request, call, options) => this.#follow(request, call, options),
+      callInside: (message, { shardId, id }, options) => this.#callObject({ shardId, id, ...message }, options, true),
+    };
     replica.machine.listener = {
       onTask: (task) => (isEffect(task) ? this.#effects.onTask(task) : this.#scheduler.onTask(task)),
       onEffectGone: (task) => this.#effects.onGone(task),
@@ -157,12 +160,7 @@ export class ObjectReplica {
 
   /** Throws or rejects with an OpError. */
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
-    if (call.type === "") {
-      if (call.name === "find") return this.#find(call, options);
-      if (call.name === INSIDE) return this.#callObject(insideCallOf(call), options, true);
-      return call.name === "follow" ? this.#follow(call, options) : runOperation(this.#operated, call, options);
-    }
-    return this.#callObject(call, options, false);
+    return isOperationCall(call) ? runOperation(this.#operated, call, options) : this.#callObject(call, options, false);
   }
 
   #callObject(call: ObjectCall, options: CallOptions, isInside: boolean): Promise<ObjectAnswer> {
@@ -193,8 +191,9 @@ export class ObjectReplica {
   ): AsyncIterable<WatchedValue<unknown>> {
     const named = { ...decodeWatchQuery(query), needsAuthorize };
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
-    if (call.type === "" && call.name === "follow") {
-      const followed = this.#admitReader(call);
+    if (isOperationCall(call) && call.name === "follow") {
+      const followed = OPERATIONS.follow.parse(call.args);
+      this.#admitReader(followed, call);
       const tail = (machine: ShardMachine) => encodeValue(tailOf(machine, followed), "follow");
       return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
     }
@@ -251,8 +250,7 @@ export class ObjectReplica {
     this.#executor.close(code);
   }
 
-  #find({ args, caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
-    const request = findRequestOf(args);
+  #find(request: FindRequest, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
     const { type, query: name } = request;
     const definition = this.#definition(type);
     this.#application.authorize(definition, caller, "", "keys");
@@ -269,21 +267,19 @@ export class ObjectReplica {
     });
   }
 
-  #follow(call: Call, options: CallOptions): Promise<ObjectAnswer> {
-    const followed = this.#admitReader(call);
+  #follow(followed: Followed & { readonly after: number }, call: Call, options: CallOptions): Promise<ObjectAnswer> {
+    this.#admitReader(followed, call);
     return this.#read(options, (machine) => {
       return { value: encodeValue(followedPage(machine, followed), "follow"), index: machine.index };
     });
   }
 
-  /** Returns the collection that a caller may follow. */
-  #admitReader({ args, caller, needsAuthorize }: Call): Followed & { readonly after: number } {
-    const followed = followedOf(args);
+  /** Throws unless the caller may follow the collection. */
+  #admitReader(followed: Followed, { caller, needsAuthorize }: Call): void {
     const definition = this.#definition(followed.type);
     if (needsAuthorize === true) demandAuthorize(definition);
     checkFollowed(definition, followed.collection);
     this.#application.authorize(definition, caller, followed.key, followed.collection);
-    return followed;
   }
 
   *#delays(): Iterable<Delay> {

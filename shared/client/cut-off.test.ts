@@ -11,7 +11,7 @@ import { kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { Access, type ClientAccess } from "../access/index.js";
 import { operationCall } from "../objects/operations.js";
-import { FOR_PAGE, type ObjectCall } from "../objects/port.js";
+import { BROWSER_MARK, type ObjectCall } from "../objects/port.js";
 import { decodeValue, encodeValue } from "../objects/value.js";
 import { decodeWatchAnswer, encodeWatchQuery } from "../objects/watch-codec.js";
 import { Connection } from "./hosts/connection.js";
@@ -108,7 +108,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
       return assert.fail("no value");
     };
     const denied = { code: "DL_ERR_PERMISSION_DENIED" };
-    const ofPage = { ...ME, type: `${FOR_PAGE}room`, caller: "ann" };
+    const ofPage = { ...ME, type: `${BROWSER_MARK}room`, caller: "ann" };
     for (const ask of [answerOf, watched]) {
       assert.equal(await eventually("an answer", () => ask(eve, { ...ME, caller: "ann" })), "eve");
       assert.equal(await ask(web, ofPage), "ann");

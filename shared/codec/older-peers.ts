@@ -89,7 +89,7 @@ export function refusesUntypedRecord(detail: string, key: string): boolean {
 
 /** True for the stored reason of an operation that restores a shard. */
 export function isRestoreReason(reason: string): boolean {
-  return reason.startsWith("restore from ");
+  return /^restore from /.test(reason);
 }
 
 /** The export that the stored reason of such an operation names, or "". */

@@ -1,13 +1,24 @@
-/** The arguments and results of operations on a whole shard of objects, which clients and hosts exchange. */
+/**
+ * The operations on a whole shard of objects: their arguments and results, and `OPERATIONS`, the table of them all.
+ *
+ * A new operation is one entry of that table. Clients can then call it with types, the gRPC service demands its role,
+ * and the compiler asks for its handler (nodehost/objects/admin/shard-operations.ts).
+ */
 
+import { invalid } from "../codec/arguments.js";
+import { errorText } from "../errors.js";
 import type { ShardId } from "../types/ids.js";
-
 import type { Row } from "./collection.js";
+import { countOf } from "./collection.js";
+import { checkKey } from "./define.js";
 import type { FindRequest, FoundPage } from "./find.js";
+import { PAGE_HITS } from "./find.js";
 import type { Followed, FollowedPage } from "./follow.js";
+import { type Message, readMessage, writeMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
-import { encodeValue } from "./value.js";
+import { type ObjectAnswer, OPERATION_TYPE } from "./port.js";
+import { decodeValue, encodeValue, isPlain, type Plain, ValueReader, ValueWriter } from "./value.js";
 
 /**
  * One object, as it is exported and imported. The rows of a large collection come before it, in records that have
@@ -301,72 +312,10 @@ export type EncodedInspection = Omit<
   readonly failing: readonly EncodedFailure[];
 };
 
-/** The argument and the result of each operation. */
-export interface Operations {
-  readonly deliver: readonly [Uint8Array, Receipt | undefined];
-  readonly status: readonly [undefined, ObjectShardStatus];
-  /** An empty page is the last. */
-  readonly export: readonly [ExportPage, readonly EncodedRecord[]];
-  /** The next rows of a large collection. An empty page is the last. */
-  readonly rows: readonly [Followed & { readonly after: RowKey | undefined }, readonly EncodedRow[]];
-  /** Stores rows for an object that an import writes later. Parts count from 0. */
-  readonly stage: readonly [
-    Omit<Followed, "key"> & { readonly id: string; readonly part: number; readonly rows: readonly EncodedRow[] },
-    undefined,
-  ];
-  /** The next timers of an object that has many. */
-  readonly timers: readonly [
-    { readonly type: string; readonly key: string; readonly after: string | undefined },
-    TimerPage,
-  ];
-  /** Adds timers to an object that an import has written. Without `key` it only checks them. */
-  readonly setTimers: readonly [
-    { readonly type: string; readonly key?: string; readonly timers: readonly EncodedTimer[] },
-    undefined,
-  ];
-  /** The next two pass `authorize`, and need only role data. */
-  readonly find: readonly [FindRequest, FoundPage];
-  readonly follow: readonly [Followed & { readonly after: number }, FollowedPage];
-  /** Resolves to the number of objects that were written. */
-  readonly import: readonly [{ readonly records: readonly EncodedRecord[]; readonly replace: boolean }, number];
-  /** Lists keys also if the module lacks the type. An empty page is the last. */
-  readonly keys: readonly [
-    { readonly type: string; readonly after: string | undefined; readonly prefix?: string },
-    readonly string[],
-  ];
-  readonly inspect: readonly [{ readonly type: string; readonly key: string }, EncodedInspection];
-  readonly failing: readonly [TaskSelection, FailingPage];
-  /** The next two ask a host, which needs no replica of the shard that the call names. */
-  readonly failedCalls: readonly [{ readonly shardIds: readonly ShardId[] }, readonly EncodedFailure[]];
-  /** The commands and queries of an app, by type. Empty if the host runs no replica of it. */
-  readonly methods: readonly [{ readonly app: string }, ReadonlyMap<string, ReadonlySet<string>>];
-  readonly amend: readonly [TaskRepair, RepairedPage];
-  /** Ends the pause of a copy from a backup. */
-  readonly resume: readonly [undefined, undefined];
-  /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
-  readonly hold: readonly [{ readonly id: string; readonly forMs: number }, undefined];
-  /** Resolves to true if the hold has lasted unbroken until its release. */
-  readonly release: readonly [{ readonly id: string }, boolean];
-}
-
-export type Operate = <Name extends keyof Operations>(
-  shardId: ShardId,
-  name: Name,
-  argument: Operations[Name][0],
-) => Promise<Operations[Name][1]>;
-
 /** Maximum number of outcomes in an entry: a position is one byte. */
 export const OUTCOMES_MAX = 255;
 /** A page of an export or import ends when it reaches one of these. One outcome is left for the answer of an import. */
 export const PAGE = { bytes: 256 * 1024, records: OUTCOMES_MAX - 1 } as const;
-
-export function operationCall<Name extends keyof Operations>(
-  shardId: ShardId,
-  name: Name,
-  argument: Operations[Name][0],
-): ObjectCall {
-  return { shardId, type: "", key: "", name, args: encodeValue(argument, name) };
-}
 
 /** Names alarms, messages, timers and effects. A field that is left out matches all. */
 export interface TaskSelection {
@@ -413,4 +362,258 @@ export interface ClosedTarget {
   readonly type: string;
   readonly key?: string;
   readonly stops: number;
+}
+
+/** A page of an import. */
+export interface ImportPage {
+  readonly records: readonly EncodedRecord[];
+  readonly replace: boolean;
+}
+
+/** What clients, the gRPC service and hosts know of an operation. */
+export interface OperationSpec<Argument = unknown, Result = unknown> {
+  /** The role that the caller needs. Only an operation that passes `authorize` or tells nothing may have role data. */
+  readonly role: "data" | "operate" | "admin";
+  /** The feature level to which the shard is raised first. If the deployment lacks it, the call gets DL_ERR_VERSION. */
+  readonly level?: 3;
+  /** A web server may send it in the name of a user. It must pass `authorize`. */
+  readonly isOpenToBrowsers?: true;
+  /** The gRPC service refuses it for a shard of another app, even on a host without objects. */
+  readonly checksApp?: true;
+  /** Reads the bytes of a peer. What only a definition can check, such as the rows of a record, is left to the handler. */
+  parse(args: Uint8Array): Argument;
+  /** Default: `encodeValue`. */
+  encode?(argument: Argument): Uint8Array;
+  /** Never set. It only carries the type of the result. */
+  readonly result?: Result;
+}
+
+function operation<Argument, Result>(spec: OperationSpec<Argument, Result>): OperationSpec<Argument, Result> {
+  return spec;
+}
+
+type ObjectName = { readonly type: string; readonly key: string };
+type After<Key = string> = { readonly after: Key | undefined };
+
+/** The names are on the wire. A host that lacks one answers with the reason `unknownOperation`. */
+export const OPERATIONS = {
+  /** The name by which the host knows the caller. */
+  caller: operation<readonly [], string | undefined>({ role: "data", parse: () => [] }),
+  /** The next two ask a host, which needs no replica of the shard that the call names. */
+  failedCalls: operation<{ readonly shardIds: readonly ShardId[] }, readonly EncodedFailure[]>({
+    role: "admin",
+    parse: fields(({ shardIds }) => ({ shardIds: Array.isArray(shardIds) ? shardIds : [] })),
+  }),
+  /** The commands and queries of an app, by type. Empty if the host runs no replica of it. */
+  methods: operation<{ readonly app: string }, ReadonlyMap<string, ReadonlySet<string>>>({
+    role: "admin",
+    parse: fields(({ app }) => ({ app: String(app) })),
+  }),
+
+  find: operation<FindRequest, FoundPage>({ role: "data", parse: parseFind }),
+  follow: operation<Followed & { readonly after: number }, FollowedPage>({
+    role: "data",
+    isOpenToBrowsers: true,
+    parse: parseFollow,
+  }),
+  /** A call that an effect makes. The answer is that of the object. */
+  inside: operation<Message, unknown>({
+    role: "admin",
+    parse: parseInside,
+    encode: (message) => writeMessage(new ValueWriter(), message).finish(),
+  }),
+  /** An entry with messages of another shard. */
+  deliver: operation<Uint8Array, Receipt | undefined>({ role: "admin", parse: parseDelivery }),
+
+  status: operation<undefined, ObjectShardStatus>({ role: "operate", parse: () => undefined }),
+  /** Lists keys even if the module lacks the type. An empty page is the last. */
+  keys: operation<After & { readonly type: string; readonly prefix?: string }, readonly string[]>({
+    role: "admin",
+    parse: fields(({ type, after, prefix }) => ({
+      type: String(type),
+      after: text(after),
+      prefix: String(prefix ?? ""),
+    })),
+  }),
+  inspect: operation<ObjectName, EncodedInspection>({ role: "admin", parse: fields(objectNameOf) }),
+  failing: operation<TaskSelection, FailingPage>({ role: "admin", parse: fields((given) => given) }),
+  amend: operation<TaskRepair, RepairedPage>({ role: "admin", level: 3, parse: fields(repairOf) }),
+
+  /** An empty page is the last. */
+  export: operation<ExportPage, readonly EncodedRecord[]>({
+    role: "admin",
+    parse: fields(({ type, after, exact }) => ({ type: String(type), after: text(after), exact: exact === true })),
+  }),
+  /** The next rows of a large collection. An empty page is the last. */
+  rows: operation<Followed & After<RowKey>, readonly EncodedRow[]>({
+    role: "admin",
+    parse: fields((given) => ({
+      ...objectNameOf(given),
+      collection: String(given["collection"]),
+      after: given["after"] as RowKey | undefined,
+    })),
+  }),
+  /** The next timers of an object that has many. */
+  timers: operation<ObjectName & After, TimerPage>({
+    role: "admin",
+    parse: fields((given) => ({ ...objectNameOf(given), after: text(given["after"]) })),
+  }),
+  /** Resolves to the number of objects that were written. */
+  import: operation<ImportPage, number>({ role: "admin", parse: fields(importPageOf) }),
+  /** Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. */
+  checkImport: operation<ImportPage, undefined>({ role: "admin", parse: fields(importPageOf) }),
+  /** Stores rows for an object that an import writes later. Parts count from 0. */
+  stage: operation<
+    Omit<Followed, "key"> & { readonly id: string; readonly part: number; readonly rows: readonly EncodedRow[] },
+    undefined
+  >({
+    role: "admin",
+    level: 3,
+    parse: fields(({ type, collection, id, part = 0, rows }) => ({
+      type: String(type),
+      collection: String(collection),
+      id: String(id),
+      part: countOf(part, "part"),
+      rows: list(rows, `the rows of ${String(collection)}`),
+    })),
+  }),
+  /** Adds timers to an object that an import has written. Without `key` it only checks them. */
+  setTimers: operation<
+    { readonly type: string; readonly key?: string | undefined; readonly timers: readonly EncodedTimer[] },
+    undefined
+  >({
+    role: "admin",
+    level: 3,
+    parse: fields(({ type, key, timers }) => ({
+      type: String(type),
+      key: text(key),
+      timers: list(timers, `the timers of ${String(type)}`),
+    })),
+  }),
+
+  /** Refuses deliveries until `release`, or for about this long. It breaks another hold. */
+  hold: operation<Hold, undefined>({ role: "admin", level: 3, checksApp: true, parse: fields(holdOf) }),
+  /** Resolves to true if the hold has lasted unbroken until its release. */
+  release: operation<Pick<Hold, "id"> & Partial<Hold>, boolean>({ role: "admin", level: 3, parse: fields(holdOf) }),
+  /** Ends the pause of a copy from a backup. */
+  resume: operation<undefined, undefined>({ role: "admin", level: 3, parse: () => undefined }),
+} as const;
+
+export type OperationName = keyof typeof OPERATIONS;
+
+/** The argument and the result of each operation. */
+export type Operations = {
+  readonly [Name in OperationName]: (typeof OPERATIONS)[Name] extends OperationSpec<infer Argument, infer Result>
+    ? readonly [Argument, Result]
+    : never;
+};
+
+export type Operate = <Name extends OperationName>(
+  shardId: ShardId,
+  name: Name,
+  argument: Operations[Name][0],
+) => Promise<Operations[Name][1]>;
+
+/** Undefined for a name that this version does not know. */
+export function operationSpec(name: string): OperationSpec | undefined {
+  return Object.hasOwn(OPERATIONS, name) ? OPERATIONS[name as OperationName] : undefined;
+}
+
+export function operationCall<Name extends OperationName>(
+  shardId: ShardId,
+  name: Name,
+  argument: Operations[Name][0],
+): ObjectCall {
+  const spec: OperationSpec = OPERATIONS[name];
+  return { shardId, type: OPERATION_TYPE, key: "", name, args: spec.encode?.(argument) ?? encodeValue(argument, name) };
+}
+
+/** Returns a function that calls operations through `send`, and decodes their results. */
+export function operateWith(send: (call: ObjectCall) => Promise<ObjectAnswer>): Operate {
+  return async (shardId, name, argument) =>
+    decodeValue((await send(operationCall(shardId, name, argument))).value) as Operations[typeof name][1];
+}
+
+/** Returns the parser of an argument that is an object. */
+function fields<Argument>(read: (given: Plain) => Argument): (args: Uint8Array) => Argument {
+  return (args) => {
+    const value = decodeValue(args);
+    return read(isPlain(value) ? value : {});
+  };
+}
+
+function text(value: unknown): string | undefined {
+  return typeof value === "string" ? value : undefined;
+}
+
+function list<Item>(value: unknown, what: string): readonly Item[] {
+  if (!Array.isArray(value)) throw invalid(`${what} must be a list`);
+  return value;
+}
+
+function objectNameOf({ type, key }: Plain): ObjectName {
+  return { type: String(type), key: String(key) };
+}
+
+function importPageOf({ records: given, replace }: Plain): ImportPage {
+  const records = list<EncodedRecord>(given, "the records of an import");
+  if (records.length > OUTCOMES_MAX)
+    throw invalid(`a page of an import has ${records.length} records, at most ${OUTCOMES_MAX}`);
+  return { records, replace: replace === true };
+}
+
+function repairOf(given: Plain): TaskRepair {
+  const { action, type, key, name } = given;
+  const isAction = action === "retry" || action === "drop" || action === "dropAll" || action === "remove";
+  const isNamed = [type, key, name].every((part) => part === undefined || typeof part === "string");
+  if (isAction && isNamed && (action === "retry" || type !== undefined)) return given as Plain & TaskRepair;
+  throw invalid("drop and remove need a type of objects, and type, key and name must be strings");
+}
+
+type Hold = { readonly id: string; readonly forMs: number };
+const HOLD_MAX_MS = 3_600_000;
+
+function holdOf({ id, forMs = 0 }: Plain): Hold {
+  if (typeof id === "string" && typeof forMs === "number" && forMs >= 0 && forMs <= HOLD_MAX_MS) return { id, forMs };
+  throw invalid(`a hold needs an id, and a time of at most ${HOLD_MAX_MS} ms`);
+}
+
+function parseDelivery(args: Uint8Array): Uint8Array {
+  const entry = decodeValue(args);
+  if (entry instanceof Uint8Array) return entry;
+  throw invalid("a delivery must be the bytes of an entry");
+}
+
+function parseInside(args: Uint8Array): Message {
+  try {
+    return readMessage(new ValueReader(args));
+  } catch {
+    throw invalid("the operation holds no call");
+  }
+}
+
+/** Callers with role data send these two, so even bytes that cannot be read are a wrong argument. */
+function readerFields(args: Uint8Array, texts: readonly string[], optionalTexts: readonly string[] = []): Plain {
+  let given: Plain;
+  try {
+    given = fields((plain) => plain)(args);
+  } catch (error) {
+    throw invalid(`the request of find or follow cannot be read: ${errorText(error)}`);
+  }
+  const names = [...texts, ...optionalTexts.filter((name) => given[name] !== undefined)];
+  const wrong = names.find((name) => typeof given[name] !== "string");
+  if (wrong !== undefined) throw invalid(`${wrong} of find or follow must be a string`);
+  return given;
+}
+
+function parseFind(args: Uint8Array): FindRequest {
+  const given = readerFields(args, ["type", "index"], ["from", "to", "query"]);
+  const limit = countOf(given["limit"], "the size of a page", PAGE_HITS);
+  return { ...(given as Plain & FindRequest), reverse: given["reverse"] === true, limit };
+}
+
+function parseFollow(args: Uint8Array): Followed & { readonly after: number } {
+  const given = readerFields(args, ["type", "collection"]);
+  checkKey(given["key"]);
+  return { ...(given as Plain & Followed), after: countOf(given["after"] ?? 0, "after of follow") };
 }

@@ -106,10 +106,21 @@ export interface ObjectCalls {
   watch(shardId: ShardId, query: Uint8Array, options?: ObjectWatchOptions): AsyncIterable<WatchedValue<unknown>>;
 }
 
+/** Stands in place of the type in a call of an operation on the whole shard (operations.ts). No type is empty. */
+export const OPERATION_TYPE = "";
+
 /**
- * Stands before the type of a call or watch that a web server makes for a page. The sender needs role web, and names the
- * caller. No type has this character, so hosts of version 0.2 refuse the call.
+ * Stands before the type of a call or watch that a web server makes for a browser. The sender needs role web, and names
+ * the caller. No type has this character, so hosts of version 0.2 refuse the call.
  */
-export const FOR_PAGE = "@";
-/** Name of a call without a type, which a host answers with the name of the caller. */
-export const ASK_CALLER = "caller";
+export const BROWSER_MARK = "@";
+
+/** True if the call is for an operation on the shard, and not for an object. */
+export function isOperationCall({ type }: Pick<ObjectCall, "type">): boolean {
+  return type === OPERATION_TYPE;
+}
+
+/** Returns the type without `BROWSER_MARK`, or undefined if it has no such mark. */
+export function typeForBrowser(type: string): string | undefined {
+  return type.startsWith(BROWSER_MARK) ? type.slice(BROWSER_MARK.length) : undefined;
+}

@@ -1,7 +1,6 @@
 /**
- * Operations on a whole object shard: delivery of messages, status, inspection, export, import, holds and an operator's changes.
- * They travel as calls without a type, and every replica serves them. They bypass `authorize`, so the gRPC service
- * demands role admin for them.
+ * The handlers of the operations on a whole object shard. `OPERATIONS` (shared/objects/operations.ts) has their roles,
+ * levels and parsers. Every replica serves them.
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
@@ -9,28 +8,25 @@ import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkKey, checkState, invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
+import type { Message } from "../../../shared/objects/message.js";
 import {
   type Delay,
   type EncodedRecord,
   type ExportPage,
   type FailingTask,
+  type ImportPage,
   type IndexStatus,
   type ObjectShardStatus,
-  OUTCOMES_MAX,
+  OPERATIONS,
+  type OperationName,
+  type OperationSpec,
+  type Operations,
   PAGE,
   sizeOfParts,
-  type TaskRepair,
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
-import {
-  decodeValue,
-  EXACT,
-  encodeValue,
-  encodeWith,
-  isExactAt,
-  isPlain,
-  type Plain,
-} from "../../../shared/objects/value.js";
+import { decodeValue, EXACT, encodeValue, encodeWith, isExactAt, isPlain } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type Application, stateOf, tooOld } from "../run/application.js";
 import { alarmOf } from "../run/context.js";
@@ -38,8 +34,8 @@ import { readTaskError } from "../run/failures.js";
 import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { bindingOf, checkId, storedResult } from "../state/answers.js";
 import { type DataChanges, sweepEntry } from "../state/data-changes.js";
-import { holdEntry, LEVEL_3 } from "../state/entry.js";
-import { HoldState } from "../state/holds.js";
+import { holdEntry } from "../state/entry.js";
+import { type Hold, HoldState } from "../state/holds.js";
 import type { ShardMachine } from "../state/machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
 import { isPaused, resumeEntry } from "../state/pause.js";
@@ -58,65 +54,109 @@ export interface Operated {
   readonly inbox: Inbox;
   readonly application: Application;
   delays(): Iterable<Delay>;
+  /** The next three run code of the application, as calls of objects do. */
+  find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+  follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+  callInside(message: Message, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
 }
-const HOLD_MAX_MS = 3_600_000;
+
+/** The parts of a host that operations use if they need no replica. */
+export interface OperatedHost {
+  readonly application: Application;
+  methodsOf(app: string): Operations["methods"][1];
+}
+
+/** One call of an operation on a replica. */
+interface Request extends Operated {
+  readonly machine: ShardMachine;
+  readonly call: ObjectCall;
+  readonly options: CallOptions;
+}
+
+type Run<Argument, Result> = (argument: Argument, request: Request) => Result | Promise<Result>;
+
+type Handler<Argument, Result> =
+  /** Runs when the replica has applied all that was committed before the call, and has the level of the operation. */
+  | { readonly run: Run<Argument, Result> }
+  /** Runs at once, and makes the whole answer. */
+  | { readonly answer: Run<Argument, ObjectAnswer> }
+  | { readonly onHost: (argument: Argument, host: OperatedHost) => Result };
+
+/** The gRPC service answers `caller`, because only it knows the caller. */
+type Handled = Exclude<OperationName, "caller">;
+
 const FAILING_MAX = 100;
 
-export async function runOperation(parts: Operated, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
-  const result = await resultOf(parts, call, options);
-  return { value: encodeValue(result, call.name), index: parts.replica.machine.index };
+const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Operations[Name][1]> } = {
+  failedCalls: { onHost: ({ shardIds }, { application }) => application.failures.recent(shardIds) },
+  methods: { onHost: ({ app }, host) => host.methodsOf(app) },
+  find: { answer: (request, { find, call, options }) => find(request, call, options) },
+  follow: { answer: (request, { follow, call, options }) => follow(request, call, options) },
+  inside: { answer: (message, { callInside, call, options }) => callInside(message, call, options) },
+  deliver: { answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
+  status: {
+    run(_, { replica, delays }) {
+      const ahead = aheadMs(replica);
+      const first = [...delays()].slice(0, FAILING_MAX);
+      return { ...statusOf(replica), delays: first, ...(ahead > NOTABLE_AHEAD_MS && { aheadMs: ahead }) };
+    },
+  },
+  keys: { run: ({ type, after, prefix = "" }, { machine }) => keysOf(machine, type, after, prefix) },
+  inspect: { run: ({ type, key }, { replica }) => inspect(replica, type, key) },
+  failing: { run: (selection, { replica }) => failingPage(replica, selection) },
+  amend: { run: (repair, { replica, options }) => repairTasks(replica, repair, options.timeoutMs) },
+  export: { run: (page, { machine }) => pageOf(machine, page) },
+  rows: { run: (page, { machine }) => exportedRows(machine, { ...page }) },
+  timers: {
+    run: ({ type, key, after }, { machine }) =>
+      timerPage(machine, machine.find(type, key)?.refs?.incarnation ?? 0, after),
+  },
+  import: { run: importRecords },
+  checkImport: { run: async (page, request) => void (await outcomesOf(page, request)) },
+  stage: { run: async (rows, { replica, options }) => void (await stageRows(replica, rows, options.timeoutMs)) },
+  setTimers: {
+    run: async (timers, { replica, options }) => void (await setTimers(replica, timers, options.timeoutMs)),
+  },
+  hold: { run: (hold, request) => commitHold(hold, HoldState.Active, request) },
+  release: {
+    async run({ id, forMs = 0 }, request) {
+      await commitHold({ id, forMs }, HoldState.Released, request);
+      return request.machine.holds.some((hold) => hold.id === id && hold.state === HoldState.Released);
+    },
+  },
+  resume: { run: async (_, { replica, options }) => void (await commit(replica, resumeEntry(), options.timeoutMs)) },
+};
+
+/** The types of `HANDLERS` and `OPERATIONS` make sure that the parser and the handler of a name fit each other. */
+function lookUp(name: string): { spec: OperationSpec; handler: Handler<unknown, unknown> } | undefined {
+  if (!Object.hasOwn(HANDLERS, name)) return undefined;
+  return { spec: OPERATIONS[name as Handled], handler: HANDLERS[name as Handled] as Handler<unknown, unknown> };
 }
 
-async function resultOf(parts: Operated, call: ObjectCall, options: CallOptions): Promise<unknown> {
-  const { replica, inbox } = parts;
-  const { name } = call;
-  const argument = decodeValue(call.args);
-  if (name === "deliver" && argument instanceof Uint8Array) return await inbox.deliver(argument);
-  await replica.readPoint(options);
-  replica.checkReadable();
-  const { machine } = replica;
-  const fields = isPlain(argument) ? argument : {};
-  const { type, records, replace } = fields;
-  const after = typeof fields["after"] === "string" ? fields["after"] : undefined;
-  if (name === "status") {
-    const ahead = aheadMs(replica);
-    const delays = [...parts.delays()].slice(0, FAILING_MAX);
-    return { ...statusOf(replica), delays, ...(ahead > NOTABLE_AHEAD_MS && { aheadMs: ahead }) };
-  }
-  if (name === "export") return pageOf(machine, { type: String(type), after, exact: fields["exact"] === true });
-  if (name === "keys") return keysOf(machine, String(type), after, String(fields["prefix"] ?? ""));
-  if (name === "inspect") return inspect(replica, String(type), String(fields["key"]));
-  if (name === "failing") return failingPage(replica, fields);
-  if (name === "rows") return exportedRows(machine, fields);
-  if (name === "timers")
-    return timerPage(machine, machine.find(String(type), String(fields["key"]))?.refs?.incarnation ?? 0, after);
-  if (name === "import" && Array.isArray(records) && records.length <= OUTCOMES_MAX) {
-    // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
-    if (
-      replica.level() >= LEVEL_3 ||
-      records.some((record) => isPlain(record) && ("collections" in record || "timers" in record))
-    ) {
-      await demandLevel(replica, options);
-    }
-    const outcomes = records.map((record) => outcomeOf(parts, record, replace === true));
-    const written = await importPage(replica, outcomes, call, options);
-    // The rows of an object that was skipped.
-    const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
-    if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
-    return written;
-  }
-  if (name === "resume") {
-    await demandLevel(replica, options);
-    return void (await commit(replica, resumeEntry(), options.timeoutMs));
-  }
-  if (name !== "amend" && name !== "hold" && name !== "release" && name !== "stage" && name !== "setTimers") {
+/** The answer to an operation that asks the host and not one of its replicas; undefined for all others. */
+export function runOnHost(host: OperatedHost, { name, args }: ObjectCall): ObjectAnswer | undefined {
+  const found = lookUp(name);
+  if (found === undefined || !("onHost" in found.handler)) return undefined;
+  return { value: encodeValue(found.handler.onHost(found.spec.parse(args), host), name), index: 0 };
+}
+
+export async function runOperation(parts: Operated, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
+  const { spec, handler } = lookUp(call.name) ?? {};
+  if (spec === undefined || handler === undefined || "onHost" in handler) {
     throw invalidBecause("unknownOperation", `${PHRASES.unknownOperation}, expected the name given to defineObject`);
   }
-  await demandLevel(replica, options);
-  if (name === "stage") return await stageRows(replica, fields, options.timeoutMs);
-  if (name === "setTimers") return await setTimers(replica, fields, options.timeoutMs);
-  if (name === "amend") return await repairTasks(replica, repairOf(fields), options.timeoutMs);
-  return await hold(replica, name, fields, options);
+  const { replica } = parts;
+  const argument = spec.parse(call.args);
+  const request = { ...parts, machine: replica.machine, call, options };
+  if ("answer" in handler) return await handler.answer(argument, request);
+  await replica.readPoint(options);
+  replica.checkReadable();
+  if (spec.level !== undefined) await demandLevel(replica, options);
+  return answerOf(await handler.run(argument, request), request);
+}
+
+function answerOf(result: unknown, { call, machine }: Request): ObjectAnswer {
+  return { value: encodeValue(result, call.name), index: machine.index };
 }
 
 /** Keys with the same beginning are neighbours, and follow the key that is only this beginning. */
@@ -127,27 +167,31 @@ function keysOf(machine: ShardMachine, type: string, after: string | undefined, 
   return [...exact, ...longer.filter((key) => key.startsWith(prefix))];
 }
 
-function repairOf(fields: Plain): TaskRepair {
-  const { action, type, key, name } = fields;
-  const isAction = action === "retry" || action === "drop" || action === "dropAll" || action === "remove";
-  const isNamed = [type, key, name].every((text) => text === undefined || typeof text === "string");
-  if (isAction && isNamed && (action === "retry" || type !== undefined)) return fields as Plain & TaskRepair;
-  throw invalid("the order names no type of objects, or its type, key or name is no text");
+async function commitHold(
+  { id, forMs }: Operations["hold"][0],
+  state: Hold["state"],
+  { replica, options }: Request,
+): Promise<undefined> {
+  await commit(replica, holdEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }), options.timeoutMs);
 }
 
-async function hold(
-  replica: ReplicaPort,
-  name: "hold" | "release",
-  { id, forMs = 0 }: Plain,
-  { timeoutMs }: CallOptions,
-): Promise<boolean | undefined> {
-  if (typeof id !== "string" || typeof forMs !== "number" || !(forMs >= 0 && forMs <= HOLD_MAX_MS)) {
-    throw invalid(`a hold needs an id, and a time of at most ${HOLD_MAX_MS} ms`);
-  }
-  const state = name === "hold" ? HoldState.Active : HoldState.Released;
-  await commit(replica, holdEntry({ id, untilMs: Math.ceil(shardTime(replica) + forMs), state }), timeoutMs);
-  if (name === "hold") return undefined;
-  return replica.machine.holds.some((one) => one.id === id && one.state === HoldState.Released);
+/** Checks the records of a page in order, and returns what writes them. */
+async function outcomesOf({ records, replace }: ImportPage, request: Request): Promise<Outcome[]> {
+  const { replica, options } = request;
+  const hasParts = (record: unknown): boolean => isPlain(record) && ("collections" in record || "timers" in record);
+  // A new shard may not have raised its level yet, and would store a dictionary as a plain object.
+  if (shardSupports(replica.level(), "exactValues") || records.some(hasParts)) await demandLevel(replica, options);
+  return records.map((record) => outcomeOf(request, record, replace));
+}
+
+async function importRecords(page: ImportPage, request: Request): Promise<number> {
+  const { replica, machine, call, options } = request;
+  const outcomes = await outcomesOf(page, request);
+  const written = Number(await importPage(replica, outcomes, call, options));
+  // The rows of an object that was skipped.
+  const left = stagedOf(outcomes).flatMap(({ id }) => (machine.data.staged(id) === undefined ? [] : id));
+  if (left.length > 0) await commit(replica, sweepEntry(left), options.timeoutMs);
+  return written;
 }
 
 /**
@@ -182,7 +226,7 @@ async function importPage(
   const fitting = outcomes.filter(({ type, key, revision }) => (machine.find(type, key)?.revision ?? 0) === revision);
   const value = encodeValue(new Set(fitting.map(objectOf)).size, "import");
   const answer = { kind: AnswerKind.Returned, code: "", value };
-  const calls = [{ id, answer, binding: machine.level >= LEVEL_3 ? binding : undefined }];
+  const calls = [{ id, answer, binding: shardSupports(machine.level, "boundAnswers") ? binding : undefined }];
   const nothing = { tasks: [], sent: [], alarmMs: undefined, stateChange: StateChange.None, size: 0, bytes: [] };
   const marker: Outcome = { type: "", key: "", revision: 0, version: 0, calls, ...nothing };
   const timeMs = replica.knowsTime() ? now : 0;
@@ -324,7 +368,7 @@ function dataOf(
   stored: Stored,
   given: unknown,
 ): DataChanges | undefined {
-  if (machine.level < LEVEL_3) return undefined;
+  if (!shardSupports(machine.level, "collections")) return undefined;
   const { type, key } = stored;
   const refusal = tooOld(machine, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);

@@ -3,19 +3,17 @@
  * have no caller, skip `authorize`, and may run internal commands. Each travels as an operation on the shard, which only
  * hosts and administrators may send, and has an id like any command, so it counts once.
  */
+
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
 import { pause } from "../../../shared/env/env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
-import { invalid } from "../../../shared/objects/define.js";
-import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
+import type { Message } from "../../../shared/objects/message.js";
+import { operationCall } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
-import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
 
-/** Name of the operation. Its argument is a message (entry.ts). */
-export const INSIDE = "inside";
 const TIMEOUT_MS = 10_000;
 const KEYSPACE_POLL_MS = 50;
 /** After these errors of the local replica, another one may answer. */
@@ -32,15 +30,6 @@ const LOCAL_MS = 2_000;
 
 type Local = (call: ObjectCall, options: CallOptions) => Promise<ObjectAnswer>;
 
-/** The call that the operation carries. Throws DL_ERR_INVALID_ARGUMENT. */
-export function insideCallOf({ shardId, id, args }: ObjectCall): ObjectCall {
-  try {
-    return { shardId, id, ...readMessage(new ValueReader(args)) };
-  } catch {
-    throw invalid("the operation holds no call");
-  }
-}
-
 export class InsideCalls {
   readonly #replica: ReplicaPort;
   readonly #local: Local;
@@ -54,13 +43,13 @@ export class InsideCalls {
   async call(message: Message, signal: AbortSignal): Promise<ObjectAnswer> {
     const { env } = this.#replica;
     const shardId = await this.#shardOf(message.key, signal);
-    const args = writeMessage(new ValueWriter(), message).finish();
+    const { type, key, name, args } = operationCall(shardId, "inside", message);
     this.#ids ??= new CallIds(
       () => shardTime(this.#replica),
       () => env.now(),
     );
     return await this.#ids.send(shardId, TIMEOUT_MS, (id, timeoutMs) =>
-      this.#send({ shardId, type: "", key: "", name: INSIDE, args, id }, timeoutMs, signal),
+      this.#send({ shardId, type, key, name, args, id }, timeoutMs, signal),
     );
   }
 

@@ -5,11 +5,13 @@
  * Invariant: a caller gains no rights. The calls show this host's certificate, so each one names its caller, and none
  * is an operation that bypasses `authorize`.
  */
+
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type Admission, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
-import { CallIds, type SendCommand } from "../../../shared/client/objects/call-ids.js";
-import type { DataRoute } from "../../../shared/client/objects/data-calls.js";
+import { CallIds } from "../../../shared/client/objects/call-ids.js";
 import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
+import { Route } from "../../../shared/client/objects/route.js";
+import type { SlotMap } from "../../../shared/client/objects/slot-map.js";
 import { slotOf } from "../../../shared/codec/slots.js";
 import type { Env } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
@@ -172,12 +174,21 @@ class Gateway {
     this.#argumentBytes += counted * args.length;
     this.#waiting.beginCall(socket);
     try {
-      const shardId = await this.#shardOf(keyspace, key);
+      const { shards, slots } = await this.#peers.connection();
+      const route = new Route(
+        shards,
+        this.#timeoutMs,
+        action === undefined ? { caller, needsSchema: true } : { caller },
+      );
+      const shardId = await this.#shardOf(slots, keyspace, key);
       const call = { shardId, type, key, name, args, id: undefined, caller, needsSchema: true };
-      if (action !== undefined) await this.#serveData(read, call, exchange);
-      else if (watch !== undefined) await this.#stream({ request, response, watch }, this.#answers(call, watch.signal));
-      else
-        this.#send(exchange, { status: 200, json: valueToJson(returnedBy(await this.#call(call, request)) ?? null) });
+      if (action !== undefined) await this.#serveData(read, { route, slots, call }, exchange);
+      else if (watch !== undefined)
+        await this.#stream({ request, response, watch }, answersOf(route, call, watch.signal));
+      else {
+        const json = valueToJson(returnedBy(await this.#call(route, call, request)) ?? null);
+        this.#send(exchange, { status: 200, json });
+      }
     } finally {
       this.#calls -= counted;
       this.#argumentBytes -= counted * args.length;
@@ -185,8 +196,7 @@ class Gateway {
     }
   }
 
-  async #shardOf(keyspace: string, key: string): Promise<ShardId> {
-    const { slots } = await this.#peers.connection();
+  async #shardOf(slots: SlotMap, keyspace: string, key: string): Promise<ShardId> {
     try {
       return await slots.within(keyspace, slotOf(key), this.#timeoutMs);
     } catch (error) {
@@ -198,19 +208,17 @@ class Gateway {
   }
 
   /** A GET has no call id, so it cannot run a command. */
-  #call(call: ObjectCall, request: IncomingMessage): Promise<ObjectAnswer> {
-    if (request.method !== "POST") return this.#peers.call(call, { timeoutMs: this.#timeoutMs });
-    const { shardId, type, key, name, args, caller } = call;
-    // No spread: in Node 20 each `{ ...call, id }` has a hidden class of its own, which slows down all its readers.
-    const attempt: SendCommand<ObjectAnswer> = (id, timeoutMs) =>
-      this.#peers.call({ shardId, type, key, name, args, id, caller, needsSchema: true }, { timeoutMs });
+  #call(route: Route, call: ObjectCall, request: IncomingMessage): Promise<ObjectAnswer> {
+    if (request.method !== "POST") return route.call(call);
     const keys = "idempotency-key" in request.headers ? request.headersDistinct["idempotency-key"] : undefined;
-    if (keys === undefined) return this.#ids.send(shardId, this.#timeoutMs, attempt);
-    const { client, alias } = namesOf(call, keys);
-    return this.#ids.sendNamed(shardId, client, this.#timeoutMs, (id, leftMs) => attempt({ ...id, alias }, leftMs));
+    return route.command(this.#ids, call.shardId, call, keys && { names: namesOf(call, keys) });
   }
 
-  async #serveData({ keyspace, action }: HttpCall, call: ObjectCall, exchange: Exchange): Promise<void> {
+  async #serveData(
+    { keyspace, action }: HttpCall,
+    { route, slots, call }: { route: Route; slots: SlotMap; call: ObjectCall },
+    exchange: Exchange,
+  ): Promise<void> {
     const { request, response, watch } = exchange;
     if ((watch !== undefined) !== (action === "follow")) {
       throw new HttpError(
@@ -218,17 +226,10 @@ class Gateway {
         action === "find" ? "find answers with JSON" : "follow needs a GET with Accept: text/event-stream",
       );
     }
-    const { shards, slots } = await this.#peers.connection();
-    const timeoutMs = this.#timeoutMs;
-    const route: DataRoute = {
-      caller: call.caller,
-      call: (sent, signal) => shards.callObject(sent, { timeoutMs, ...(signal && { signal }) }),
-      watch: (shardId, query, signal) => shards.watch(shardId, query, { timeoutMs, signal }),
-    };
     if (watch === undefined) {
       this.#send(exchange, {
         status: 200,
-        json: await findJson(route, await slots.allWithin(keyspace, timeoutMs), call),
+        json: await findJson(route, await slots.allWithin(keyspace, this.#timeoutMs), call),
       });
       return;
     }
@@ -243,15 +244,6 @@ class Gateway {
       { request, response, watch },
       followEvents(route, call, { lastId, onTail, signal: watch.signal }),
     );
-  }
-
-  async *#answers(call: ObjectCall, signal: AbortSignal): AsyncGenerator<ServerEvent> {
-    const { shards } = await this.#peers.connection();
-    // The first value is a linearizable read, so a reader that connects again needs no Last-Event-ID.
-    const values = shards.watch(call.shardId, encodeWatchQuery(call), { signal, timeoutMs: this.#timeoutMs });
-    for await (const { value, index } of values) {
-      if (!signal.aborted) yield { index, json: valueToJson(returnedBy(decodeWatchAnswer(value, index)) ?? null) };
-    }
   }
 
   async #stream(
@@ -293,5 +285,12 @@ class Gateway {
     if (bytes <= SMALL_BYTES) return;
     response.once("finish", () => this.#waiting.hold(socket, -bytes));
     this.#waiting.hold(socket, bytes);
+  }
+}
+
+async function* answersOf(route: Route, call: ObjectCall, signal: AbortSignal): AsyncGenerator<ServerEvent> {
+  // The first value is a linearizable read, so a reader that connects again needs no Last-Event-ID.
+  for await (const { value, index } of route.watch(call.shardId, encodeWatchQuery(call), signal)) {
+    if (!signal.aborted) yield { index, json: valueToJson(returnedBy(decodeWatchAnswer(value, index)) ?? null) };
   }
 }

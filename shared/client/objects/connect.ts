@@ -2,6 +2,7 @@
  * `connect`: calls replicated objects from any Node program. The addresses of some hosts are enough: these hosts know
  * which shards have the objects, and which hosts have the shards.
  */
+
 import { Access, type ClientAccess } from "../../access/index.js";
 import { OptionCheck } from "../../access/option-check.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
@@ -35,19 +36,18 @@ import type {
   TaskRepair,
   TaskSelection,
 } from "../../objects/operations.js";
-import { type ObjectRecord, type ObjectShardStatus, type Operations, operationCall } from "../../objects/operations.js";
-import type { CallId, ObjectAnswer } from "../../objects/port.js";
-import { ASK_CALLER } from "../../objects/port.js";
-import { decodeValue, encodeValue } from "../../objects/value.js";
+import { type ObjectRecord, type ObjectShardStatus, operateWith, operationCall } from "../../objects/operations.js";
+import type { ObjectAnswer } from "../../objects/port.js";
+import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
 import { CallIds } from "./call-ids.js";
-import { type DataRoute, finders, follower } from "./data-calls.js";
+import { finders, follower } from "./data-calls.js";
 import { namesOf } from "./idempotency-key.js";
 import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
 import { checkObjectOptions, type ObjectOptions } from "./object-options.js";
-import { routeAs } from "./page-route.js";
+import { Route, routeAs } from "./route.js";
 import { SlotMap } from "./slot-map.js";
 import {
   exportShard,
@@ -116,11 +116,7 @@ function nameOf(type: string | ObjectDefinition): string {
 /** Resolves to the name that the hosts find in the certificate or token. It is part of the id of a keyed command. */
 async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCallOptions): Promise<string | undefined> {
   try {
-    const { value } = await shards.callObject(
-      { shardId, type: "", key: "", name: ASK_CALLER, args: encodeValue([], "") },
-      limit,
-    );
-    return decodeValue(value) as string | undefined;
+    return await operateWith((call) => shards.callObject(call, limit))(shardId, "caller", []);
   } catch (error) {
     if (!isOpError(error)) throw error;
     if (error.reason === "unknownOperation") {
@@ -138,6 +134,7 @@ export class ObjectClient {
   readonly #shards: ShardClient;
   readonly #timeoutMs: number;
   readonly #ids: CallIds;
+  readonly #route: Route;
   readonly #transport: HandleTransport = { call: this.#call.bind(this), watch: this.#watch.bind(this) };
   readonly #check = new OptionCheck("ObjectClient");
   /** The name by which the hosts know this client. Without certificates it has none; otherwise a host must tell it. */
@@ -153,6 +150,7 @@ export class ObjectClient {
     this.#shards = new ShardClient(registry);
     this.#shards.locate = slots.locate;
     this.#timeoutMs = timeoutMs;
+    this.#route = new Route(this.#shards, timeoutMs);
     this.#ids = new CallIds(() => registry.time());
   }
 
@@ -380,14 +378,17 @@ export class ObjectClient {
     const write: ImportTarget["write"] = async (shardId, records) => {
       const call = operationCall(shardId, "import", { records, replace });
       // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
-      const { value } = await this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
-        this.#shards.callObject({ ...call, id }, { timeoutMs }),
-      );
+      const { value } = await this.#route.command(this.#ids, shardId, call);
       return Number(decodeValue(value));
     };
     return importRecords(
       objects,
-      { shardOf: (key) => this.#shardOf(key), write, operate: this.#operate },
+      {
+        shardOf: (key) => this.#shardOf(key),
+        write,
+        operate: this.#operate,
+        operateOnce: operateWith((call) => this.#route.call(call)),
+      },
       options ?? {},
     );
   }
@@ -482,48 +483,31 @@ export class ObjectClient {
 
   #call(message: Message): Promise<ObjectAnswer> {
     const known = this.#slots.known(slotOf(message.key));
-    if (known !== undefined) return this.#send(known, message);
-    return this.#shardOf(message.key).then((shardId) => this.#send(shardId, message));
-  }
-
-  #send(shardId: ShardId, { type, key, name, args }: Message): Promise<ObjectAnswer> {
-    return this.#ids.send(shardId, this.#timeoutMs, (id, timeoutMs) =>
-      this.#shards.callObject({ shardId, type, key, name, args, id }, { timeoutMs }),
-    );
+    if (known !== undefined) return this.#route.command(this.#ids, known, message);
+    return this.#shardOf(message.key).then((shardId) => this.#route.command(this.#ids, shardId, message));
   }
 
   async #callWith(message: Message, options: ObjectOptions): Promise<ObjectAnswer> {
     const { idempotencyKey, signal, timeoutMs = this.#timeoutMs } = options;
-    const { type, key, name, args } = message;
-    const shardId = await this.#shardOf(key);
-    const send = (id: CallId, leftMs: number): Promise<ObjectAnswer> =>
-      this.#shards.callObject({ shardId, type, key, name, args, id }, { timeoutMs: leftMs, ...(signal && { signal }) });
-    if (idempotencyKey === undefined) return await this.#ids.send(shardId, timeoutMs, send);
+    const shardId = await this.#shardOf(message.key);
+    if (idempotencyKey === undefined) return await this.#route.command(this.#ids, shardId, message, options);
     this.#identity ??= { caller: await askCaller(this.#shards, shardId, { timeoutMs, ...(signal && { signal }) }) };
-    const { client, alias } = namesOf({ ...message, ...this.#identity }, [idempotencyKey]);
-    return await this.#ids.sendNamed(shardId, client, timeoutMs, (id, leftMs) => send({ ...id, alias }, leftMs));
+    const names = namesOf({ ...message, ...this.#identity }, [idempotencyKey]);
+    return await this.#route.command(this.#ids, shardId, message, { timeoutMs, signal, names });
   }
 
   async *#watch(
     key: string,
     query: Uint8Array,
     signal: AbortSignal,
-    timeoutMs = this.#timeoutMs,
+    timeoutMs?: number,
   ): AsyncGenerator<WatchedValue<unknown>> {
     try {
-      yield* this.#shards.watch(await this.#shardOf(key), query, { timeoutMs, signal });
+      yield* this.#route.watch(await this.#shardOf(key), query, signal, timeoutMs);
     } catch (error) {
       if (!this.#isClosed) throw error;
     }
   }
 
-  readonly #route: DataRoute = {
-    call: (call, signal) => this.#shards.callObject(call, { timeoutMs: this.#timeoutMs, ...(signal && { signal }) }),
-    watch: (shardId, query, signal) => this.#shards.watch(shardId, query, { timeoutMs: this.#timeoutMs, signal }),
-  };
-
-  readonly #operate: Operate = async (shardId, name, argument) => {
-    const { value } = await sendOperation(this.#links, operationCall(shardId, name, argument));
-    return decodeValue(value) as Operations[typeof name][1];
-  };
+  readonly #operate: Operate = operateWith((call) => sendOperation(this.#links, call));
 }

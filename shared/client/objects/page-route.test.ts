@@ -10,10 +10,10 @@ import { pageOf, RawPage, userOf, webServer } from "../../../test/kit/pages.js";
 import { tempDir } from "../../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { LIMITS } from "../../limits.js";
-import { FOR_PAGE } from "../../objects/port.js";
+import { BROWSER_MARK } from "../../objects/port.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import { ShardClient } from "../index.js";
-import { routeAs } from "./page-route.js";
+import { routeAs } from "./route.js";
 
 const NO_ARGUMENTS = encodeValue([], "arguments");
 const ANSWER_BYTES = 60_000;
@@ -74,7 +74,10 @@ test("only the roles web and admin may name callers, and that opens no operation
   const { shardId = 0 } = (await own.status())[0] ?? {};
   const operation = { shardId, key: "", name: "status", args: encodeValue(undefined, ""), caller: "ann" };
   const patient = { timeoutMs: HANG_MS };
-  await assert.rejects(shards.callObject({ ...operation, type: FOR_PAGE }, patient), /needs a caller, and an object/);
+  await assert.rejects(
+    shards.callObject({ ...operation, type: BROWSER_MARK }, patient),
+    /needs a caller, and an object/,
+  );
   await assert.rejects(
     shards.callObject({ ...operation, type: "" }, patient),
     /needs role operate; server has role web/,

@@ -1,6 +1,7 @@
 /** Export and import of the objects of a keyspace, page by page. */
+
 import { refusesUntypedRecord } from "../../codec/older-peers.js";
-import { copyError, detailOf, isOpError, OpError } from "../../errors.js";
+import { copyError, detailOf, hasReason, isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { checkKey, checkState, invalid, TIME_MAX_MS } from "../../objects/define.js";
 import {
@@ -85,6 +86,8 @@ export interface ImportTarget {
   readonly shardOf: (key: string) => Promise<ShardId>;
   readonly write: WritePage;
   readonly operate: Operate;
+  /** Like `operate`, but asks no other replica if a host is too old for the operation. Default: `operate`. */
+  readonly operateOnce?: Operate;
 }
 
 interface ImportParts extends ImportTarget {
@@ -98,6 +101,8 @@ class Import {
   readonly #accepted = new Set<string>();
   /** The types that have indexes, by shard. */
   readonly #indexed = new Map<ShardId, readonly string[]>();
+  /** Shards whose host lacks `checkImport`. */
+  readonly #older = new Set<ShardId>();
   #writes = false;
   #imported = 0;
   /** Number of records in the page that is being written. */
@@ -164,18 +169,33 @@ class Import {
     return this.#indexed.get(shardId)?.includes(type) === true;
   }
 
-  /**
-   * Only a host knows whether its module has the type, the version and an alarm. Hosts of all versions check the
-   * records of a page in order before they write any. So a page that ends with a wrong record checks those before it.
-   */
+  /** Only a host knows whether its module has the type, the version and an alarm. */
   async #askShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
+    const { operate, operateOnce = operate } = this.#parts;
+    try {
+      if (this.#older.has(shardId)) await this.#askOlderShard(shardId, records);
+      else await operateOnce(shardId, "checkImport", { records, replace: false });
+    } catch (error) {
+      if (hasReason(error, "unknownOperation") && !this.#older.has(shardId)) {
+        this.#older.add(shardId);
+        return await this.#askShard(shardId, records);
+      }
+      // Whatever became of the call, it has written nothing.
+      throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
+    }
+  }
+
+  /**
+   * Hosts before 0.4 have no dry run. But they check the records of a page in order before they write any, so a page
+   * that ends with a wrong record checks those before it.
+   */
+  async #askOlderShard(shardId: ShardId, records: readonly EncodedRecord[]): Promise<void> {
     const last = { type: "", key: records[0]?.key === "" ? "last" : "", state: encodeValue({}, "state") };
     try {
       await this.#parts.write(shardId, [...records, last]);
     } catch (error) {
       if (isOpError(error) && refusesUntypedRecord(detailOf(error), last.key)) return;
-      // Whatever became of the call, it has written nothing.
-      throw isOpError(error) ? errorWithOutcome(error, "rejected") : error;
+      throw error;
     }
     throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has accepted an object without a type`);
   }

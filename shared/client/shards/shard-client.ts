@@ -6,12 +6,20 @@
  * After an unknown outcome the caller decides. Within a session (`withSession`) writes are retried after unknown
  * outcomes, too, because a series applies once. Reads are retried after every failure that another host may not have.
  */
+
 import { Metadata } from "@grpc/grpc-js";
 import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { type BytesInput, inputBytes } from "../../codec/input-bytes.js";
 import type { OpError } from "../../errors.js";
-import { FOR_PAGE, type ObjectAnswer, type ObjectCall, type ObjectListing } from "../../objects/port.js";
+import {
+  BROWSER_MARK,
+  isOperationCall,
+  type ObjectAnswer,
+  type ObjectCall,
+  type ObjectListing,
+  OPERATION_TYPE,
+} from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
@@ -171,7 +179,7 @@ export class ShardClient {
       forward: (host, address, timeoutMs) => host.callObject(call, callOf(timeoutMs, options), address),
       locate: () => {
         // An operation is meant for its shard, and not for a key.
-        const isOfKey = call.type !== "" && call.type !== FOR_PAGE;
+        const isOfKey = !isOperationCall(call) && call.type !== BROWSER_MARK + OPERATION_TYPE;
         const shardId = (isOfKey ? this.locate?.(call.shardId, call.key) : undefined) ?? call.shardId;
         if (shardId !== call.shardId) call = { ...call, shardId };
         return shardId;

@@ -1,0 +1,129 @@
+/**
+ * Sends the calls and watches of objects to their shards: those of a program (connect.ts), of the HTTP gateway, and of
+ * the browsers that a web server serves. They differ only in the `Sender`.
+ */
+import { isOpError, OpError } from "../../errors.js";
+import type { CallerRoute } from "../../gateway/route.js";
+import type { Message } from "../../objects/message.js";
+import { BROWSER_MARK, type CallId, type ObjectAnswer, type ObjectCall } from "../../objects/port.js";
+import type { ShardId } from "../../types/ids.js";
+import type { WatchedValue } from "../../types/watched-value.js";
+import type { ClientCallOptions, ShardClient } from "../index.js";
+import type { CallIds } from "./call-ids.js";
+import { type DataRoute, follower } from "./data-calls.js";
+
+/** In whose name calls are sent, and what the hosts demand of them. */
+interface Sender {
+  /** Only a host or a web server may name a caller. */
+  readonly caller?: string | undefined;
+  readonly needsSchema?: true;
+  /** Stands before each type. */
+  readonly mark?: typeof BROWSER_MARK;
+}
+
+interface Limit {
+  readonly timeoutMs?: number | undefined;
+  readonly signal?: AbortSignal | undefined;
+}
+
+/** How a command gets its call id. */
+interface CommandOptions extends Limit {
+  /** From an idempotency key (idempotency-key.ts). Without it the command gets the next number. */
+  readonly names?: { readonly client: string; readonly alias: string } | undefined;
+}
+
+export class Route implements DataRoute {
+  readonly caller: string | undefined;
+  readonly #shards: Pick<ShardClient, "callObject" | "watch">;
+  readonly #timeoutMs: number;
+  readonly #needsSchema: true | undefined;
+  readonly #mark: string;
+
+  constructor(shards: Pick<ShardClient, "callObject" | "watch">, timeoutMs: number, sender: Sender = {}) {
+    this.caller = sender.caller;
+    this.#shards = shards;
+    this.#timeoutMs = timeoutMs;
+    this.#needsSchema = sender.needsSchema;
+    this.#mark = sender.mark ?? "";
+  }
+
+  /** Makes all attempts of a call with one id. Without an id it cannot run a command. */
+  send(
+    shardId: ShardId,
+    { type, key, name, args }: Message,
+    id: CallId | undefined,
+    limit: ClientCallOptions,
+  ): Promise<ObjectAnswer> {
+    // No spread: in Node 20 each `{ ...call, id }` has a hidden class of its own, which slows down all its readers.
+    const call = {
+      shardId,
+      type: this.#mark + type,
+      key,
+      name,
+      args,
+      id,
+      caller: this.caller,
+      needsSchema: this.#needsSchema,
+    };
+    return this.#shards.callObject(call, limit);
+  }
+
+  /** Sends a call that may be a command, with an id from `ids`. */
+  command(ids: CallIds, shardId: ShardId, message: Message, options?: CommandOptions): Promise<ObjectAnswer> {
+    const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
+    const names = options?.names;
+    const send = (id: CallId, leftMs: number) => this.send(shardId, message, id, limitOf(leftMs, options?.signal));
+    if (names === undefined) return ids.send(shardId, timeoutMs, send);
+    return ids.sendNamed(shardId, names.client, timeoutMs, (id, leftMs) => send({ ...id, alias: names.alias }, leftMs));
+  }
+
+  /** Sends a query, or an operation that only reads. */
+  call(call: ObjectCall, signal?: AbortSignal): Promise<ObjectAnswer> {
+    return this.send(call.shardId, call, undefined, limitOf(this.#timeoutMs, signal));
+  }
+
+  watch(
+    shardId: ShardId,
+    query: Uint8Array,
+    signal: AbortSignal,
+    timeoutMs = this.#timeoutMs,
+  ): AsyncIterable<WatchedValue<unknown>> {
+    return this.#shards.watch(shardId, query, { timeoutMs, signal });
+  }
+}
+
+function limitOf(timeoutMs: number, signal: AbortSignal | undefined): ClientCallOptions {
+  return signal === undefined ? { timeoutMs } : { timeoutMs, signal };
+}
+
+/** The parts of an `ObjectClient` that browsers use. */
+export interface BrowserLinks {
+  readonly shards: ShardClient;
+  readonly timeoutMs: number;
+  shardOf(key: string): Promise<ShardId>;
+}
+
+/**
+ * Calls the hosts in the name of the user of a browser. Every call and watch has `BROWSER_MARK` before its type: a host
+ * of version 0.2 would ignore the named caller and run the call as the web server, but it knows no such type.
+ */
+export function routeAs(caller: string, { shards, timeoutMs, shardOf }: BrowserLinks): CallerRoute {
+  const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK });
+  const { page, watch } = follower(route, shardOf);
+  return {
+    call: async (message, id, limit) => await route.send(await shardOf(message.key), message, id, limit).catch(explain),
+    page: (request, signal) => page(request, signal).catch(explain),
+    async *watch(query, signal) {
+      try {
+        yield* watch({ ...query, type: BROWSER_MARK + query.type }, signal);
+      } catch (error) {
+        explain(error);
+      }
+    },
+  };
+}
+
+function explain(error: unknown): never {
+  if (!isOpError(error) || error.reason !== "browsersUnsupported") throw error;
+  throw new OpError("DL_ERR_VERSION", "pages need hosts of version 0.3 or later", { outcome: error.outcome });
+}
