@@ -144,7 +144,7 @@ export class TestObjects {
   ): void {
     const { effects = {} } = this.#machine.definitions.get(definition.name) ?? {};
     if (!Object.hasOwn(effects, name)) throw invalid(`these TestObjects have no effect ${definition.name}.${name}`);
-    if (typeof run !== "function") throw invalid(`the replacement of ${definition.name}.${name} is no function`);
+    if (typeof run !== "function") throw invalid(`the replacement of ${definition.name}.${name} must be a function`);
     this.#replaced.set(`${definition.name} ${name}`, run as EffectDefinition["run"]);
   }
 

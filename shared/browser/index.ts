@@ -2,6 +2,7 @@
  * `import { connect } from "drumline/browser"`: calls, watches and follows objects from a page, through the `attach` of
  * the application's web server. Nothing that this file imports may need Node, not even for its types.
  */
+import { invalid } from "../codec/arguments.js";
 import { OpError } from "../errors.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../objects/follow.js";
@@ -75,7 +76,7 @@ export class BrowserClient {
   constructor(url: () => string | URL, options: BrowserOptions) {
     checkOptions(options, ["timeoutMs", "onState", "WebSocket"]);
     const { timeoutMs = TIMEOUT_MS, onState, WebSocket = (globalThis as Browser).WebSocket } = options;
-    if (WebSocket === undefined) throw invalid("this runtime has no WebSocket: give one as the option WebSocket");
+    if (WebSocket === undefined) throw invalid("this runtime has no WebSocket: set the option WebSocket");
     // The application's function runs later and by itself, so that its exception cannot break the client.
     const tell = (state: ConnectionState, reason: string): void => queueMicrotask(() => onState?.(state, reason));
     this.#timeoutMs = timeoutMs;
@@ -183,24 +184,20 @@ function socketUrlOf(url: string | URL): string {
   try {
     return new URL(url, (globalThis as Browser).location?.href).href.replace(/^http/, "ws").replace(/#.*/, "");
   } catch {
-    throw invalid(`the URL is "${url}", expected the path of attach, and outside a page a whole URL`);
+    throw invalid(`"${url}" is not a URL: outside a page it must be absolute`);
   }
 }
 
 function targetOf(type: string | ObjectDefinition, key: string): { readonly type: string; readonly key: string } {
   const name = typeof type === "string" ? type : type?.name;
   if (typeof name === "string" && typeof key === "string") return { type: name, key };
-  throw invalid(`type and key are ${name} and ${key}, expected two texts`);
+  throw invalid(`type and key must be strings, but are ${name} and ${key}`);
 }
 
 function checkOptions(options: object, names: readonly string[]): void {
   const other = Object.keys(options).find((name) => !names.includes(name));
-  if (other !== undefined) throw invalid(`"${other}" is no option, expected ${names.join(", ")}`);
+  if (other !== undefined) throw invalid(`"${other}" is not an option, expected ${names.join(", ")}`);
   const { timeoutMs = 1 } = options as BrowserOptions;
   if (typeof timeoutMs === "number" && timeoutMs >= 1 && timeoutMs <= TIMEOUT_MAX_MS) return;
   throw invalid(`timeoutMs is ${timeoutMs}, expected 1 to ${TIMEOUT_MAX_MS}`);
-}
-
-function invalid(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

@@ -2,6 +2,7 @@
  * The bytes of values, for pages. shared/objects/value.ts describes the format; it needs `Buffer`, and is several times
  * as large. values.test.ts compares the two. The reader trusts its input, which comes from the page's own server.
  */
+import { invalid } from "../codec/arguments.js";
 import { OpError } from "../errors.js";
 import { isBytes } from "../kinds.js";
 
@@ -12,8 +13,8 @@ const DEPTH_MAX = 100;
 const BYTES_MAX = 64 * 1024 * 1024;
 const HALF_SURROGATE = /\p{Surrogate}/u;
 const ALLOWED =
-  "allowed are plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map and Set; " +
-  "a time is a number";
+  "use plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map or Set, " +
+  "and a number for a time";
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -49,11 +50,11 @@ class Writer {
       );
     } else if (isBytes(value)) this.#put([BYTES]).#blob(value);
     else if (typeof value === "object") this.#container(value);
-    else this.#refuse(`is a ${typeof value}; ${ALLOWED}`);
+    else this.#refuse(`is a ${typeof value}: ${ALLOWED}`);
   }
 
   #number(value: number): void {
-    if (!Number.isFinite(value)) this.#refuse(`is ${value}; ${ALLOWED}`);
+    if (!Number.isFinite(value)) this.#refuse(`is ${value}: ${ALLOWED}`);
     if (Number.isSafeInteger(value) && !Object.is(value, -0)) {
       this.#put([value < 0 ? NEGATIVE_INTEGER : INTEGER]).#varint(Math.abs(value));
       return;
@@ -92,10 +93,11 @@ class Writer {
       const entries = Object.entries(value);
       this.#put([OBJECT]).#varint(entries.length);
       for (const [key, item] of entries) {
-        if (key === "__proto__" || HALF_SURROGATE.test(key)) this.#refuse(`has the name ${JSON.stringify(key)}`);
+        if (key === "__proto__" || HALF_SURROGATE.test(key))
+          this.#refuse(`has the forbidden key ${JSON.stringify(key)}`);
         this.#blob(encoder.encode(key)).#part(key, item);
       }
-    } else this.#refuse(`is a ${value.constructor?.name ?? "special object"}; ${ALLOWED}`);
+    } else this.#refuse(`is a ${value.constructor?.name ?? "special object"}: ${ALLOWED}`);
   }
 
   #part(key: unknown, value: unknown): this {
@@ -117,7 +119,7 @@ class Writer {
 
   #put(bytes: ArrayLike<number>): this {
     const end = this.length + bytes.length;
-    if (end > BYTES_MAX) this.#refuse(`makes it larger than ${BYTES_MAX} bytes`);
+    if (end > BYTES_MAX) this.#refuse(`makes the value larger than ${BYTES_MAX} bytes`);
     if (end > this.bytes.length) {
       const larger = new Uint8Array(2 * end);
       larger.set(this.bytes);
@@ -130,7 +132,7 @@ class Writer {
 
   #refuse(reason: string): never {
     const steps = this.#path.slice(0, 10).map((key) => `[${typeof key === "object" ? "an object" : String(key)}]`);
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `${this.#what}${steps.join("")} ${reason}`);
+    throw invalid(`${this.#what}${steps.join("")} ${reason}`);
   }
 }
 

@@ -137,7 +137,7 @@ test("what is not opened stays closed, and a page learns no text of the server",
   wrong({ path: "/objects" }, /already attached/);
   wrong({ origins: ["*"] }, /origins of attach has "\*"/);
   wrong({ limits: { watches: 0 } }, /watches of attach is 0/);
-  wrong({ limit: {} }, /"limit" is no option/);
+  wrong({ limit: {} }, /"limit" is not an option/);
   assert.throws(() => drumline.attach((() => {}) as never, options), /app.listen/);
 });
 

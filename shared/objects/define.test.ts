@@ -44,17 +44,17 @@ test("a definition that cannot work is refused with its reason", () => {
   const refused = (pattern: RegExp, define: () => unknown): void => {
     assert.throws(define, (error) => isOpError(error) && pattern.test(error.message), String(pattern));
   };
-  refused(/name of an object is ""/, () => defineObject("", { initial, commands: {} }));
+  refused(/name of an object type is ""/, () => defineObject("", { initial, commands: {} }));
   refused(/x\.watch: this name is reserved/, () => defineObject("x", { initial, commands: { watch: () => 1 } }));
   refused(/c is both a command and a query/, () =>
     defineObject("x", { initial, commands: { c: () => 1 }, queries: { c: () => 1 } }),
   );
   // @ts-expect-error commands are synchronous
   refused(/x\.c is async/, () => defineObject("x", { initial, commands: { c: async () => 1 } }));
-  refused(/x: the initial state\.at is a Date.*a time is a number/, () =>
+  refused(/x: the initial state\.at is a Date.*a number for a time/, () =>
     defineObject("x", { initial: () => ({ at: new Date() }), commands: {} }),
   );
-  refused(/initial state is no plain object/, () => defineObject("x", { initial: () => new Date(), commands: {} }));
+  refused(/initial state must be a plain object/, () => defineObject("x", { initial: () => new Date(), commands: {} }));
 });
 
 test("isRefusal narrows an error by its code", () => {

@@ -3,7 +3,8 @@
  * a client, which never runs it.
  */
 
-import { errorText, OpError } from "../errors.js";
+import { invalid } from "../codec/arguments.js";
+import { detailOf, errorText, isOpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { optionsOf } from "./collection.js";
 import type {
@@ -24,8 +25,8 @@ import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
 import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
 
 export { isRefusal, Refusal } from "./refusal.js";
-
 export type { CommandContext, ObjectDefinition, ObjectHandle, ObjectWatch, QueryContext };
+export { invalid };
 
 /** Queries run synchronously, so one that returns a promise does not compile. */
 type Synchronous<M> = {
@@ -49,6 +50,12 @@ const NAME = /^[A-Za-z][\w.-]{0,63}$/;
 /** Names of collections, indexes and effects. */
 const PART_NAME = /^\P{C}{1,64}$/u;
 const KEY_CHARS_MAX = 1024;
+const SCHEMAS = "an array with Number, String, Boolean or a schema for each argument";
+const NAMED_PARTS = {
+  collections: { max: LIMITS.objectCollectionsMax, example: "{ messages: collection() }" },
+  indexes: { max: LIMITS.objectIndexesMax, example: "{ byName: (state) => state.name }" },
+  effects: { max: LIMITS.objectEffectNamesMax, example: "{ charge: { run() {} } }" },
+};
 const HOOKS = ["alarm", "migrate", "authorize"] as const;
 const PARTS: readonly string[] = [
   "initial",
@@ -166,9 +173,11 @@ export function defineObject<
 function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<object>): object {
   const { initial, commands, queries = {}, args = {}, version = 1 } = definition;
   if (typeof name !== "string" || !NAME.test(name)) {
-    throw invalid(`the name of an object is ${JSON.stringify(name)}, expected up to 64 letters, digits, "_", "-", "."`);
+    const expected = 'a letter and then up to 63 letters, digits, "_", "-" or "."';
+    throw invalid(`the name of an object type is ${JSON.stringify(name)}, expected ${expected}`);
   }
-  if (typeof initial !== "function") throw invalid(`${name}: initial is no function that returns the first state`);
+  if (typeof initial !== "function")
+    throw invalid(`${name}: "initial" must be a function that returns the first state`);
   checkInitial(initial(), `${name}: the initial state`);
   checkMethods(name, "commands", commands);
   checkMethods(name, "queries", queries);
@@ -183,48 +192,50 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
 
 function checkHooks(name: string, definition: Hooks<object>): void {
   const unknown = Object.keys(definition).find((part) => !PARTS.includes(part));
-  if (unknown !== undefined) throw invalid(`${name}: ${unknown} is unknown, expected one of ${PARTS.join(", ")}`);
+  if (unknown !== undefined)
+    throw invalid(`${name}: "${unknown}" is not a part of a definition, expected ${PARTS.join(", ")}`);
   for (const hook of HOOKS) if (definition[hook] !== undefined) checkFunction(`${name}.${hook}`, definition[hook]);
   const { version = 1, migrate } = definition;
-  if (!Number.isSafeInteger(version) || version < 1) throw invalid(`${name}: version is ${version}, expected 1, 2, …`);
-  if (migrate !== undefined && version === 1) throw invalid(`${name}: migrate never runs, expected version 2 or more`);
+  if (!Number.isSafeInteger(version) || version < 1)
+    throw invalid(`${name}: "version" is ${version}, expected a whole number from 1`);
+  if (migrate !== undefined && version === 1)
+    throw invalid(`${name}: "migrate" would never run: set "version" to 2 or more`);
 }
 
 function checkData(name: string, parts: { collections?: unknown; indexes?: unknown }, methods: object): void {
-  for (const [what, index] of namedParts(parts.indexes, `${name}: indexes`, LIMITS.objectIndexesMax)) {
+  for (const [what, index] of namedParts(name, "indexes", parts.indexes)) {
     checkFunction(`${name}: indexes.${what}`, index);
   }
-  for (const [what, value] of namedParts(parts.collections, `${name}: collections`, LIMITS.objectCollectionsMax)) {
+  for (const [what, value] of namedParts(name, "collections", parts.collections)) {
     if (!isPlain(value) || typeof value["follow"] !== "boolean") {
-      throw invalid(`${name}: collections.${what} is not made by collection()`);
+      throw invalid(`${name}: collections.${what} must be made with collection()`);
     }
     // `authorize` gets only the name.
     if (value["follow"] && Object.hasOwn(methods, what)) {
-      throw invalid(`${name}: ${what} is both a collection to follow and a command or query, choose another name`);
+      throw invalid(`${name}: ${what} is both a collection to follow and a command or query: rename one of them`);
     }
   }
 }
 
 function checkWork(name: string, parts: { effects?: unknown; internal?: unknown }, commands: object): void {
-  for (const [effect, value] of namedParts(parts.effects, `${name}: effects`, LIMITS.objectEffectNamesMax)) {
+  for (const [effect, value] of namedParts(name, "effects", parts.effects)) {
     checkEffect(`${name}: effects.${effect}`, value);
   }
   const { internal = [] } = parts;
-  if (!Array.isArray(internal)) throw invalid(`${name}: internal is no list with names of commands`);
+  if (!Array.isArray(internal)) throw invalid(`${name}: "internal" must be an array with names of commands`);
   for (const command of internal) {
     if (typeof command === "string" && Object.hasOwn(commands, command)) continue;
-    throw invalid(
-      `${name}: internal has ${JSON.stringify(command)}, expected one of ${Object.keys(commands).join(", ")}`,
-    );
+    const names = Object.keys(commands).join(", ");
+    throw invalid(`${name}: "internal" lists ${JSON.stringify(command)}, which is not one of the commands: ${names}`);
   }
 }
 
 function checkEffect(what: string, effect: unknown): void {
   const parts = optionsOf(effect, what, ["run", "done", "failed", "args", "timeoutMs", "attempts"]);
-  if (typeof parts["run"] !== "function") throw invalid(`${what}.run is no function`);
+  if (typeof parts["run"] !== "function") throw invalid(`${what}.run must be a function`);
   const { args = [] } = parts;
   if (!Array.isArray(args) || !args.every(isArgumentSchema)) {
-    throw invalid(`${what}.args is no list with Number, String, Boolean or a schema for each argument`);
+    throw invalid(`${what}.args must be ${SCHEMAS}`);
   }
   const highest = { timeoutMs: LIMITS.objectEffectMsMax, attempts: Number.MAX_SAFE_INTEGER };
   for (const [name, max] of Object.entries(highest)) {
@@ -236,28 +247,31 @@ function checkEffect(what: string, effect: unknown): void {
   for (const hook of ["done", "failed"]) if (parts[hook] !== undefined) checkFunction(`${what}.${hook}`, parts[hook]);
 }
 
-function namedParts(parts: unknown, what: string, max: number): [string, unknown][] {
+function namedParts(type: string, kind: keyof typeof NAMED_PARTS, parts: unknown): [string, unknown][] {
   if (parts === undefined) return [];
-  if (!isPlain(parts)) throw invalid(`${what} is no object with one property for each`);
+  const { max, example } = NAMED_PARTS[kind];
+  if (!isPlain(parts)) throw invalid(`${type}: "${kind}" must be an object, such as ${example}`);
   const entries = Object.entries(parts);
-  if (entries.length > max) throw invalid(`${what} has ${entries.length} properties, at most ${max}`);
+  if (entries.length > max) throw invalid(`${type} has ${entries.length} ${kind}, but the limit is ${max}`);
   const [wrong] = entries.find(([name]) => !PART_NAME.test(name) || RESERVED.includes(name)) ?? [];
   if (wrong === undefined) return entries;
-  throw invalid(`${what} has the name ${JSON.stringify(wrong)}, expected 1 to 64 characters that are no reserved word`);
+  const rule = wrong !== "" && RESERVED.includes(wrong) ? "is reserved" : "must have 1 to 64 printable characters";
+  throw invalid(`${type}: the name ${JSON.stringify(wrong)} in "${kind}" ${rule}`);
 }
 
 function checkSchemas(name: string, args: unknown, methods: object): void {
-  if (!isPlain(args)) throw invalid(`${name}: args is no object, expected for example { deposit: [Number] }`);
+  if (!isPlain(args)) throw invalid(`${name}: "args" must be an object, such as { deposit: [Number] }`);
   for (const [method, schemas] of Object.entries(args)) {
-    if (!Object.hasOwn(methods, method)) throw invalid(`${name}: args.${method} names no command or query`);
+    if (!Object.hasOwn(methods, method))
+      throw invalid(`${name}: "args" has ${method}, which is not a command or query`);
     if (Array.isArray(schemas) && schemas.every(isArgumentSchema)) continue;
-    throw invalid(`${name}: args.${method} is no list with Number, String, Boolean or a schema for each argument`);
+    throw invalid(`${name}: args.${method} must be ${SCHEMAS}`);
   }
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless the state is an object or array of permitted values. */
 export function checkState(state: unknown, what: string): Tree {
-  if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} is no plain object or array`);
+  if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} must be a plain object or an array`);
   encodeValue(state, what);
   return state;
 }
@@ -267,7 +281,7 @@ export function checkState(state: unknown, what: string): Tree {
  * Throws DL_ERR_INVALID_ARGUMENT.
  */
 export function storedForm(state: unknown, what: string, { exact, strict }: Omit<Encoding, "draft">): Tree {
-  if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} is no plain object or array`);
+  if (!isPlain(state) && !Array.isArray(state)) throw invalid(`${what} must be a plain object or an array`);
   return decodeValue(encodeWith(state, what, { exact, strict, draft: undefined })) as Tree;
 }
 
@@ -277,12 +291,12 @@ function checkInitial(state: unknown, what: string): void {
   try {
     storedForm(state, what, { exact: true, strict: true });
   } catch (error) {
-    process.emitWarning(errorText(error), "DrumlineWarning");
+    process.emitWarning(isOpError(error) ? detailOf(error) : errorText(error), "DrumlineWarning");
   }
 }
 
 function checkMethods(name: string, kind: "commands" | "queries", methods: unknown): asserts methods is object {
-  if (!isPlain(methods)) throw invalid(`${name}: ${kind} is no object with functions`);
+  if (!isPlain(methods)) throw invalid(`${name}: "${kind}" must be an object whose properties are functions`);
   for (const [method, run] of Object.entries(methods)) {
     const what = `${name}.${method}`;
     if (RESERVED.includes(method)) throw invalid(`${what}: this name is reserved, choose another`);
@@ -291,20 +305,18 @@ function checkMethods(name: string, kind: "commands" | "queries", methods: unkno
 }
 
 function checkFunction(what: string, run: unknown): void {
-  if (typeof run !== "function") throw invalid(`${what} is no function`);
+  if (typeof run !== "function") throw invalid(`${what} must be a function`);
   if (run.constructor.name === "AsyncFunction") {
-    throw invalid(`${what} is async; commands and queries run at once: do the work in an effect, or before the call`);
+    throw invalid(
+      `${what} is async, but must be synchronous: do the asynchronous work in an effect, or before the call`,
+    );
   }
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkKey(key: unknown): asserts key is string {
   if (typeof key === "string" && key.length <= KEY_CHARS_MAX && key.isWellFormed()) return;
-  throw invalid(`key is ${String(key).slice(0, 40)}, expected a text of up to ${KEY_CHARS_MAX} characters`);
-}
-
-export function invalid(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
+  throw invalid(`key is ${String(key).slice(0, 40)}, expected a string of up to ${KEY_CHARS_MAX} characters`);
 }
 
 /** True for values made by `defineObject`, or of the same form by another copy of this package. */

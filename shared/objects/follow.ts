@@ -115,7 +115,7 @@ export function adopt(tail: Tail, position: Position, { type, key, collection }:
   const what = `${type} ${JSON.stringify(key)}`;
   if (position.born !== 0) {
     if (!tail.exists || tail.born === position.born) return tail;
-    throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and made again: follow it from its first row`);
+    throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and created again: follow it from its first row`);
   }
   if (position.after > tail.last) {
     const reason = `${collection} of ${what} ends at row ${tail.last}, before ${position.after}`;

@@ -48,7 +48,7 @@ test("wrong JSON is refused with its reason", () => {
   ]) {
     assert.throws(() => valueFromJson(text, "the body"), {
       code: "DL_ERR_INVALID_ARGUMENT",
-      message: /the body is no valid/,
+      message: /the body is not valid/,
     });
   }
 });
@@ -60,7 +60,7 @@ test("what cannot be taken as it is written is refused with its place", () => {
     '[0,{"a":{"$bytes":"A"}}]': /\$bytes at \[1\]\["a"\] has a wrong value, expected a string in base64/,
     '{"$bytes":"AR=="}': /base64/,
     '{"$bytes":"AQ==AQ=="}': /base64/,
-    '{"$object":[[1,2]]}': /a list of \[name, value\]/,
+    '{"$object":[[1,2]]}': /an array of \[name, value\]/,
     '{"$undefined":false}': /expected true/,
     '{"$set":[1,1.0]}': /no value occurs twice/,
     '{"$map":[["a",1],["a",2]]}': /no key occurs twice/,

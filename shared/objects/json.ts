@@ -6,10 +6,10 @@
  * An object without a prototype is {"$object": [[key, value]]}, and a hole in an array {"$undefined": "hole"}. They have
  * no tags of their own, because a new tag would change the meaning of existing exports.
  */
+import { invalid } from "../codec/arguments.js";
 import { escapeJson, parseJson } from "../codec/json-text.js";
 import { errorText } from "../errors.js";
 import { isBytes } from "../kinds.js";
-import { invalid } from "./define.js";
 import { DEPTH_MAX, isPlain, type Plain } from "./value.js";
 import { isDictionary, isMap, isSet } from "./value-kinds.js";
 
@@ -17,10 +17,10 @@ import { isDictionary, isMap, isSet } from "./value-kinds.js";
 const TAGS: ReadonlyMap<string, string> = new Map([
   ["$bigint", "a string of digits"],
   ["$bytes", "a string in base64"],
-  ["$map", "a list of [key, value] in which no key occurs twice"],
-  ["$set", "a list in which no value occurs twice"],
+  ["$map", "an array of [key, value] in which no key occurs twice"],
+  ["$set", "an array in which no value occurs twice"],
   ["$undefined", "true"],
-  ["$object", "an object, or a list of [name, value] in which no name occurs twice"],
+  ["$object", "an object, or an array of [name, value] in which no name occurs twice"],
 ]);
 const HOLE = "hole";
 /** One extra level, because a line of an export wraps the state in a record. */
@@ -57,7 +57,7 @@ export function valueFromJson(text: string, what: string): unknown {
   try {
     return revive(parseJson(text, JSON_LEVELS_MAX), []);
   } catch (error) {
-    throw invalid(`${what} is no valid JSON: ${errorText(error)}`);
+    throw invalid(`${what} is not valid JSON: ${errorText(error)}`);
   }
 }
 

@@ -181,16 +181,16 @@ test("a wrong effect or internal command is refused with its reason", () => {
   const commands = { a() {} };
   const run = (): void => {};
   // @ts-expect-error no such command
-  assert.throws(() => defineObject("x", { initial, commands, internal: ["b"] }), /internal has "b", expected one of a/);
+  assert.throws(() => defineObject("x", { initial, commands, internal: ["b"] }), /lists "b", .* commands: a/);
   assert.throws(
     // @ts-expect-error a misspelt hook
     () => defineObject("x", { initial, commands, effects: { e: { run, don() {} } } }),
-    /"don" is no option/,
+    /"don" is not an option/,
   );
   // @ts-expect-error a misspelt part
-  assert.throws(() => defineObject("x", { initial, commands, efects: {} }), /efects is unknown/);
+  assert.throws(() => defineObject("x", { initial, commands, efects: {} }), /"efects" is not a/);
   // @ts-expect-error no run
-  assert.throws(() => defineObject("x", { initial, commands, effects: { e: {} } }), /effects\.e\.run is no function/);
+  assert.throws(() => defineObject("x", { initial, commands, effects: { e: {} } }), /e\.run must be a function/);
   const withEffect = (more: object) => () => defineObject("x", { initial, commands, effects: { e: { run, ...more } } });
   assert.throws(withEffect({ done: async () => {} }), /effects\.e\.done is async/);
   withEffect({ timeoutMs: 86_400_000, attempts: 1 })();
@@ -201,5 +201,5 @@ test("a wrong effect or internal command is refused with its reason", () => {
     return defineObject("x", { initial, commands, effects });
   };
   withEffects(64)();
-  assert.throws(withEffects(65), /effects has 65 properties, at most 64/);
+  assert.throws(withEffects(65), /x has 65 effects, but the limit is 64/);
 });

@@ -37,7 +37,8 @@ export class Refusal extends Error {
 
   /** `code` has up to 200 characters. */
   constructor(code: string, data: Readonly<Record<string, unknown>> = {}) {
-    if (!isCode(code)) throw new TypeError(`the code of a Refusal is a text of 1 to ${CODE_CHARS_MAX} characters`);
+    if (!isCode(code))
+      throw new TypeError(`the code of a Refusal must be a string of 1 to ${CODE_CHARS_MAX} characters`);
     super(`refused: ${code}`);
     this.code = code;
     this.data = data;

@@ -11,8 +11,9 @@
  * Version 0.2 cannot read the last two tags. They are written only with `exact`; otherwise a dictionary is written as
  * an object, and a hole as undefined.
  */
+import { invalid } from "../codec/arguments.js";
 import { MalformedError } from "../codec/bytes.js";
-import { OpError } from "../errors.js";
+import type { OpError } from "../errors.js";
 import { isBytes } from "../kinds.js";
 import { FEATURES } from "../types/features.js";
 import { isDictionary, isMap, isPlain, isSet, lossOf, type Plain, placeOf, type Tree } from "./value-kinds.js";
@@ -49,8 +50,8 @@ const SHORT_READ = 8;
 /** Far above all limits of objects. It ends the encoding of a huge sparse array, or of parts that repeat each other. */
 const VALUE_BYTES_MAX = 64 * 1024 * 1024;
 const ALLOWED =
-  "allowed are plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map and Set; " +
-  "a time is a number";
+  "use plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map or Set, " +
+  "and a number for a time";
 
 /** How a value is written. */
 export interface Encoding {
@@ -104,7 +105,7 @@ export function decodeValue(bytes: Uint8Array): unknown {
 export function readTree(reader: ValueReader): Tree {
   const value = reader.value();
   if (isPlain(value) || Array.isArray(value)) return value;
-  throw new MalformedError("a state is no plain object or array");
+  throw new MalformedError("a state is not a plain object or an array");
 }
 
 export class ValueWriter {
@@ -194,7 +195,7 @@ export class ValueWriter {
   #room(extra: number): void {
     const need = this.#length + extra;
     if (need <= this.#bytes.length) return;
-    if (need > this.#bytesMax) throw this.#refusal(`makes it larger than ${this.#bytesMax} bytes`);
+    if (need > this.#bytesMax) throw this.#refusal(`makes the value larger than ${this.#bytesMax} bytes`);
     const next = Buffer.allocUnsafe(Math.max(need, this.#bytes.length * 2));
     this.#bytes.copy(next, 0, 0, this.#length);
     this.#bytes = next;
@@ -293,7 +294,7 @@ export class ValueWriter {
       case "object":
         return value === null ? this.u8(Tag.Null) : this.#object(value);
       default:
-        throw this.#refusal(`is a ${typeof value}; ${ALLOWED}`);
+        throw this.#refusal(`is a ${typeof value}: ${ALLOWED}`);
     }
   }
 
@@ -301,7 +302,7 @@ export class ValueWriter {
     if (Number.isSafeInteger(value) && !Object.is(value, -0)) {
       return value < 0 ? this.u8(Tag.NegativeInteger).varint(-value) : this.u8(Tag.Integer).varint(value);
     }
-    if (!Number.isFinite(value)) throw this.#refusal(`is ${value}; ${ALLOWED}`);
+    if (!Number.isFinite(value)) throw this.#refusal(`is ${value}: ${ALLOWED}`);
     this.u8(Tag.Number).#room(8);
     this.#length = this.#bytes.writeDoubleLE(value, this.#length);
     return this;
@@ -316,7 +317,7 @@ export class ValueWriter {
     else if (isBytes(value)) this.u8(Tag.Bytes).blob(value);
     else if (isMap(value)) this.#map(value);
     else if (isSet(value)) this.#set(value);
-    else throw this.#refusal(`is a ${value.constructor?.name ?? "special object"}; ${ALLOWED}`);
+    else throw this.#refusal(`is a ${value.constructor?.name ?? "special object"}: ${ALLOWED}`);
     return this;
   }
 
@@ -374,7 +375,7 @@ export class ValueWriter {
       cycle === -1
         ? `${placeOf(key === undefined ? path : [...path, key])} ${reason}`
         : `${placeOf(path.slice(0, cycle))} refers to a value that contains it, which is a cycle: store an id instead`;
-    return new OpError("DL_ERR_INVALID_ARGUMENT", `${this.#what}${text}`);
+    return invalid(`${this.#what}${text}`);
   }
 }
 

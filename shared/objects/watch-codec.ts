@@ -4,8 +4,8 @@
  *   query   text type, text key, text name, bytes of the arguments, text caller, u8 needs schema
  *   answer  text code of the refusal ("": the query returned), bytes of the value
  */
+import { invalid } from "../codec/arguments.js";
 import { MalformedError } from "../codec/bytes.js";
-import { invalid } from "./define.js";
 import { readMessage, writeMessage } from "./message.js";
 import type { ObjectAnswer, ObjectCall } from "./port.js";
 import { ValueReader, ValueWriter } from "./value.js";

@@ -175,7 +175,7 @@ test("the name of a type has up to 64 characters", async () => {
   const definition = `defineObject("${LONG_NAME}t", { initial: () => ({}), commands: {} })`;
   writeFileSync(module, `import { defineObject } from ${objects};\nexport const Type = ${definition};\n`);
   const host = ["nodehost", "--data", "too-long", "--ports", "0", "--app-module", module];
-  await assert.rejects(cluster.run(host), /expected up to 64 letters/);
+  await assert.rejects(cluster.run(host), /expected a letter and then up to 63 letters/);
 });
 
 test("an array has up to 1,048,576 elements while a command runs", async () => {

@@ -117,5 +117,5 @@ test("an unknown verb of the bootstrap is a usage error that names the verbs", a
   const { code, stdout, stderr } = await run(["deploy/build/bootstrap.mjs", "dance"]);
   assert.equal(code, 2);
   assert.equal(stdout, "");
-  assert.match(stderr, /^drumline: unknown verb dance, expected one of: build lint fix test .*demo/);
+  assert.match(stderr, /^drumline: unknown verb dance, expected one of: build docs lint fix test .*demo/);
 });

@@ -33,7 +33,7 @@ test("null is a missing version or alarm", async () => {
 
 test("a wrong line is named", async () => {
   const second = (line: string) => keysOf(`${lineOf("a")}\r\n${line}`);
-  await assert.rejects(second('{"type"'), /objects\.jsonl, line 2 is no valid JSON/);
+  await assert.rejects(second('{"type"'), /objects\.jsonl, line 2 is not valid JSON/);
   await assert.rejects(second("null"), /line 2 lacks a type, key or state/);
   await assert.rejects(second('{"type":"a","key":"b","state":{},"wakeat":1}'), /line 2: wakeat is unknown/);
   await assert.rejects(

@@ -240,7 +240,7 @@ async function wrongRequests({ call, send }: Opened): Promise<void> {
   const cases: [RegExp, ...Parameters<typeof call>][] = [
     [/^400 .*argument 1: expected number, received string/, "alice/add", '["5"]'],
     [/^400 .*expected the arguments in brackets/, "alice/add", "5"],
-    [/^400 .*no valid JSON/, "alice/add", "[5"],
+    [/^400 .*not valid JSON/, "alice/add", "[5"],
     [/^400 .*reserved name/, "alice/add", '[{"__proto__":1}]'],
     [/^405 .*POST over HTTP/, "alice/add?args=[5]"],
     [/^405 .*expected a query to watch/, "alice/add", undefined, WATCH],

@@ -63,7 +63,7 @@ test("wrong use says what is wrong, and changes neither rows nor the state", asy
     [/row of things.append is undefined/, "append"],
     [/limit of things.list is undefined, expected a whole number from 0 to 10000/, "list"],
     [/limit of things.list is 10001/, "list", { limit: 10_001 }],
-    [/"from" is no option of things.list/, "list", { limit: 1, from: 1 }],
+    [/"from" is not an option of things.list/, "list", { limit: 1, from: 1 }],
     [/prefix of things.list is 1/, "list", { limit: 1, prefix: 1 }],
     [/reverse of things.list is 1/, "list", { limit: 1, reverse: 1 }],
   ] as const) {
@@ -83,10 +83,10 @@ test("wrong use says what is wrong, and changes neither rows nor the state", asy
 test("a definition with a wrong collection is refused", () => {
   const define = (collections: unknown) => () =>
     defineObject("x", { initial: () => ({}), commands: { say() {} }, collections: collections as never });
-  assert.throws(define({ a: {} }), /collections.a is not made by collection\(\)/);
+  assert.throws(define({ a: {} }), /collections.a must be made with collection\(\)/);
   assert.throws(define({ say: collection({ follow: true }) }), /say is both a collection to follow and a command/);
-  assert.throws(define({ "": collection() }), /has the name ""/);
-  assert.throws(() => collection({ folow: true } as never), /"folow" is no option of collection/);
+  assert.throws(define({ "": collection() }), /the name "" in "collections" must have/);
+  assert.throws(() => collection({ folow: true } as never), /"folow" is not an option of collection/);
 });
 
 test("a row is a copy, also of a part of the state, and a change of a row wakes watches", async () => {
@@ -128,7 +128,7 @@ test("follow begins after a key, skips deleted rows, waits for new ones, and fai
   await room.unsay(4);
   assert.deepEqual(await Promise.all([keyOfNext(), room.say("five")]), [5, 5]);
   await Promise.all([room.close(), ...Array.from({ length: 9 }, () => room.say("again"))]);
-  await assert.rejects(rows.next(), { code: "DL_ERR_OBJECT_REPLACED", message: /removed and made again/ });
+  await assert.rejects(rows.next(), { code: "DL_ERR_OBJECT_REPLACED", message: /removed and created again/ });
   await assert.rejects(objects.follow(Room, "a", "messages", { after: 10 }).next(), /ends at row 9, before 10/);
 });
 

@@ -72,8 +72,8 @@ test("an index function that throws or returns a wrong value fails the command o
   for (const [n, message] of [
     [13, /unlucky/],
     [14, /an index function cannot change the state/],
-    [null, /value of index order.n is null, expected a string, a finite number or a list/],
-    [[1, [2]], /an item of the value of index order.n is a list/],
+    [null, /value of index order.n is null, expected a string, a finite number or an array/],
+    [[1, [2]], /an item of the value of index order.n is an array/],
     [["x".repeat(512), "x"], /at most 512 characters/],
     [new Array(17).fill(0), /at most 16 items/],
   ] as const) {

@@ -36,8 +36,8 @@ function run(code: Code): Promise<unknown> {
 const FAILURES: readonly (readonly [RegExp, Code])[] = [
   [/state\.list\["-1"\] is a property of an array/, ({ state }) => (state.list[-1] = 1)],
   [/state\.list would have 1000000001 elements/, ({ state }) => (state.list[1e9] = 1)],
-  [/state\.by\.x makes it larger than/, ({ state }) => void Object.assign(state.by, { x: new Array(1e9) })],
-  [/the answer of t\.c makes it larger than/, () => new Array(1e9)],
+  [/state\.by\.x makes the value larger than/, ({ state }) => void Object.assign(state.by, { x: new Array(1e9) })],
+  [/the answer of t\.c makes the value larger than/, () => new Array(1e9)],
   [/state\.map\.x is a property of a Map/, ({ state }) => void Object.assign(state.map, { x: 1 })],
   [/state\.by\.__proto__ cannot be part/, ({ state }) => Object.assign(state.by, JSON.parse('{"__proto__":{}}'))],
   [/state\.by cannot be frozen/, ({ state }) => Object.freeze(state.by)],
@@ -75,7 +75,7 @@ test("parts that repeat each other fail before they fill the memory", async () =
   for (let level = 0; level < 60; level++) twice = [twice, twice];
   await assert.rejects(
     run(({ state }) => state.list.push(twice)),
-    /makes it larger than/,
+    /makes the value larger than/,
   );
 });
 

@@ -103,7 +103,7 @@ test("a refused message is done; one that throws waits for corrected code and ho
 test("a wrong alarm or message fails the command that makes it", async () => {
   const a = open().note("a");
   await assert.rejects(a.wake("noon" as never), /time of wakeAt is noon, expected a number/);
-  await assert.rejects(a.tell(7 as never, ["x"]), /key is 7, expected a text/);
+  await assert.rejects(a.tell(7 as never, ["x"]), /key is 7, expected a string/);
   await assert.rejects(a.tell("b", [7 as never]), /send to note\.add, argument 1: expected string, received number/);
   await assert.rejects(a.tell("b", new Array(2000).fill("x")), /note\.tell sends more than 524288 bytes/);
   const Other = defineObject("other", { initial: () => ({}), commands: { c() {} } });
