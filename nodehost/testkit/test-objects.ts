@@ -8,10 +8,11 @@ import { type DataRoute, finders, follower } from "../../shared/client/objects/d
 import { namesOf } from "../../shared/client/objects/idempotency-key.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
 import { exportShard, type ImportTarget, importRecords } from "../../shared/client/objects/transfer.js";
+import { invalid } from "../../shared/codec/arguments.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { invalid, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";
+import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
 import { type FindOptions, findIn, type Hit, type IndexName } from "../../shared/objects/find.js";
 import {
@@ -143,7 +144,8 @@ export class TestObjects {
     run: RunOf<NonNullable<Definition["effects"]>[Name]>,
   ): void {
     const { effects = {} } = this.#machine.definitions.get(definition.name) ?? {};
-    if (!Object.hasOwn(effects, name)) throw invalid(`these TestObjects have no effect ${definition.name}.${name}`);
+    if (!Object.hasOwn(effects, name))
+      throw invalid(`TestObjects was given no definition with the effect ${definition.name}.${name}`);
     if (typeof run !== "function") throw invalid(`the replacement of ${definition.name}.${name} must be a function`);
     this.#replaced.set(`${definition.name} ${name}`, run as EffectDefinition["run"]);
   }
