@@ -57,7 +57,9 @@ class Shell {
     const direct = line
       .replace(/^node /, '"$NODE" ')
       .replace(/^npx drumline /, '"$NODE" "$DRUMLINE" ')
-      .replace(/ &$/, () => ` >>"${log}" 2>&1 &`);
+      .replace(/ &$/, () => ` >>"${log}" 2>&1 & started="$started $!"`)
+      // A plain `wait` forgets the exit codes.
+      .replace(/ && wait$/, () => ' && for job in $started; do wait $job; echo "exit code $?"; done');
     const mark = `line ${++this.#lines}`;
     this.#input.write(`echo "${mark} begins"\n${direct}\necho "${mark} ends with $?"\n`);
     const pattern = new RegExp(`${mark} begins\n(.*)${mark} ends with (\\d+)\n`, "s");
@@ -125,6 +127,13 @@ async function walkThrough(t: TestContext, natsPort: number, adapt: (line: strin
   }
   assert.match(outputs.get(wordsOf("host list")) ?? "", new RegExp(`${dead.slice(0, 8)} +down`));
   assert.match(outputs.get(wordsOf("op list")) ?? "", /replace +done/);
+  const codes = (outputs.get(wordsOf("&& wait")) ?? "").match(/(?<=^exit code )\d+/gm) ?? [];
+  const jobs = lines.filter((line) => line.endsWith(" &"));
+  assert.deepEqual(
+    codes,
+    jobs.map((line) => (line.includes("data/h1") ? "137" : "0")),
+    "every process but the killed host stops in order",
+  );
   assert.equal(await shell.type("jobs -rp", log), "", "no process is left");
   assert.deepEqual(readdirSync(project).sort(), ["account.mjs", "bank.mjs", "node_modules"]);
 }

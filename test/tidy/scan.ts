@@ -65,7 +65,7 @@ export interface Import {
 
 /** Static and dynamic imports, and re-exports. */
 export function importsOf(path: string, text: string): Import[] {
-  const pattern = /(?:(?<!")\bfrom\s+|\bimport\s*\(\s*|^\s*import\s+)"([^"]+)"/gm;
+  const pattern = /(?:(?<!")\bfrom\s+|\bimport\s*\(\s*|^\s*import\s+)"([^"\s]+)"/gm;
   return [...withoutComments(text).matchAll(pattern)].map((match) => {
     const specifier = match[1] ?? "";
     const resolved = posix.join(posix.dirname(path), specifier).replace(/\.js$/, ".ts");
