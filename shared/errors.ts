@@ -69,7 +69,10 @@ export const ERROR_CODES = {
     "the replica was first started with other settings",
     "restart it with no members and join false",
   ),
-  DL_ERR_SHARD_NOT_READY: busy("the shard has no leader, or this replica is still starting", "retry"),
+  DL_ERR_SHARD_NOT_READY: busy(
+    "the shard is not ready",
+    "retry; usually it has no leader yet, or its replica is still starting",
+  ),
   DL_ERR_SHARD_NOT_STOPPED: rejected("the replica still runs", "stop it first"),
   DL_ERR_SHARD_CLOSED: unknown(
     "the replica stopped before the result was known",
@@ -122,7 +125,7 @@ export const ERROR_CODES = {
     "correct the application or the query; the host's log has the stack",
   ),
   DL_ERR_COMMAND_FAILED: rejected(
-    "the object's command or query threw an error, and changed nothing",
+    "the call failed and changed nothing",
     "correct the object's module; drumline object errors and the host's log have the stack under the id in the message",
   ),
   DL_ERR_NOT_AUTHORIZED: rejected(
@@ -306,10 +309,7 @@ export class OpError extends Error {
     },
   ) {
     const facts: CodeFacts = ERROR_CODES[code];
-    super(
-      detail === undefined ? facts.text : `${facts.text}: ${detail}`,
-      options?.cause === undefined ? undefined : { cause: options.cause },
-    );
+    super(messageOf(code, detail), options?.cause === undefined ? undefined : { cause: options.cause });
     this.code = code;
     this.outcome = options?.outcome ?? facts.outcome;
     this.retryable = facts.retryable;
@@ -324,10 +324,20 @@ export class OpError extends Error {
   }
 }
 
+/** The detail of this code names the argument and what is wrong with it, so the standard text would only delay that. */
+const WITHOUT_PREFIX: ErrorCode = "DL_ERR_INVALID_ARGUMENT";
+
+function messageOf(code: ErrorCode, detail: string | undefined): string {
+  const { text } = ERROR_CODES[code];
+  if (detail === undefined) return text;
+  return code === WITHOUT_PREFIX ? detail || text : `${text}: ${detail}`;
+}
+
 /** Removes the standard text of the code, which the OpError on the other side adds again. */
-export function detailOf(error: OpError): string {
-  const { text } = ERROR_CODES[error.code];
-  return error.message.startsWith(`${text}: `) ? error.message.slice(text.length + 2) : "";
+export function detailOf({ code, message }: Pick<OpError, "code" | "message">): string {
+  const { text } = ERROR_CODES[code];
+  if (message.startsWith(`${text}: `)) return message.slice(text.length + 2);
+  return code === WITHOUT_PREFIX && message !== text ? message : "";
 }
 
 /** Returns an error with the same code and fields, and with these changes. */

@@ -2,7 +2,13 @@
  * The gRPC API of a NodeHost (proto/nodehost.proto). It only decodes requests, calls the host, and encodes replies.
  * Errors carry their code and outcome in a trailer.
  */
-import { Server, ServerCredentials } from "@grpc/grpc-js";
+import {
+  type Metadata,
+  Server,
+  ServerCredentials,
+  ServerInterceptingCall,
+  type ServerInterceptor,
+} from "@grpc/grpc-js";
 import { CallLimits, demandRole, type Guard } from "../../shared/access/index.js";
 import { isSocketAddress } from "../../shared/codec/host-port.js";
 import type { Env } from "../../shared/env/env.js";
@@ -10,6 +16,7 @@ import { errorText, OpError } from "../../shared/errors.js";
 import type { NodeHostInfo, ReplicaSettings } from "../../shared/types/control.js";
 import {
   CALLS,
+  DEPLOYMENT_KEY,
   GRPC_OPTIONS,
   type Handlers,
   membershipToWire,
@@ -17,16 +24,17 @@ import {
   nodeHostInfoToWire,
   registryChangeToWire,
   serve,
+  statusOf,
 } from "../../shared/wire/index.js";
 import { membersFromWire } from "../../shared/wire/membership-codec.js";
 import type { HostCalls } from "../api/host-calls.js";
 import { checkAddress } from "../api/options.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
+import { DEFAULT_DEPLOYMENT_ID } from "../datadir/host-dir.js";
 import type { App } from "../rsm/index.js";
 import { askHandlers } from "./ask-calls.js";
 import { CallStreams } from "./call-streams.js";
 import { callOptions, completedOf, DataCalls } from "./data-calls.js";
-import { deploymentOf, refuseOtherDeployments } from "./deployment-check.js";
 import { Forwarder } from "./forwarder.js";
 import { holdsObjects, ObjectService } from "./object-calls.js";
 import { NODE_HOST_ROLES } from "./permissions.js";
@@ -317,5 +325,37 @@ function membershipHandlers(host: HostCalls): Pick<Service, MembershipCalls> {
       const { shardId, targetReplicaId, timeoutMs } = request;
       return host.syncRequestLeaderTransfer(shardId, targetReplicaId, callOptions(timeoutMs, { signal }));
     },
+  };
+}
+
+/**
+ * Returns a function for the deployment of a host. That is 0 while it has the default id and has had no replica, because
+ * it may still adopt the id of its masters.
+ */
+function deploymentOf(host: Pick<HostCalls, "identity" | "engineStats">): () => number {
+  let hasJoined = false;
+  return () => {
+    const { deploymentId } = host.identity;
+    hasJoined ||= deploymentId !== DEFAULT_DEPLOYMENT_ID || host.engineStats().replicas > 0;
+    return hasJoined ? deploymentId : 0;
+  };
+}
+
+/**
+ * Refuses calls that are meant for another deployment. A reinstalled machine can found one at the address of a former
+ * host, with the same shard ids, and without certificates nothing else tells the two apart.
+ */
+function refuseOtherDeployments(deploymentId: () => number): ServerInterceptor {
+  return (_method, call) => {
+    const onReceiveMetadata = (metadata: Metadata, pass: (metadata: Metadata) => void): void => {
+      const [meant] = metadata.get(DEPLOYMENT_KEY);
+      const own = meant === undefined ? 0 : deploymentId();
+      if (own === 0 || String(own) === meant) pass(metadata);
+      else {
+        const what = `this host belongs to deployment ${own}, and the caller means ${String(meant).slice(0, 20)}`;
+        call.sendStatus(statusOf(new OpError("DL_ERR_DEPLOYMENT_MISMATCH", what)));
+      }
+    };
+    return new ServerInterceptingCall(call, { start: (next) => next({ onReceiveMetadata }) });
   };
 }

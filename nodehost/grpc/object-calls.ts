@@ -141,7 +141,10 @@ export class ObjectService {
   watch(shardId: number, query: Uint8Array, options: ObjectWatchOptions, metadata: Metadata) {
     // A host before 0.4 does not say for whom it forwards, and with its certificate a query could name any caller.
     if (metadata.get(FORWARDED).length > 0 && metadata.get(FOR_CALLER).length === 0) {
-      throw new OpError("DL_ERR_SHARD_NOT_READY", `objects are watched on a host with a replica of shard ${shardId}`);
+      throw new OpError(
+        "DL_ERR_SHARD_NOT_READY",
+        `a host before 0.4 cannot forward a watch: ask a host with a replica of shard ${shardId}`,
+      );
     }
     const named = decodeWatchQuery(query);
     if (typeForBrowser(named.type) !== undefined) {

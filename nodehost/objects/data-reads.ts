@@ -1,8 +1,9 @@
 /** One shard's part of `find` and `follow`: pages of an index, and of the appended rows of a collection. */
 
+import { invalid } from "../../shared/codec/arguments.js";
 import { PHRASES } from "../../shared/codec/older-peers.js";
 import { detailOf, invalidBecause, isOpError, OpError } from "../../shared/errors.js";
-import { invalid, type ObjectDefinition } from "../../shared/objects/define.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { FindRequest, FoundPage, FoundPlace } from "../../shared/objects/find.js";
 import type { Followed, FollowedPage, Tail } from "../../shared/objects/follow.js";
 import { PAGE } from "../../shared/objects/operations.js";

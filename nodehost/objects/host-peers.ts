@@ -61,7 +61,8 @@ export class HostPeers implements ObjectPeers {
 
   async #open(): Promise<Connection> {
     const { apiAddress, options } = this.#host;
-    if (apiAddress === "") throw new OpError("DL_ERR_INVALID_CONFIG", "apiAddress is missing, which objects need");
+    if (apiAddress === "")
+      throw new OpError("DL_ERR_INVALID_CONFIG", "apiAddress is missing: a host needs one to call objects");
     const { signal } = this.#closed;
     const registry = await ShardRegistry.open([apiAddress], { tls: options.mutualTls }, { signal });
     const slots = new SlotMap(registry, undefined);

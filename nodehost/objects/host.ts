@@ -3,6 +3,7 @@
 import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
+import { invalid } from "../../shared/codec/arguments.js";
 import type { Env, MetricFamily } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { OpError } from "../../shared/errors.js";
@@ -81,7 +82,7 @@ function nextTurn(): Promise<void> {
 export function objectApp(name: string, definitions: readonly ObjectDefinition[], options: ObjectAppOptions = {}): App {
   const byName = new Map(definitions.map((definition) => [definition.name, definition]));
   if (byName.size < definitions.length) {
-    throw new OpError("DL_ERR_APP_INVALID", `app ${name} has two objects of one name`);
+    throw new OpError("DL_ERR_APP_INVALID", `app ${name} has two object types with the same name`);
   }
   const { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes } = options;
   const cache = new SlotCache(countOf(cacheBytes, "cacheBytes"));
@@ -125,7 +126,7 @@ function openNote(dataDir: string, { random }: Env): CrashMarker {
 function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachMax"): number | undefined {
   const bound = options[name];
   if (bound === undefined || (Number.isSafeInteger(bound) && bound >= 1)) return bound;
-  throw new OpError("DL_ERR_INVALID_ARGUMENT", `${name} is ${String(bound)}, expected a whole number from 1`);
+  throw invalid(`${name} is ${String(bound)}, expected a whole number from 1`);
 }
 
 class HostObjects implements ObjectCalls {

@@ -3,10 +3,11 @@
  * as its state machine, and connects that to the scheduler and the courier.
  */
 
+import { invalid } from "../../shared/codec/arguments.js";
 import { PHRASES } from "../../shared/codec/older-peers.js";
 import { type ErrorCode, invalidBecause, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import { checkKey, invalid, type ObjectDefinition } from "../../shared/objects/define.js";
+import { checkKey, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { FindRequest } from "../../shared/objects/find.js";
 import type { Followed } from "../../shared/objects/follow.js";
 import type { Delay } from "../../shared/objects/operations.js";

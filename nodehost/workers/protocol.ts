@@ -6,7 +6,7 @@
  * afterwards.
  */
 
-import { type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
+import { detailOf, type ErrorCode, isOpError, OpError, type Outcome, systemCode } from "../../shared/errors.js";
 import { isBytes, isError } from "../../shared/kinds.js";
 import type { Machine, MachinePlace, SnapshotFileInfo } from "../rsm/index.js";
 
@@ -64,8 +64,8 @@ export class BadAnswer extends Error {}
 
 export function packThrown(error: unknown): Thrown {
   if (isOpError(error)) {
-    const { code, outcome, message } = error;
-    return { code, outcome, detail: message.slice(new OpError(code, "").message.length) };
+    const { code, outcome } = error;
+    return { code, outcome, detail: detailOf(error) };
   }
   if (error instanceof BadAnswer) return { text: error.message };
   if (!isError(error)) return { text: String(error) };

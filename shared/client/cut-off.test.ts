@@ -130,7 +130,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
       const access = new Access({ tls: mutualTls });
       return closing(t, new HostClient(to, access, new HostLink(new Connection(to, access), marked)));
     };
-    await assert.rejects(watched(hostAt(address), { ...ME, caller: "ann" }), /watched on a host with a replica/);
+    await assert.rejects(watched(hostAt(address), { ...ME, caller: "ann" }), /ask a host with a replica/);
     await assert.rejects(answerOf(hostAt(world.outsider.apiAddress), ME), /forwarded once/);
   });
 

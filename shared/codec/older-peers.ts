@@ -82,7 +82,9 @@ export function fieldsOfWrongArguments(text: string): ErrorFields {
   return match === null || match[1] !== undefined ? {} : { reason: "schemaMismatch" };
 }
 
-/** True if this is the detail with which a host of any version refuses to import the record with this key and no type. */
+/**
+ * True if this is the detail with which a host of any version refuses to import the record with this key and no type.
+ */
 export function refusesUntypedRecord(detail: string, key: string): boolean {
   return detail.startsWith(PHRASES.unknownRecordType(` ${JSON.stringify(key)}`));
 }
@@ -102,7 +104,9 @@ export function isCopyGivenUp(failure: string): boolean {
   return failure.startsWith(PHRASES.copyGivenUp);
 }
 
-/** True for a `Refusal` from a copy of version 0.2 in this process. It has no mark, and a bundler may have renamed it. */
+/**
+ * True for a `Refusal` from a copy of version 0.2 in this process. It has no mark, and a bundler may have renamed it.
+ */
 export function isUnmarkedRefusal({ message }: Error, code: string): boolean {
   return message === `refused: ${code}`;
 }

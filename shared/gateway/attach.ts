@@ -2,16 +2,17 @@
  * `attach`: takes the WebSockets of pages from the application's own HTTP server, and serves them their client. All
  * other requests stay the application's. The rest of this folder, with the package `ws`, is loaded only from here.
  */
+
 import type { IncomingMessage, ServerResponse } from "node:http";
 import { Server } from "node:net";
 import type { Duplex } from "node:stream";
+import { invalid } from "../codec/arguments.js";
 import { createRealEnv } from "../env/real-env.js";
 import { errorText } from "../errors.js";
-import { invalid } from "../objects/define.js";
 import { refuseUpgrade } from "./handshake.js";
 import { Monitor, type PageStats } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
-import type { PageRoute } from "./route.js";
+import type { BrowserRoute } from "./route.js";
 
 /** The pages of one path of one server. Made by `attach`. */
 export interface Attachment {
@@ -37,7 +38,7 @@ export type WebServer = Server | { readonly server: Server };
 const PATH = Symbol.for("drumline.attachedPath");
 
 /** `onClose` is called once. Throws DL_ERR_INVALID_ARGUMENT. */
-export function attach(given: WebServer, options: AttachOptions, route: PageRoute, onClose: () => void): Attachment {
+export function attach(given: WebServer, options: AttachOptions, route: BrowserRoute, onClose: () => void): Attachment {
   const server: unknown = given instanceof Server ? given : Object(given).server;
   if (!(server instanceof Server)) {
     throw invalid("attach needs a server of node:http or node:https: with Express, give it the result of app.listen()");

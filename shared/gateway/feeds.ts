@@ -1,10 +1,10 @@
 /**
- * Serves `follow` to pages. A reader first reads by itself, in its own name, which passes `authorize`. When it has
+ * Serves `follow` to browsers. A reader first reads by itself, in its own name, which passes `authorize`. When it has
  * reached the end, it joins the collection's feed, which reads each new row once for all its readers. One that cannot
  * keep up leaves the feed and reads by itself again, so it holds nobody back, and no rows are kept for it.
  *
- * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. Its position
- * is never before the feed's, so it misses none. Only its own read decides that its object was replaced.
+ * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. Its
+ * position is never before the feed's, so it misses none. Only its own read decides that its object was replaced.
  */
 import { pause } from "../env/env.js";
 import { OpError } from "../errors.js";
@@ -32,7 +32,7 @@ export class Feeds {
     this.#context = context;
   }
 
-  /** Resolves when the page has left. */
+  /** Resolves when the browser has left. */
   async serve(followed: Followed, reader: Reader): Promise<void> {
     const { route, env } = this.#context;
     const { caller, position, outlet } = reader;
@@ -78,7 +78,7 @@ class Feed implements Position {
     this.#ending.signal.addEventListener("abort", onEnd);
   }
 
-  /** Resolves when the reader has left, or must read by itself. Rejects if the page should ask again later. */
+  /** Resolves when the reader has left, or must read by itself. Rejects if the browser should ask again later. */
   join(reader: Reader): Promise<void> {
     const { outlet } = reader;
     return new Promise((resolve, reject) => {

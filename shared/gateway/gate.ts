@@ -1,5 +1,5 @@
 /**
- * Admits the connections of pages, and keeps asking who they are.
+ * Admits the connections of browsers, and keeps asking who they are.
  *
  * Invariants: no message is read before `authenticate` has named the caller. A connection has one name; it is closed
  * when `authenticate` returns another name or none, or fails.
@@ -10,9 +10,9 @@ import { type WebSocket, WebSocketServer } from "ws";
 import { CLOSE_NOT_LOGGED_IN, PROTOCOL } from "../browser/protocol.js";
 import { errorText } from "../errors.js";
 import { isRefusal } from "../objects/refusal.js";
+import { CLOSE, Connection, closeSocket } from "./connection.js";
 import { Feeds } from "./feeds.js";
 import { isAllowedOrigin, refuseUpgrade } from "./handshake.js";
-import { CLOSE, closeSocket, Page } from "./page.js";
 import type { Context } from "./route.js";
 import { Watches } from "./watches.js";
 
@@ -27,8 +27,8 @@ export class Gate {
   readonly #context: Context;
   readonly #shared: { readonly feeds: Feeds; readonly watches: Watches };
   readonly #sockets: WebSocketServer;
-  /** The pages of each caller, with the requests that opened them. */
-  readonly #pages = new Map<string, Map<Page, IncomingMessage>>();
+  /** The browsers of each caller, with the requests that opened them. */
+  readonly #connections = new Map<string, Map<Connection, IncomingMessage>>();
   /** Connections that wait for `authenticate`. */
   readonly #waiting = new Set<Duplex>();
   #rechecks = 0;
@@ -53,27 +53,31 @@ export class Gate {
     this.#waiting.add(socket);
     const verdict = await this.#authenticate(request);
     this.#waiting.delete(socket);
-    // A page cannot see the status of HTTP, so a refusal is the close code of an accepted WebSocket.
+    // A browser cannot see the status of HTTP, so a refusal is the close code of an accepted WebSocket.
     this.#sockets.handleUpgrade(request, socket, head, (webSocket) => {
       const caller = this.#callerOf(verdict, webSocket);
       if (caller === undefined) return;
-      const page = new Page({ ...this.#context, ...this.#shared }, caller, webSocket, socket);
-      this.#keep(page, request);
+      const connection = new Connection({ ...this.#context, ...this.#shared }, caller, webSocket, socket);
+      this.#keep(connection, request);
       // The user may have logged out after `authenticate` had looked.
-      if (rechecks !== this.#rechecks) void this.#recheck(page, request);
+      if (rechecks !== this.#rechecks) void this.#recheck(connection, request);
     });
   }
 
   async recheck(caller?: string): Promise<void> {
     this.#rechecks += 1;
-    const groups = caller === undefined ? [...this.#pages.values()] : [this.#pages.get(caller) ?? []];
-    await Promise.all(groups.flatMap((pages) => [...pages].map(([page, request]) => this.#recheck(page, request))));
+    const groups = caller === undefined ? [...this.#connections.values()] : [this.#connections.get(caller) ?? []];
+    await Promise.all(
+      groups.flatMap((connections) =>
+        [...connections].map(([connection, request]) => this.#recheck(connection, request)),
+      ),
+    );
   }
 
   #close(): void {
     for (const socket of this.#waiting) socket.destroy();
-    for (const pages of this.#pages.values())
-      for (const page of pages.keys()) page.close(CLOSE.stopping, "the server stops");
+    for (const connections of this.#connections.values())
+      for (const connection of connections.keys()) connection.close(CLOSE.stopping, "the server stops");
     this.#sockets.close();
   }
 
@@ -107,30 +111,30 @@ export class Gate {
     if (verdict === "login") return refuse(verdict, CLOSE_NOT_LOGGED_IN, "not logged in");
     if (verdict === "authenticate") return refuse(verdict, CLOSE.later, "the login cannot be checked");
     const { caller } = verdict;
-    if ((this.#pages.get(caller)?.size ?? 0) < connectionsPerCaller) return caller;
+    if ((this.#connections.get(caller)?.size ?? 0) < connectionsPerCaller) return caller;
     monitor.warn("a page was refused at the limit connectionsPerCaller", { caller, connectionsPerCaller });
     return refuse("connectionsPerCaller", CLOSE.later, "this user has too many connections");
   }
 
-  #keep(page: Page, request: IncomingMessage): void {
+  #keep(connection: Connection, request: IncomingMessage): void {
     const { settings, monitor, env } = this.#context;
-    const pages = this.#pages.get(page.caller) ?? new Map<Page, IncomingMessage>();
-    this.#pages.set(page.caller, pages.set(page, request));
+    const connections = this.#connections.get(connection.caller) ?? new Map<Connection, IncomingMessage>();
+    this.#connections.set(connection.caller, connections.set(connection, request));
     monitor.stats.pages += 1;
-    const timer = env.timers.every(settings.recheckMs, () => void this.#recheck(page, request));
-    page.signal.addEventListener("abort", () => {
+    const timer = env.timers.every(settings.recheckMs, () => void this.#recheck(connection, request));
+    connection.signal.addEventListener("abort", () => {
       timer.cancel();
       monitor.stats.pages -= 1;
-      pages.delete(page);
-      if (pages.size === 0) this.#pages.delete(page.caller);
+      connections.delete(connection);
+      if (connections.size === 0) this.#connections.delete(connection.caller);
     });
   }
 
-  /** The page connects again, and learns then whether it is refused: its cookie may have been renewed meanwhile. */
-  async #recheck(page: Page, request: IncomingMessage): Promise<void> {
+  /** The browser connects again, and learns then whether it is refused: its cookie may have been renewed meanwhile. */
+  async #recheck(connection: Connection, request: IncomingMessage): Promise<void> {
     const verdict = await this.#authenticate(request);
-    if (typeof verdict === "object" && verdict.caller === page.caller) page.authorizeAgain();
-    else page.cutOff("login", "the login has ended");
+    if (typeof verdict === "object" && verdict.caller === connection.caller) connection.authorizeAgain();
+    else connection.cutOff("login", "the login has ended");
   }
 
   /** Never rejects. */
@@ -147,7 +151,7 @@ export class Gate {
       if (caller === undefined || caller === null || caller === false || caller === "") return "login";
       if (typeof caller === "string" && caller.length <= NAME_CHARS_MAX && caller.isWellFormed()) return { caller };
       throw new Error(
-        `its result is no well-formed text of up to ${NAME_CHARS_MAX} characters, but of type ${typeof caller}`,
+        `its result must be a well-formed string of up to ${NAME_CHARS_MAX} characters, and is of type ${typeof caller}`,
       );
     } catch (error) {
       if (isRefusal(error)) return "login";

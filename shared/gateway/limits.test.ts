@@ -13,7 +13,7 @@ import { encodeValue } from "../objects/value.js";
 import { Gate } from "./gate.js";
 import { Monitor } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
-import { checkOpen, PageError, readRequest } from "./requests.js";
+import { checkOpen, PublicError, readRequest } from "./requests.js";
 import type { CallerRoute } from "./route.js";
 
 const Room = defineObject("room", {
@@ -261,12 +261,12 @@ test("fuzz: any bytes are a request that can be checked, or malformed", () => {
       assert.deepEqual([request.type, request.name, request.id > 0], ["room", "count", true]);
       seen.add("accepted");
     } catch (error) {
-      if (!(error instanceof MalformedError || error instanceof PageError)) throw error;
+      if (!(error instanceof MalformedError || error instanceof PublicError)) throw error;
       // The text of a malformed message is the reason of a close, which has little room.
       if (error instanceof MalformedError) assert.match(error.message, /^[ -~]+$/);
       seen.add(error.constructor.name);
     }
   });
   fc.assert(property, { seed: 1, numRuns: 5_000 });
-  assert.deepEqual([...seen].sort(), ["MalformedError", "PageError", "accepted"]);
+  assert.deepEqual([...seen].sort(), ["MalformedError", "PublicError", "accepted"]);
 });

@@ -1,9 +1,11 @@
 /** The options of `attach`, and their checks. */
+
 import type { IncomingMessage } from "node:http";
+import { invalid } from "../codec/arguments.js";
 import { ORIGIN_FORM, parseOrigin } from "../codec/origins.js";
 import type { Logger } from "../env/env.js";
 import { optionsOf } from "../objects/collection.js";
-import { invalid, isObjectDefinition, type ObjectDefinition } from "../objects/define.js";
+import { isObjectDefinition, type ObjectDefinition } from "../objects/define.js";
 import { shown } from "../objects/order.js";
 
 /** What one connection of a page may do. The client keeps the first three by itself. */
@@ -108,7 +110,7 @@ export function settingsOf(options: AttachOptions): Settings {
 
 function typesOf(types: unknown): Settings["types"] {
   if (!Array.isArray(types) || types.length === 0 || !types.every(isObjectDefinition)) {
-    throw invalid("types of attach is no list of definitions, expected for example [Room]");
+    throw invalid("types of attach must be a list of definitions, such as [Room]");
   }
   const open = types.find(({ authorize }) => authorize === undefined);
   if (open === undefined) return new Map(types.map((type) => [type.name, type]));

@@ -1,4 +1,4 @@
-/** The server's end of one watch or `follow` of a page. It knows when the page can take more. */
+/** The server's end of one watch or `follow` of a browser. It knows when the browser can take more. */
 import { type Answer, type Rows, TAKEN_BYTES, WINDOW_BYTES } from "../browser/protocol.js";
 
 /** The connection of an outlet. */
@@ -14,7 +14,7 @@ export class Outlet {
   authorizeAgain: (() => void) | undefined;
   readonly #wire: Wire;
   readonly #ending = new AbortController();
-  /** Bytes that the page has not reported as taken. */
+  /** Bytes that the browser has not reported as taken. */
   #untaken = 0;
   #wake: (() => void) | undefined;
 
@@ -23,7 +23,7 @@ export class Outlet {
     this.#wire = wire;
   }
 
-  /** Aborts when the page has left. */
+  /** Aborts when the browser has left. */
   get signal(): AbortSignal {
     return this.#ending.signal;
   }

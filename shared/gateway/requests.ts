@@ -1,4 +1,6 @@
-/** Reads the messages of a page, and decides what a page may ask for. Everything here is input from a stranger. */
+/**
+ * Reads the messages of a browser, and decides what a browser may ask for. Everything here is input from a stranger.
+ */
 import { type FollowRequest, type Invocation, type Request, TIMEOUT_MAX_MS } from "../browser/protocol.js";
 import { MalformedError } from "../codec/bytes.js";
 import { type ErrorCode, OpError } from "../errors.js";
@@ -11,7 +13,7 @@ import type { Settings } from "./options.js";
 type Check = (value: unknown) => boolean;
 
 const KEY_CHARS_MAX = 1024;
-const PAGE_CHARS_MAX = 64;
+const CLIENT_ID_CHARS_MAX = 64;
 
 const isText: Check = (value) => typeof value === "string";
 const isCount: Check = (value) => typeof value === "number" && isSafeUint(value);
@@ -22,7 +24,7 @@ const FIELDS: { readonly [R in Request as R["kind"]]: Readonly<Record<Exclude<ke
   call: {
     ...TARGET,
     args: isBytes,
-    page: (value) => typeof value === "string" && value.length <= PAGE_CHARS_MAX,
+    page: (value) => typeof value === "string" && value.length <= CLIENT_ID_CHARS_MAX,
     latestMs: isCount,
     confirmed: isCount,
     timeoutMs: (value) => isId(value) && Number(value) <= TIMEOUT_MAX_MS,
@@ -39,30 +41,30 @@ export function readRequest(bytes: Uint8Array): Request {
   const request = decodeValue(bytes);
   const kind = isPlain(request) ? request["kind"] : undefined;
   if (!isPlain(request) || typeof kind !== "string" || !Object.hasOwn(FIELDS, kind)) {
-    throw new MalformedError("a message of a page is of no known kind");
+    throw new MalformedError("a message of a page has an unknown kind");
   }
   const fields: Readonly<Record<string, Check>> = FIELDS[kind as Request["kind"]];
   for (const [name, fits] of Object.entries(fields)) {
     if (!fits(request[name])) throw new MalformedError(`${name} of a page's ${kind} is not valid`);
   }
   if ("args" in fields && !Array.isArray(decodeValue(request["args"] as Uint8Array))) {
-    throw new MalformedError(`the arguments of a page's ${kind} are no list`);
+    throw new MalformedError(`the arguments of a page's ${kind} must be a list`);
   }
   return request as unknown as Request;
 }
 
-/** An error whose text is meant for the page. */
-export class PageError extends OpError {}
+/** An error whose text is meant for the browser. */
+export class PublicError extends OpError {}
 
 function quoted(text: string): string {
   return JSON.stringify(text.slice(0, 64));
 }
 
 function refuse(detail: string, code: ErrorCode = "DL_ERR_INVALID_ARGUMENT"): never {
-  throw new PageError(code, detail);
+  throw new PublicError(code, detail);
 }
 
-/** Throws PageError unless pages may ask for this. The hosts check it again, and ask `authorize`. */
+/** Throws PublicError unless browsers may ask for this. The hosts check it again, and ask `authorize`. */
 export function checkOpen(
   types: Settings["types"],
   request: (Invocation & { readonly kind: "call" | "watch" }) | FollowRequest,

@@ -1,4 +1,4 @@
-/** What the connections of pages need of the client of the objects, and of each other. */
+/** What the connections of browsers need of the client of the objects, and of each other. */
 import type { Env } from "../env/env.js";
 import type { FollowTransport } from "../objects/follow.js";
 import type { Message } from "../objects/message.js";
@@ -11,7 +11,7 @@ export interface CallerRoute extends FollowTransport {
   call(call: Message, id: CallId, limit: { timeoutMs: number; signal: AbortSignal }): Promise<ObjectAnswer>;
 }
 
-export interface PageRoute {
+export interface BrowserRoute {
   /** The time of the hosts in milliseconds since 1970. */
   time(): number;
   as(caller: string): CallerRoute;
@@ -20,7 +20,7 @@ export interface PageRoute {
 /** What all connections of one `attach` share. */
 export interface Context {
   readonly settings: Settings;
-  readonly route: PageRoute;
+  readonly route: BrowserRoute;
   readonly monitor: Monitor;
   readonly env: Pick<Env, "now" | "timers" | "random">;
 }

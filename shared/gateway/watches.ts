@@ -1,10 +1,10 @@
 /**
- * Serves the watches of pages. Equal watches of one caller share an upstream; those of different callers never do,
- * because a query sees `caller`. A page that is slow skips answers.
+ * Serves the watches of browsers. Equal watches of one caller share an upstream; those of different callers never do,
+ * because a query sees `caller`. A browser that is slow skips answers.
  *
- * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So each page that joins
- * replaces the upstream by a new one, for all its readers, and so does each check of a login: hosts ask `authorize` only
- * when a watch begins.
+ * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So each browser that joins
+ * replaces the upstream by a new one, for all its readers, and so does each check of a login: hosts ask `authorize`
+ * only when a watch begins.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../errors.js";
@@ -30,7 +30,7 @@ export class Watches {
     this.#context = context;
   }
 
-  /** Resolves when the page has left. */
+  /** Resolves when the browser has left. */
   async serve(caller: string, { type, key, name, args }: Message, outlet: Outlet): Promise<void> {
     const id = createHash("sha256")
       .update(JSON.stringify([caller, type, key, name]))
@@ -49,7 +49,7 @@ export class Watches {
         if (newest === undefined || newest === sent || outlet.isBlocked) await outlet.changed();
         else {
           const { value, refusal } = newest;
-          // A new upstream begins with the present answer, which the page mostly has.
+          // A new upstream begins with the present answer, which the browser mostly has.
           const isKnown = sent !== undefined && sent.refusal === refusal && Buffer.compare(sent.value, value) === 0;
           sent = newest;
           if (!isKnown) outlet.send({ kind: "answer", id: outlet.id, value, refusal });

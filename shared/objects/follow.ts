@@ -2,12 +2,14 @@
  * `follow`: watches the last key of a collection, and fetches the rows up to it in pages. The position is kept here and
  * not on a host, so a lost connection or a watch that skips values costs no row and repeats none.
  */
+
 import { OpError } from "../errors.js";
 import type { WatchedValue } from "../types/watched-value.js";
 import { type CollectionDefinition, countOf, optionsOf, type Row } from "./collection.js";
 import { checkKey, type ObjectDefinition, type ObjectWatch } from "./define.js";
 import { returnedBy, stoppable } from "./handle.js";
 import type { Message } from "./message.js";
+import { OPERATION_TYPE } from "./port.js";
 import { decodeValue, encodeValue } from "./value.js";
 import { decodeWatchAnswer } from "./watch-codec.js";
 
@@ -80,7 +82,7 @@ export interface FollowHooks {
 
 /** The query whose answers are the `Tail` of a collection. */
 export function tailQueryOf(followed: Followed): Message {
-  return { type: "", key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
+  return { type: OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
 }
 
 /** `position` is kept up to date. */

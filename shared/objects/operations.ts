@@ -380,7 +380,9 @@ export interface OperationSpec<Argument = unknown, Result = unknown> {
   readonly isOpenToBrowsers?: true;
   /** The gRPC service refuses it for a shard of another app, even on a host without objects. */
   readonly checksApp?: true;
-  /** Reads the bytes of a peer. What only a definition can check, such as the rows of a record, is left to the handler. */
+  /**
+   * Reads the bytes of a peer. What only a definition can check, such as the rows of a record, is left to the handler.
+   */
   parse(args: Uint8Array): Argument;
   /** Default: `encodeValue`. */
   encode?(argument: Argument): Uint8Array;
@@ -588,7 +590,7 @@ function parseInside(args: Uint8Array): Message {
   try {
     return readMessage(new ValueReader(args));
   } catch {
-    throw invalid("the operation holds no call");
+    throw invalid("the call of an effect cannot be read");
   }
 }
 

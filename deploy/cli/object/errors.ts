@@ -1,6 +1,7 @@
 /** `object errors`. */
-import { setTimeout as sleep } from "node:timers/promises";
+
 import { type FailureReport, type ObjectFailure, valueToJson } from "../../../nodehost/objects.js";
+import { sleep } from "../../../shared/env/real-env.js";
 import { errorText, isOpError } from "../../../shared/errors.js";
 import { FAILED_CALLS_KEPT } from "../../../shared/objects/operations.js";
 import type { Call } from "../common/call.js";

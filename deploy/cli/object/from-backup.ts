@@ -1,6 +1,8 @@
 /** `object export --from`: reads the objects of a keyspace from a backup, without masters or hosts. */
+
 import { readStoredObjects, readStoredWork, type StoredWork } from "../../../nodehost/backups.js";
 import type { ObjectRecord } from "../../../nodehost/objects.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { keyspaceIn, StoredBackup } from "../backup/stored.js";
@@ -45,8 +47,4 @@ export async function storedObjects(call: Call, selection: Selection): Promise<A
       }
     }
   })();
-}
-
-function invalid(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

@@ -3,10 +3,12 @@
  *
  * Invariant: nothing is written unless every line has passed all checks, also those of the hosts.
  */
+
 import { crc32 } from "node:zlib";
 import { type ImportCounts, type ObjectClient, type ObjectRecord, valueToJson } from "../../../nodehost/objects.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { slotOf } from "../../../shared/codec/slots.js";
-import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
+import { detailOf, isOpError } from "../../../shared/errors.js";
 import { readObjectLines } from "./lines.js";
 
 export class ImportFile {
@@ -99,8 +101,4 @@ class SeenObjects {
     this.#checksums.push(checksum);
     return undefined;
   }
-}
-
-function invalid(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

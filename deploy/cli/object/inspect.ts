@@ -1,6 +1,7 @@
 /** `object get` and `object call`. */
+
 import { isRefusal, type ObjectInspection, valueFromJson, valueToJson } from "../../../nodehost/objects.js";
-import { OpError } from "../../../shared/errors.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
@@ -69,13 +70,13 @@ export async function callObject(call: Call, named: NamedObject, method: string,
   const { output } = call;
   const args = valueFromJson(json, "the list of arguments");
   if (!Array.isArray(args)) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `the arguments are no list: write them as '[${json.slice(0, 100)}]'`);
+    throw invalid(`the arguments must be a list: write them as '[${json.slice(0, 100)}]'`);
   }
   try {
     const answer = await withKeyspace(call, keyspace, async (client) => {
       const run: unknown = method === "watch" ? undefined : Reflect.get(client.object(type, key), method);
       if (typeof run === "function") return await run(...args);
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", `${JSON.stringify(method)} cannot name a command or query`);
+      throw invalid(`${JSON.stringify(method)} cannot name a command or query`);
     });
     if (output.json) output.line(valueToJson({ ...named, method, ...(answer !== undefined && { answer }) }));
     else if (answer !== undefined) output.line(valueToJson(answer));

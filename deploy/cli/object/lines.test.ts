@@ -38,11 +38,11 @@ test("a wrong line is named", async () => {
   await assert.rejects(second('{"type":"a","key":"b","state":{},"wakeat":1}'), /line 2: wakeat is unknown/);
   await assert.rejects(
     second('{"type":"a","key":"b","state":{},"wakeAt":"noon"}'),
-    /line 2: wakeAt is no whole number/,
+    /line 2: wakeAt must be a whole number/,
   );
   await assert.rejects(keysOf(Buffer.from(`${lineOf("a")}\n\n${lineOf("ü")}`, "latin1")), /line 3 is not UTF-8: save/);
   await assert.rejects(second('  {"type":"a","key":"b","state":{"id":1234567890123456789}}'), /line 2 .* column 39, /);
-  await assert.rejects(second('{"type":"a","key":7,"state":{}}'), /line 2: key is no string/);
+  await assert.rejects(second('{"type":"a","key":7,"state":{}}'), /line 2: key must be a string/);
   await assert.rejects(keysOf(`[${lineOf("a")}]`), /line 1 begins a list .* jq -c/);
   await assert.rejects(keysOf(gzipSync(lineOf("a"))), /it is compressed with gzip/);
   await assert.rejects(keysOf(Buffer.from(lineOf("a"), "utf16le")), /it is UTF-16 without a byte-order mark/);

@@ -1,9 +1,11 @@
 /** Reads a file with one object per line, as `object export` writes it or as an editor has saved it since. */
+
 import { createReadStream } from "node:fs";
 import { stat } from "node:fs/promises";
 import { type ObjectRecord, valueFromJson } from "../../../nodehost/objects.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { decoderFor, encodingProblem } from "../../../shared/codec/input-text.js";
-import { errorText, OpError } from "../../../shared/errors.js";
+import { errorText } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 
 /** One byte of a state or row takes up to 20 characters of JSON, and a line has up to 1.25 MiB of them. */
@@ -83,10 +85,10 @@ function recordOf(line: string, place: string): ObjectRecord {
       `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections`,
     );
   for (const [name, value] of Object.entries({ type, key })) {
-    if (typeof value !== "string") throw invalid(`${place}: ${name} is no string: put it in double quotes`);
+    if (typeof value !== "string") throw invalid(`${place}: ${name} must be a string: put it in double quotes`);
   }
   for (const [name, value] of Object.entries({ version, wakeAt, expireAt })) {
-    if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} is no whole number`);
+    if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} must be a whole number`);
   }
   const data = {
     ...(expireAt !== undefined && { expireAt }),
@@ -95,8 +97,4 @@ function recordOf(line: string, place: string): ObjectRecord {
     ...((collection ?? rows) !== undefined && { collection, rows }),
   };
   return { type, key, state, version: version ?? undefined, wakeAt: wakeAt ?? undefined, ...data };
-}
-
-function invalid(what: string): OpError {
-  return new OpError("DL_ERR_INVALID_ARGUMENT", what);
 }

@@ -1,5 +1,7 @@
 /** `object list`, `retry`, `drop` and `remove`. They run no code of the application, which may be broken. */
+
 import type { ObjectClient, TaskSelection } from "../../../nodehost/objects.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { isDryRun, orderCode } from "../admin/orders.js";
 import type { Call } from "../common/call.js";
@@ -50,7 +52,7 @@ export async function dropTasks(call: Call, named: Named & { type: string }, fla
 export async function removeObjects(call: Call, named: Named & { type: string }, flags: RepairFlags): Promise<number> {
   const { type, key } = named;
   if ((key === undefined) !== (flags.all === true)) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", "give either the key of an object, or --all for the whole type");
+    throw invalid("give either the key of an object, or --all for the whole type");
   }
   const dryRun = isDryRun(flags);
   const target = key === undefined ? { type, all: true as const } : { type, key };

@@ -1,8 +1,10 @@
 /** `object export` and `object import`. */
+
 import { createWriteStream, existsSync } from "node:fs";
 import { rename, rm } from "node:fs/promises";
 import { pipeline } from "node:stream/promises";
 import { type ObjectRecord, type ObjectShardStatus, valueToJson } from "../../../nodehost/objects.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { splitList } from "../../../shared/codec/host-port.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { Call } from "../common/call.js";
@@ -27,7 +29,7 @@ export async function exportObjects(
 ): Promise<void> {
   const { type, from, force = false } = flags;
   if (file !== undefined && (file === "" || existsSync(file))) {
-    throw new OpError("DL_ERR_INVALID_ARGUMENT", `file is ${JSON.stringify(file)}, expected the name of a new file`);
+    throw invalid(`file is ${JSON.stringify(file)}, expected the name of a new file`);
   }
   let exported = 0;
   const write = async (records: AsyncIterable<ObjectRecord>): Promise<void> => {
@@ -46,7 +48,7 @@ export async function exportObjects(
     await withKeyspace(call, keyspace, async (client) => {
       const shards = await client.status();
       if (type !== undefined && !typesOf(shards).includes(type)) {
-        throw new OpError("DL_ERR_INVALID_ARGUMENT", `--type is "${type}", expected ${typesOf(shards).join(" or ")}`);
+        throw invalid(`--type is "${type}", expected ${typesOf(shards).join(" or ")}`);
       }
       const messages = shards.reduce((sum, shard) => sum + shard.messages, 0);
       if (messages > 0 && !force) {
@@ -87,9 +89,7 @@ async function writeWhole(file: string, lines: AsyncIterable<string>): Promise<v
     await rename(partial, file);
   } catch (error) {
     await rm(partial, { force: true });
-    throw isOpError(error)
-      ? error
-      : new OpError("DL_ERR_INVALID_ARGUMENT", `${file} cannot be written: ${errorText(error)}`);
+    throw isOpError(error) ? error : invalid(`${file} cannot be written: ${errorText(error)}`);
   }
 }
 

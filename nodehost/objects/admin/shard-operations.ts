@@ -3,11 +3,12 @@
  * levels and parsers. Every replica serves them.
  */
 
+import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
-import { checkKey, checkState, invalid, type ObjectDefinition } from "../../../shared/objects/define.js";
+import { checkKey, checkState, type ObjectDefinition } from "../../../shared/objects/define.js";
 import type { Message } from "../../../shared/objects/message.js";
 import {
   type Delay,

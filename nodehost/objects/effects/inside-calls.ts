@@ -73,7 +73,8 @@ export class InsideCalls {
       if (signal.aborted) throw new OpError("DL_ERR_CANCELED", "the effect was aborted", { outcome: "rejected" });
       const target = peers.shardOf(shardId, key);
       if (target !== undefined) return target;
-      if (env.now() > endMs) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `that of shard ${shardId}`);
+      if (env.now() > endMs)
+        throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", `this host does not know the keyspace of shard ${shardId}`);
     }
   }
 }

@@ -1,9 +1,10 @@
 /** `find` and `follow` over HTTP. Their options are the one argument of the request. */
+
 import { type DataRoute, finders, follower } from "../../../shared/client/objects/data-calls.js";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { countOf } from "../../../shared/objects/collection.js";
-import { invalid } from "../../../shared/objects/define.js";
 import { findIn } from "../../../shared/objects/find.js";
 import { followIn, type Position, positionOf } from "../../../shared/objects/follow.js";
 import { valueToJson } from "../../../shared/objects/json.js";

@@ -6,6 +6,7 @@
  * is an operation that bypasses `authorize`.
  */
 
+import { once } from "node:events";
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from "node:http";
 import { type Admission, Guard, type HttpServer, listen } from "../../../shared/access/index.js";
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
@@ -25,8 +26,7 @@ import { envOf } from "../host.js";
 import { HostPeers } from "../host-peers.js";
 import type { ObjectHost } from "../object-host.js";
 import { findJson, followEvents, type ServerEvent } from "./data-requests.js";
-import { sendAnswer, sendFailure, sendHeaders, sendKeepalive } from "./event-stream.js";
-import { type Failure, failureOf, HttpError } from "./failure.js";
+import { type Failure, failureOf, HttpError, RETRY_SECONDS } from "./failure.js";
 import { answerPreflight, OriginPolicy } from "./origin-policy.js";
 import { type HttpCall, readCall, targetOf } from "./request.js";
 import { WaitingConnections } from "./waiting-connections.js";
@@ -293,4 +293,42 @@ async function* answersOf(route: Route, call: ObjectCall, signal: AbortSignal): 
   for await (const { value, index } of route.watch(call.shardId, encodeWatchQuery(call), signal)) {
     if (!signal.aborted) yield { index, json: valueToJson(returnedBy(decodeWatchAnswer(value, index)) ?? null) };
   }
+}
+
+const EVENT_HEADERS = {
+  // Without the charset, Python's requests reads Latin-1.
+  "content-type": "text/event-stream; charset=utf-8",
+  // Compressing middleware and nginx would hold events back until a buffer is full.
+  "cache-control": "no-store, no-transform",
+  "x-accel-buffering": "no",
+  "x-content-type-options": "nosniff",
+};
+
+/**
+ * Resolves when the reader has taken the server-sent event, so at most one waits for a reader that does not read. The
+ * watch keeps only its newest answer. `json` is one line.
+ */
+async function sendAnswer(
+  response: ServerResponse,
+  { index, json }: { readonly index: number | string; readonly json: string },
+  signal: AbortSignal,
+): Promise<void> {
+  if (!response.headersSent) response.writeHead(200, EVENT_HEADERS);
+  if (!response.write(`id: ${index}\ndata: ${json}\n\n`)) await once(response, "drain", { signal });
+}
+
+/** Tells a reader that it is accepted, although there is no event yet. */
+function sendHeaders(response: ServerResponse): void {
+  if (!response.headersSent) response.writeHead(200, EVENT_HEADERS).flushHeaders();
+}
+
+function sendKeepalive(response: ServerResponse): void {
+  if (response.headersSent && !response.writableNeedDrain) response.write(":\n\n");
+}
+
+/** Ends the stream. An EventSource then connects again, which it never does after another status than 200. */
+function sendFailure(response: ServerResponse, json: string): void {
+  if (!response.headersSent) response.writeHead(200, EVENT_HEADERS);
+  if (response.writableNeedDrain) response.destroy();
+  else response.end(`retry: ${RETRY_SECONDS * 1_000}\nevent: failure\ndata: ${json}\n\n`);
 }

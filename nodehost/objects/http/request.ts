@@ -4,11 +4,13 @@
  * Invariant: a request that cannot be taken as it is written is refused. No part that may be meant as an argument is
  * ignored or altered, because the call would run with defaults or with other values.
  */
+
 import type { IncomingMessage } from "node:http";
+import { invalid } from "../../../shared/codec/arguments.js";
 import { decodeText, encodingProblem } from "../../../shared/codec/input-text.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { checkKey, invalid } from "../../../shared/objects/define.js";
+import { checkKey } from "../../../shared/objects/define.js";
 import { valueFromJson } from "../../../shared/objects/json.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
@@ -75,7 +77,7 @@ export async function readCall(
   }
   const [what, text] = method === "POST" ? ["the body", body] : ["args", inUrl];
   const list = text.trim() === "" ? [] : valueFromJson(text, what);
-  if (!Array.isArray(list)) throw invalid(`${what} is no list, expected the arguments in brackets: [100]`);
+  if (!Array.isArray(list)) throw invalid(`${what} must be a list of the arguments, such as [100]`);
   const args = encodeValue(list, `the arguments of ${type}.${name}`);
   if (args.length <= LIMITS.objectArgumentBytesMax) return { keyspace, type, key, name, args, action, ignored };
   const size = `${args.length} bytes of arguments of ${type}.${name}, at most ${LIMITS.objectArgumentBytesMax}`;

@@ -5,6 +5,7 @@
 
 import { Access, type ClientAccess } from "../../access/index.js";
 import { OptionCheck } from "../../access/option-check.js";
+import { invalid } from "../../codec/arguments.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
@@ -187,7 +188,8 @@ export class ObjectClient {
     options?: ObjectOptions,
   ): ObjectHandle<Definition> {
     if (typeof options !== "object" || options === null) {
-      if (options !== undefined) this.#check.ignores("the third argument of object, which is no object with options");
+      if (options !== undefined)
+        this.#check.ignores("the third argument of object, which is not an object with options");
       return handleOf(nameOf(type), key, this.#transport);
     }
     const checked = checkObjectOptions(options);
@@ -419,7 +421,7 @@ export class ObjectClient {
   ): Promise<AmendedCounts> {
     const key = "key" in target ? target.key : undefined;
     if ((key === undefined) !== ("all" in target && target.all === true)) {
-      throw new OpError("DL_ERR_INVALID_ARGUMENT", "remove needs either a key, or all: true");
+      throw invalid("remove needs either a key, or all: true");
     }
     return await this.#amend({ type: target.type, key }, "remove", options);
   }
@@ -445,7 +447,7 @@ export class ObjectClient {
     const { dryRun = false, waiting: _, ...otherOptions } = options;
     // With a misspelt field the order would discard more than was meant.
     const [field] = Object.keys({ ...otherFields, ...otherOptions });
-    if (field !== undefined) throw new OpError("DL_ERR_INVALID_ARGUMENT", `"${field}" is no option of ${action}`);
+    if (field !== undefined) throw invalid(`"${field}" is not an option of ${action}`);
     const counts = { tasks: 0, objects: 0 };
     for (const shardId of key === undefined ? await this.#shardIds() : [await this.#shardOf(key)]) {
       let from: TaskRepair["from"];

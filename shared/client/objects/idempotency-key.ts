@@ -4,8 +4,9 @@
  * Invariant: the name for a header never changes, because a retry may reach a host of another version. So the two forms
  * of a key, bare and in quotes, keep their own names, and each call also looks for an answer under the other one.
  */
+
 import { createHash } from "node:crypto";
-import { invalid } from "../../objects/define.js";
+import { invalid } from "../../codec/arguments.js";
 import type { ObjectCall } from "../../objects/port.js";
 
 /** A string of RFC 8941, in which a backslash escapes a quote or a backslash. */

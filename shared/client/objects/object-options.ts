@@ -1,7 +1,7 @@
 /** The options of one handle, and their checks. */
 
+import { invalid } from "../../codec/arguments.js";
 import { optionsOf } from "../../objects/collection.js";
-import { invalid } from "../../objects/define.js";
 import { shown } from "../../objects/order.js";
 
 /** Options for all calls of the handle that `object` returns. */
@@ -24,7 +24,7 @@ const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 export function checkObjectOptions(options: ObjectOptions): ObjectOptions {
   const { idempotencyKey, signal, timeoutMs } = optionsOf(options, "object", ["idempotencyKey", "signal", "timeoutMs"]);
   if (idempotencyKey !== undefined && (typeof idempotencyKey !== "string" || ["", '""'].includes(idempotencyKey))) {
-    throw invalid(`idempotencyKey is ${shown(idempotencyKey)}, expected a text such as a new UUID for each command`);
+    throw invalid(`idempotencyKey is ${shown(idempotencyKey)}, expected a string such as a new UUID for each command`);
   }
   if (signal !== undefined && typeof Object(signal).addEventListener !== "function") {
     throw invalid(`signal is ${shown(signal)}, expected an AbortSignal`);

@@ -1,8 +1,9 @@
 /** The rows of collections in an export and an import. The rows of a large collection come before their object. */
+import { invalid } from "../../codec/arguments.js";
 import { OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { countOf, optionsOf, type Row } from "../../objects/collection.js";
-import { checkKey, invalid } from "../../objects/define.js";
+import { checkKey } from "../../objects/define.js";
 import {
   type EncodedCollection,
   type EncodedRecord,
@@ -83,7 +84,7 @@ export class RowImport {
   async collectionsOf(target: Target, given: unknown): Promise<EncodedCollection[]> {
     const what = nameOf(target);
     const all = given ?? {};
-    if (!isPlain(all)) throw invalid(`collections of ${what} is no object, expected { name: { rows: […] } }`);
+    if (!isPlain(all)) throw invalid(`collections of ${what} must be an object, such as { name: { rows: […] } }`);
     const collections: EncodedCollection[] = [];
     let bytes = 0;
     for (const name of new Set([...Object.keys(all), ...(this.#ahead.get(what)?.keys() ?? [])])) {
@@ -143,7 +144,7 @@ function* pagesOf(rows: readonly EncodedRow[]): Generator<readonly EncodedRow[]>
 }
 
 function encodeRows(rows: unknown, what: string): EncodedRow[] {
-  if (!Array.isArray(rows)) throw invalid(`the rows of ${what} are no list, expected [{ key, value }, …]`);
+  if (!Array.isArray(rows)) throw invalid(`the rows of ${what} must be a list, such as [{ key, value }, …]`);
   const keys = new Set<string>();
   return Array.from(rows, (row) => {
     const { key, value } = optionsOf(row, `a row of ${what}`, ["key", "value"]);

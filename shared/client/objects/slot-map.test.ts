@@ -51,7 +51,7 @@ test("a keyspace in creation is waited for, and any other name fails as one that
   table.apply({ ...change, shards: [], creatingKeyspaces: ["main"] });
   await setImmediate();
   await assert.rejects(map.within("other", 0, HANG_MS), { code: "DL_ERR_KEYSPACE_NOT_FOUND" });
-  const inCreation = { code: "DL_ERR_SHARD_NOT_READY", retryable: true, message: /"main" is in creation/ };
+  const inCreation = { code: "DL_ERR_SHARD_NOT_READY", retryable: true, message: /"main" is still being created/ };
   await assert.rejects(map.shards(AbortSignal.abort()), inCreation);
   const waiting = Promise.all([map.within("main", LAST, HANG_MS), map.allWithin("main", HANG_MS)]);
   const rest = { name: "", app: "a", configChangeIndex: 0, leaderReplicaId: 0, leaderTerm: 0, replicas: [] };

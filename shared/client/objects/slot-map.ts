@@ -117,7 +117,7 @@ export class SlotMap {
     }
     const creating = this.#creating.find((name) => name === (wanted ?? name));
     if (creating !== undefined) {
-      const what = `keyspace ${JSON.stringify(creating)} is in creation; drumline status shows what the masters wait for`;
+      const what = `keyspace ${JSON.stringify(creating)} is still being created; drumline status shows what the masters wait for`;
       return new OpError("DL_ERR_SHARD_NOT_READY", what);
     }
     if (this.#slots(wanted) !== undefined)

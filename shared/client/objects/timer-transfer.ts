@@ -1,7 +1,8 @@
 /** The timers in an export and an import. If an object has many, most of them come before it, in records of their own. */
+import { invalid } from "../../codec/arguments.js";
 import { LIMITS } from "../../limits.js";
 import { optionsOf } from "../../objects/collection.js";
-import { checkKey, invalid, TIME_MAX_MS } from "../../objects/define.js";
+import { checkKey, TIME_MAX_MS } from "../../objects/define.js";
 import {
   type EncodedRecord,
   type EncodedTimer,
@@ -106,7 +107,7 @@ function encodeTimers(record: ObjectRecord): EncodedTimer[] {
   const what = nameOf(record);
   const timers = record.timers ?? [];
   if (!Array.isArray(timers))
-    throw invalid(`the timers of ${what} are no list, expected [{ name, time, command, args }]`);
+    throw invalid(`the timers of ${what} must be a list, such as [{ name, time, command, args }]`);
   const encoded = timers.map((timer) => encodeTimer(timer, `a timer of ${what}`));
   if ((record.expireAt ?? null) === null) return encoded;
   return [

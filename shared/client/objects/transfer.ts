@@ -1,9 +1,10 @@
 /** Export and import of the objects of a keyspace, page by page. */
 
+import { invalid } from "../../codec/arguments.js";
 import { refusesUntypedRecord } from "../../codec/older-peers.js";
 import { copyError, detailOf, hasReason, isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
-import { checkKey, checkState, invalid, TIME_MAX_MS } from "../../objects/define.js";
+import { checkKey, checkState, TIME_MAX_MS } from "../../objects/define.js";
 import {
   type EncodedRecord,
   type EncodedTimer,
@@ -261,7 +262,7 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
       `${what} has ${state.length} bytes, at most ${LIMITS.objectStateBytesMax}`,
     );
   }
-  if (version !== null && typeof version !== "number") throw invalid(`the version of ${what} is no number`);
+  if (version !== null && typeof version !== "number") throw invalid(`the version of ${what} must be a number`);
   if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
     throw invalid(`wakeAt of ${what} is ${String(wakeAt)}, expected a number of milliseconds since 1970`);
   }

@@ -5,7 +5,9 @@
  * Every call passes through here, and under overload most of them are refused. So the steps are callbacks: creating or
  * throwing an error costs more than a whole call.
  */
+
 import { performance } from "node:perf_hooks";
+import { backoffMs } from "../../codec/backoff.js";
 import { isOpError, OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError } from "../hosts/call-stream.js";
@@ -222,7 +224,7 @@ export class Attempts<T> {
    */
   #limitMs(leftMs: number): number {
     const { limitMs = leftMs } = this.#attempt;
-    return this.#backlogs === 0 ? limitMs : Math.max(limitMs, Math.min(limitMs * 2 ** this.#backlogs, leftMs / 2));
+    return this.#backlogs === 0 ? limitMs : Math.max(limitMs, backoffMs(limitMs, leftMs / 2, this.#backlogs));
   }
 
   #mayRetry(error: unknown, hadAllTime: boolean): boolean {
@@ -242,8 +244,8 @@ export class Attempts<T> {
 
   #pause(): void {
     const pauseMs = this.#isBusy
-      ? Math.min(BUSY_PAUSE_MS * 2 ** this.#busyRounds, BUSY_PAUSE_MAX_MS) * (1 + Math.random())
-      : Math.min(PAUSE_MS * 2 ** this.#rounds, PAUSE_MAX_MS);
+      ? backoffMs(BUSY_PAUSE_MS, BUSY_PAUSE_MAX_MS, this.#busyRounds) * (1 + Math.random())
+      : backoffMs(PAUSE_MS, PAUSE_MAX_MS, this.#rounds);
     this.#rounds += 1;
     this.#busyRounds = this.#isBusy ? this.#busyRounds + 1 : 0;
     if (!this.#isBusy) this.#hosts.forget(this.#shardId);

@@ -1,14 +1,17 @@
 /**
- * The connection of one page: reads its requests, keeps its limits, and calls the hosts in its user's name.
+ * The connection of one page in a browser: reads its requests, keeps its limits, and calls the hosts in its user's
+ * name.
  *
- * Invariants: the id of a call is derived from the caller, so no page can name another user's call. The calls to one
- * object run one after the other, so their order survives retries. What a page makes this process hold is bounded by
+ * Invariants: the id of a call is derived from the caller, so no browser can name another user's call. The calls to one
+ * object run one after the other, so their order survives retries. What a browser makes this process hold is bounded by
  * its limits.
  */
+
 import { createHash } from "node:crypto";
 import { setMaxListeners } from "node:events";
 import type { Duplex } from "node:stream";
 import type { WebSocket } from "ws";
+import type { Failure } from "../browser/protocol.js";
 import {
   Allowance,
   type CallRequest,
@@ -17,28 +20,29 @@ import {
   type Request,
   type WatchRequest,
 } from "../browser/protocol.js";
-import { errorText } from "../errors.js";
+import { isElsewhere } from "../client/hosts/retry.js";
+import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../errors.js";
+import { timeOfRefusal } from "../objects/deadline.js";
 import { encodeValue } from "../objects/value.js";
-import { failureOf } from "./failures.js";
 import type { Feeds } from "./feeds.js";
-import type { PageStats } from "./monitor.js";
+import type { Monitor, PageStats } from "./monitor.js";
 import { Outlet } from "./outlet.js";
-import { checkOpen, PageError, readRequest } from "./requests.js";
+import { checkOpen, PublicError, readRequest } from "./requests.js";
 import type { Context } from "./route.js";
 import type { Watches } from "./watches.js";
 
 /** Close codes of RFC 6455. */
 export const CLOSE = { stopping: 1001, policy: 1008, later: 1013 } as const;
-/** Time that a page gets to answer a close. */
+/** Time that a browser gets to answer a close. */
 const CLOSING_MS = 1_000;
-/** The server lets a page save up five times as much as the client does, because networks deliver in bursts. */
+/** The server lets a browser save up five times as much as the client does, because networks deliver in bursts. */
 const BURST_SECONDS = 5;
-/** A page is cut off when another heartbeat is due, and it has not answered this many. */
+/** A browser is cut off when another heartbeat is due, and it has not answered this many. */
 const BEATS_MAX = 2;
 /** A larger acknowledgment is padded, and counts for the rate. */
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
 
-/** Closes a connection, whether the page answers or not. */
+/** Closes a connection, whether the browser answers or not. */
 export function closeSocket(
   webSocket: WebSocket,
   { code, reason }: { readonly code: number; readonly reason: string },
@@ -50,11 +54,11 @@ export function closeSocket(
   webSocket.close(code, reason);
 }
 
-type PageContext = Context & { readonly feeds: Feeds; readonly watches: Watches };
+type ConnectionContext = Context & { readonly feeds: Feeds; readonly watches: Watches };
 
-export class Page {
+export class Connection {
   readonly caller: string;
-  readonly #context: PageContext;
+  readonly #context: ConnectionContext;
   readonly #webSocket: WebSocket;
   readonly #socket: Duplex;
   readonly #allowance: Allowance;
@@ -63,10 +67,10 @@ export class Page {
   /** The last open call to each object. */
   readonly #lastCalls = new Map<string, Promise<void>>();
   #openCalls = 0;
-  /** Tokens of the heartbeats without an answer. They are random, so a page must read to answer. */
+  /** Tokens of the heartbeats without an answer. They are random, so a browser must read to answer. */
   readonly #beats: number[] = [];
 
-  constructor(context: PageContext, caller: string, webSocket: WebSocket, socket: Duplex) {
+  constructor(context: ConnectionContext, caller: string, webSocket: WebSocket, socket: Duplex) {
     const { settings, env, route } = context;
     const { heartbeatMs } = settings;
     const { messageBytes, messagesPerSecond, openCalls } = settings.limits;
@@ -131,7 +135,7 @@ export class Page {
     closeSocket(this.#webSocket, { code, reason }, this.#context.env);
   }
 
-  /** `reason` goes to the page, and has at most 123 bytes. */
+  /** `reason` goes to the browser, and has at most 123 bytes. */
   cutOff(kind: keyof PageStats["cutOff"], reason: string): void {
     if (this.signal.aborted) return;
     const { monitor } = this.#context;
@@ -176,7 +180,7 @@ export class Page {
     return request.kind === "beat" && this.#beats.splice(0, this.#beats.indexOf(request.token) + 1).length > 0;
   }
 
-  /** Returns false if the page was cut off. */
+  /** Returns false if the browser was cut off. */
   #spend(bytes: number): boolean {
     const { env, settings } = this.#context;
     const isAllowed = this.#allowance.waitMs(env.now()) === 0;
@@ -212,7 +216,10 @@ export class Page {
     try {
       signal.throwIfAborted();
       checkOpen(settings.types, request);
-      if (timeoutMs <= 0) throw new PageError("DL_ERR_TIMEOUT", "earlier calls took its time", { outcome: "rejected" });
+      if (timeoutMs <= 0)
+        throw new PublicError("DL_ERR_TIMEOUT", "the call timed out while it waited for earlier calls to its object", {
+          outcome: "rejected",
+        });
       const client = createHash("sha256")
         .update(JSON.stringify(["page", caller, page]))
         .digest("base64url");
@@ -237,7 +244,7 @@ export class Page {
     monitor.stats.watches += 1;
     try {
       const max = settings.limits.watches;
-      if (this.#outlets.size > max) throw new PageError("DL_ERR_SYSTEM_BUSY", `this page has ${max} watches open`);
+      if (this.#outlets.size > max) throw new PublicError("DL_ERR_SYSTEM_BUSY", `this page has ${max} watches open`);
       checkOpen(settings.types, request);
       if (request.kind === "watch") await watches.serve(caller, request, outlet);
       else {
@@ -255,4 +262,30 @@ export class Page {
     this.#outlets.get(id)?.close();
     if (this.#outlets.delete(id)) this.#context.monitor.stats.watches -= 1;
   }
+}
+
+/** Errors that a browser causes by itself, and that need no operator. */
+const OF_BROWSERS: readonly ErrorCode[] = ["DL_ERR_NOT_AUTHORIZED", "DL_ERR_CALL_EXPIRED", "DL_ERR_CALL_ID_REUSED"];
+
+/**
+ * Counts the error, logs it unless the browser is at fault, and returns the reply. A browser gets the text of only a
+ * few errors. All others may hold exceptions of the application, addresses of hosts or names of certificates.
+ */
+function failureOf(
+  thrown: unknown,
+  request: CallRequest | WatchRequest | FollowRequest,
+  caller: string,
+  monitor: Monitor,
+): Failure {
+  const error = isOpError(thrown) ? thrown : new OpError("DL_ERR_INTERNAL", errorText(thrown));
+  const { code, outcome } = error;
+  const { id, kind, type, key, name } = request;
+  const isTold = error instanceof PublicError || error.reason === "schemaMismatch" || code === "DL_ERR_OBJECT_REPLACED";
+  const timeMs = kind === "call" ? timeOfRefusal(error, request) : undefined;
+  monitor.stats.failures[code] = (monitor.stats.failures[code] ?? 0) + 1;
+  if (!isTold && timeMs === undefined && !OF_BROWSERS.includes(code)) {
+    monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });
+  }
+  const isPassing = !isTold && (error.retryable || isElsewhere(error)) && code !== "DL_ERR_PERMISSION_DENIED";
+  return { kind: "failure", id, code, detail: isTold ? detailOf(error) : undefined, outcome, timeMs, isPassing };
 }
