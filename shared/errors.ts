@@ -290,8 +290,11 @@ export interface ErrorFields {
 /** The error of every failed call. `message` names the invalid value and the valid ones. */
 export class OpError extends Error {
   override readonly name = "OpError";
+  /** Tells programs which error it is, such as DL_ERR_TIMEOUT. */
   readonly code: ErrorCode;
+  /** Whether the request had an effect: `rejected` (no), `unknown` (maybe) or `applied` (yes). */
   readonly outcome: Outcome;
+  /** True if the same request may succeed later. After outcome `unknown`, a retry can apply a command twice. */
   readonly retryable: boolean;
   /** @internal */
   declare readonly reason?: ErrorReason;

@@ -45,12 +45,19 @@ const entries = Object.entries(PURPOSES).map(([path, purpose]) => {
 
 const isExport = (model) => model.parent?.kind === Kind.Module;
 const pageOf = (module) => module.name.replace("drumline/", "").replace("/", "-");
+const fieldsOfConstant = (model) => (model.kind === Kind.Variable ? model.type.declaration?.children : undefined);
 const basesOf = (model) => (model.extendedTypes ?? []).flatMap(({ reflection }) => reflection ?? []);
 const purposeOf = (module) => entries.find(({ name }) => name === module.name).purpose;
 
-/** What has an example is what an application calls first, so it leads its page. */
 function hasExample({ comment, signatures = [], children = [] }) {
   return comment?.getTag("@example") !== undefined || [...signatures, ...children].some(hasExample);
+}
+
+/** What has an example is what an application calls first, and an application of objects begins with `defineObject`. */
+function byImportance(a, b) {
+  const rankOf = (model) =>
+    model.name === "defineObject" || model.kind === Kind.Constructor ? 2 : Number(hasExample(model));
+  return rankOf(b) - rankOf(a);
 }
 
 /** Headings are unique on their page, so an anchor stays the same when other exports come and go. */
@@ -74,9 +81,18 @@ class Context extends MarkdownThemeContext {
       memberTitle: titleOf,
       inheritance: () => "",
       hierarchy: () => "",
+      // The fields of a constant follow in a table, if they have descriptions.
+      declarationTitle: (model) => (fieldsOfConstant(model) ? "" : usual.declarationTitle(model)),
+      declaration: (model, options) => {
+        const isBare = fieldsOfConstant(model)?.every(
+          (field) => field.comment === undefined && field.type.type !== "literal",
+        );
+        return isBare ? usual.comment(model.comment) : usual.declaration(model, options);
+      },
       referenceType: (type) => usual.referenceType(withoutDefaults(type)),
       signatureReturns: (model) => this.labelled("Types", typesIn(model)),
       signatureTitle: (model, options) => {
+        if (model.type?.targetType !== undefined) model.type.targetType = withoutDefaults(model.type.targetType);
         const title = usual.signatureTitle(model, options);
         if (title.length <= SIGNATURE_CHARS_MAX) return title;
         return `\`\`\`ts\n${model.name}(${model.parameters.map(({ name }) => name).join(", ")})\n\`\`\``;
@@ -116,7 +132,7 @@ class Context extends MarkdownThemeContext {
     const shared = byName.filter((child) => child.isReference()).map((child) => child.getTargetReflectionDeep());
     const rows = [...groups, ["described on other pages", shared]].filter(([, models]) => models.length > 0);
     const contents = rows.map(([word, models]) => `| ${word} | ${this.links(models)} |`);
-    const own = groups.flatMap(([, models]) => models).sort((a, b) => hasExample(b) - hasExample(a));
+    const own = groups.flatMap(([, models]) => models).sort(byImportance);
     return [
       `${purposeOf(module)} Part of the [API reference](README.md).`,
       ["| kind | exports |", "|---|---|", ...contents].join("\n"),
@@ -132,7 +148,7 @@ class Context extends MarkdownThemeContext {
       const { type, comment } = field.getSignature ?? {};
       return type === undefined ? field : Object.assign(field, { type, comment: field.comment ?? comment });
     });
-    const methods = children.filter((child) => !isField(child));
+    const methods = children.filter((child) => !isField(child)).sort(byImportance);
     return [
       typeParameters.length === 0
         ? ""
@@ -164,18 +180,19 @@ class Theme extends MarkdownTheme {
 function indexOf(project, context) {
   const rows = entries.map(({ name, purpose }) => {
     const module = project.getChildByName([name]);
-    const first = module.children.filter((child) => !child.isReference() && hasExample(child));
+    const first = module.children.filter((child) => !child.isReference() && hasExample(child)).sort(byImportance);
     return `| ${context.links([module])} | ${purpose} | ${context.links(first)} |`;
   });
   return `Everything that the package exports, by entry point. \`npm run docs\` generates these pages from the comments that your
-editor shows, and a test compiles their examples.
+editor shows. The examples import each other's files: "./account.js" is the example of \`defineObject\`, "./room.js" that
+of \`collection\`, and "./counter.js" that of \`StateMachine\`.
 
 | import from | for | begin with |
 |---|---|---|
 ${rows.join("\n")}
 
-A function that fails throws an \`OpError\` with one of the [error codes](../errors.md). A type without a link is not
-exported: TypeScript infers it for you.
+A call that fails throws an \`OpError\` with one of the [error codes](../errors.md), unless an object has thrown a
+\`Refusal\`. A type without a link belongs to Node, or is a helper that an application need not name.
 `;
 }
 
@@ -185,6 +202,18 @@ function removeInherited({ project }) {
     const isRepeated = (child) =>
       child.inheritedFrom && basesOf(model).some((base) => base.getChildByName([child.name]));
     for (const child of model.children?.filter(isRepeated) ?? []) project.removeReflection(child);
+    delete model.implementedTypes;
+  }
+}
+
+/** TypeDoc sees `@internal` only on declarations, not on a statement that exports them. */
+function removeInternalExports(context) {
+  for (const module of context.project.children) {
+    const isInternal = ({ parent }) => ts.getJSDocTags(parent.parent).some((tag) => tag.tagName.text === "internal");
+    for (const [name, { declarations }] of context.getSymbolFromReflection(module).exports) {
+      if (declarations.filter(ts.isExportSpecifier).some(isInternal))
+        context.project.removeReflection(module.getChildByName([name]));
+    }
   }
 }
 
@@ -249,6 +278,7 @@ app.converter.on(Converter.EVENT_CREATE_DECLARATION, (context, model) => {
   const { fileName } = context.getSymbolFromReflection(model).declarations[0];
   model.name = entries.find(({ file }) => file === fileName).name;
 });
+app.converter.on(Converter.EVENT_RESOLVE_BEGIN, removeInternalExports);
 app.converter.on(Converter.EVENT_RESOLVE_END, removeInherited);
 app.renderer.on(MarkdownPageEvent.END, (page) => {
   // Nothing links to the rows of tables.

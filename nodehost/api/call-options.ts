@@ -2,6 +2,7 @@
 export interface CallOptions {
   /** Time limit in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
+  /** Cancels the call. A command that was already sent may still take effect. */
   readonly signal?: AbortSignal;
   /** The caller can turn to another host, so a stalled replica refuses the call. @internal */
   readonly isRemote?: boolean;

@@ -119,9 +119,11 @@ export abstract class HostCalls {
   time(): number {
     return this.clock.now();
   }
+  /** The UUID of this host. It is stored in the data directory and never changes. */
   get hostId(): HostId {
     return this.parts.identity.hostId;
   }
+  /** The ids of the host, its deployment and its data. */
   get identity(): HostIdentity {
     return this.parts.identity;
   }
@@ -129,6 +131,7 @@ export abstract class HostCalls {
   get raftAddress(): string {
     return this.parts.raftAddress;
   }
+  /** The options that the host was opened with. */
   get options(): NodeHostOptions {
     return this.#options;
   }

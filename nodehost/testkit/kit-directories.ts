@@ -8,7 +8,10 @@ import * as path from "node:path";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import type { KitDisk } from "../rsm/index.js";
 
-/** Creates `directory` if it is missing. Remains of earlier checks in it do no harm. */
+/**
+ * Gives `checkStateMachine` a real directory as its `disk`, and creates it if it is missing. Remains of earlier checks
+ * in it do no harm.
+ */
 export function kitDirectories(directory: string): KitDisk {
   const next = async (): Promise<string> => {
     await mkdir(directory, { recursive: true });

@@ -18,6 +18,7 @@ export interface ClientTls extends ClientCertificateFiles {
 
 /** Credentials of a client. Without `tls` the connection is not encrypted. */
 export interface ClientAccess {
+  /** Turns TLS on, with these certificates. */
   readonly tls?: ClientTls | undefined;
   /** Token that is sent with every call. Needs `tls`. */
   readonly token?: string | undefined;

@@ -7,6 +7,7 @@
  * durable. Errors are Node's (`code` ENOENT, EEXIST, ENOSPC, EIO …), and callers translate them.
  */
 
+/** Options of `Files.open`. */
 export interface OpenOptions {
   /** Creates the file if it is missing. Default false. */
   readonly create?: boolean;

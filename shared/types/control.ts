@@ -177,7 +177,7 @@ export interface NodeHostInfo {
   readonly controlLevel: number;
   /** Package version of the host; "0.1" if the host does not report it. */
   readonly version: string;
-  /** Highest feature level that the host supports (see features.ts); 1 if the host does not report it. */
+  /** Highest feature level that the host supports; 1 if the host does not report it. */
   readonly featureLevel: number;
   /** Clock of the machine in milliseconds since 1970; 0 or absent if the host does not report it. */
   readonly clockMs?: number;

@@ -16,9 +16,13 @@ export type Role = "voter" | "nonVoting" | "witness";
 export interface Membership {
   /** Incremented each time the membership is forced (shrink, import). */
   readonly lineage: number;
+  /** Log index of the last change of members. A change may name it, and then fails if another came between. */
   readonly configChangeIndex: Index;
+  /** Members that vote and can lead, with their addresses. */
   readonly voters: ReadonlyMap<ReplicaId, Target>;
+  /** Members that follow the log without voting (learners). */
   readonly nonVotings: ReadonlyMap<ReplicaId, Target>;
+  /** Members that vote but store no data. */
   readonly witnesses: ReadonlyMap<ReplicaId, Target>;
   /** Ids of former members. They can never be added again. */
   readonly removed: ReadonlySet<ReplicaId>;

@@ -8,7 +8,9 @@ export type Compression = "none" | "snappy";
  * are required. An invalid value fails with DL_ERR_INVALID_CONFIG, which names the field and the valid values.
  */
 export interface ReplicaConfig {
+  /** Id of the shard (the Raft group), from 1. */
   readonly shardId: number;
+  /** Id of this member in the shard, from 1. It is never used again for another member. */
   readonly replicaId: number;
   /**
    * Election timeout T, in ticks of the host's rttMs: a follower campaigns after T … 2T without a leader. Default 10.

@@ -3,6 +3,7 @@ import type { Index } from "./ids.js";
 
 /** An answer to a watched query. */
 export interface WatchedValue<Value> {
+  /** The answer to the query. */
   readonly value: Value;
   /** Log index: the value includes every command up to it. */
   readonly index: Index;

@@ -9,7 +9,7 @@ import { crc32 } from "../../../shared/codec/crc32.js";
 import { OpError } from "../../../shared/errors.js";
 import { feedPair, type PairHash, startPair } from "../kv/kv-hash.js";
 
-/** LMDB limits the length of keys; see its option maxKeySize. */
+/** Maximum size of a key in `kv-disk`. LMDB limits it; see its option maxKeySize. */
 export const KV_DISK_KEY_BYTES_MAX = 1024;
 
 export const ROW_KEY = Buffer.from([0]);

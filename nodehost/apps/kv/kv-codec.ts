@@ -15,9 +15,9 @@
  */
 import { ByteReader, ByteWriter } from "../../../shared/codec/bytes.js";
 
-/** Keys may contain any bytes; text keys are UTF-8. */
+/** Maximum size of a key. Keys may contain any bytes; strings are stored as UTF-8. */
 export const KV_KEY_BYTES_MAX = 0xffff;
-/** Larger values are refused. Appending can create a value that is larger than one command. */
+/** Maximum size of a value. Appending can create a value that is larger than one command. */
 export const KV_VALUE_BYTES_MAX = 16 * 1024 * 1024;
 
 /** Limits of a page of keys. A pair that exceeds them is returned alone. */
@@ -78,7 +78,7 @@ export function kvBytes(text: string): Uint8Array {
   return new TextEncoder().encode(text);
 }
 
-/** Throws a RangeError if the key is too long, before anything is proposed. */
+/** Encodes a command for `propose`. Throws a RangeError if the key is too long. */
 export function encodeKvCommand(command: KvCommand): Uint8Array {
   const { key } = command;
   if (key.length > KV_KEY_BYTES_MAX) throw new RangeError(`key of ${key.length} bytes, at most ${KV_KEY_BYTES_MAX}`);
@@ -156,7 +156,7 @@ export function encodeKvPage({ pairs, more }: KvPage): Uint8Array {
   return w.finish();
 }
 
-/** Throws MalformedError if the bytes are not a page. */
+/** Decodes the `bytes` of the answer to a `list` query. Throws MalformedError for other bytes. */
 export function decodeKvPage(bytes: Uint8Array): KvPage {
   const r = new ByteReader(bytes);
   const more = r.bool();
@@ -173,7 +173,7 @@ export function encodeKvAnswer(answer: KvAnswer): Uint8Array {
   return bytes;
 }
 
-/** Throws MalformedError if the bytes are not an answer. */
+/** Decodes what `read` returns for a query. Throws MalformedError for other bytes. */
 export function decodeKvAnswer(bytes: Uint8Array): KvAnswer {
   const r = new ByteReader(bytes);
   return { found: r.bool(), bytes: r.bytes(r.remaining) };

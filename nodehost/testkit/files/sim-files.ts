@@ -41,7 +41,7 @@ export interface SimDiskOptions {
   readonly capacityBytes?: number;
 }
 
-/** A disk in memory that can crash, fail, hang, and damage data. See the header for what a crash leaves. */
+/** A disk in memory that can crash, fail, hang, and damage data. A crash may lose any part of what was not durable. */
 export class SimDisk implements Files {
   readonly #options: SimDiskOptions;
   #root = new SimDirectory();

@@ -243,6 +243,7 @@ function unchanged(answer: AnswerSent): AnswerSent {
 export interface ClientCallOptions {
   /** Time limit in milliseconds. Default 10,000. */
   readonly timeoutMs?: number;
+  /** Cancels the call. A command that was already sent may still take effect. */
   readonly signal?: AbortSignal;
 }
 
