@@ -409,7 +409,7 @@ export const OPERATIONS = {
   /** The commands and queries of an app, by type. Empty if the host runs no replica of it. */
   methods: operation<{ readonly app: string }, ReadonlyMap<string, ReadonlySet<string>>>({
     role: "admin",
-    parse: fields(({ app }) => ({ app: String(app) })),
+    parse: fields(({ app }) => ({ app: nameOf(app) })),
   }),
 
   find: operation<FindRequest, FoundPage>({ role: "data", parse: parseFind }),
@@ -432,9 +432,9 @@ export const OPERATIONS = {
   keys: operation<After & { readonly type: string; readonly prefix?: string }, readonly string[]>({
     role: "admin",
     parse: fields(({ type, after, prefix }) => ({
-      type: String(type),
+      type: nameOf(type),
       after: text(after),
-      prefix: String(prefix ?? ""),
+      prefix: nameOf(prefix),
     })),
   }),
   inspect: operation<ObjectName, EncodedInspection>({ role: "admin", parse: fields(objectNameOf) }),
@@ -444,14 +444,14 @@ export const OPERATIONS = {
   /** An empty page is the last. */
   export: operation<ExportPage, readonly EncodedRecord[]>({
     role: "admin",
-    parse: fields(({ type, after, exact }) => ({ type: String(type), after: text(after), exact: exact === true })),
+    parse: fields(({ type, after, exact }) => ({ type: nameOf(type), after: text(after), exact: exact === true })),
   }),
   /** The next rows of a large collection. An empty page is the last. */
   rows: operation<Followed & After<RowKey>, readonly EncodedRow[]>({
     role: "admin",
     parse: fields((given) => ({
       ...objectNameOf(given),
-      collection: String(given["collection"]),
+      collection: nameOf(given["collection"]),
       after: given["after"] as RowKey | undefined,
     })),
   }),
@@ -472,11 +472,11 @@ export const OPERATIONS = {
     role: "admin",
     level: 3,
     parse: fields(({ type, collection, id, part = 0, rows }) => ({
-      type: String(type),
-      collection: String(collection),
-      id: String(id),
+      type: nameOf(type),
+      collection: nameOf(collection),
+      id: nameOf(id),
       part: countOf(part, "part"),
-      rows: list(rows, `the rows of ${String(collection)}`),
+      rows: list(rows, `the rows of ${nameOf(collection)}`),
     })),
   }),
   /** Adds timers to an object that an import has written. Without `key` it only checks them. */
@@ -487,9 +487,9 @@ export const OPERATIONS = {
     role: "admin",
     level: 3,
     parse: fields(({ type, key, timers }) => ({
-      type: String(type),
+      type: nameOf(type),
       key: text(key),
-      timers: list(timers, `the timers of ${String(type)}`),
+      timers: list(timers, `the timers of ${nameOf(type)}`),
     })),
   }),
 
@@ -548,13 +548,18 @@ function text(value: unknown): string | undefined {
   return typeof value === "string" ? value : undefined;
 }
 
+/** Anything but a string becomes "", which names nothing. */
+function nameOf(value: unknown): string {
+  return text(value) ?? "";
+}
+
 function list<Item>(value: unknown, what: string): readonly Item[] {
   if (!Array.isArray(value)) throw invalid(`${what} must be a list`);
   return value;
 }
 
 function objectNameOf({ type, key }: Plain): ObjectName {
-  return { type: String(type), key: String(key) };
+  return { type: nameOf(type), key: nameOf(key) };
 }
 
 function importPageOf({ records: given, replace }: Plain): ImportPage {

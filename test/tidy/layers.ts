@@ -206,7 +206,7 @@ export const ONE_DOOR: Readonly<Record<string, RegExp>> = {
   nats: /^shared\/bus\/nats-bus\.ts$/,
   lmdb: /^(shared\/lmdb|nodehost\/logdb|nodehost\/apps\/kv-disk|nodehost\/objects\/table)\/[\w-]+\.ts$/,
   esbuild: /^deploy\/cli\/process\/typescript\.ts$/,
-  ws: /^shared\/gateway\/(gate|page)\.ts$/,
+  ws: /^shared\/gateway\/(connection|gate)\.ts$/,
   pino: /^shared\/env\/pino-logger\.ts$/,
   "prom-client": /^(shared\/env\/prom-metrics|deploy\/(cli|server)\/.+)\.ts$/,
   "fs-native-extensions": /^nodehost\/datadir\/host-dir\.ts$/,

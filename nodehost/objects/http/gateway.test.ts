@@ -239,7 +239,7 @@ test("a key has the call id that version 0.2 gives it, so a retry during an upgr
 async function wrongRequests({ call, send }: Opened): Promise<void> {
   const cases: [RegExp, ...Parameters<typeof call>][] = [
     [/^400 .*argument 1: expected number, received string/, "alice/add", '["5"]'],
-    [/^400 .*expected the arguments in brackets/, "alice/add", "5"],
+    [/^400 .*must be a list of the arguments/, "alice/add", "5"],
     [/^400 .*not valid JSON/, "alice/add", "[5"],
     [/^400 .*reserved name/, "alice/add", '[{"__proto__":1}]'],
     [/^405 .*POST over HTTP/, "alice/add?args=[5]"],

@@ -127,5 +127,5 @@ test("calls of objects reach their shard through any host, and each command is a
 
 test("an address without a port is refused at once", async () => {
   await assert.rejects(connect("127.0.0.1:7501, here"), codeIs("DL_ERR_INVALID_ADDRESS", /"here"/));
-  await assert.rejects(connect(""), codeIs("DL_ERR_INVALID_ARGUMENT", /list of addresses is empty/));
+  await assert.rejects(connect(""), codeIs("DL_ERR_INVALID_ARGUMENT", /no address/));
 });
