@@ -95,6 +95,7 @@ export const LAYERS: readonly Layer[] = [
     // Runs in browsers. Of the files of objects only refusal.ts is loaded; the others give types.
     folder: "shared/browser/",
     may: [
+      "shared/codec/arguments.ts",
       "shared/errors.ts",
       "shared/kinds.ts",
       ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
