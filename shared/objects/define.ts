@@ -26,7 +26,6 @@ import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree
 
 export { isRefusal, Refusal } from "./refusal.js";
 export type { CommandContext, ObjectDefinition, ObjectHandle, ObjectWatch, QueryContext };
-export { invalid };
 
 /** Queries run synchronously, so one that returns a promise does not compile. */
 type Synchronous<M> = {
