@@ -132,7 +132,7 @@ class Report {
     });
     const isInternal = ({ declaration }) =>
       declaration !== undefined && ts.getJSDocTags(declaration).some((tag) => tag.tagName.text === "internal");
-    // An internal overload beside a public one is no part of the interface.
+    // An internal overload beside a public one is not part of the interface.
     const shown = open.every(isInternal) ? open : open.filter((signature) => !isInternal(signature));
     return shown.map((signature) => `  ${this.signatureText(signature, ts.SignatureKind.Construct)}`);
   }

@@ -190,7 +190,7 @@ class CallStream {
     let next = 0;
     let isDone = false;
     this.#turns.run(() => {
-      // The wait for a turn is no part of the latency, because it must not enlarge the window.
+      // The wait for a turn is not part of the latency, because it must not enlarge the window.
       const sinceMs = this.#options.env.now();
       this.lastCallMs = sinceMs;
       let weight = 0;

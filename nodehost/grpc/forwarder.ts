@@ -15,11 +15,11 @@ import { Metadata } from "@grpc/grpc-js";
 import { Access, copyCaller } from "../../shared/access/index.js";
 import {
   Connection,
+  canRetryOnAnotherHost,
   DEFAULT_TIMEOUT_MS,
   GRACE_MS,
   HostLink,
   HostOrder,
-  isElsewhere,
   isOfShard,
   limitOf,
   SilenceError,
@@ -107,7 +107,7 @@ export class Forwarder {
         const isGone = error.code === "DL_ERR_UNREACHABLE";
         if (isGone) this.#order.onUnreachable(link.address);
         if (error.code === "DL_ERR_TIMEOUT") this.#order.onTimeout(link.address, shardId);
-        if (!isElsewhere(error)) throw isGone ? lost(link.address, error) : error;
+        if (!canRetryOnAnotherHost(error)) throw isGone ? lost(link.address, error) : error;
         if (isOfShard(error) || error.code === "DL_ERR_PERMISSION_DENIED") last = error;
       }
     }
@@ -195,7 +195,7 @@ export class Forwarder {
 
 /** True if the replica on this host, or its absence, is the reason, and repeating the call here would not help. */
 function isOfThisReplica(refusal: unknown): boolean {
-  if (!isOpError(refusal) || !isElsewhere(refusal)) return false;
+  if (!isOpError(refusal) || !canRetryOnAnotherHost(refusal)) return false;
   return !refusal.retryable || refusal.code === "DL_ERR_WITNESS" || refusal.code === "DL_ERR_DISK_FULL";
 }
 

@@ -16,7 +16,7 @@ import { openCertificates } from "../../shared/tls/index.js";
 import { findDeployment } from "../agent/find-deployment.js";
 import { EventHub } from "../api/event-hub.js";
 import { LeaderHub } from "../api/leader-hub.js";
-import { CLOSE_PATIENCE_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
+import { CLOSE_TIMEOUT_MS, DEFAULT_RTT_MS, type NodeHostOptions, type RegistryFactory } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { SessionExpiry } from "../api/session-expiry.js";
 import { DurableAddressBook } from "../datadir/address-book.js";
@@ -113,7 +113,7 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     return { ...network, env, metrics, files, identity, logDb, engine, leaders, events, refuse, close };
   } catch (error) {
     // Report the original failure, not a later one during cleanup.
-    await cleanup.run(env, CLOSE_PATIENCE_MS).catch(() => {});
+    await cleanup.run(env, CLOSE_TIMEOUT_MS).catch(() => {});
     throw await withOwner(error);
   }
 }

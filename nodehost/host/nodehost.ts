@@ -8,7 +8,7 @@ import { createRealEnv } from "../../shared/env/real-env.js";
 import type { CallOptions } from "../api/call-options.js";
 import { checkOptions } from "../api/check-options.js";
 import { HostCalls } from "../api/host-calls.js";
-import { CLOSE_PATIENCE_MS, type NodeHostOptions, timeoutOf } from "../api/options.js";
+import { CLOSE_TIMEOUT_MS, type NodeHostOptions, timeoutOf } from "../api/options.js";
 import type { Parts } from "../api/parts.js";
 import { Readiness } from "../api/readiness.js";
 import { noLongerThan } from "../api/waiting.js";
@@ -79,7 +79,7 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
         asked: () => parts.engine.whenAsked(),
       });
     } catch (error) {
-      await parts.close(CLOSE_PATIENCE_MS).catch(() => {});
+      await parts.close(CLOSE_TIMEOUT_MS).catch(() => {});
       throw error;
     }
     return host;
@@ -107,19 +107,19 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
    * stays locked until the process ends. Running effects of objects first get some time to finish.
    */
   close(options?: Pick<CallOptions, "timeoutMs">): Promise<void> {
-    this.#closing ??= this.#close(timeoutOf(options, CLOSE_PATIENCE_MS));
+    this.#closing ??= this.#close(timeoutOf(options, CLOSE_TIMEOUT_MS));
     return this.#closing;
   }
-  async #close(patienceMs: number): Promise<void> {
-    const effects = this.objects?.finishEffects?.(patienceMs);
-    const withdrawal = this.objects?.withdrawVersions?.(patienceMs, effects);
+  async #close(timeoutMs: number): Promise<void> {
+    const effects = this.objects?.finishEffects?.(timeoutMs);
+    const withdrawal = this.objects?.withdrawVersions?.(timeoutMs, effects);
     if (effects !== undefined) await effects;
     if (withdrawal !== undefined) await withdrawal;
     this.parts.events.publish({ type: "hostShuttingDown" });
     try {
       await this.#services?.close();
     } finally {
-      await this.parts.close(patienceMs);
+      await this.parts.close(timeoutMs);
     }
   }
   /** Calls `close`, for `await using`. */

@@ -166,7 +166,7 @@ export interface OnDiskStateMachine {
   saveSnapshot(prepared: unknown, sink: SnapshotSink, signal: AbortSignal): Promise<void>;
   /** Replaces the whole state and the index by the snapshot's. Need not be durable: `sync` follows. */
   recoverFromSnapshot(source: SnapshotSource, signal: AbortSignal): Promise<void>;
-  /** Last call, once, also when `open` failed: releases all resources. Need not make anything durable. */
+  /** Last call, once, even when `open` failed: releases all resources. Need not make anything durable. */
   close(): void | Promise<void>;
   /** As in StateMachine. May be called at any index. */
   getHash?(): string | Promise<string>;

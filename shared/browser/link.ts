@@ -2,6 +2,8 @@
  * The WebSocket of a page: connects again with backoff, notices silence, and keeps the server's rate. It holds no
  * messages. When it may send, it asks for the next one, so nothing stale is left over from a lost connection.
  */
+
+import { backoffMs } from "../codec/backoff.js";
 import { Allowance, CLOSE_NOT_LOGGED_IN, PROTOCOL, type Reply, type Request, type Welcome } from "./protocol.js";
 import { decode, encode } from "./values.js";
 
@@ -91,7 +93,8 @@ export class Link {
 
   /** Sends requests for as long as the rate allows. */
   flush(): void {
-    // After a sleep the connection is probably dead, and `timeMs` is behind: a call would be too late when it is repeated.
+    // After a sleep the connection is probably dead, and `timeMs` is behind: a call would be too late when it is
+    // repeated.
     const hasSlept = Math.abs(Date.now() - performance.now() - this.#wallOffsetMs) > SLEPT_MS;
     if (hasSlept && this.#allowance !== undefined) this.#onLost("the clock has jumped");
     while (this.#allowance !== undefined && this.#pacing === undefined) {
@@ -173,7 +176,7 @@ export class Link {
   #onLost(reason: string): void {
     if (this.state === "open" && performance.now() - this.#openedMs > STABLE_MS) this.#failures = 0;
     this.#drop();
-    this.#timer = setTimeout(this.#retry, jittered(Math.min(BACKOFF_MS * 2 ** this.#failures++, BACKOFF_MAX_MS)));
+    this.#timer = setTimeout(this.#retry, jittered(backoffMs(BACKOFF_MS, BACKOFF_MAX_MS, this.#failures++)));
     this.#enter("connecting", reason);
   }
 

@@ -6,4 +6,4 @@ export { Connection } from "./hosts/connection.js";
 export { checkUint, DEFAULT_TIMEOUT_MS, GRACE_MS, HostLink, limitOf } from "./hosts/host-link.js";
 export { HostOrder } from "./hosts/host-order.js";
 export { Newest } from "./hosts/newest.js";
-export { isElsewhere, isOfShard } from "./hosts/retry.js";
+export { canRetryOnAnotherHost, isOfShard } from "./hosts/retry.js";

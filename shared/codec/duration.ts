@@ -40,3 +40,10 @@ export function spanText(ms: number, round: (value: number) => number = Math.rou
   if (ms < 2 * 3_600_000) return `${round(ms / 60_000)} min`;
   return ms < 2 * 86_400_000 ? `${round(ms / 3_600_000)} h` : `${round(ms / 86_400_000)} days`;
 }
+
+/** An age in a table, where small differences matter: 1500 → "1.5 s". */
+export function ageText(ms: number): string {
+  if (ms < 1_000) return `${Math.round(ms)} ms`;
+  if (ms < 60_000) return `${(ms / 1_000).toFixed(1)} s`;
+  return ms < 3_600_000 ? `${Math.round(ms / 60_000)} min` : `${(ms / 3_600_000).toFixed(1)} h`;
+}

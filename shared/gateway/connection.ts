@@ -20,7 +20,7 @@ import {
   type Request,
   type WatchRequest,
 } from "../browser/protocol.js";
-import { isElsewhere } from "../client/hosts/retry.js";
+import { canRetryOnAnotherHost } from "../client/hosts/retry.js";
 import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../errors.js";
 import { timeOfRefusal } from "../objects/deadline.js";
 import { encodeValue } from "../objects/value.js";
@@ -286,6 +286,6 @@ function failureOf(
   if (!isTold && timeMs === undefined && !OF_BROWSERS.includes(code)) {
     monitor.warn(`a ${kind} of a page failed with ${code}`, { caller, type, key, name, error: error.message });
   }
-  const isPassing = !isTold && (error.retryable || isElsewhere(error)) && code !== "DL_ERR_PERMISSION_DENIED";
+  const isPassing = !isTold && (error.retryable || canRetryOnAnotherHost(error)) && code !== "DL_ERR_PERMISSION_DENIED";
   return { kind: "failure", id, code, detail: isTold ? detailOf(error) : undefined, outcome, timeMs, isPassing };
 }

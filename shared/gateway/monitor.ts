@@ -12,7 +12,7 @@ export interface PageStats {
   upstreams: number;
   /** Calls that pages have sent. */
   calls: number;
-  /** Calls, watches and `follow` loops that ended with an error, by its code. A `Refusal` is no error. */
+  /** Calls, watches and `follow` loops that ended with an error, by its code. A `Refusal` is not an error. */
   failures: Record<string, number>;
   /** Connections that were not accepted. `authenticate` counts those for which that function threw or hung. */
   refused: Record<"origin" | "protocol" | "login" | "authenticate" | "connectionsPerCaller", number>;

@@ -98,7 +98,7 @@ export interface ObjectWatchOptions extends ObjectCallOptions {
  * the same id.
  */
 export interface ObjectCalls {
-  /** Runs a command or query. Resolves also if the application refused it (`refusal`). */
+  /** Runs a command or query. Resolves even if the application refused it (`refusal`). */
   call(call: ObjectCall, options?: ObjectCallOptions): Promise<ObjectAnswer>;
   /** Resolves to a page of keys; an empty one is the last. */
   list(listing: ObjectListing, options?: ObjectCallOptions): Promise<readonly string[]>;

@@ -15,7 +15,7 @@ import { invalid } from "../codec/arguments.js";
 import { MalformedError } from "../codec/bytes.js";
 import type { OpError } from "../errors.js";
 import { isBytes } from "../kinds.js";
-import { FEATURES } from "../types/features.js";
+import { shardSupports } from "../types/features.js";
 import { isDictionary, isMap, isPlain, isSet, lossOf, type Plain, placeOf, type Tree } from "./value-kinds.js";
 
 export { isPlain, type Plain, type Tree };
@@ -70,7 +70,7 @@ export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };
 
 /** True if the states of a shard with this feature level keep dictionaries and holes. */
 export function isExactAt(level: number): boolean {
-  return level >= FEATURES.objectsOf03;
+  return shardSupports(level, "exactValues");
 }
 
 /**

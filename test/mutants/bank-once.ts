@@ -160,15 +160,15 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "unknown-write-sent-again",
     file: "shared/client/shards/shard-client.ts",
-    find: "      again: isElsewhere,\n",
-    replace: "      again: (error) => error.retryable || isElsewhere(error),\n",
+    find: "      again: canRetryOnAnotherHost,\n",
+    replace: "      again: (error) => error.retryable || canRetryOnAnotherHost(error),\n",
     invariant: "a write without a session that may have been proposed is proposed again (P38)",
     tests: ["shared/client/client.test.ts"],
   },
   {
     id: "forwarded-write-repeated",
     file: "nodehost/grpc/forwarder.ts",
-    find: "if (!isElsewhere(error)) throw",
+    find: "if (!canRetryOnAnotherHost(error)) throw",
     replace: "if (!error.retryable) throw",
     invariant: "a forwarded write with an unknown outcome is proposed again through the next host (P38)",
     tests: ["nodehost/grpc/forwarder.test.ts"],
@@ -274,7 +274,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-unbound-call-after-level",
     file: "nodehost/objects/state/machine.ts",
-    find: "if (call.caller === undefined && this.#level >= LEVEL_3) return false;",
+    find: 'if (call.caller === undefined && shardSupports(this.#level, "boundAnswers")) return false;',
     replace: "",
     invariant: "a call that is proposed while the feature level rises counts twice",
     quick: true,

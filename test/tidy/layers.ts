@@ -98,6 +98,8 @@ export const LAYERS: readonly Layer[] = [
       "shared/codec/arguments.ts",
       "shared/errors.ts",
       "shared/kinds.ts",
+      "shared/codec/arguments.ts",
+      "shared/codec/backoff.ts",
       ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
     ],
     packages: [],

@@ -136,7 +136,6 @@ const REAL_TIME = new Map([
   ["shared/client/hosts/host-order.ts", "runs in applications, over real connections"],
   ["shared/client/hosts/liveness.ts", "runs in applications, over real connections"],
   ["shared/client/masters/master-link.ts", "runs in applications, over real connections"],
-  ["shared/client/hosts/pause.ts", "runs in applications, over real connections"],
   ["shared/client/objects/call-ids.ts", "sets until when hosts accept a call"],
   ["shared/client/masters/calls.ts", "runs in applications, over real connections"],
   ["shared/client/masters/views.ts", "writes the time for people"],

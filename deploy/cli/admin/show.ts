@@ -3,6 +3,7 @@
 import type { Access } from "../../../shared/access/index.js";
 import type { DetailedStatus, MasterClient, MasterOperation } from "../../../shared/client/index.js";
 import { HostClient } from "../../../shared/client/index.js";
+import { ageText } from "../../../shared/codec/duration.js";
 import { pick } from "../../../shared/codec/pick.js";
 import { OpError } from "../../../shared/errors.js";
 import type { Call } from "../common/call.js";
@@ -10,7 +11,7 @@ import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { hostNames, namesOf } from "../common/host-names.js";
 import { byMachine, MACHINE_COLUMNS, machineRows } from "../common/machines.js";
-import { ageText, type Output, stateCell, UNTIL_DONE } from "../common/output.js";
+import { type Output, stateCell, UNTIL_DONE } from "../common/output.js";
 import { showProtection } from "../common/protection.js";
 import { given } from "../common/words.js";
 

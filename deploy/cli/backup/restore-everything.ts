@@ -6,6 +6,7 @@
 
 import { isRestoring, type MasterView, slotsByShard } from "../../../master/db/index.js";
 import type { DetailedStatus } from "../../../shared/client/index.js";
+import { ageText } from "../../../shared/codec/duration.js";
 import { isRestoreReason } from "../../../shared/codec/older-peers.js";
 import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
 import type { ShardId } from "../../../shared/types/ids.js";
@@ -14,7 +15,6 @@ import type { Call } from "../common/call.js";
 import { escaped } from "../common/escape.js";
 import { EXIT } from "../common/failure.js";
 import { withKeyspace } from "../common/objects.js";
-import { ageText } from "../common/output.js";
 import { Waiting } from "../common/waiting.js";
 import { membersOfFlags } from "../common/words.js";
 import {
@@ -175,13 +175,13 @@ async function asCopies(restoring: Restoring): Promise<number> {
   const copies = await allCopies(restoring);
   if (copies.length === 0) throw new OpError("DL_ERR_REJECTED", `backup ${restoring.backup.directory} has no shards`);
   const replaced = new Set<Copy>();
-  const patience = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
+  const retryOn = isDryRun(flags) ? [] : [...NO_MASTER, ...NO_HOSTS];
   for (const copy of copies) {
     // Another name tells whether the copy fits on the hosts, if an empty keyspace still has its own.
     if (await isEmptyKeyspace(call, copy)) replaced.add(copy);
     const order = replaced.has(copy) ? { ...copy.order, name: `restore-${crypto.randomUUID()}` } : copy.order;
     const look = () => admin.backups.restoreCopy(order, { dryRun: true, ...audit(flags) });
-    await until(waiting, patience, `hosts for ${copy.order.name}, or another --voters`, look);
+    await until(waiting, retryOn, `hosts for ${copy.order.name}, or another --voters`, look);
   }
   const plan = copies.flatMap((copy) => [
     `${planLine(copy)}${replaced.has(copy) ? ", in place of the empty one" : ""}`,

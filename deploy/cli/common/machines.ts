@@ -1,9 +1,10 @@
 /** Machines as operators see them. Hosts with the same label `machine` run on one machine, and fail together. */
 
 import type { MasterClient } from "../../../shared/client/index.js";
+import { ageText } from "../../../shared/codec/duration.js";
 import { parseHostPort } from "../../../shared/codec/host-port.js";
 import { OpError } from "../../../shared/errors.js";
-import { ageText, type Cell, stateCell } from "./output.js";
+import { type Cell, stateCell } from "./output.js";
 
 interface Placed {
   readonly raftAddress?: string | null | undefined;

@@ -108,10 +108,3 @@ export function stateCell(state: string): Cell {
   const colour = COLOURS[state];
   return colour === undefined ? state : { text: state, colour };
 }
-
-/** For example 1500 → "1.5 s". */
-export function ageText(ms: number): string {
-  if (ms < 1_000) return `${Math.round(ms)} ms`;
-  if (ms < 60_000) return `${(ms / 1_000).toFixed(1)} s`;
-  return ms < 3_600_000 ? `${Math.round(ms / 60_000)} min` : `${(ms / 3_600_000).toFixed(1)} h`;
-}

@@ -84,7 +84,7 @@ function sourceOf(reason: string): string {
   return reason.slice(0, reason.indexOf(": "));
 }
 
-/** `retry` changes the time of the next run, which is no new failure. */
+/** `retry` changes the time of the next run, which is not a new failure. */
 function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
   const { shardId, type, key, name, id, timeMs, hostId, failures, error, args } = failure;
   return valueToJson([shardId, type, key, name, id, timeMs, hostId, failures, error, args]);

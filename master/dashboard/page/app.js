@@ -14,7 +14,7 @@ import { overviewPage } from "./overview.js";
 import { ago, pill } from "./parts.js";
 
 const EVERY_MS = 2_000;
-const PATIENCE_MS = 8_000;
+const FETCH_TIMEOUT_MS = 8_000;
 const TYPING_MS = 250;
 
 /** Pages by the first part of the path. Each one defines its queries and how the answers are shown. */
@@ -49,7 +49,7 @@ function place() {
 
 async function ask(question, signal) {
   const response = await fetch(`api/${question}`, {
-    signal: AbortSignal.any([signal, AbortSignal.timeout(PATIENCE_MS)]),
+    signal: AbortSignal.any([signal, AbortSignal.timeout(FETCH_TIMEOUT_MS)]),
   }).catch((error) => {
     throw Object.assign(error, { isUnreachable: true });
   });

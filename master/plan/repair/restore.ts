@@ -23,7 +23,7 @@ import { ask } from "./operation-steps.js";
 import { lossOf } from "./survivors.js";
 
 /** Lowest `controlLevel` of a host that supports the `restore` request. */
-const LEVEL = 4;
+const RESTORE_CONTROL_LEVEL = 4;
 /** Beginning of the note of a restore whose host or replica failed. */
 
 /** A directory that fits into the reason of an operation: an absolute path without blanks. */
@@ -126,7 +126,7 @@ export function continueRestore(ctx: PlanContext, facts: ShardFacts, operation: 
     return acting(finish(ctx, operation, "canceled", "a member with data is back"), doing);
   }
   if (loss.allLost === undefined) return waiting(doing, loss.text);
-  if ((ctx.view.image.report(hostId)?.controlLevel ?? 0) < LEVEL) {
+  if ((ctx.view.image.report(hostId)?.controlLevel ?? 0) < RESTORE_CONTROL_LEVEL) {
     return acting(finish(ctx, operation, "failed", `${hostId} runs a version that cannot restore`), doing);
   }
   // A copy that was given up may have been made, and return. It must not have the lineage of this one.

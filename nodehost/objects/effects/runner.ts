@@ -315,7 +315,7 @@ export class EffectRunner {
   }
 
   /**
-   * The marker must not outlast the turn: a process that is killed while an effect waits is no reason to suspect it.
+   * The marker must not outlast the turn: if the process is killed while an effect waits, the effect is not suspect.
    */
   readonly #mark = (task: EffectTask): void => {
     this.#parts.crashGuard.begin(task);

@@ -80,7 +80,7 @@ export class ShardGauge {
       timers: machine.data.timers.count + tasks.timers,
       effects: tasks.effects,
       runningEffects: this.#workers.effects.running,
-      // Nothing runs in a paused copy, so what had failed before its backup is no reason for an alert.
+      // Nothing runs in a paused copy, so what had failed before its backup raises no alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: shownName(name), count: all.size, stopped };
       }),

@@ -16,7 +16,7 @@ import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import { justAfter } from "../../../shared/objects/order.js";
 import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
-import { versionOfLevel } from "../../../shared/types/features.js";
+import { shardSupports, versionOfLevel } from "../../../shared/types/features.js";
 import type { ConcurrentStateMachine, Result, SmEntry, SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import { Answers } from "./answers.js";
 import {
@@ -253,7 +253,7 @@ export abstract class ShardMachine {
     if ((before?.revision ?? 0) !== revision) return false;
     for (const call of calls) {
       // An unbound call cannot find a bound answer, so one that was proposed just before the level rose must run again.
-      if (call.caller === undefined && this.#level >= LEVEL_3) return false;
+      if (call.caller === undefined && shardSupports(this.#level, "boundAnswers")) return false;
       if (this.#answers.find(call, call.caller) !== undefined) return false;
     }
     for (const { id } of tasks) if (!this.#tasks.all.has(id)) return false;

@@ -25,7 +25,7 @@ const SAME_EVERYWHERE: readonly ErrorCode[] = [
 ];
 
 /** True if the request certainly had no effect, and another host may accept it. */
-export function isElsewhere(error: OpError): boolean {
+export function canRetryOnAnotherHost(error: OpError): boolean {
   return error.outcome === "rejected" && !SAME_EVERYWHERE.includes(error.code);
 }
 

@@ -5,7 +5,7 @@ import { HANG_MS } from "../../../test/kit/wait.js";
 import { OpError } from "../../errors.js";
 import { BacklogError, SilenceError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
-import { isElsewhere } from "../hosts/retry.js";
+import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { Attempts, type Hosts } from "./attempts.js";
 import { SilentHosts } from "./silent-hosts.js";
 
@@ -56,7 +56,10 @@ test("a host that is not reached gets the call through the others in turn, until
     return "done";
   };
   const known = { ...HOSTS, of: () => hosts, forwarders: () => hosts };
-  assert.equal(await new Attempts(known, 2, undefined, { call, forward, again: isElsewhere }).run(HANG_MS), "done");
+  assert.equal(
+    await new Attempts(known, 2, undefined, { call, forward, again: canRetryOnAnotherHost }).run(HANG_MS),
+    "done",
+  );
   assert.deepEqual(tried, ["old to a", "new to a"]);
 });
 

@@ -28,7 +28,7 @@ import { Connection } from "../hosts/connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
 import { DEFAULT_TIMEOUT_MS, HostLink } from "../hosts/host-link.js";
 import { HostOrder, type ReadFrom } from "../hosts/host-order.js";
-import { isElsewhere } from "../hosts/retry.js";
+import { canRetryOnAnotherHost } from "../hosts/retry.js";
 import { type Attempt, Attempts, type Hosts, movedError } from "./attempts.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { ShardSession } from "./shard-session.js";
@@ -330,7 +330,7 @@ export class ShardClient {
       return this.#try(shardId, options, {
         call: (host, timeoutMs) => write(host, command, callOf(timeoutMs, options)),
         onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
-        again: isElsewhere,
+        again: canRetryOnAnotherHost,
       });
     } catch (error) {
       return Promise.reject(error);
@@ -384,12 +384,12 @@ export class ShardClient {
 }
 
 function isReadAgain(error: OpError): boolean {
-  return error.retryable || isElsewhere(error);
+  return error.retryable || canRetryOnAnotherHost(error);
 }
 
 /** A call is canceled only if its caller or this client gives up. */
 function isObjectCallAgain(error: OpError): boolean {
-  return (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") || isElsewhere(error);
+  return (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") || canRetryOnAnotherHost(error);
 }
 
 function callOf(timeoutMs: number, options: ClientCallOptions | undefined): ClientCallOptions {

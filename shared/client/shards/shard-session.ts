@@ -9,7 +9,7 @@ import { type BytesInput, inputBytes } from "../../codec/input-bytes.js";
 import { isOpError, OpError } from "../../errors.js";
 import type { SessionState } from "../../types/session.js";
 import type { ClientCallOptions, ProposeAnswer } from "../hosts/host-client.js";
-import { isElsewhere } from "../hosts/retry.js";
+import { canRetryOnAnotherHost } from "../hosts/retry.js";
 
 type Again = (error: OpError) => boolean;
 type Limit = ClientCallOptions | undefined;
@@ -149,7 +149,7 @@ function isLoss(error: OpError): boolean {
 
 /** Within a session a retry after an unknown outcome is safe, because a series cannot apply twice. */
 function mayTryAgain(error: OpError): boolean {
-  return error.outcome === "unknown" || error.retryable || isElsewhere(error);
+  return error.outcome === "unknown" || error.retryable || canRetryOnAnotherHost(error);
 }
 
 function next(session: SessionState): SessionState {

@@ -4,11 +4,12 @@
  *
  * Invariant: a reader never gets an older value than before. Each new watch names the index of the last value.
  */
+
+import { sleep } from "../../env/real-env.js";
 import { isOpError, type OpError } from "../../errors.js";
 import type { Index } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { SilentHostError } from "../hosts/connection.js";
-import { pause } from "../hosts/pause.js";
 
 type Value = WatchedValue<Uint8Array | undefined>;
 
@@ -56,7 +57,7 @@ export async function* watchShard({ open, again }: WatchCalls, signal?: AbortSig
     } finally {
       void watch?.values.return(undefined);
     }
-    await pause(PAUSE_MS, signal);
+    await sleep(PAUSE_MS, signal);
   }
 }
 
