@@ -620,7 +620,7 @@ function parseFind(args: Uint8Array): FindRequest {
 }
 
 function parseFollow(args: Uint8Array): Followed & { readonly after: number } {
-  const given = readerFields(args, ["type", "collection"]);
+  const given = readerFields(args, ["type", "key", "collection"]);
   checkKey(given["key"]);
   return { ...(given as Plain & Followed), after: countOf(given["after"] ?? 0, "after of follow") };
 }
