@@ -22,7 +22,7 @@ const COLUMNS: readonly (readonly [string, keyof WarmRound])[] = [
   ["calls/s when cold", "coldPerSecond"],
 ];
 
-const shown = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
+export const shown = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
 const sorted = (rounds: readonly WarmRound[], key: keyof WarmRound): number[] =>
   rounds.map((round) => round[key]).sort((a, b) => a - b);
 
@@ -38,6 +38,11 @@ export function table(rows: Results): string {
       lines.push([id, name, ...cells, `${failed}`, `${shown(rates[0] ?? 0)} to ${shown(rates.at(-1) ?? 0)}`]);
     }
   }
+  return aligned(lines);
+}
+
+/** The first two columns hold names, the others numbers. */
+export function aligned(lines: readonly (readonly string[])[]): string {
   const width = (column: number): number => Math.max(...lines.map((line) => line[column]?.length ?? 0));
   const align = (cell: string, column: number): string => cell[column < 2 ? "padEnd" : "padStart"](width(column));
   return lines.map((line) => line.map(align).join("  ")).join("\n");

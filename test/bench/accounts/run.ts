@@ -54,7 +54,8 @@ export type Results = Map<string, Map<string, WarmRound[]>>;
 
 const COLD_MS = 1_000;
 
-class Running {
+/** The servers of one system, with their client process. */
+export class Running {
   readonly name: string;
   readonly servers: Servers;
   readonly #client: ChildProcess;
@@ -79,12 +80,21 @@ class Running {
     return { ...(await this.#round(row, roundMs)), coldPerSecond: cold.perSecond };
   }
 
-  async #round({ operation, callers, kills }: Row, forMs: number): Promise<Round> {
+  load({ operation, callers }: Row, forMs: number): Promise<Load> {
+    return this.#ask<Load>({ type: "load", operation, callers, forMs });
+  }
+
+  /** The processor time that the servers and the client have used so far. */
+  cpuMs(): { readonly servers: number; readonly client: number } {
+    return { servers: usageOf(this.servers.pids).cpuMs, client: usageOf([this.#client.pid ?? 0]).cpuMs };
+  }
+
+  async #round(row: Row, forMs: number): Promise<Round> {
     const { pids, killLeader } = this.servers;
     const own = [this.#client.pid ?? 0];
     const [servers, client] = [usageOf(pids), usageOf(own)];
-    const killed = kills === true ? sleep(forMs / 4).then(killLeader) : undefined;
-    const [load] = await Promise.all([this.#ask<Load>({ type: "load", operation, callers, forMs }), killed]);
+    const killed = row.kills === true ? sleep(forMs / 4).then(killLeader) : undefined;
+    const [load] = await Promise.all([this.load(row, forMs), killed]);
     const after = usageOf(pids);
     return {
       ...load,
@@ -114,7 +124,19 @@ export function checkSum(name: string, { acknowledged, failed, sum }: Check): vo
 }
 
 /** Rejects if the sum of a system is wrong after a row. */
-export async function runAccounts(options: RunOptions): Promise<Results> {
+export function runAccounts(options: RunOptions): Promise<Results> {
+  return withSystems(options, async (running) => {
+    const results: Results = new Map();
+    for (const row of options.rows) results.set(row.id, await runRow(row, running, options));
+    return results;
+  });
+}
+
+/** Starts the systems in their order, and stops them when `use` has ended. */
+export async function withSystems<T>(
+  options: Pick<RunOptions, "systems" | "under" | "note">,
+  use: (running: readonly Running[]) => Promise<T>,
+): Promise<T> {
   const directory = await mkdtemp(join(options.under, "drumline-accounts-"));
   const undo: (() => unknown)[] = [() => rm(directory, { recursive: true, force: true })];
   const defer: Defer = (step) => void undo.unshift(step);
@@ -125,9 +147,7 @@ export async function runAccounts(options: RunOptions): Promise<Results> {
       if (typeof servers === "string") options.note(`skipped ${name}: ${servers}`);
       else running.push(new Running(name, servers, defer));
     }
-    const results: Results = new Map();
-    for (const row of options.rows) results.set(row.id, await runRow(row, running, options));
-    return results;
+    return await use(running);
   } finally {
     for (const step of undo) await step();
   }
