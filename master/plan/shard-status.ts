@@ -6,6 +6,7 @@
  * repair: only members that will certainly not come back with their data are replaced. Most members with a problem are
  * neither live nor lost, and the planner waits.
  */
+import { isFenced } from "../../shared/codec/older-peers.js";
 import type { ApplyTrouble, ClusterInfo, MemberProgress } from "../../shared/types/control.js";
 import type { HostId, ReplicaId } from "../../shared/types/ids.js";
 import { type Membership, quorumSize, type Role } from "../../shared/types/membership.js";
@@ -132,7 +133,7 @@ function inconsistency(leader: LeaderClaim | undefined, m: Membership, members: 
   }
   const faults = new Map<string, number>();
   for (const { condition, fault } of members) {
-    if (condition !== "faulty" || !fault.startsWith("fenced")) continue;
+    if (condition !== "faulty" || !isFenced(fault)) continue;
     const count = (faults.get(fault) ?? 0) + 1;
     if (count > 1) {
       const cause = `two replicas failed in the same way (${fault}): an entry no replica can apply`;

@@ -4,6 +4,7 @@
  * An error inside a replica fences that replica, and the host keeps running.
  */
 
+import { PHRASES } from "../../shared/codec/older-peers.js";
 import { type ErrorCode, errorText, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import type { EntrySession, EntryType } from "../../shared/raft/block.js";
@@ -446,7 +447,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     this.#removalGrace?.end();
     if (!this.working) return;
     this.#ports.logger.error({ shardId: this.shardId, replicaId: this.replicaId, code, why }, "replica fenced");
-    this.#endAs(code === "DL_ERR_REPLICA_FENCED" ? `fenced: ${why}` : refusedFault({ code, detail: why }), code);
+    this.#endAs(code === "DL_ERR_REPLICA_FENCED" ? PHRASES.fenced + why : refusedFault({ code, detail: why }), code);
   }
 
   /** This replica has applied its own removal. It serves no more requests, but answers its peers for a while. */

@@ -2,13 +2,14 @@
  * The phrases that carry meaning between versions, and the only code that reads meaning out of our own messages.
  *
  * Versions before 0.4 send errors without a `reason`, and tell errors of one code apart by their text. So hosts keep
- * writing these phrases, and an error from an older host gets its fields here, when it arrives. Answers of commands and
- * operations of masters are stored as text alone, so they are read here too.
+ * writing these phrases, and an error from an older host gets its fields here, when it arrives. Answers of commands, errors
+ * of tasks, faults of replicas and operations of masters are stored or reported as text alone, so they are read here too.
  *
  * Invariant: no phrase of this file ever changes, nor its place in a message. test/compat/error-phrases.test.ts tries
  * them on the released builds. Other code reads `OpError.reason`, and all other messages may be reworded.
  */
 import type { ErrorCode, ErrorFields } from "../errors.js";
+import { hex32 } from "./mix.js";
 
 /** Each phrase begins the detail of an error, unless its comment says otherwise. `method` is "type.name". */
 export const PHRASES = {
@@ -34,6 +35,10 @@ export const PHRASES = {
   restoreFrom: (source: string) => `restore from ${source} : `,
   /** Begins the stored failure of such an operation if its copy may still exist. */
   copyGivenUp: "the copy is given up: ",
+  /** Begins the fault that a host reports for a replica whose state machine has failed. */
+  fenced: "fenced: ",
+  /** Ends the stored error of a task that was stopped. `code` is the hash of its type's code. */
+  stoppedWith: (code: number) => `(code ${hex32(code)})`,
 } as const;
 
 /** Returns the fields that a host before 0.4 means with this error. */
@@ -102,6 +107,16 @@ export function restoreSourceOf(reason: string): string {
 /** True for the stored failure of a restore whose copy may still exist. */
 export function isCopyGivenUp(failure: string): boolean {
   return failure.startsWith(PHRASES.copyGivenUp);
+}
+
+/** True for the reported fault of a replica whose state machine has failed. */
+export function isFenced(fault: string): boolean {
+  return fault.startsWith("fenced");
+}
+
+/** True for the stored error of a task that was stopped while its type had this code. */
+export function wasStoppedWith(error: string, code: number): boolean {
+  return error.endsWith(PHRASES.stoppedWith(code));
 }
 
 /**

@@ -7,7 +7,7 @@
  * A stopped task runs again after `object retry`, or on a host whose definition of the type has other code.
  */
 import { crc32 } from "node:zlib";
-import { hex32 } from "../../../shared/codec/mix.js";
+import { PHRASES, wasStoppedWith } from "../../../shared/codec/older-peers.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { repairEntry, suspectEntry } from "../state/entry.js";
@@ -53,7 +53,7 @@ export class CrashGuard {
 
   /** True if the task was stopped with other code than this host has. */
   #isCorrected(task: Task): boolean {
-    return isStopped(task) && !task.error.endsWith(markOf(this.#codeOf(task.type)));
+    return isStopped(task) && !wasStoppedWith(task.error, this.#codeOf(task.type));
   }
 
   /** Says why the task must not run; undefined if it may. */
@@ -117,11 +117,7 @@ function checksumOf(definition: ObjectDefinition | undefined): number {
   return crc32([version, initial, migrate, alarm, ...Object.values(commands), ...ofEffects].join("\n"));
 }
 
-function markOf(code: number): string {
-  return `(code ${hex32(code)})`;
-}
-
 function stopReason(task: Task, { hasHung, code }: CrashRecord): string {
   const what = hasHung ? "did not return and ended a host" : "was running when two host processes ended";
-  return `${methodOf(task)} ${what}: correct it, or use object retry or object drop ${markOf(code)}`;
+  return `${methodOf(task)} ${what}: correct it, or use object retry or object drop ${PHRASES.stoppedWith(code)}`;
 }
