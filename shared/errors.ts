@@ -126,11 +126,11 @@ export const ERROR_CODES = {
   ),
   DL_ERR_COMMAND_FAILED: rejected(
     "the call failed and changed nothing",
-    "correct the object's module; drumline object errors and the host's log have the stack under the id in the message",
+    "correct the object's module; if the message ends with an id, drumline object errors and the host's log have the stack under it",
   ),
   DL_ERR_NOT_AUTHORIZED: rejected(
     "the object does not allow this caller",
-    "use a certificate or a token whose name the object's authorize accepts",
+    "call under a name that the object's authorize accepts; an internal command accepts no caller",
   ),
   DL_ERR_NOT_LOGGED_IN: rejected("the web server does not know the user of this page", "log in, then connect again"),
   DL_ERR_CALL_EXPIRED: rejected(

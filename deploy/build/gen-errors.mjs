@@ -24,7 +24,8 @@ Every failure that a caller, an operator or a peer can meet has one code. This t
 
 The library throws \`OpError\` with \`code\`, \`outcome\`, \`retryable\`, \`message\` and \`hint\` (the column "try").
 The \`drumline\` command prints \`drumline: <code>: <message>\` and \`try: <hint>\`. gRPC answers carry code and
-outcome in a trailer.
+outcome in a trailer. Tell errors apart by \`code\` and \`outcome\`: messages may be reworded, and other properties are
+internal.
 
 | code | outcome | retry | what happened | try |
 |---|---|---|---|---|

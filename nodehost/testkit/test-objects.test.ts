@@ -16,3 +16,10 @@ test("an alarm that is always due makes the call reject instead of blocking the 
   await poller.stop();
   assert.deepEqual(objects.keys(Poller), []);
 });
+
+test("a time that is not a number is refused, and leaves the clock as it was", async () => {
+  const objects = new TestObjects([], 1_000);
+  for (const ms of [undefined, "1s"])
+    await assert.rejects(objects.advance(ms as never), { code: "DL_ERR_INVALID_ARGUMENT" });
+  assert.equal(objects.now, 1_000);
+});

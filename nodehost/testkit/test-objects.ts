@@ -8,7 +8,7 @@ import { type DataRoute, finders, follower } from "../../shared/client/objects/d
 import { namesOf } from "../../shared/client/objects/idempotency-key.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
 import { exportShard, type ImportTarget, importRecords } from "../../shared/client/objects/transfer.js";
-import { invalid } from "../../shared/codec/arguments.js";
+import { invalid, mismatch } from "../../shared/codec/arguments.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -91,6 +91,7 @@ export class TestObjects {
 
   /** `nowMs` is the first time that commands see, in milliseconds since 1970. */
   constructor(definitions: readonly ObjectDefinition[], nowMs = Date.UTC(2030, 0, 1)) {
+    if (!Array.isArray(definitions)) throw invalid("TestObjects needs an array, as in new TestObjects([Account])");
     const byName = new Map(definitions.map((definition) => [definition.name, definition]));
     const random = {
       next: () => 0,
@@ -120,6 +121,7 @@ export class TestObjects {
   /** Lets time pass. Each alarm, timer, retry and timeout that becomes due runs at its own time. */
   async advance(ms: number): Promise<void> {
     const endMs = this.#nowMs + Math.ceil(ms);
+    if (Number.isNaN(endMs)) throw invalid(mismatch("the time of advance", ms, "a number of milliseconds"));
     this.#resume();
     await this.#settled();
     do {
@@ -206,8 +208,8 @@ export class TestObjects {
   }
 
   /** Keys of all existing objects of a type, sorted. */
-  keys({ name }: ObjectDefinition): readonly string[] {
-    return this.#machine.keys(name, undefined, Number.MAX_SAFE_INTEGER);
+  keys(definition: ObjectDefinition): readonly string[] {
+    return this.#machine.keys(definition.name, undefined, Number.MAX_SAFE_INTEGER);
   }
 
   /** Yields objects by their values in an index, as a client's `find` does for `options.caller`. */
@@ -218,10 +220,11 @@ export class TestObjects {
   >(
     definition: Definition,
     index: Name,
-    { caller, ...options }: FindOptions<Query> & { readonly caller?: string | undefined } = {},
+    options: FindOptions<Query> & { readonly caller?: string | undefined } = {},
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
+    const { caller, ...others } = options;
     await this.#started;
-    const hits = findIn(finders(this.#route(caller), [SHARD]), { type: definition.name, index }, options);
+    const hits = findIn(finders(this.#route(caller), [SHARD]), { type: definition.name, index }, others);
     yield* hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }
 
@@ -230,10 +233,11 @@ export class TestObjects {
     definition: Definition,
     key: string,
     collection: Name,
-    { caller, ...options }: FollowOptions & { readonly caller?: string | undefined } = {},
+    options: FollowOptions & { readonly caller?: string | undefined } = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
+    const { caller, ...others } = options;
     const transport = follower(this.#route(caller), async () => SHARD);
-    const rows = followIn(transport, { type: definition.name, key, collection }, positionOf(options));
+    const rows = followIn(transport, { type: definition.name, key, collection }, positionOf(others));
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 

@@ -170,11 +170,17 @@ export function defineObject<
 }
 
 function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<object>): object {
+  if (typeof definition !== "object" || definition === null) {
+    throw invalid('defineObject needs a name and a definition, as in defineObject("account", { initial, commands })');
+  }
   const { initial, commands, queries = {}, args = {}, version = 1 } = definition;
   if (typeof name !== "string" || !NAME.test(name)) {
     const expected = 'a letter and then up to 63 letters, digits, "_", "-" or "."';
     throw invalid(`the name of an object type is ${JSON.stringify(name)}, expected ${expected}`);
   }
+  const unknown = Object.keys(definition).find((part) => !PARTS.includes(part));
+  if (unknown !== undefined)
+    throw invalid(`${name}: "${unknown}" is not a part of a definition, expected ${PARTS.join(", ")}`);
   if (typeof initial !== "function")
     throw invalid(`${name}: "initial" must be a function that returns the first state`);
   checkInitial(initial(), `${name}: the initial state`);
@@ -190,13 +196,10 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
 }
 
 function checkHooks(name: string, definition: Hooks<object>): void {
-  const unknown = Object.keys(definition).find((part) => !PARTS.includes(part));
-  if (unknown !== undefined)
-    throw invalid(`${name}: "${unknown}" is not a part of a definition, expected ${PARTS.join(", ")}`);
   for (const hook of HOOKS) if (definition[hook] !== undefined) checkFunction(`${name}.${hook}`, definition[hook]);
   const { version = 1, migrate } = definition;
   if (!Number.isSafeInteger(version) || version < 1)
-    throw invalid(`${name}: "version" is ${version}, expected a whole number from 1`);
+    throw invalid(`${name}: "version" is ${shown(version)}, expected a whole number from 1`);
   if (migrate !== undefined && version === 1)
     throw invalid(`${name}: "migrate" would never run: set "version" to 2 or more`);
 }
@@ -315,7 +318,8 @@ function checkFunction(what: string, run: unknown): void {
 /** Throws DL_ERR_INVALID_ARGUMENT. */
 export function checkKey(key: unknown): asserts key is string {
   if (typeof key === "string" && key.length <= KEY_CHARS_MAX && key.isWellFormed()) return;
-  throw invalid(`key is ${String(key).slice(0, 40)}, expected a string of up to ${KEY_CHARS_MAX} characters`);
+  const given = typeof key === "string" ? key : shown(key);
+  throw invalid(`key is ${given.slice(0, 40)}, expected a string of up to ${KEY_CHARS_MAX} characters`);
 }
 
 /** True for values made by `defineObject`, or of the same form by another copy of this package. */

@@ -214,7 +214,7 @@ export interface Hooks<State, Collections = unknown> {
   authorize?(caller: string | undefined, key: string, name: string): boolean;
 }
 
-/** A type of object, as `defineObject` takes and returns it. Only `initial` and `commands` must be given. */
+/** A type of object, as `defineObject` returns it. Its argument needs only `initial` and `commands`. */
 export interface ObjectDefinition<
   State extends object = object,
   Commands = Methods<never>,

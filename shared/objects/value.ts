@@ -371,11 +371,11 @@ export class ValueWriter {
     const path = this.#path.slice(1, this.#depth + 1);
     const owners = this.#owners.slice(0, this.#depth);
     const cycle = owners.findIndex((owner, depth) => owners.indexOf(owner) < depth);
-    const text =
-      cycle === -1
-        ? `${placeOf(key === undefined ? path : [...path, key])} ${reason}`
-        : `${placeOf(path.slice(0, cycle))} refers to a value that contains it, which is a cycle: store an id instead`;
-    return invalid(`${this.#what}${text}`);
+    const place = placeOf(cycle !== -1 ? path.slice(0, cycle) : key === undefined ? path : [...path, key]);
+    const text = cycle === -1 ? reason : "refers to a value that contains it, which is a cycle: store an id instead";
+    // A path reads as code after "state", but would look like a part of a method's name.
+    const gap = place === "" || this.#what.endsWith("state") ? "" : ": the value at ";
+    return invalid(`${this.#what}${gap}${place} ${text}`);
   }
 }
 

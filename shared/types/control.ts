@@ -416,7 +416,7 @@ export interface RegistryChange {
   readonly isCurrent: boolean;
   /** The registry is complete: whatever was not listed so far does not exist. */
   readonly isComplete: boolean;
-  /** All keyspaces whose shards are not all created yet, also if that has not changed. Absent if there are none. */
+  /** All keyspaces whose shards are not all created yet, even if that has not changed. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
   /** Time of the host that sent the change, in milliseconds since 1970; 0 or absent if unknown. */
   readonly timeMs?: number;

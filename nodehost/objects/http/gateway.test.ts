@@ -242,7 +242,7 @@ async function wrongRequests({ call, send }: Opened): Promise<void> {
     [/^400 .*must be a list of the arguments/, "alice/add", "5"],
     [/^400 .*not valid JSON/, "alice/add", "[5"],
     [/^400 .*reserved name/, "alice/add", '[{"__proto__":1}]'],
-    [/^405 .*POST over HTTP/, "alice/add?args=[5]"],
+    [/^405 .*over HTTP use POST/, "alice/add?args=[5]"],
     [/^405 .*expected a query to watch/, "alice/add", undefined, WATCH],
     [/^400 .*column 2, the number 1234567890123456789 would become/, "alice/add", "[1234567890123456789]"],
     [/^400 .*expected the arguments in the body/, "alice/add?args=[50]", "[1]"],

@@ -69,7 +69,7 @@ test("wrong use says what is wrong, and changes neither rows nor the state", asy
   ] as const) {
     await assert.rejects(room.use(method, ...args), failed(message));
   }
-  await assert.rejects(room.date(), failed(/row of things.append.at is a Date/));
+  await assert.rejects(room.date(), failed(/row of things\.append: the value at \.at is a Date/));
   await assert.rejects(room.spoil(), failed(/a query cannot change rows/));
   await assert.rejects(room.close(true), failed(/messages.append after remove\(\)/));
   await room.leak();

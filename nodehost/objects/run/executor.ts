@@ -121,7 +121,10 @@ export class Executor {
   command(call: ObjectCall, method: Method, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Promise<ObjectAnswer> {
     const { id, shardId } = call;
     if (id === undefined)
-      throw invalidBecause("isCommand", `${PHRASES.isCommand(method.what)}: it needs a call id, and POST over HTTP`);
+      throw invalidBecause(
+        "isCommand",
+        `${PHRASES.isCommand(method.what)}: over HTTP use POST, and over gRPC give it a call id`,
+      );
     checkId(id);
     const now = shardTime(this.#replica);
     checkNotTooFar(id, now);
