@@ -6,7 +6,7 @@ import { join } from "node:path";
 import { invalid } from "../../shared/codec/arguments.js";
 import type { Env, MetricFamily } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
-import { OpError } from "../../shared/errors.js";
+import { isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
 import { countOf } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -298,6 +298,15 @@ class HostObjects implements ObjectCalls {
       knowsTime: () => host.clock.isSettled,
       checkReadable: () => void host.staleRead(shardId, isThis),
       leader: () => host.getLeaderId(shardId),
+      wasRemoved(replicaId) {
+        try {
+          return host.getShardInfo(shardId, { skipStateHash: true }).membership?.removed.has(replicaId) === true;
+        } catch (error) {
+          // The host's own replica has stopped meanwhile.
+          if (isOpError(error)) return false;
+          throw error;
+        }
+      },
       propose: (entry, timeoutMs, settled) => host.propose(session, entry, { timeoutMs, isRemote }).onSettled(settled),
       readPoint: async (options) => void (await host.syncRead(shardId, isThis, { isRemote, ...options })),
       watch: (query, options) => host.watch(shardId, query, options),

@@ -307,6 +307,7 @@ export class TestObjects {
       knowsTime: () => true,
       checkReadable() {},
       leader: () => ({ leaderId: 1, term: 1 }),
+      wasRemoved: () => false,
       readPoint: async () => {},
       propose: (cmd, _, settled) => {
         this.#entries += 1;

@@ -132,6 +132,7 @@ export class ObjectShards {
       knowsTime: () => true,
       checkReadable() {},
       leader: () => ({ leaderId: 1, term: 1 }),
+      wasRemoved: () => false,
       readPoint: async () => {},
       propose: (cmd, _, settled) =>
         this.#env.timers.after(1, () => {

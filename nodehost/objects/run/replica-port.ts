@@ -40,6 +40,8 @@ export interface ReplicaPort {
   checkReadable(): void;
   /** Throws an OpError if the replica does not work. */
   leader(): { readonly leaderId: number; readonly term: number } | undefined;
+  /** True if this replica of the shard was removed from its members, and so never runs again. */
+  wasRemoved(replicaId: number): boolean;
   propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void): void;
   /** Resolves when the machine has everything that was acknowledged before the call. */
   readPoint(options: CallOptions): Promise<void>;

@@ -4,6 +4,7 @@ import { test } from "node:test";
 import { defineObject, type ObjectDefinition } from "../../../shared/objects/define.js";
 import { returnedBy } from "../../../shared/objects/handle.js";
 import { SimObjects, shardOf } from "../../../test/hosts/sim-objects.js";
+import { versionsEntry } from "../state/entry.js";
 
 const Old = defineObject("counter", {
   initial: () => ({ n: 0 }),
@@ -77,6 +78,25 @@ test("a last old host that closes hands over to the new version without a pause"
   for (const number of [0, 1]) await install(number, New);
   assert.equal(await call("count"), "old 1");
   await world.until(cluster.host(2).close());
+  cluster.crash(2);
+  const sinceMs = world.nowMs;
+  assert.equal(await call("count"), "new 2");
+  assert.ok(world.nowMs - sinceMs < 500, `after ${world.nowMs - sinceMs} ms`);
+  await cluster.close();
+});
+
+test("an old replica that was removed during the release does not delay the new version", async () => {
+  const { cluster, world, call, install } = await open();
+  const shardId = shardOf("a");
+  for (const number of [0, 1]) await install(number, New);
+  await install(2, Old);
+  const old = cluster.host(2);
+  assert.equal(await call("count"), "old 1");
+  await world.until(old.syncRequestAddNonVoting(shardId, 4, "gone:1", 0));
+  await world.until(old.syncPropose(old.getNoOPSession(shardId), versionsEntry(4, new Map([["counter", 1]]))));
+  await world.until(old.syncRequestDeleteReplica(shardId, 4, 0));
+  old.requestLeaderTransfer(shardId, 1);
+  await world.until(old.close());
   cluster.crash(2);
   const sinceMs = world.nowMs;
   assert.equal(await call("count"), "new 2");

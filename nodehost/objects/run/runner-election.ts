@@ -114,7 +114,8 @@ export class RunnerElection {
 
   #isLastOld(): boolean {
     const { announced, replicaId } = this.#replica.machine;
-    const others = [...announced.keys()].filter((id) => id !== replicaId);
+    // The announcement of a replica that was replaced during the release stays as long as an old replica leads.
+    const others = [...announced.keys()].filter((id) => id !== replicaId && !this.#replica.wasRemoved(id));
     return others.length > 0 && others.every((id) => this.#standsInFor.includes(id));
   }
 
@@ -168,7 +169,7 @@ export class RunnerElection {
       const index = machine.announced.get(replicaId)?.index ?? 0;
       const missed = before.get(index) ?? 0;
       this.#missed.set(index, missed + 1);
-      if (missed < MISSED_ROUNDS_MAX) continue;
+      if (missed < MISSED_ROUNDS_MAX && !this.#replica.wasRemoved(replicaId)) continue;
       await commit(this.#replica, versionsEntry(replicaId, new Map()));
       env.logger.info(
         { shardId, replicaId },
