@@ -70,7 +70,7 @@ export function checkOptions(options: NodeHostOptions): void {
   ];
   for (const { name, meant } of unknown) {
     if ((meant !== "raftAddress" && meant !== "dataDir") || options[meant] !== undefined) continue;
-    bad(name, fieldOf(options, name), `${meant}: there is not an option ${name}`);
+    bad(name, fieldOf(options, name), `${meant}: there is no option ${name}`);
   }
   checkAddress("raftAddress", options.raftAddress);
   for (const name of ["listenAddress", "apiAddress", "apiListenAddress"] as const) {
