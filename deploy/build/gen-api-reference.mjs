@@ -16,7 +16,7 @@ import { MarkdownPageEvent, MarkdownTheme, MarkdownThemeContext, ModuleRouter } 
 const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
 const { exports } = JSON.parse(readFileSync(join(root, "package.json"), "utf8"));
 
-/** What several entry points export is described on the page of the first. */
+/** An export of several entry points is described on the page of the first. */
 const PURPOSES = {
   "./objects": "Define replicated objects, and call them from Node.",
   "./server": "Run a whole deployment inside your own process.",
@@ -53,7 +53,7 @@ function hasExample({ comment, signatures = [], children = [] }) {
   return comment?.getTag("@example") !== undefined || [...signatures, ...children].some(hasExample);
 }
 
-/** What has an example is what an application calls first, and an application of objects begins with `defineObject`. */
+/** Exports with an example come first, because applications call them first. `defineObject` leads. */
 function byImportance(a, b) {
   const rankOf = (model) =>
     model.name === "defineObject" || model.kind === Kind.Constructor ? 2 : Number(hasExample(model));

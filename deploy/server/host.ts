@@ -10,7 +10,7 @@ import { type FullSettings, portOf, type SingleSettings, securityOf } from "./se
 /** The settings that mean the same for every host. */
 export type HostSettings = SingleSettings & Pick<FullSettings, "host" | "downAfter" | "rttMs">;
 
-/** What differs between a host in the process of its master and a host on a network. */
+/** The parts in which a host beside its master differs from a host on a network. */
 export interface HostParts {
   /** Its directory, addresses, apps and environment. */
   readonly options: NodeHostOptions;
