@@ -91,7 +91,10 @@ export class TestObjects {
 
   /** `nowMs` is the first time that commands see, in milliseconds since 1970. */
   constructor(definitions: readonly ObjectDefinition[], nowMs = Date.UTC(2030, 0, 1)) {
-    if (!Array.isArray(definitions)) throw invalid("TestObjects needs an array, as in new TestObjects([Account])");
+    // An iterator has `map` too, and works.
+    if (typeof definitions?.map !== "function") {
+      throw invalid("TestObjects needs an array, as in new TestObjects([Account])");
+    }
     const byName = new Map(definitions.map((definition) => [definition.name, definition]));
     const random = {
       next: () => 0,

@@ -60,7 +60,7 @@ export async function askDeployment(address: string, access: Access, signal: Abo
     const info = await link.call(NODE_HOST_SERVICE.getNodeHostInfo, { skipLogInfo: true }, limit);
     return info.clusterInfo.length === 0 ? 0 : info.deploymentId;
   } catch (error) {
-    // Whatever else it objects to, it says again to the call that follows.
+    // Other errors can be ignored here, because the next call to this host gets them again.
     if (isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_TIMEOUT")) throw error;
     return 0;
   } finally {
