@@ -12,6 +12,7 @@ let account = 0;
 
 async function driverOf(access: Access): Promise<Driver> {
   if (access.kind === "drumline") return (await import("./drumline-driver.js")).drumlineDriver(access);
+  if (access.kind === "floor") return (await import("./floor.js")).floorDriver(access.ports);
   return (await import("./peer-drivers.js")).PEER_DRIVERS[access.kind](access.ports);
 }
 

@@ -1,11 +1,11 @@
 /** Calls a deployment with the clients of its own build. */
 import assert from "node:assert/strict";
-import { Agent, request } from "node:http";
 import { createRequire } from "node:module";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import type { ObjectClient } from "../../../nodehost/objects.js";
 import { eventually } from "../../kit/wait.js";
+import { httpCall } from "./http-call.js";
 import { ACCOUNTS, type Access, type Call, type Driver, type Operation, sumOver } from "./plan.js";
 
 type Objects = typeof import("../../../nodehost/objects.js");
@@ -17,7 +17,7 @@ interface Account {
   balance(): Promise<number>;
 }
 
-export const SHARDS = 6;
+export const KV_SHARDS = 6;
 const KEYS = Array.from({ length: ACCOUNTS }, (_, account) => `a${account}`);
 
 /** The URL of an export of the package in the folder `home`, such as "drumline/objects". */
@@ -27,20 +27,14 @@ export function exportOf(home: string, name: string): string {
 
 export async function drumlineDriver({ home, hosts, http }: Access & { kind: "drumline" }): Promise<Driver> {
   const { connect }: Objects = await import(exportOf(home, "drumline/objects"));
-  const sums: (() => Promise<number>)[] = [];
-  const accountsIn = async (keyspace: string): Promise<(account: number) => Account> => {
-    const client: ObjectClient = await connect(hosts, { keyspace });
-    const handles = KEYS.map((key) => client.object("account", key) as unknown as Account);
-    const at = (account: number): Account => handles[account] ?? assert.fail();
-    sums.push(() => sumOver((account) => at(account).balance()));
-    return at;
-  };
-  const main = await accountsIn("main");
+  const client: ObjectClient = await connect(hosts, { keyspace: "main" });
+  // A handle for each call, as a route of an application makes it.
+  const at = (account: number): Account => client.object("account", KEYS[account] ?? "") as unknown as Account;
+  const sums = [() => sumOver((account) => at(account).balance())];
   const create = async (operation: Operation): Promise<Call> => {
-    if (operation === "read") return (account) => main(account).balance();
+    if (operation === "read") return (account) => at(account).balance();
     if (operation === "http") return httpCall(http);
     if (operation === "kv") return kvCall(home, hosts, sums);
-    const at = operation === "write" ? main : await accountsIn(operation);
     return (account) => at(account).deposit(1);
   };
   const calls = new Map<Operation, Call>();
@@ -54,24 +48,6 @@ export async function drumlineDriver({ home, hosts, http }: Access & { kind: "dr
   };
 }
 
-/** Hosts take turns, as behind a proxy, so two of three requests reach a host that does not lead their shard. */
-function httpCall(addresses: readonly string[]): Call {
-  const agent = new Agent({ keepAlive: true });
-  const hosts = addresses.map((address) => new URL(`http://${address}`));
-  const headers = { "content-type": "application/json" };
-  let turn = 0;
-  return (account) =>
-    new Promise((resolve, reject) => {
-      const { hostname, port } = hosts[turn++ % hosts.length] ?? assert.fail();
-      const path = `/main/account/${KEYS[account]}/deposit`;
-      request({ agent, hostname, port, path, headers, method: "POST" }, (response) => {
-        response.resume().on("end", () => (response.statusCode === 200 ? resolve(0) : reject(response.statusCode)));
-      })
-        .on("error", reject)
-        .end("[1]");
-    });
-}
-
 /** The length of a key's value is the balance. */
 async function kvCall(home: string, hosts: string[], sums: (() => Promise<number>)[]): Promise<Call> {
   const { ShardClient, ShardRegistry }: Clients = await import(exportOf(home, "drumline/client"));
@@ -79,9 +55,9 @@ async function kvCall(home: string, hosts: string[], sums: (() => Promise<number
   const registry = await ShardRegistry.open(hosts);
   const client = new ShardClient(registry);
   const known = () => [...registry.shards.values()].filter(({ app }) => app === "kv");
-  await eventually("the client knows the kv shards", () => known().length === SHARDS);
+  await eventually("the client knows the kv shards", () => known().length === KV_SHARDS);
   const shards = known().map(({ shardId }) => new KvClient(client, shardId));
-  const shardOf = (account: number) => shards[account % SHARDS] ?? assert.fail();
+  const shardOf = (account: number) => shards[account % KV_SHARDS] ?? assert.fail();
   sums.push(() => sumOver(async (account) => (await shardOf(account).get(KEYS[account] ?? ""))?.length ?? 0));
   return (account) => shardOf(account).append(KEYS[account] ?? "", "1");
 }

@@ -4,7 +4,7 @@ import { join } from "node:path";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../../deploy/cli/local/ports.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
-import { exportOf, SHARDS } from "./drumline-driver.js";
+import { exportOf, KV_SHARDS } from "./drumline-driver.js";
 import type { Operation } from "./plan.js";
 import type { Defer, Servers, System } from "./servers.js";
 
@@ -26,12 +26,12 @@ export const Account = defineObject("account", {
 });
 `;
 
-/** `home` is the folder of a package, or of a built checkout. */
-export function drumline(name: string, home: string): System {
-  return { name, start: (directory, defer) => start(home, directory, defer) };
+/** `home` is the folder of a package, or of a built checkout. Without `shards` the keyspace has the default number. */
+export function drumline(name: string, home: string, shards?: number): System {
+  return { name, start: (directory, defer) => start(home, shards, directory, defer) };
 }
 
-async function start(home: string, directory: string, defer: Defer): Promise<Servers> {
+async function start(home: string, shards: number | undefined, directory: string, defer: Defer): Promise<Servers> {
   const module = join(directory, "accounts.mjs");
   await writeFile(module, application(home));
   const httpPorts = await freePortTriples(3);
@@ -46,11 +46,9 @@ async function start(home: string, directory: string, defer: Defer): Promise<Ser
   await cluster.startMasters(1);
   await cluster.startHosts(3);
   const { control, hosts } = cluster;
-  const createKeyspace = async (keyspace: string, shards: number): Promise<void> => {
-    await eventually(`keyspace ${keyspace}`, () => control.createKeyspace(keyspace, { app: "accounts", shards }));
-    await control.waitForKeyspace(keyspace, PATIENT);
-  };
-  await createKeyspace("main", SHARDS);
+  const settings = { app: "accounts", ...(shards === undefined ? {} : { shards }) };
+  await eventually("the keyspace", () => control.createKeyspace("main", settings));
+  await control.waitForKeyspace("main", PATIENT);
   return {
     access: {
       kind: "drumline",
@@ -61,8 +59,8 @@ async function start(home: string, directory: string, defer: Defer): Promise<Ser
     pids: cluster.pids,
     // Further shards come only with their row, so that their heartbeats do not count in earlier ones.
     async offer(operation: Operation) {
-      if (operation.startsWith("shards-")) await createKeyspace(operation, Number(operation.slice("shards-".length)));
-      if (operation === "kv") await control.waitForShards(await control.createShards(SHARDS, { app: "kv" }), PATIENT);
+      if (operation === "kv")
+        await control.waitForShards(await control.createShards(KV_SHARDS, { app: "kv" }), PATIENT);
       return true;
     },
     // The masters spread the leaders, so every host leads some shards.

@@ -5,17 +5,18 @@
 import { tmpdir } from "node:os";
 import { resolve } from "node:path";
 import { command, positive, read } from "../../command.js";
-import { oldBuild } from "../../compat/old-build.js";
 import { commit, ROOT } from "../programs.js";
 import { machine } from "../report.js";
 import { drumline } from "./drumline-servers.js";
+import { FLOOR } from "./floor.js";
 import { PEERS } from "./peer-servers.js";
-import { ROWS, table } from "./report.js";
+import { ROWS, table, warmupLines } from "./report.js";
 import { runAccounts } from "./run.js";
 
 interface Flags {
   readonly rows: string[];
   readonly systems: string[];
+  readonly shards?: number[];
   readonly against?: string[];
   readonly repeat: number;
   readonly seconds: number;
@@ -23,10 +24,11 @@ interface Flags {
   readonly dir: string;
 }
 
-const SYSTEMS = [drumline("Drumline", ROOT), drumline("0.2", (await oldBuild("d0943532")).home), ...PEERS];
+const SYSTEMS = [drumline("Drumline", ROOT), ...PEERS, FLOOR];
 const NAMES = SYSTEMS.map(({ name }) => name.toLowerCase());
 const IDS = ROWS.map(({ id }) => id);
 const list = (text: string): string[] => (text === "none" ? [] : text.toLowerCase().split(","));
+const counts = (text: string): number[] => list(text).map((count) => positive(count));
 
 function mistake({ rows, systems }: Flags): string | undefined {
   const unknown = rows.find((id) => !IDS.includes(id)) ?? systems.find((name) => !NAMES.includes(name));
@@ -34,9 +36,10 @@ function mistake({ rows, systems }: Flags): string | undefined {
 }
 
 const flags = read<Flags>(
-  command("bench -- accounts", "Objects from a client process of its own, beside version 0.2 and the peers")
+  command("bench -- accounts", "Objects from a client process of its own, beside the peers and the floor")
     .option("--rows <ids>", "only these", list, IDS)
     .option("--systems <names>", "only these, or none", list, NAMES)
+    .option("--shards <counts>", "also Drumline with these numbers of shards", counts)
     .option("--against <dir...>", "also these built checkouts")
     .option("--repeat <n>", "rounds of each row", positive, 3)
     .option("--seconds <n>", "length of a round", positive, 3)
@@ -47,6 +50,7 @@ const flags = read<Flags>(
 const results = await runAccounts({
   systems: [
     ...SYSTEMS.filter(({ name }) => flags.systems.includes(name.toLowerCase())),
+    ...(flags.shards ?? []).map((shards) => drumline(`${shards} shards`, ROOT, shards)),
     ...(flags.against ?? []).map((home) => drumline(home, resolve(home))),
   ],
   rows: ROWS.filter(({ id }) => flags.rows.includes(id)),
@@ -60,4 +64,5 @@ console.log(`commit ${commit()}, ${JSON.stringify(machine())}`);
 console.log(`medians of ${flags.repeat} rounds of ${flags.seconds} s, each after ${flags.warmup} s of warm-up`);
 console.log("µs, writes and sleeps are for one call; cold is the first second of the warm-up");
 console.log(table(results));
+console.log(warmupLines(results).join("\n"));
 console.log("the sums were right after every row");

@@ -13,6 +13,7 @@ import { ROWS } from "./report.js";
 interface Flags {
   readonly against: string;
   readonly rows: string[];
+  readonly shards?: number;
   readonly repeat: number;
   readonly blocks: number;
   readonly warmup: number;
@@ -38,6 +39,7 @@ const flags = read<Flags>(
   command("bench -- paired", "This build against another one, with the error of each ratio")
     .requiredOption("--against <build>", "a built checkout, or the commit of a release from 0.2 on, such as ef507d80")
     .option("--rows <ids>", "these rows of the accounts", (text) => text.split(","), DEFAULT_IDS)
+    .option("--shards <n>", "of the keyspace; default: as keyspace create chooses", positive)
     .option("--repeat <n>", "times that both are started anew", positive, 2)
     .option("--blocks <n>", "blocks of 5 s for each row and start", positive, 12)
     .option("--warmup <seconds>", "load for each build before a row that does not count", positive, 10)
@@ -46,8 +48,8 @@ const flags = read<Flags>(
 );
 const { against } = flags;
 const results = await runPaired({
-  base: drumline(against, isRelease(against) ? (await oldBuild(against)).home : resolve(against)),
-  changed: drumline("this build", ROOT),
+  base: drumline(against, isRelease(against) ? (await oldBuild(against)).home : resolve(against), flags.shards),
+  changed: drumline("this build", ROOT, flags.shards),
   rows: STEADY_ROWS.filter(({ id }) => flags.rows.includes(id)),
   repetitions: flags.repeat,
   blocks: flags.blocks,

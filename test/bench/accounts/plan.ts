@@ -2,13 +2,13 @@
 
 export const ACCOUNTS = 1_000;
 
-/** `kv` appends a byte to the account's key, as a raw command. `shards-N` is a write to a keyspace of N shards. */
-export type Operation = "write" | "read" | "http" | "kv" | "shards-1" | "shards-16";
+/** `kv` appends a byte to the account's key, as a raw command. */
+export type Operation = "write" | "read" | "http" | "kv";
 
 /** How a client process reaches its servers. */
 export type Access =
   | { readonly kind: "drumline"; readonly home: string; readonly hosts: string[]; readonly http: string[] }
-  | { readonly kind: "valkey" | "postgres" | "etcd"; readonly ports: number[] };
+  | { readonly kind: "valkey" | "postgres" | "etcd" | "floor"; readonly ports: number[] };
 
 export type Request =
   | { readonly type: "load"; readonly operation: Operation; readonly callers: number; readonly forMs: number }

@@ -4,11 +4,13 @@ import type { Results, Row, WarmRound } from "./run.js";
 export const ROWS: readonly Row[] = [
   ...[256, 64, 1].map((callers): Row => ({ id: `writes-${callers}`, operation: "write", callers })),
   ...[256, 64, 1].map((callers): Row => ({ id: `reads-${callers}`, operation: "read", callers })),
-  ...(["http", "kv", "shards-1", "shards-16"] as const).map((id): Row => ({ id, operation: id, callers: 256 })),
+  ...(["http", "kv"] as const).map((id): Row => ({ id, operation: id, callers: 256 })),
   { id: "kill", operation: "write", callers: 64, kills: true },
 ];
 
-const COLUMNS: readonly (readonly [string, keyof WarmRound])[] = [
+type Figure = Exclude<keyof WarmRound, "warmup">;
+
+const COLUMNS: readonly (readonly [string, Figure])[] = [
   ["calls/s", "perSecond"],
   ["p50 ms", "p50Ms"],
   ["p99 ms", "p99Ms"],
@@ -23,7 +25,7 @@ const COLUMNS: readonly (readonly [string, keyof WarmRound])[] = [
 ];
 
 export const shown = (value: number): string => value.toLocaleString("en-US", { maximumSignificantDigits: 3 });
-const sorted = (rounds: readonly WarmRound[], key: keyof WarmRound): number[] =>
+const sorted = (rounds: readonly WarmRound[], key: Figure): number[] =>
   rounds.map((round) => round[key]).sort((a, b) => a - b);
 
 export function table(rows: Results): string {
@@ -39,6 +41,18 @@ export function table(rows: Results): string {
     }
   }
   return aligned(lines);
+}
+
+/** For each system, the seconds of load that its new servers needed for 0.8 of their speed in the first row. */
+export function warmupLines(rows: Results): string[] {
+  const [systems = new Map<string, WarmRound[]>()] = rows.values();
+  return [...systems].map(([name, rounds]) => {
+    const warm = sorted(rounds, "perSecond")[rounds.length >> 1] ?? 0;
+    const seconds = rounds[0]?.warmup ?? [];
+    const slow = seconds.findIndex((rate) => rate >= 0.8 * warm);
+    const after = slow === -1 ? `not within ${seconds.length} s` : `after ${slow} s`;
+    return `${name}, when new, has 0.8 of its speed ${after}: ${seconds.map(shown).join(" ")}`;
+  });
 }
 
 /** The first two columns hold names, the others numbers. */

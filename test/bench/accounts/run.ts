@@ -26,7 +26,7 @@ export interface RunOptions {
   readonly rows: readonly Row[];
   readonly rounds: number;
   readonly roundMs: number;
-  /** Load before each round that does not count. A system's first round gets twice as much. */
+  /** Load before each round that does not count. A system's first round gets three times as much. */
   readonly warmupMs: number;
   readonly under: string;
   readonly note: (text: string) => void;
@@ -47,12 +47,14 @@ export interface Round extends Load {
 export interface WarmRound extends Round {
   /** Calls a second at the beginning of the warm-up, when the system had been idle. */
   readonly coldPerSecond: number;
+  /** Calls a second in each second of the warm-up. */
+  readonly warmup: readonly number[];
 }
 
 /** The rounds by row and system. */
 export type Results = Map<string, Map<string, WarmRound[]>>;
 
-const COLD_MS = 1_000;
+const SECOND_MS = 1_000;
 
 /** The servers of one system, with their client process. */
 export class Running {
@@ -72,12 +74,13 @@ export class Running {
   }
 
   async warmRound(row: Row, { warmupMs, roundMs }: RunOptions): Promise<WarmRound> {
-    const calm = { ...row, kills: false };
-    const coldMs = Math.min(COLD_MS, warmupMs);
-    const cold = await this.#round(calm, coldMs);
-    await this.#round(calm, (this.#isNew ? 2 : 1) * warmupMs - coldMs);
+    const warmup: number[] = [];
+    for (let leftMs = (this.#isNew ? 3 : 1) * warmupMs; leftMs > 0; leftMs -= SECOND_MS) {
+      const { calls, tookMs } = await this.load(row, Math.min(leftMs, SECOND_MS));
+      warmup.push((1000 * calls) / tookMs);
+    }
     this.#isNew = false;
-    return { ...(await this.#round(row, roundMs)), coldPerSecond: cold.perSecond };
+    return { ...(await this.#round(row, roundMs)), coldPerSecond: warmup[0] ?? 0, warmup };
   }
 
   load({ operation, callers }: Row, forMs: number): Promise<Load> {
