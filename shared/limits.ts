@@ -144,6 +144,8 @@ export const LIMITS = {
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */
   objectCallsMax: 16_384,
+  /** Calls of objects in one packed block of a call stream. */
+  blockCallsMax: 256,
   /** Longest time for which a backup holds back the messages of a keyspace, and what each shard adds to it. */
   backupHoldMs: 30_000,
   backupHoldMsPerShard: 50,

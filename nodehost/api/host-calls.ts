@@ -5,7 +5,7 @@
 import type { BytesInput } from "../../shared/codec/input-bytes.js";
 import type { MetricFamily } from "../../shared/env/env.js";
 import { OpError } from "../../shared/errors.js";
-import type { ObjectCalls } from "../../shared/objects/port.js";
+import type { CallBatch, ObjectCalls } from "../../shared/objects/port.js";
 import type { ClusterInfo } from "../../shared/types/control.js";
 import type { HostId, Index, ReplicaId, ShardId, Target } from "../../shared/types/ids.js";
 import type { Membership } from "../../shared/types/membership.js";
@@ -76,6 +76,8 @@ import { cancellable, noLongerThan } from "./waiting.js";
 
 /** The objects of a host, as the host itself sees them. @internal */
 export interface AttachedObjects extends ObjectCalls {
+  /** Like `call` for each, but what they share is done once. Throws an OpError if it has begun none of them. */
+  callAll(batch: CallBatch): void;
   /** For the host's next report to the masters. */
   reports?(): readonly KeyspaceReport[];
   metrics?(): readonly MetricFamily[];

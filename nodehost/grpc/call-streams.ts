@@ -12,6 +12,7 @@ import type { TimeMs } from "../../shared/types/ids.js";
 import { type CallBytes, CallMemory } from "../../shared/wire/call-memory.js";
 import {
   type AnswerSent,
+  type BlockSent,
   bytesOf,
   type CallGot,
   type CallsReplySent,
@@ -19,6 +20,7 @@ import {
   weightOf,
 } from "../../shared/wire/calls.js";
 import { errorToWire } from "../../shared/wire/grpc-status.js";
+import type { BlockAnswers, BlockStream } from "./block-answers.js";
 import { CallTurns, SLICE_CALLS } from "./call-turns.js";
 import { CallWindow } from "./call-window.js";
 import type { ObjectService } from "./object-calls.js";
@@ -38,7 +40,7 @@ type Duplex = ServerDuplexStream<CallsRequestSent, CallsReplySent>;
 
 export interface CallStreamsOptions {
   readonly calls: Pick<RoutedCalls, "propose" | "proposeBatch" | "read">;
-  readonly objects?: Pick<ObjectService, "call" | "list" | "forward">;
+  readonly objects?: Pick<ObjectService, "call" | "callAll" | "list" | "forward">;
   readonly env: Env;
   /** Memory limits of the gRPC server. */
   readonly limits?: Pick<CallLimits, "of">;
@@ -108,6 +110,8 @@ interface Waiting {
   readonly answer: AnswerSent;
   readonly memory: CallBytes;
   readonly size: number;
+  /** Open calls that it ends. */
+  readonly calls: number;
   /** Bytes of `answer` that are sent already. */
   sent: number;
 }
@@ -120,7 +124,7 @@ interface Shared {
   readonly share: () => number;
 }
 
-class CallStream {
+class CallStream implements BlockStream {
   readonly #turns: CallTurns;
   readonly #duplex: Duplex;
   readonly #window: CallWindow;
@@ -130,6 +134,8 @@ class CallStream {
   #answers: Waiting[] = [];
   /** Answers whose data is sent in parts. */
   readonly #large: Waiting[] = [];
+  /** Blocks with answers that are not queued yet. */
+  #blocks: BlockAnswers[] = [];
   #open = 0;
   #lastId = 0;
   /**
@@ -160,7 +166,7 @@ class CallStream {
       this.#isFull = false;
       this.#schedule();
     });
-    this.#send([]);
+    this.#send([], this.#options.objects !== undefined);
   }
 
   /** Resolves when all open calls are answered. */
@@ -177,6 +183,7 @@ class CallStream {
   end(): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
+    this.#queueBlocks();
     for (const { memory } of [...this.#answers, ...this.#large]) memory.end();
     this.#answers = [];
     this.#large.length = 0;
@@ -198,8 +205,8 @@ class CallStream {
         if (weight >= SLICE_CALLS) return true;
         weight += weightOf(call);
         this.#lastId = Math.max(this.#lastId, call.id ?? 0);
-        this.#open += 1;
-        void this.#run(call, sinceMs);
+        if (call.objectBlock) this.#runBlock(call, call.objectBlock, sinceMs);
+        else void this.#run(call, sinceMs);
       }
       isDone = true;
       this.#duplex.resume();
@@ -211,48 +218,86 @@ class CallStream {
   /** Executes one call and queues its answer. Never rejects. */
   async #run(call: CallGot, sinceMs: TimeMs): Promise<void> {
     const memory = this.#memory.sibling();
-    const { calls, objects, env } = this.#options;
+    const { calls, objects } = this.#options;
     const { metadata } = this.#duplex;
     const limit = { bytes: memory, metadata };
     const id = call.id ?? 0;
     let answer: AnswerSent;
     try {
-      // Allows twice the window, because the client may not know yet that the window has shrunk.
-      if (this.#open > Math.max(1, 2 * this.#granted)) {
-        throw new OpError(
-          "DL_ERR_SYSTEM_BUSY",
-          `the client has ${this.#open} calls open and may have ${this.#granted}`,
-        );
-      }
-      memory.takeRequest(bytesOf(call));
+      this.#admit(1, bytesOf(call), memory);
       if (call.propose) answer = { id, propose: await calls.propose(call.propose, limit) };
       else if (call.read) answer = { id, read: await calls.read(call.read, limit) };
       else if (call.proposeBatch) answer = { id, proposeBatch: await calls.proposeBatch(call.proposeBatch, limit) };
       else if (objects && call.objectCall) answer = { id, objectCall: await objects.call(call.objectCall, limit) };
       else if (objects && call.objectList) answer = { id, objectList: await objects.list(call.objectList, limit) };
       else if (objects && call.forward) answer = { id, ...(await objects.forward(call.forward, limit)) };
-      else throw new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
+      else throw notImplemented();
       memory.takeAnswer(sizeOf(answer));
-      const doneMs = env.now();
-      this.#window.onAnswer(doneMs - sinceMs, doneMs, weightOf(call));
+      this.onAnswered(sinceMs, weightOf(call));
     } catch (error) {
-      const wire = errorToWire(error);
-      if (wire.code === "DL_ERR_INTERNAL") {
-        env.logger.error({ error: errorText(error) }, "a call failed with an internal error; please report this bug");
-      }
-      answer = { id, error: wire };
+      answer = { id, error: this.errorOf(error) };
     }
-    this.#queue(answer, memory);
+    this.queue(answer, memory, 1);
   }
 
-  #queue(answer: AnswerSent, memory: CallBytes): void {
+  /** Starts the calls of a block, or refuses all of them. */
+  #runBlock(call: CallGot, request: BlockSent, sinceMs: TimeMs): void {
+    const { objects } = this.#options;
+    const block = { stream: this, id: call.id ?? 0, sinceMs, memory: this.#memory.sibling() };
+    const count = weightOf(call);
+    try {
+      this.#admit(count, bytesOf(call), block.memory);
+      if (objects === undefined) throw notImplemented();
+      objects.callAll(request, block, this.#duplex.metadata);
+    } catch (error) {
+      this.queue({ id: block.id, error: this.errorOf(error) }, block.memory, count);
+    }
+  }
+
+  /** The calls count as open until their answers leave, even if this throws. */
+  #admit(calls: number, bytes: number, memory: CallBytes): void {
+    this.#open += calls;
+    // Allows twice the window, because the client may not know yet that the window has shrunk.
+    if (this.#open > Math.max(1, 2 * this.#granted)) {
+      throw new OpError("DL_ERR_SYSTEM_BUSY", `the client has ${this.#open} calls open and may have ${this.#granted}`);
+    }
+    memory.takeRequest(bytes);
+  }
+
+  onAnswered(sinceMs: TimeMs, calls: number): void {
+    const doneMs = this.#options.env.now();
+    this.#window.onAnswer(doneMs - sinceMs, doneMs, calls);
+  }
+
+  errorOf(error: unknown): ReturnType<typeof errorToWire> {
+    const wire = errorToWire(error);
+    if (wire.code !== "DL_ERR_INTERNAL") return wire;
+    const { logger } = this.#options.env;
+    logger.error({ error: errorText(error) }, "a call failed with an internal error; please report this bug");
+    return wire;
+  }
+
+  flushLater(block: BlockAnswers): void {
+    this.#blocks.push(block);
+    if (this.#isEnded) this.#queueBlocks();
+    else this.#schedule();
+  }
+
+  #queueBlocks(): void {
+    const blocks = this.#blocks;
+    if (blocks.length === 0) return;
+    this.#blocks = [];
+    for (const block of blocks) block.flush();
+  }
+
+  queue(answer: AnswerSent, memory: CallBytes, calls: number): void {
     if (this.#isEnded) {
       memory.end();
       return;
     }
     const size = sizeOf(answer);
     memory.setAnswer(size);
-    const waiting = { answer, memory, size, sent: 0 };
+    const waiting = { answer, memory, size, calls, sent: 0 };
     if (size > PART_BYTES && answer.read) this.#large.push(waiting);
     else this.#answers.push(waiting);
     this.#schedule();
@@ -263,6 +308,7 @@ class CallStream {
     if (this.#isScheduled || this.#isFull || this.#isEnded) return;
     this.#isScheduled = true;
     this.#options.env.timers.soon(() => {
+      this.#queueBlocks();
       this.#isScheduled = false;
       this.#flush();
     });
@@ -272,13 +318,13 @@ class CallStream {
     while (!this.#isFull && !this.#isEnded && this.#answers.length + this.#large.length > 0) {
       const message: AnswerSent[] = [];
       let bytes = 0;
-      for (const { answer, memory, size } of this.#answers) {
+      for (const { answer, memory, size, calls } of this.#answers) {
         if (bytes > MESSAGE_BYTES) break;
         bytes += size;
         message.push(answer);
         memory.end();
+        this.#open -= calls;
       }
-      this.#open -= message.length;
       this.#answers = message.length === this.#answers.length ? [] : this.#answers.slice(message.length);
       if (bytes <= MESSAGE_BYTES) this.#addPart(message);
       this.#send(message);
@@ -303,10 +349,10 @@ class CallStream {
     memory.end();
   }
 
-  #send(answers: AnswerSent[]): void {
+  #send(answers: AnswerSent[], takesBlocks = false): void {
     const windowCalls = this.#share();
     this.#granted = 2 * this.#open > windowCalls ? Math.max(this.#granted, windowCalls) : windowCalls;
-    const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES };
+    const reply = { answers, windowCalls, windowBytes: WINDOW_BYTES, takesBlocks };
     this.#isFull = !this.#duplex.write(this.#isLeaving ? { goingAway: true, lastId: this.#lastId, ...reply } : reply);
   }
 
@@ -317,7 +363,12 @@ class CallStream {
 
 const NOTHING = new Uint8Array(0);
 
-function sizeOf({ read, propose, proposeBatch, objectCall, objectList }: AnswerSent): number {
+function notImplemented(): OpError {
+  return new OpError("DL_ERR_NOT_IMPLEMENTED", "a call of a later version", { outcome: "rejected" });
+}
+
+function sizeOf({ read, propose, proposeBatch, objectCall, objectBlock, objectList }: AnswerSent): number {
+  if (objectBlock) return objectBlock.answers?.length ?? 0;
   if (proposeBatch) return (proposeBatch.results ?? []).reduce((sum, { data }) => sum + (data?.length ?? 0), 0);
   if (objectList) return (objectList.keys ?? []).reduce((sum, key) => sum + key.length, 0);
   return read?.data?.length ?? propose?.data?.length ?? objectCall?.value?.length ?? 0;

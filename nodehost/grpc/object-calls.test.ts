@@ -1,11 +1,13 @@
 /** Tests how calls of objects reach a host, and when a client repeats them, with a fake in the place of the objects. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HostClient, ShardClient } from "../../shared/client/index.js";
 import { OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { ObjectAnswer, ObjectCall, ObjectCalls, ObjectListing } from "../../shared/objects/port.js";
+import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../shared/objects/port.js";
 import { TestCa } from "../../test/kit/certificates.js";
+import { oneByOne } from "../../test/kit/fake-objects.js";
 import { Hosts } from "../../test/kit/hosts.js";
 import { HANG_MS } from "../../test/kit/wait.js";
 
@@ -18,15 +20,15 @@ const CALL: ObjectCall = { shardId: 4, type: "account", key: "größe", name: "d
 function fake(
   call: (call: ObjectCall) => ObjectAnswer | Promise<ObjectAnswer>,
   listings: ObjectListing[] = [],
-): ObjectCalls {
-  return {
+): ReturnType<typeof oneByOne> {
+  return oneByOne({
     call: async (given) => call(given),
     watch: () => assert.fail("not watched"),
     list: async (listing) => {
       listings.push(listing);
       return ["a", "b"];
     },
-  };
+  });
 }
 
 test("a call arrives as it was sent, and so do answer, refusal and error", async (t) => {

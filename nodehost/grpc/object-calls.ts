@@ -9,22 +9,24 @@ import type { Metadata } from "@grpc/grpc-js";
 import { CALLER_KEY, demandRole } from "../../shared/access/index.js";
 import { invalid } from "../../shared/codec/arguments.js";
 import { OpError } from "../../shared/errors.js";
+import { unpackCalls } from "../../shared/objects/call-block.js";
 import { OPERATIONS, type OperationSpec, operationSpec } from "../../shared/objects/operations.js";
 import {
   HOLDS_OBJECTS,
   isOperationCall,
   type ObjectCall,
   type ObjectCallOptions,
-  type ObjectCalls,
   type ObjectWatchOptions,
   typeForBrowser,
 } from "../../shared/objects/port.js";
 import { encodeValue } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { CallBytes } from "../../shared/wire/call-memory.js";
+import type { BlockSent } from "../../shared/wire/calls.js";
 import type { AnswerSent, ForwardSent } from "../../shared/wire/index.js";
-import type { HostCalls } from "../api/host-calls.js";
+import type { AttachedObjects, HostCalls } from "../api/host-calls.js";
 import type { RegistryFeed } from "../api/registry-feed.js";
+import { type ArrivedBlock, BlockAnswers } from "./block-answers.js";
 import { FOR_CALLER, FORWARDED, type Forwarder } from "./forwarder.js";
 
 type Sent<T> = { readonly [K in keyof T]?: T[K] | null };
@@ -73,7 +75,6 @@ export class ObjectService {
   }
 
   async call(request: ObjectCallOnWire, limit: ObjectLimit) {
-    const { registry } = this.#options;
     const { metadata } = limit;
     const shardId = request.shardId ?? 0;
     const { type, key, name, args, callId } = request;
@@ -109,14 +110,36 @@ export class ObjectService {
     const admitted =
       typeForBrowser(call.type) !== undefined ? ofBrowser({ ...call, caller: request.caller ?? "" }, metadata) : call;
     const { value, refusal, index } = await this.#objects().call(admitted, optionsOf(request, limit));
-    const leader = registry.leaderOf(shardId);
-    return {
-      value,
-      refusal: refusal ?? "",
-      index,
-      leaderReplicaId: leader?.replicaId ?? 0,
-      leaderTerm: leader?.term ?? 0,
+    const { leaderReplicaId, leaderTerm } = this.#leaderOf(shardId);
+    return { value, refusal: refusal ?? "", index, leaderReplicaId, leaderTerm };
+  }
+
+  /**
+   * Starts the calls of a block, or throws. They need no further role: here an empty type, or one with `BROWSER_MARK`, is
+   * only a type that no module has.
+   */
+  callAll(request: BlockSent, block: ArrivedBlock, metadata: Metadata): void {
+    const shardId = request.shardId ?? 0;
+    const header = {
+      shardId,
+      client: request.client ?? "",
+      confirmed: request.confirmed ?? 0,
+      caller: this.#callerOf(metadata, request.caller || undefined),
+      needsSchema: request.needsSchema === true,
     };
+    const calls = unpackCalls(header, request.count ?? 0, request.calls?.length ? request.calls : NOTHING);
+    const content = {
+      shardId,
+      calls,
+      timeoutMs: request.timeoutMs || undefined,
+      leader: () => this.#leaderOf(shardId),
+    };
+    this.#objects().callAll(new BlockAnswers(block, content));
+  }
+
+  #leaderOf(shardId: number): { readonly leaderReplicaId: number; readonly leaderTerm: number } {
+    const leader = this.#options.registry.leaderOf(shardId);
+    return { leaderReplicaId: leader?.replicaId ?? 0, leaderTerm: leader?.term ?? 0 };
   }
 
   async list(request: ObjectListOnWire, callLimit: ObjectLimit) {
@@ -163,7 +186,7 @@ export class ObjectService {
     return caller === undefined ? named : decodeURIComponent(String(caller));
   }
 
-  #objects(): ObjectCalls {
+  #objects(): AttachedObjects {
     const { objects } = this.#options.host;
     if (objects === undefined) throw new OpError("DL_ERR_SHARD_NOT_READY", "this host serves no objects yet");
     return objects;

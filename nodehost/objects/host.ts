@@ -12,6 +12,7 @@ import { countOf } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { operateWith } from "../../shared/objects/operations.js";
 import type {
+  CallBatch,
   ObjectAnswer,
   ObjectCall,
   ObjectCalls,
@@ -198,6 +199,12 @@ class HostObjects implements ObjectCalls {
     } catch (error) {
       return this.#refuse(call.shardId, error);
     }
+  }
+
+  callAll(batch: CallBatch): void {
+    this.#replica(batch.shardId).callAll(batch, (position, error) => {
+      this.#refuseUnknown(batch.shardId, error).catch((explained: unknown) => batch.fail(position, explained));
+    });
   }
 
   async list(listing: ObjectListing, options: CallOptions = {}): Promise<readonly string[]> {

@@ -3,6 +3,7 @@
  * as its state machine, and connects that to the scheduler and the courier.
  */
 
+import { defined } from "../../shared/assert.js";
 import { invalid } from "../../shared/codec/arguments.js";
 import { PHRASES } from "../../shared/codec/older-peers.js";
 import { type ErrorCode, invalidBecause, OpError } from "../../shared/errors.js";
@@ -13,6 +14,7 @@ import type { Followed } from "../../shared/objects/follow.js";
 import type { Delay } from "../../shared/objects/operations.js";
 import { OPERATIONS } from "../../shared/objects/operations.js";
 import type {
+  CallBatch,
   ObjectAnswer,
   ObjectCall,
   ObjectCallOptions,
@@ -54,6 +56,23 @@ import { ShardClock } from "./tasks/shard-clock.js";
 const NO_ARGUMENTS = encodeValue([], "arguments");
 
 type Call = Omit<ObjectCall, "shardId">;
+
+/** The calls of a batch that may run, by their positions. */
+interface Admitted {
+  readonly batch: CallBatch;
+  readonly options: CallOptions;
+  readonly methods: (Method | undefined)[];
+  readonly commands: number[];
+  readonly queries: number[];
+}
+
+function at<T>(list: readonly (T | undefined)[], position: number): T {
+  return defined(list[position], "an admitted call");
+}
+
+function failAll(batch: CallBatch, positions: readonly number[], error: unknown): void {
+  for (const position of positions) batch.fail(position, error);
+}
 
 /** The web server has checked its own copy of the definition, which may be newer than this host's. */
 function demandAuthorize({ name, authorize }: ObjectDefinition): void {
@@ -162,6 +181,71 @@ export class ObjectReplica {
   /** Throws or rejects with an OpError. */
   call(call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> {
     return isOperationCall(call) ? runOperation(this.#operated, call, options) : this.#callObject(call, options, false);
+  }
+
+  /**
+   * Like `call` for each, without a promise for each. The commands share one check of the runner, and the queries one
+   * read point. `onUnknown` must end the calls of methods that this module lacks.
+   */
+  callAll(batch: CallBatch, onUnknown: (position: number, error: UnknownMethod) => void): void {
+    const { calls, timeoutMs } = batch;
+    const options = timeoutMs === undefined ? {} : { timeoutMs };
+    const { objects } = this.#replica.machine.data.tables;
+    const admitted: Admitted = { batch, options, methods: [], commands: [], queries: [] };
+    for (const call of calls) {
+      const position = admitted.methods.push(undefined) - 1;
+      try {
+        const method = this.#admit(call);
+        const cold = objects.prefetch(call.type, call.key);
+        admitted.methods[position] = method;
+        if (cold === undefined) (method.kind === "query" ? admitted.queries : admitted.commands).push(position);
+        else this.#runWhenWarm(cold, admitted, position);
+      } catch (error) {
+        if (error instanceof UnknownMethod) onUnknown(position, error);
+        else batch.fail(position, error);
+      }
+    }
+    this.#runAll(admitted);
+  }
+
+  #runWhenWarm(cold: Promise<void>, admitted: Admitted, position: number): void {
+    const isQuery = admitted.methods[position]?.kind === "query";
+    cold.then(
+      () => this.#runAll({ ...admitted, commands: isQuery ? [] : [position], queries: isQuery ? [position] : [] }),
+      (error: unknown) => admitted.batch.fail(position, error),
+    );
+  }
+
+  #runAll(admitted: Admitted): void {
+    const { batch, options, commands, queries } = admitted;
+    if (queries.length > 0) this.#queryAll(admitted).catch((error: unknown) => failAll(batch, queries, error));
+    if (commands.length === 0) return;
+    const refuse = (error: unknown): void => failAll(batch, commands, error);
+    try {
+      if (this.#election.check()) this.#commandAll(admitted);
+      else this.#election.catchUp(options).then(() => this.#commandAll(admitted), refuse);
+    } catch (error) {
+      refuse(error);
+    }
+  }
+
+  #commandAll({ batch, options, methods, commands }: Admitted): void {
+    const arrival = this.#executor.arrival(batch, options);
+    for (const position of commands) {
+      try {
+        this.#executor.add(at(batch.calls, position), at(methods, position), arrival, position);
+      } catch (error) {
+        batch.fail(position, error);
+      }
+    }
+  }
+
+  async #queryAll({ batch, options, methods, queries }: Admitted): Promise<void> {
+    const arrivedMs = this.#replica.env.now();
+    await this.#replica.readPoint(options);
+    await batch.lookUp(queries, (position) =>
+      this.#readNow((machine) => this.#query(machine, at(batch.calls, position), at(methods, position), arrivedMs)),
+    );
   }
 
   #callObject(call: ObjectCall, options: CallOptions, isInside: boolean): Promise<ObjectAnswer> {
@@ -347,14 +431,15 @@ export class ObjectReplica {
 
   async #read<T>(options: ObjectCallOptions, read: (machine: ShardMachine) => T): Promise<T> {
     await this.#replica.readPoint(options);
-    const find = (): T => {
-      this.#replica.checkReadable();
-      const answer = read(this.#replica.machine);
-      // The application may have caught the error of a damaged row.
-      this.#replica.machine.checkSound();
-      return answer;
-    };
-    return options.lookUp === undefined ? find() : options.lookUp(find);
+    return options.lookUp === undefined ? this.#readNow(read) : options.lookUp(() => this.#readNow(read));
+  }
+
+  #readNow<T>(read: (machine: ShardMachine) => T): T {
+    this.#replica.checkReadable();
+    const answer = read(this.#replica.machine);
+    // The application may have caught the error of a damaged row.
+    this.#replica.machine.checkSound();
+    return answer;
   }
 
   #query(machine: ShardMachine, call: Call, method: Method, arrivedMs: number): ObjectAnswer {

@@ -1,4 +1,5 @@
 /** A client that cannot reach the hosts of a shard. The tests wait for real silences, so they run side by side. */
+
 import assert from "node:assert/strict";
 import { after, describe, it, type TestContext } from "node:test";
 import { Metadata } from "@grpc/grpc-js";
@@ -7,6 +8,7 @@ import { KvClient } from "../../nodehost/kv.js";
 import { collection, defineObject } from "../../nodehost/objects.js";
 import { TestCa } from "../../test/kit/certificates.js";
 import { CutHosts, OBJECT_SHARD } from "../../test/kit/cut-hosts.js";
+import { oneByOne } from "../../test/kit/fake-objects.js";
 import { kvPut, SHARD } from "../../test/kit/hosts.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
 import { Access, type ClientAccess } from "../access/index.js";
@@ -58,7 +60,9 @@ function hangAtCalls({ hosts, fronts }: CutHosts): Set<number> {
     };
     hosts
       .host(i)
-      .attachObjects({ call, list: () => assert.fail("not listed"), watch: () => assert.fail("not watched") });
+      .attachObjects(
+        oneByOne({ call, list: () => assert.fail("not listed"), watch: () => assert.fail("not watched") }),
+      );
   }
   return asked;
 }
@@ -156,7 +160,9 @@ describe("a client that is cut off", { concurrency: true }, () => {
     const call = async ({ name }: ObjectCall) => (name === "never" ? await new Promise<never>(() => {}) : done);
     const shards = closing(t, new ShardClient(await world.registry()));
     for (const [i, { address }] of world.fronts.entries()) {
-      world.hosts.host(i).attachObjects({ call, list: async () => [], watch: () => assert.fail("not watched") });
+      world.hosts
+        .host(i)
+        .attachObjects(oneByOne({ call, list: async () => [], watch: () => assert.fail("not watched") }));
       // This call keeps the stream open, so that later ones are sent at once.
       shards
         .host(address)

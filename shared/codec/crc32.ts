@@ -4,6 +4,9 @@
  */
 export type Crc32 = (bytes: Uint8Array, seed?: number) => number;
 
+/** Up to this length the table is faster than a call of native code. */
+export const SHORT_CRC_BYTES = 64;
+
 const table: Uint32Array = makeTable();
 
 function makeTable(): Uint32Array {
@@ -27,11 +30,22 @@ export function crc32(bytes: Uint8Array, seed = 0): number {
 
 /** As `crc32` of the text's bytes, without encoding it. Undefined unless the text is ASCII. */
 export function crc32OfAscii(text: string): number | undefined {
+  return crc32OfWords([text]);
+}
+
+const SPACE = 0x20;
+
+/** As `crc32OfAscii` of the words with a space between them, without joining them. */
+export function crc32OfWords(words: readonly string[]): number | undefined {
   let c = -1;
-  for (let i = 0; i < text.length; i++) {
-    const byte = text.charCodeAt(i);
-    if (byte > 127) return undefined;
-    c = (c >>> 8) ^ (table[(c ^ byte) & 0xff] as number);
+  for (let at = 0; at < words.length; at++) {
+    const word = words[at] as string;
+    if (at > 0) c = (c >>> 8) ^ (table[(c ^ SPACE) & 0xff] as number);
+    for (let i = 0; i < word.length; i++) {
+      const byte = word.charCodeAt(i);
+      if (byte > 127) return undefined;
+      c = (c >>> 8) ^ (table[(c ^ byte) & 0xff] as number);
+    }
   }
   return ~c >>> 0;
 }

@@ -23,18 +23,36 @@ export function handleOf<Definition extends ObjectDefinition>(
   transport: HandleTransport,
 ): ObjectHandle<Definition> {
   checkKey(key);
-  const callOf = (name: string, args: readonly unknown[]): Message => {
-    return { type, key, name, args: encodeValue(args, `the arguments of ${type}.${name}`) };
-  };
   // The compiler checks names and arguments with `Definition`.
-  return new Proxy(Object.freeze({}), {
-    get(_, name) {
-      if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
-      if (name === "watch")
-        return (query: unknown, ...args: unknown[]) => watchOf(callOf(String(query), args), transport);
-      return async (...args: unknown[]) => returnedBy(await transport.call(callOf(name, args)));
-    },
-  }) as ObjectHandle<Definition>;
+  return new Proxy(TARGET, new Methods(type, key, transport)) as ObjectHandle<Definition>;
+}
+
+/** The target of all handles. */
+const TARGET = Object.freeze({});
+
+/** A class, because applications make a handle for nearly every call. */
+class Methods implements ProxyHandler<object> {
+  readonly #type: string;
+  readonly #key: string;
+  readonly #transport: HandleTransport;
+
+  constructor(type: string, key: string, transport: HandleTransport) {
+    this.#type = type;
+    this.#key = key;
+    this.#transport = transport;
+  }
+
+  get(_: object, name: string | symbol): unknown {
+    if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
+    if (name !== "watch")
+      return async (...args: unknown[]) => returnedBy(await this.#transport.call(this.#callOf(name, args)));
+    return (query: unknown, ...args: unknown[]) => watchOf(this.#callOf(String(query), args), this.#transport);
+  }
+
+  #callOf(name: string, args: readonly unknown[]): Message {
+    const type = this.#type;
+    return { type, key: this.#key, name, args: encodeValue(args, `the arguments of ${type}.${name}`) };
+  }
 }
 
 /** Returns what the method returned, or throws its `Refusal`. */

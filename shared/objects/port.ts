@@ -64,6 +64,21 @@ export interface ObjectAnswer {
   readonly index: Index;
 }
 
+/** Gets the end of each of several calls, exactly once. Its methods neither throw nor make further calls. @internal */
+export interface Recipient {
+  answer(position: number, answer: ObjectAnswer): void;
+  fail(position: number, error: unknown): void;
+}
+
+/** Calls of objects of one shard that have arrived together. None is an operation. @internal */
+export interface CallBatch extends Recipient {
+  readonly shardId: ShardId;
+  readonly calls: readonly ObjectCall[];
+  readonly timeoutMs: number | undefined;
+  /** Ends each of these queries with what `find` returns or throws, when there is memory for that. Never rejects. */
+  lookUp(positions: readonly number[], find: (position: number) => ObjectAnswer): Promise<void>;
+}
+
 /** Asks for the keys of a shard's objects of one type, in the order in which JavaScript sorts strings. */
 export interface ObjectListing {
   readonly shardId: ShardId;

@@ -15,6 +15,7 @@ import { invalid } from "../codec/arguments.js";
 import { MalformedError } from "../codec/bytes.js";
 import type { OpError } from "../errors.js";
 import { isBytes } from "../kinds.js";
+import { NONE } from "../lazy-list.js";
 import { shardSupports } from "../types/features.js";
 import { isDictionary, isMap, isPlain, isSet, lossOf, type Plain, placeOf, type Tree } from "./value-kinds.js";
 
@@ -44,8 +45,10 @@ const Tag = {
 /** Maximum nesting of a value. It also stops the encoding of a cyclic value. */
 export const DEPTH_MAX = 100;
 /** Up to these lengths a loop is faster than a call into the runtime. */
-const SHORT_TEXT = 24;
+const SHORT_TEXT = 40;
 const SHORT_READ = 8;
+const SHORT_COPY = 32;
+const FIRST_BYTES = 256;
 
 /** Far above all limits of objects. It ends the encoding of a huge sparse array, or of parts that repeat each other. */
 const VALUE_BYTES_MAX = 64 * 1024 * 1024;
@@ -81,8 +84,17 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE);
 }
 
+/** Most values are small, and cost less than a new writer with its buffer. */
+let idleWriter: ValueWriter | undefined;
+
 export function encodeWith(value: unknown, what: string, encoding: Encoding): Uint8Array {
-  return new ValueWriter(VALUE_BYTES_MAX).begin(what, encoding).value(value).finish();
+  // A getter of the value may encode another one meanwhile.
+  const writer = idleWriter ?? new ValueWriter(VALUE_BYTES_MAX);
+  idleWriter = undefined;
+  writer.begin(what, encoding).value(value);
+  if (writer.hasGrown) return writer.finish();
+  idleWriter = writer;
+  return writer.take();
 }
 
 /**
@@ -109,7 +121,7 @@ export function readTree(reader: ValueReader): Tree {
 }
 
 export class ValueWriter {
-  #bytes = Buffer.allocUnsafe(256);
+  #bytes: Buffer;
   #length = 0;
   #depth = 0;
   #what = "";
@@ -120,7 +132,8 @@ export class ValueWriter {
   readonly #owners: object[] = [];
 
   /** Writing throws DL_ERR_INVALID_ARGUMENT instead of growing beyond `bytesMax`. */
-  constructor(bytesMax = Number.POSITIVE_INFINITY) {
+  constructor(bytesMax = Number.POSITIVE_INFINITY, firstBytes = FIRST_BYTES) {
+    this.#bytes = Buffer.allocUnsafe(firstBytes);
     this.#bytesMax = bytesMax;
   }
 
@@ -142,6 +155,11 @@ export class ValueWriter {
     return this.#length;
   }
 
+  /** True if its buffer is larger than that of a new writer. */
+  get hasGrown(): boolean {
+    return this.#bytes.length > FIRST_BYTES;
+  }
+
   /** Removes everything after the first `length` bytes. */
   cut(length: number): void {
     this.#length = length;
@@ -159,8 +177,11 @@ export class ValueWriter {
 
   /** A copy of everything written, so that the writer can begin again. */
   take(): Uint8Array {
-    const bytes = Buffer.allocUnsafe(this.#length);
-    this.#bytes.copy(bytes, 0, 0, this.#length);
+    const length = this.#length;
+    const written = this.#bytes;
+    const bytes = Buffer.allocUnsafe(length);
+    if (length > SHORT_COPY) written.copy(bytes, 0, 0, length);
+    else for (let i = 0; i < length; i++) bytes[i] = written[i] as number;
     return bytes;
   }
 
@@ -193,8 +214,10 @@ export class ValueWriter {
   }
 
   #room(extra: number): void {
-    const need = this.#length + extra;
-    if (need <= this.#bytes.length) return;
+    if (this.#length + extra > this.#bytes.length) this.#grow(this.#length + extra);
+  }
+
+  #grow(need: number): void {
     if (need > this.#bytesMax) throw this.#refusal(`makes the value larger than ${this.#bytesMax} bytes`);
     const next = Buffer.allocUnsafe(Math.max(need, this.#bytes.length * 2));
     this.#bytes.copy(next, 0, 0, this.#length);
@@ -210,20 +233,29 @@ export class ValueWriter {
   /** A safe unsigned integer, seven bits per byte, the lowest first. */
   varint(value: number): this {
     this.#room(8);
+    const bytes = this.#bytes;
+    let at = this.#length;
     let rest = value;
-    while (rest > 0x7f) {
-      this.#bytes[this.#length++] = (rest % 0x80) | 0x80;
-      rest = Math.floor(rest / 0x80);
-    }
-    this.#bytes[this.#length++] = rest;
+    // `&` takes the lowest bits of any safe integer, and costs far less than the remainder of a floating-point division.
+    for (; rest > 0x7f; rest = Math.floor(rest / 0x80)) bytes[at++] = (rest & 0x7f) | 0x80;
+    bytes[at] = rest;
+    this.#length = at + 1;
     return this;
   }
 
   blob(value: Uint8Array): this {
     this.varint(value.length).#room(value.length);
-    this.#bytes.set(value, this.#length);
-    this.#length += value.length;
+    this.#put(value);
     return this;
+  }
+
+  #put(value: Uint8Array): void {
+    const { length } = value;
+    const bytes = this.#bytes;
+    const at = this.#length;
+    if (length > SHORT_COPY) bytes.set(value, at);
+    else for (let i = 0; i < length; i++) bytes[at + i] = value[i] as number;
+    this.#length = at + length;
   }
 
   /** The total length, then the pieces. */
@@ -231,10 +263,7 @@ export class ValueWriter {
     let length = 0;
     for (const piece of pieces) length += piece.length;
     this.varint(length).#room(length);
-    for (const piece of pieces) {
-      this.#bytes.set(piece, this.#length);
-      this.#length += piece.length;
-    }
+    for (const piece of pieces) this.#put(piece);
     return this;
   }
 
@@ -248,14 +277,15 @@ export class ValueWriter {
   }
 
   #ascii(value: string): boolean {
-    this.#room(SHORT_TEXT + 1);
+    this.#room(value.length + 1);
+    const bytes = this.#bytes;
     const at = this.#length;
     for (let i = 0; i < value.length; i++) {
       const code = value.charCodeAt(i);
       if (code > 0x7f) return false;
-      this.#bytes[at + 1 + i] = code;
+      bytes[at + 1 + i] = code;
     }
-    this.#bytes[at] = value.length;
+    bytes[at] = value.length;
     this.#length = at + 1 + value.length;
     return true;
   }
@@ -413,10 +443,14 @@ export class ValueReader {
   }
 
   varint(): number {
-    let byte = this.u8();
-    if (byte < 0x80) return byte;
-    let value = byte & 0x7f;
+    const byte = this.u8();
+    return byte < 0x80 ? byte : this.#longVarint(byte & 0x7f);
+  }
+
+  #longVarint(lowest: number): number {
+    let value = lowest;
     let scale = 0x80;
+    let byte: number;
     do {
       byte = this.u8();
       value += (byte & 0x7f) * scale;
@@ -427,7 +461,7 @@ export class ValueReader {
   }
 
   /** Number of items, each of which has at least one byte. */
-  #count(): number {
+  count(): number {
     const count = this.varint();
     if (count > this.#bytes.length - this.#at) throw new MalformedError(`${count} items in a value that ends before`);
     return count;
@@ -436,8 +470,15 @@ export class ValueReader {
   /** A count, then this number of items. */
   items<T>(read: (reader: this) => T): T[] {
     const list: T[] = [];
-    for (let left = this.#count(); left > 0; left--) list.push(read(this));
+    for (let left = this.count(); left > 0; left--) list.push(read(this));
     return list;
+  }
+
+  /** Like `items`, for a list that is never changed. Most are empty, and then take no memory. */
+  list<T>(read: (reader: this) => T): readonly T[] {
+    if (this.#bytes[this.#at] !== 0) return this.items(read);
+    this.#at += 1;
+    return NONE;
   }
 
   /** A view into the input. */
@@ -451,20 +492,38 @@ export class ValueReader {
   latin1(): string {
     const length = this.varint();
     const at = this.#take(length);
-    return length === 0 ? "" : this.#bytes.toString("latin1", at, at + length);
+    return this.#latin1(at, length);
+  }
+
+  #latin1(at: number, length: number): string {
+    const b = this.#bytes;
+    if (length === 0) return "";
+    if (length > SHORT_READ || at + SHORT_READ > b.length) return b.toString("latin1", at, at + length);
+    // Two strings for any length, where appending would make one for each character.
+    return eightCharacters(b, at).slice(0, length);
+  }
+
+  /** Reads a text only if it is this one. That makes no string. May miss a text that is long or not ASCII. */
+  skips(text: string): boolean {
+    const { length } = text;
+    const bytes = this.#bytes;
+    const at = this.#at;
+    if (length > 0x7f || at + length >= bytes.length || bytes[at] !== length) return false;
+    for (let i = 0; i < length; i++) {
+      const code = text.charCodeAt(i);
+      if (code > 0x7f || code !== bytes[at + 1 + i]) return false;
+    }
+    this.#at = at + 1 + length;
+    return true;
   }
 
   text(): string {
     const length = this.varint();
     const at = this.#take(length);
-    if (length > SHORT_READ) return this.#bytes.toString("utf8", at, at + length);
-    let text = "";
-    for (let i = at; i < at + length; i++) {
-      const code = this.#bytes[i] ?? 0;
-      if (code > 0x7f) return this.#bytes.toString("utf8", at, at + length);
-      text += String.fromCharCode(code);
-    }
-    return text;
+    const bytes = this.#bytes;
+    let isShortAscii = length <= SHORT_READ;
+    for (let i = 0; isShortAscii && i < length; i++) isShortAscii = (bytes[at + i] as number) <= 0x7f;
+    return isShortAscii ? this.#latin1(at, length) : bytes.toString("utf8", at, at + length);
   }
 
   value(): unknown {
@@ -527,7 +586,7 @@ export class ValueReader {
 
   #array(): unknown[] {
     const list: unknown[] = [];
-    for (let left = this.#count(); left > 0; left--) this.element(list);
+    for (let left = this.count(); left > 0; left--) this.element(list);
     return list;
   }
 
@@ -540,7 +599,7 @@ export class ValueReader {
   }
 
   #record(record: Plain): Plain {
-    for (let left = this.#count(); left > 0; left--) {
+    for (let left = this.count(); left > 0; left--) {
       const key = this.key();
       record[key] = this.value();
     }
@@ -557,4 +616,17 @@ export class ValueReader {
     const left = this.#bytes.length - this.#at;
     if (left > 0) throw new MalformedError(`${left} bytes after the end of a value`);
   }
+}
+
+function eightCharacters(b: Uint8Array, at: number): string {
+  return String.fromCharCode(
+    b[at] ?? 0,
+    b[at + 1] ?? 0,
+    b[at + 2] ?? 0,
+    b[at + 3] ?? 0,
+    b[at + 4] ?? 0,
+    b[at + 5] ?? 0,
+    b[at + 6] ?? 0,
+    b[at + 7] ?? 0,
+  );
 }

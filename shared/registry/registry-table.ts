@@ -24,12 +24,18 @@ export class RegistryTable {
   readonly #leaders = new Map<ShardId, KnownLeader>();
   readonly #watches = new Set<RegistryWatch>();
   #revision = 0;
+  #changes = 0;
   #creatingKeyspaces: readonly string[] = [];
   #isComplete = false;
   #isClosed = false;
 
   get revision(): number {
     return this.#revision;
+  }
+
+  /** Rises with each change of a host or shard. */
+  get changes(): number {
+    return this.#changes;
   }
 
   /** True if every existing host and shard has been received at least once. */
@@ -145,6 +151,7 @@ export class RegistryTable {
     for (const host of hosts) {
       if (isSame(this.#hosts.get(host.hostId), host)) continue;
       this.#hosts.set(host.hostId, host);
+      this.#changes += 1;
       for (const watch of this.#watches) watch.onHost(host.hostId);
     }
     for (const hostId of removedHostIds) this.#removeHost(hostId);
@@ -171,6 +178,7 @@ export class RegistryTable {
     const idOf = (hostId: HostId): HostId => this.#hosts.get(hostId)?.hostId ?? hostId;
     const placed = replicas.map((replica) => ({ ...replica, hostId: idOf(replica.hostId) }));
     this.#shards.set(shardId, { ...shard, replicas: placed });
+    this.#changes += 1;
     for (const watch of this.#watches) watch.onShard(shardId);
   }
 
@@ -188,12 +196,14 @@ export class RegistryTable {
 
   #removeHost(hostId: HostId): void {
     if (!this.#hosts.delete(hostId)) return;
+    this.#changes += 1;
     for (const watch of this.#watches) watch.onHost(hostId);
   }
 
   #removeShard(shardId: ShardId): void {
     this.#leaders.delete(shardId);
     if (!this.#shards.delete(shardId)) return;
+    this.#changes += 1;
     for (const watch of this.#watches) watch.onShard(shardId);
   }
 }

@@ -139,15 +139,29 @@ export class CallBytes {
   async lookUp<T>(find: () => T | Promise<T>, sizeOf: (answer: T) => number = lengthOf): Promise<T> {
     // Several lookups may wait here. The first one to continue may use up the new turn, too.
     while (this.#memory.nextTurn !== undefined) await this.#memory.nextTurn;
+    this.beginLookUp();
+    const found = find();
+    const answer = found instanceof Promise ? await found : found;
+    this.endLookUp(sizeOf(answer));
+    return answer;
+  }
+
+  /** The first of the steps of `lookUp`, for callers with many lookups. Wait until it is undefined. */
+  get nextTurn(): Promise<void> | undefined {
+    return this.#memory.nextTurn;
+  }
+
+  /** Throws like `lookUp` if the query must not run. */
+  beginLookUp(): void {
     if (this.#isEnded) throw new OpError("DL_ERR_CANCELED", "the caller gave up, or its deadline has passed");
     const connection = this.#connection;
     if (connection.bytes > LIMITS.connectionCallBytesMin) this.#memory.check(connection, connection.refused);
-    const found = find();
-    const answer = found instanceof Promise ? await found : found;
-    const bytes = sizeOf(answer);
+  }
+
+  /** Counts the answer that was found. Throws like `admit`. */
+  endLookUp(bytes: number): void {
     this.#memory.onLookup(bytes);
     this.admit(bytes);
-    return answer;
   }
 
   /** Counts the answer of a query. Throws DL_ERR_SYSTEM_BUSY if there is no room for it. */

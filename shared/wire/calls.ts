@@ -4,6 +4,7 @@
  */
 import type { Writer } from "protobufjs";
 import { drumline } from "#gen/drumline.js";
+import { LIMITS } from "../limits.js";
 import { type Decodable, decodeMessage } from "./safe-reader.js";
 
 const v1 = drumline.v1;
@@ -11,6 +12,7 @@ const v1 = drumline.v1;
 export type CallSent = drumline.v1.Call.$Properties;
 export type CallGot = drumline.v1.Call.$Properties;
 export type ForwardSent = drumline.v1.ForwardRequest.$Properties;
+export type BlockSent = drumline.v1.ObjectBlockRequest.$Properties;
 export type CallsRequestSent = drumline.v1.CallsRequest.$Properties;
 export type CallsReplySent = drumline.v1.CallsReply.$Properties;
 export type AnswerSent = drumline.v1.Answer.$Properties;
@@ -19,14 +21,23 @@ export type AnswerSent = drumline.v1.Answer.$Properties;
 export const DEPLOYMENT_KEY = "drumline-deployment";
 
 /** Bytes of the commands, the query or the arguments. */
-export function bytesOf({ propose, proposeBatch, read, objectCall, forward }: Omit<CallSent, "id">): number {
+export function bytesOf({
+  propose,
+  proposeBatch,
+  read,
+  objectCall,
+  objectBlock,
+  forward,
+}: Omit<CallSent, "id">): number {
+  if (objectBlock) return objectBlock.calls?.length ?? 0;
   if (forward) return forward.objectCall?.args?.length ?? 0;
   if (proposeBatch) return (proposeBatch.commands ?? []).reduce((sum, command) => sum + command.length, 0);
   return (propose?.command?.length ?? 0) + (read?.query?.length ?? 0) + (objectCall?.args?.length ?? 0);
 }
 
-/** Number of slots that a call occupies in the window of open calls: one, or one per command of a batch. */
-export function weightOf({ proposeBatch }: Omit<CallSent, "id">): number {
+/** Number of slots that a call occupies in the window of open calls: one, or one per command of a batch or block. */
+export function weightOf({ proposeBatch, objectBlock }: Omit<CallSent, "id">): number {
+  if (objectBlock) return Math.min(Math.max(1, objectBlock.count ?? 0), LIMITS.blockCallsMax);
   return Math.max(1, proposeBatch?.commands?.length ?? 1);
 }
 

@@ -177,7 +177,7 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-answer-before-commit",
     file: "nodehost/objects/run/executor.ts",
-    find: "    this.#proposed.add(groups);\n",
+    find: "    this.#proposed.push(groups);\n",
     replace: '    this.#applied(groups, { code: "completed", result: { value: 0 }, index: 0 });\n',
     invariant: "a command is answered before its outcome is committed",
     tests: ["nodehost/objects/admin/transfers.test.ts"],
@@ -185,9 +185,9 @@ export const EXACTLY_ONCE: readonly Mutant[] = [
   {
     id: "object-refusal-from-uncommitted",
     file: "nodehost/objects/run/executor.ts",
-    find: "calls.push(pending);",
+    find: "calls = pushed(calls, pending);",
     replace:
-      "calls.push(pending) && pending.answer.kind === AnswerKind.Refused && this.#answer(pending, machine.index);",
+      "(calls = pushed(calls, pending)) && pending.answer.kind === AnswerKind.Refused && this.#answer(pending, machine.index);",
     invariant: "a refusal leaves although the state that it rests on may be lost",
     tests: ["nodehost/objects/admin/transfers.test.ts"],
   },

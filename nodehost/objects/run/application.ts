@@ -7,6 +7,7 @@ import { MalformedError } from "../../../shared/codec/bytes.js";
 import type { Env } from "../../../shared/env/env.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
+import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { isRefusal, type ObjectDefinition, storedForm } from "../../../shared/objects/define.js";
 import { encodeIndexValue } from "../../../shared/objects/order.js";
@@ -21,7 +22,7 @@ import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
 import { collectionsOf } from "./collections.js";
-import { commandContext, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, within } from "./context.js";
+import { contextOf, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, within } from "./context.js";
 import { EffectHost, type EffectHostOptions } from "./effect-host.js";
 import { detailsOf, ERROR_CHARS_MAX, Failures, reasonOf, textOf } from "./failures.js";
 import {
@@ -33,9 +34,11 @@ import {
   type RunResult,
   type Subject,
 } from "./method.js";
+import type { RowDraft } from "./row-draft.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
+const EMPTY = {};
 const NO_COLLECTIONS = Object.freeze({});
 /** Looking for changes in the copies of a query costs as much as making them, so only every n-th query is checked. */
 const QUERIES_PER_CHECK = 100;
@@ -119,7 +122,7 @@ export class Application {
     subject: Subject,
     sendBlockReason?: Running["sendBlockReason"],
   ): RunResult {
-    const { key, caller } = invocation;
+    const { key } = invocation;
     const { what, kind } = method;
     const { indexes, collections } = method.definition;
     const result = answered(NO_ANSWER);
@@ -144,10 +147,9 @@ export class Application {
         atRemoval: undefined,
         hasEnded: false,
       };
-      const seen = { state: draft.state, collections: collectionsIn(running), key, now: subject.now, caller };
-      const context = kind === "query" ? seen : commandContext(seen, running);
+      const context = contextOf(running, rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows));
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
-      const writer = this.#writer.begin(`the answer of ${what}`, { exact: false, strict: false, draft });
+      const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft });
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
       result.answer = { kind: AnswerKind.Returned, code: "", value: within(bytesMax, writer.value(value)) };
       draft.close();
@@ -269,9 +271,8 @@ function indexedOf(definition: ObjectDefinition, state: Tree): Indexed {
   return { version, names, values };
 }
 
-function collectionsIn(running: Running): object {
-  const { method, subject, draft, rows, result } = running;
-  if (rows === undefined) return NO_COLLECTIONS;
+function collectionsIn(running: Running, rows: RowDraft): object {
+  const { method, subject, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
     if (!writes) return;
@@ -284,8 +285,8 @@ function collectionsIn(running: Running): object {
 
 /** The enumerable keys of `Object.prototype`. Usually there are none. */
 function inheritedKeys(): readonly string[] {
-  const keys: string[] = [];
-  for (const key in {}) keys.push(key);
+  let keys: readonly string[] = NONE;
+  for (const key in EMPTY) keys = pushed(keys, key);
   return keys;
 }
 
@@ -295,7 +296,7 @@ function inheritedKeys(): readonly string[] {
  */
 function restorePrototype(before: readonly string[]): string | undefined {
   let added: string | undefined;
-  for (const key in {}) {
+  for (const key in EMPTY) {
     if (before.includes(key)) continue;
     Reflect.deleteProperty(Object.prototype, key);
     added = `Object.prototype${placeOf([key])}`;

@@ -2,6 +2,7 @@
  * Collects consecutive commands and tasks of one object into one outcome. Each runs on the state that the one before it
  * left.
  */
+import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
@@ -35,6 +36,7 @@ import { RowDraft } from "./row-draft.js";
 /** Approximate size of a call in an entry, besides its answer. */
 const CALL_BYTES = 100;
 const RETRY_MAX_MS = 3_600_000;
+const NO_STATE: Tree = [];
 
 export class CommandBatch implements Subject {
   readonly machine: ShardMachine;
@@ -42,17 +44,17 @@ export class CommandBatch implements Subject {
   readonly stored: Stored | undefined;
   readonly #type: string;
   readonly #key: string;
-  readonly #calls: CallResult[] = [];
-  readonly #tasks: TaskResult[] = [];
-  #sent: Envelope[] = [];
+  #calls: readonly CallResult[] = NONE;
+  #tasks: readonly TaskResult[] = NONE;
+  #sent: readonly Envelope[] = NONE;
   #taskChanges: TaskChange[] | undefined;
   #startedBytes = 0;
-  readonly #changes: Uint8Array[] = [];
+  #changes: readonly Uint8Array[] = NONE;
   #stateChange: number = StateChange.None;
   #alarmMs: number | null | undefined;
   #version = 0;
   /** The state of the last run. */
-  #state: Tree = [];
+  #state: Tree = NO_STATE;
   #hasState = false;
   /** Changes that `#state` lacks. Most objects get one command per entry, and never need their next state here. */
   #unapplied: Uint8Array | undefined;
@@ -143,7 +145,7 @@ export class CommandBatch implements Subject {
       if (taskChanges !== undefined) this.#taskChanges = this.#taskChanges?.concat(taskChanges) ?? taskChanges;
       this.#startedBytes += result.startedBytes;
     }
-    if (sent !== undefined) this.#sent.push(...sent);
+    if (sent !== undefined) for (const message of sent) this.#sent = pushed(this.#sent, message);
     // The object may be made again in this outcome, and must not get the replies of the removed one.
     if (removed) this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one) : one));
     this.#bytes += sentBytes;
@@ -152,14 +154,14 @@ export class CommandBatch implements Subject {
 
   addCall(call: CallResult): void {
     const { answer } = call;
-    this.#calls.push(call);
+    this.#calls = pushed(this.#calls, call);
     this.#bytes += CALL_BYTES + answer.value.length + answer.code.length;
   }
 
   /** A task is done if it returned or refused. Otherwise it keeps `error`. */
   addTask({ id, failures }: Task, answer: Answer, error: string): void {
     const retryMs = retryAt(this.now, failures, RETRY_MAX_MS);
-    this.#tasks.push(hasFailed(answer) ? { id, retryMs, error } : { id, retryMs: 0, error: "" });
+    this.#tasks = pushed(this.#tasks, hasFailed(answer) ? { id, retryMs, error } : { id, retryMs: 0, error: "" });
     this.#bytes += CALL_BYTES + error.length;
   }
 
@@ -179,7 +181,7 @@ export class CommandBatch implements Subject {
       taskChanges: this.#taskChanges,
       stateChange,
       size: whole?.length ?? this.#size,
-      bytes: stateChange === StateChange.Changed ? this.#changes : whole === undefined ? [] : [whole],
+      bytes: stateChange === StateChange.Changed ? this.#changes : whole === undefined ? NONE : [whole],
     };
   }
 
@@ -224,7 +226,7 @@ export class CommandBatch implements Subject {
     this.#stateChange = isWhole ? StateChange.Whole : StateChange.Changed;
     this.#size = size;
     this.#unapplied = changes;
-    if (changes !== undefined) this.#changes.push(changes);
+    if (changes !== undefined) this.#changes = pushed(this.#changes, changes);
     this.#bytes += changes?.length ?? 0;
     return undefined;
   }

@@ -40,15 +40,22 @@ export interface Running {
   hasEnded: boolean;
 }
 
-/** `seen` has the parts that a query gets, too. */
-export function commandContext(seen: Record<string, unknown>, running: Running): { state: unknown } {
-  const { state, collections, key, now, caller } = seen;
+/** The first argument of the method. A query gets no functions. */
+export function contextOf(running: Running, collections: object): { state: unknown } {
+  const { method, invocation, subject, draft } = running;
+  if (method.kind !== "query") return commandContext(running, collections);
+  const context = { state: draft.state, collections, key: invocation.key, now: subject.now, caller: invocation.caller };
+  return context;
+}
+
+function commandContext(running: Running, collections: object): { state: unknown } {
+  const { invocation, subject, draft } = running;
   const context = {
-    state,
+    state: draft.state,
     collections,
-    key,
-    now,
-    caller,
+    key: invocation.key,
+    now: subject.now,
+    caller: invocation.caller,
     remove: () => remove(running),
     wakeAt: (timeMs: unknown) => wakeAt(running, timeMs),
     send: (...given: unknown[]) => send(running, messageOf(running, "send", given)),
@@ -58,12 +65,11 @@ export function commandContext(seen: Record<string, unknown>, running: Running):
     unschedule: (name: unknown) => cancel(running, "unschedule", timerName(name)),
     expireAt: (timeMs: unknown) => expireAt(running, timeMs),
   };
-  const { invocation } = running;
   return invocation.kind === TaskKind.Result ? Object.assign(context, { id: invocation.label }) : context;
 }
 
 function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
-  return draft.changes(writer, `after ${method.what}, state`, isExactAt(subject.machine.level));
+  return draft.changes(writer, method.ofState, isExactAt(subject.machine.level));
 }
 
 /** `state` is what the context holds at the end. Throws if the command has done something that would be lost. */

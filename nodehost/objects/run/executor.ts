@@ -9,10 +9,11 @@
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
+import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
-import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import type { CallId, ObjectAnswer, ObjectCall, Recipient } from "../../../shared/objects/port.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
@@ -50,7 +51,16 @@ interface Command {
   readonly id: CallId;
   readonly method: Method;
   readonly binding: Binding;
+}
+
+/** What the commands or tasks that have arrived together share. */
+export interface Arrival {
+  readonly recipient: Recipient;
+  readonly signal: AbortSignal | undefined;
+  /** The shard's time. The other two are of the monotonic clock. */
+  readonly timeMs: number;
   readonly arrivedMs: number;
+  readonly deadlineMs: number;
 }
 
 export interface ExecutorParts extends TaskParts {
@@ -61,9 +71,9 @@ export interface ExecutorParts extends TaskParts {
 /** A command or task that waits, or whose outcome is proposed. */
 interface Pending {
   readonly work: Command | Task;
-  readonly deadlineMs: number;
-  readonly resolve: (answer: ObjectAnswer) => void;
-  readonly reject: (error: OpError) => void;
+  readonly arrival: Arrival;
+  /** By which the recipient knows it. */
+  readonly position: number;
   /** False once it is settled: answered, failed, canceled or timed out. */
   open: boolean;
   /** Set while its outcome is proposed. */
@@ -77,7 +87,7 @@ interface Pending {
 interface Queue {
   readonly type: string;
   readonly key: string;
-  waiting: Pending[];
+  waiting: readonly Pending[];
   /** It has outcomes that are not applied yet, or is in `#ready`. */
   busy: boolean;
 }
@@ -99,11 +109,13 @@ export class Executor {
   /** Tasks of the present slice that found no room for their messages, or come after such a task. */
   #blocked = new Map<Task, Backpressure>();
   /** By type and key. Idle ones stay for a while: removing each at once costs more memory management than it saves. */
-  #queues = new Map<string, Queue>();
+  readonly #queues = new Map<string, Map<string, Queue>>();
+  #queueCount = 0;
   #queuesMax = IDLE_QUEUES;
   /** Queues whose commands run in the next turn. */
   #ready: Queue[] = [];
-  readonly #proposed = new Set<readonly Group[]>();
+  /** The entries under way. Not a Set, whose outgrown tables would keep their calls alive until a full collection. */
+  readonly #proposed: (readonly Group[])[] = [];
   #openCount = 0;
   #sweeping = false;
 
@@ -117,8 +129,22 @@ export class Executor {
     this.#counters = counters;
   }
 
-  /** Throws an OpError if the command is not accepted. */
-  command(call: ObjectCall, method: Method, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Promise<ObjectAnswer> {
+  /** Rejects with an OpError. */
+  command(call: ObjectCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
+    return new Promise((resolve, reject) => {
+      const recipient: Recipient = { answer: (_, answer) => resolve(answer), fail: (_, error) => reject(error) };
+      this.add(call, method, this.arrival(recipient, options), 0);
+    });
+  }
+
+  /** Reads the clocks once for all commands that `add` gets in this turn. */
+  arrival(recipient: Recipient, { timeoutMs = TIMEOUT_MS, signal }: CallOptions): Arrival {
+    const arrivedMs = this.#replica.env.now();
+    return { recipient, signal, timeMs: shardTime(this.#replica), arrivedMs, deadlineMs: arrivedMs + timeoutMs };
+  }
+
+  /** Throws an OpError if the command is not accepted. Otherwise the recipient gets its end. */
+  add(call: ObjectCall, method: Method, arrival: Arrival, position: number): void {
     const { id, shardId } = call;
     if (id === undefined)
       throw invalidBecause(
@@ -126,14 +152,12 @@ export class Executor {
         `${PHRASES.isCommand(method.what)}: over HTTP use POST, and over gRPC give it a call id`,
       );
     checkId(id);
-    const now = shardTime(this.#replica);
-    checkNotTooFar(id, now);
+    checkNotTooFar(id, arrival.timeMs);
     if (this.#openCount >= LIMITS.objectCallsMax) {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `too many calls of shard ${shardId} are in progress`);
     }
-    const arrivedMs = this.#replica.env.now();
-    const command = { call, id, method, binding: bindingOf(call, id, now), arrivedMs };
-    return this.#enqueue(this.#queueOf(call), command, arrivedMs + timeoutMs, signal);
+    const command = { call, id, method, binding: bindingOf(call, id, arrival.timeMs) };
+    this.#enqueue(this.#queueOf(call), command, arrival, position);
   }
 
   /**
@@ -142,10 +166,23 @@ export class Executor {
    */
   async runTasks(tasks: readonly Task[]): Promise<ReadonlyMap<Task, Backpressure>> {
     this.#blocked = new Map();
-    // All tasks share one deadline, so that a message cannot run after an earlier one has timed out.
-    const deadlineMs = this.#replica.env.now() + OWN_REQUEST.timeoutMs;
-    const results = await Promise.allSettled(tasks.map((task) => this.#enqueue(this.#queueOf(task), task, deadlineMs)));
-    for (const result of results) if (result.status === "rejected") throw result.reason;
+    const errors: unknown[] = [];
+    await new Promise<void>((resolve) => {
+      let left = tasks.length;
+      const answer = (): void => {
+        left -= 1;
+        if (left <= 0) resolve();
+      };
+      const fail = (_: number, error: unknown): void => {
+        errors.push(error);
+        answer();
+      };
+      // All tasks share one deadline, so that a message cannot run after an earlier one has timed out.
+      const arrival = this.arrival({ answer, fail }, OWN_REQUEST);
+      for (const task of tasks) this.#enqueue(this.#queueOf(task), task, arrival, 0);
+      if (tasks.length === 0) resolve();
+    });
+    if (errors.length > 0) throw errors[0];
     return this.#blocked;
   }
 
@@ -155,37 +192,33 @@ export class Executor {
   }
 
   #queueOf({ type, key }: Pick<Queue, "type" | "key">): Queue {
-    const name = `${type} ${key}`;
-    let queue = this.#queues.get(name);
-    if (queue === undefined) {
-      if (this.#queues.size >= this.#queuesMax) {
-        this.#queues = new Map([...this.#queues].filter(([, { busy }]) => busy));
-        this.#queuesMax = 2 * this.#queues.size + IDLE_QUEUES;
-      }
-      queue = { type, key, waiting: [], busy: false };
-      this.#queues.set(name, queue);
-    }
+    const known = this.#queues.get(type)?.get(key);
+    if (known !== undefined) return known;
+    if (this.#queueCount >= this.#queuesMax) this.#dropIdleQueues();
+    const queue = { type, key, waiting: NONE, busy: false };
+    this.#queues.set(type, (this.#queues.get(type) ?? new Map<string, Queue>()).set(key, queue));
+    this.#queueCount += 1;
     return queue;
   }
 
-  #enqueue(queue: Queue, work: Command | Task, deadlineMs: number, signal?: AbortSignal): Promise<ObjectAnswer> {
-    return new Promise((resolve, reject) => {
-      const pending = {
-        work,
-        deadlineMs,
-        resolve,
-        reject,
-        open: true,
-        answer: undefined,
-        runs: 0,
-        unlisten: undefined,
-      };
-      this.#openCount += 1;
-      queue.waiting.push(pending);
-      if (!queue.busy) this.#runSoon(queue);
-      if (signal !== undefined) this.#cancelWith(signal, pending);
-      this.#sweepLater();
-    });
+  #dropIdleQueues(): void {
+    this.#queueCount = 0;
+    for (const [type, queues] of this.#queues) {
+      const kept = new Map([...queues].filter(([, { busy }]) => busy));
+      if (kept.size === 0) this.#queues.delete(type);
+      else this.#queues.set(type, kept);
+      this.#queueCount += kept.size;
+    }
+    this.#queuesMax = 2 * this.#queueCount + IDLE_QUEUES;
+  }
+
+  #enqueue(queue: Queue, work: Command | Task, arrival: Arrival, position: number): void {
+    const pending = { work, arrival, position, open: true, answer: undefined, runs: 0, unlisten: undefined };
+    this.#openCount += 1;
+    queue.waiting = pushed(queue.waiting, pending);
+    if (!queue.busy) this.#runSoon(queue);
+    if (arrival.signal !== undefined) this.#cancelWith(arrival.signal, pending);
+    if (!this.#sweeping) this.#sweepLater();
   }
 
   #cancelWith(signal: AbortSignal, pending: Pending): void {
@@ -213,7 +246,7 @@ export class Executor {
       const refusal = isOpError(error) ? error : new OpError("DL_ERR_INTERNAL", undefined, { cause: error });
       for (const queue of ready) {
         queue.busy = false;
-        for (const pending of queue.waiting.splice(0)) this.#settle(pending, refusal);
+        this.#refuseWaiting(queue, refusal);
       }
       return;
     }
@@ -242,6 +275,11 @@ export class Executor {
     if (groups.length > 0) this.#propose(groups, now);
   }
 
+  #refuseWaiting(queue: Queue, error: OpError): void {
+    for (const pending of queue.waiting) this.#settle(pending, error);
+    queue.waiting = NONE;
+  }
+
   /** An outcome must not rest on a read of a damaged table, even if the command has caught the error. */
   #runUnlessDamaged(queue: Queue, now: number, endMs: number): Group | undefined {
     let group: Group | undefined;
@@ -251,7 +289,8 @@ export class Executor {
       return group;
     } catch (error) {
       if (!isOpError(error) || error.code !== "DL_ERR_LOGDB_CORRUPT") throw error;
-      for (const pending of [...(group?.calls ?? []), ...queue.waiting.splice(0)]) this.#settle(pending, error);
+      for (const pending of group?.calls ?? []) this.#settle(pending, error);
+      this.#refuseWaiting(queue, error);
       return undefined;
     }
   }
@@ -260,7 +299,7 @@ export class Executor {
   #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
     const { machine, env } = this.#replica;
     const batch = new CommandBatch(machine, queue, now);
-    const calls: Pending[] = [];
+    let calls: readonly Pending[] = NONE;
     let taken = 0;
     for (const pending of queue.waiting) {
       const { work } = pending;
@@ -275,10 +314,10 @@ export class Executor {
       }
       pending.runs += 1;
       pending.answer = "call" in work ? this.#runCommand(work, batch) : this.#runTask(work, batch);
-      if (pending.answer !== undefined) calls.push(pending);
+      if (pending.answer !== undefined) calls = pushed(calls, pending);
       else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#blocked.get(work));
     }
-    queue.waiting = queue.waiting.slice(taken);
+    queue.waiting = taken === queue.waiting.length ? NONE : queue.waiting.slice(taken);
     return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes: batch.bytes };
   }
 
@@ -308,7 +347,7 @@ export class Executor {
     const shortage = answers.shortage(call, id, shardSupports(level, "boundAnswers") ? binding : undefined);
     if (shortage === undefined) return undefined;
     // Stored answers expire only when an entry advances the shard's time, and all commands may be refused.
-    if (this.#proposed.size === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
+    if (this.#proposed.length === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
     return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage} (shard ${call.shardId})`);
   }
 
@@ -332,13 +371,13 @@ export class Executor {
   }
 
   #propose(groups: readonly Group[], timeMs: number): void {
-    this.#proposed.add(groups);
+    this.#proposed.push(groups);
     const outcomes = groups.map(({ outcome }) => outcome);
     const nowMs = this.#replica.env.now();
     let endMs = nowMs + OWN_REQUEST.timeoutMs;
-    for (const { calls } of groups) for (const { deadlineMs } of calls) endMs = Math.max(endMs, deadlineMs);
+    for (const { calls } of groups) for (const { arrival } of calls) endMs = Math.max(endMs, arrival.deadlineMs);
     this.#replica.propose(encodeEntry(timeMs, outcomes), endMs - nowMs, (result) => {
-      this.#proposed.delete(groups);
+      this.#proposed.splice(this.#proposed.indexOf(groups), 1);
       this.#applied(groups, result);
       for (const { queue } of groups) {
         if (queue.waiting.length === 0) queue.busy = false;
@@ -361,12 +400,10 @@ export class Executor {
     const { work, answer } = pending;
     if (answer === undefined) return;
     this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
-    if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, nowMs - work.arrivedMs);
-    else {
-      // Nobody can correct the arguments of a message, so wrong ones are a failure like any other.
-      const kind = hasFailed(answer) ? AnswerKind.Failed : answer.kind;
-      this.#counters.count(work, work.key, kind, nowMs - (pending.deadlineMs - OWN_REQUEST.timeoutMs));
-    }
+    const tookMs = nowMs - pending.arrival.arrivedMs;
+    if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, tookMs);
+    // Nobody can correct the arguments of a message, so wrong ones are a failure like any other.
+    else this.#counters.count(work, work.key, hasFailed(answer) ? AnswerKind.Failed : answer.kind, tookMs);
     if (answer.kind !== AnswerKind.Returned) this.#report(work, answer);
   }
 
@@ -391,7 +428,7 @@ export class Executor {
   #again(group: Group): void {
     const { calls, queue } = group;
     for (const pending of calls) pending.answer = undefined;
-    if (calls.every(({ runs }) => runs < RUNS_MAX)) queue.waiting.unshift(...calls);
+    if (calls.every(({ runs }) => runs < RUNS_MAX)) queue.waiting = [...calls, ...queue.waiting];
     else
       this.#fail(
         group,
@@ -410,8 +447,9 @@ export class Executor {
     pending.open = false;
     pending.unlisten?.();
     this.#openCount -= 1;
-    if (result instanceof OpError) pending.reject(result);
-    else pending.resolve(result);
+    const { recipient } = pending.arrival;
+    if (result instanceof OpError) recipient.fail(pending.position, result);
+    else recipient.answer(pending.position, result);
   }
 
   /** Ends a call before its answer. A command that has not been proposed never will be. */
@@ -428,12 +466,12 @@ export class Executor {
   }
 
   #sweepLater(): void {
-    if (this.#sweeping) return;
     this.#sweeping = true;
     this.#replica.env.timers.after(SWEEP_MS, () => {
       this.#sweeping = false;
       const nowMs = this.#replica.env.now();
-      for (const pending of this.#open()) if (pending.deadlineMs <= nowMs) this.#giveUp(pending, "DL_ERR_TIMEOUT");
+      for (const pending of this.#open())
+        if (pending.arrival.deadlineMs <= nowMs) this.#giveUp(pending, "DL_ERR_TIMEOUT");
       if (this.#openCount > 0) this.#sweepLater();
     });
   }

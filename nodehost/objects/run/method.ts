@@ -17,6 +17,9 @@ export interface Method {
   readonly name: string;
   /** Type and name, for messages. */
   readonly what: string;
+  /** Names of its answer and of the state that it leaves, for messages. Made once, because every run needs them. */
+  readonly ofAnswer: string;
+  readonly ofState: string;
   readonly run: (...args: never[]) => unknown;
   readonly kind: "command" | "query" | "alarm" | "result";
   /** Only the application's own messages, timers and effects may run it. */
@@ -78,7 +81,9 @@ export function methodsOf(definition: ObjectDefinition): Methods {
     if (run === undefined) return;
     const schemas = kind !== "result" && Object.hasOwn(args, name) ? args[name] : undefined;
     const isInternal = internal.includes(name);
-    const method = { definition, type, name, what: `${type}.${name || kind}`, run, kind, isInternal, schemas };
+    const what = `${type}.${name || kind}`;
+    const [ofAnswer, ofState] = [`the answer of ${what}`, `after ${what}, state`];
+    const method = { definition, type, name, what, ofAnswer, ofState, run, kind, isInternal, schemas };
     (kind === "result" ? results : named).set(name, method);
   };
   for (const [name, run] of Object.entries(commands)) add("command", name, run);

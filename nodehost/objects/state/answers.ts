@@ -6,8 +6,9 @@
  * by that caller. Answers of feature level 2 are unbound, and every caller finds them until they expire.
  */
 
-import { crc32 } from "node:zlib";
+import { crc32 as zlibCrc32 } from "node:zlib";
 import { invalid } from "../../../shared/codec/arguments.js";
+import { crc32, crc32OfWords, SHORT_CRC_BYTES } from "../../../shared/codec/crc32.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { tooLate } from "../../../shared/objects/deadline.js";
@@ -215,7 +216,9 @@ export function bindingOf(call: ObjectCall, id: CallId, nowMs: number): Binding 
 
 /** Tells calls apart that share an id by mistake. It need not resist an attacker, who could only mislead itself. */
 export function fingerprintOf({ type, key, name, args }: Pick<ObjectCall, "type" | "key" | "name" | "args">): number {
-  return crc32(args, crc32(`${type} ${name} ${key}`)) & FINGERPRINT_MASK;
+  // For short inputs, joining the texts and calling zlib would cost more than the checksum itself.
+  const ofNames = crc32OfWords([type, name, key]) ?? zlibCrc32(`${type} ${name} ${key}`);
+  return (args.length <= SHORT_CRC_BYTES ? crc32(args, ofNames) : zlibCrc32(args, ofNames)) & FINGERPRINT_MASK;
 }
 
 function sizeOf({ value }: AnsweredCall): number {

@@ -42,7 +42,7 @@ interface Copy {
 
 export class Draft implements PartOwner {
   /** All parts that the command has seen, but the root, by their originals and by their proxies. */
-  readonly #parts = new Map<unknown, Part>();
+  #parts: Map<unknown, Part> | undefined;
   /** By their originals. */
   #copies: Map<object, Copy> | undefined;
   /** Objects that the command made and put into the state. */
@@ -91,10 +91,11 @@ export class Draft implements PartOwner {
 
   shown(value: object, parent: Part, key: string): unknown {
     if (this.#fresh?.has(value) === true || value === this.#root.proxy) return value;
-    const known = this.#parts.get(value);
+    const known = this.#parts?.get(value);
     if (known !== undefined) return known.proxy;
     if (Array.isArray(value) || isPlain(value)) {
       const part = new Part(this, value, parent, key);
+      this.#parts ??= new Map();
       this.#parts.set(value, part).set(part.proxy, part);
       return part.proxy;
     }
@@ -109,14 +110,14 @@ export class Draft implements PartOwner {
   }
 
   put(value: unknown): void {
-    if (typeof value !== "object" || value === null || this.#parts.has(value)) return;
+    if (typeof value !== "object" || value === null || this.#parts?.has(value) === true) return;
     this.#fresh ??= new Set();
     this.#fresh.add(value);
   }
 
   /** An object as the command has left it. Its parts may be proxies or originals again. */
   contentOf(value: object): object {
-    const part = value === this.#root.proxy ? this.#root : this.#parts.get(value);
+    const part = value === this.#root.proxy ? this.#root : this.#parts?.get(value);
     return part?.content ?? this.#copies?.get(value)?.value ?? value;
   }
 
@@ -136,7 +137,7 @@ export class Draft implements PartOwner {
   /** True if both are the same part of the state, apart from changes within it. */
   #same(value: unknown, original: unknown): boolean {
     if (Object.is(value, original)) return true;
-    const part = typeof value === "object" ? this.#parts.get(value) : undefined;
+    const part = typeof value === "object" ? this.#parts?.get(value) : undefined;
     return part !== undefined && part.original === original;
   }
 
@@ -197,7 +198,7 @@ export class Draft implements PartOwner {
       if (Buffer.compare(writer.value(copy.value).since(valueStart), copy.before) === 0) writer.cut(start);
       return;
     }
-    const part = this.#parts.get(original);
+    const part = this.#parts?.get(original);
     if (part === undefined) return;
     writer.u8(Op.Into).varint(position);
     if (!this.#write(writer, part)) writer.cut(start);

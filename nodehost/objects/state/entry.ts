@@ -62,8 +62,9 @@ export const LEVEL_3: number = FEATURES.objectsOf03;
 /** Versions of objects, by type. */
 export type Versions = ReadonlyMap<string, number>;
 
-export function beginEntry(kind: number): ValueWriter {
-  return new ValueWriter().u8(VERSION).u8(kind);
+/** `bytes` is the expected size. */
+export function beginEntry(kind: number, bytes?: number): ValueWriter {
+  return new ValueWriter(Number.POSITIVE_INFINITY, bytes).u8(VERSION).u8(kind);
 }
 
 /** Throws MalformedError. */

@@ -176,7 +176,7 @@ export abstract class ShardMachine {
       const r = new ValueReader(cmd);
       const kind = readKind(r);
       if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
-      if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind));
+      if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind, this.#shared));
       if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
       if (kind === EntryKind.Envelopes) return this.#receive(r.varint(), r.items(readSentEnvelope));
       if (kind === EntryKind.Repair)
@@ -282,11 +282,10 @@ export abstract class ShardMachine {
   ): Stored {
     const state = readState(stateChange, before, reader, end);
     if (version !== before?.version) this.#noteWritten(type, version);
-    // Reuse the existing strings for type and key, to save memory.
-    const names = before ?? { type: this.#shared(type), key };
     return {
-      type: names.type,
-      key: names.key,
+      type,
+      // The table has this string already.
+      key: before?.key ?? key,
       state,
       revision: this.#index,
       version,

@@ -15,6 +15,7 @@
  */
 import { fieldsOfWrongArguments } from "../../../shared/codec/older-peers.js";
 import { OpError } from "../../../shared/errors.js";
+import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { writeMessage } from "../../../shared/objects/message.js";
 import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
@@ -26,6 +27,8 @@ import { readTaskResult, type TaskResult } from "./task-store.js";
 
 export const AnswerKind = { Returned: 0, Refused: 1, Failed: 2, WrongArguments: 3 } as const;
 export const StateChange = { None: 0, Changed: 1, Whole: 2, Removed: 3 } as const;
+
+const USUAL_OUTCOME_BYTES = 64;
 
 export interface Answer {
   readonly kind: number;
@@ -85,7 +88,8 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
   );
   const hasData = hasTaskChanges || outcomes.some(({ data }) => data !== undefined);
   const plainKind = isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes;
-  const w = beginEntry(hasTaskChanges ? EntryKind.TaskOutcomes : hasData ? EntryKind.DataOutcomes : plainKind);
+  const kind = hasTaskChanges ? EntryKind.TaskOutcomes : hasData ? EntryKind.DataOutcomes : plainKind;
+  const w = beginEntry(kind, (outcomes.length + 1) * USUAL_OUTCOME_BYTES);
   w.varint(timeMs).varint(outcomes.length);
   let last: CallResult | undefined;
   for (const outcome of outcomes) {
@@ -122,13 +126,18 @@ export class EntryReader {
   readonly #index: number;
   readonly #hasData: boolean;
   readonly #hasTaskChanges: boolean;
+  readonly #shared: (type: string) => string;
+  /** The last one that was read. Most outcomes have the same, and then need no new string. */
+  #type = "";
   #client = "";
   #caller: string | undefined;
   #isKeyed = false;
   readonly timeMs: number;
   readonly count: number;
 
-  constructor(r: ValueReader, index: number, kind: number) {
+  /** `shared` returns one copy of a type's name for all its objects. */
+  constructor(r: ValueReader, index: number, kind: number, shared: (type: string) => string) {
+    this.#shared = shared;
     this.#reader = r;
     this.#caller = kind === EntryKind.Outcomes ? undefined : "";
     this.#hasTaskChanges = kind === EntryKind.TaskOutcomes;
@@ -140,17 +149,18 @@ export class EntryReader {
 
   next(apply: ApplyOutcome): boolean {
     const r = this.#reader;
-    const type = r.text();
+    if (!r.skips(this.#type)) this.#type = this.#shared(r.text());
+    const type = this.#type;
     const key = r.text();
     const revision = r.varint();
     const version = r.varint();
-    const calls = r.items(this.#call);
-    const tasks = r.items(readTaskResult);
-    const sent = r.items(this.#hasTaskChanges ? readEnvelope : readPlainMessage);
+    const calls = this.#calls();
+    const tasks = r.list(readTaskResult);
+    const sent = r.list(this.#hasTaskChanges ? readEnvelope : readPlainMessage);
     const alarm = r.varint();
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
     const data = this.#hasData ? readData(r) : undefined;
-    const taskChanges = this.#hasTaskChanges ? r.items(readTaskChange) : undefined;
+    const taskChanges = this.#hasTaskChanges ? r.list(readTaskChange) : undefined;
     const stateChange = r.u8();
     const size = r.varint();
     const end = r.varint() + r.offset;
@@ -160,7 +170,13 @@ export class EntryReader {
     return applied;
   }
 
-  readonly #call = (r: ValueReader): AnsweredCall => {
+  #calls(): readonly AnsweredCall[] {
+    let calls: readonly AnsweredCall[] = NONE;
+    for (let left = this.#reader.count(); left > 0; left--) calls = pushed(calls, this.#call(this.#reader));
+    return calls;
+  }
+
+  #call(r: ValueReader): AnsweredCall {
     const client = r.text();
     const isBound = this.#caller !== undefined;
     if (client !== "") this.#client = client;
@@ -181,7 +197,7 @@ export class EntryReader {
       value: r.latin1(),
       index: this.#index,
     };
-  };
+  }
 }
 
 export type AppliedOutcome = Omit<Outcome, "calls" | "bytes"> & { readonly calls: readonly AnsweredCall[] };

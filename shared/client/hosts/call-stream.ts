@@ -1,36 +1,45 @@
 /**
- * The client's side of a call stream. Calls made in the same turn of the event loop leave in one message. CallQueue
- * limits how many calls the host has at a time.
+ * The client's side of a call stream. Calls made in the same turn of the event loop leave in one message, those of
+ * objects as one block for each shard. CallQueue limits how many calls the host has at a time.
  *
  * Invariants: a call that was not sent has no effect and ends `rejected`. A call that was sent and not answered ends
  * `unknown`, unless the host says that it did not accept it.
  */
 import { performance } from "node:perf_hooks";
 import type { ClientDuplexStream, Metadata, ServiceError } from "@grpc/grpc-js";
+import { MalformedError } from "../../codec/bytes.js";
 import { OpError } from "../../errors.js";
+import { unpackAnswers } from "../../objects/call-block.js";
+import type { ObjectCall } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
 import {
   type AnswerSent,
-  bytesOf,
   CALLS,
-  type CallSent,
   type CallsReplySent,
   type CallsRequestSent,
   errorFromWire,
   errorWithOutcome,
   opErrorOf,
-  weightOf,
 } from "../../wire/index.js";
-import { CallQueue, type QueuedCall } from "./call-queue.js";
+import { CallQueue } from "./call-queue.js";
 import type { Connection } from "./connection.js";
-
-/** Content of a call. The stream reduces its timeout by the time that it waits in the client. */
-export type Question = Omit<CallSent, "id">;
-
-export interface CallLimit {
-  readonly timeoutMs: number;
-  readonly signal?: AbortSignal;
-}
+import {
+  CallBlock,
+  type CallLimit,
+  isPacked,
+  leaderOf,
+  type ObjectReply,
+  objectReplyOf,
+  ownBytes,
+  type PackedCall,
+  type Question,
+  replyOf,
+  type Settler,
+  type SingleCall,
+  singleCall,
+  singleToWire,
+  Waiting,
+} from "./open-calls.js";
 
 /** The refusal of a call that would wait too long in this client. */
 export class BacklogError extends OpError {
@@ -61,58 +70,28 @@ const IDLE_MS = 1_000;
 /** Maximum size of the commands in one message. More of them go into the next message. */
 const MESSAGE_BYTES = 1024 * 1024;
 
-/**
- * A class, not a literal: when many calls wait, V8 would allocate all objects of that literal in the old generation,
- * also those of refused calls.
- */
-class Waiting implements QueuedCall {
-  readonly shardId: ShardId;
-  readonly question: Question;
-  readonly bytes: number;
-  weight: number;
-  readonly askedMs = performance.now();
-  readonly timeoutMs: number;
-  /** The client's own time limit, a little longer than the `timeoutMs` of the host. */
-  readonly limitMs: number;
-  readonly end: (result: AnswerSent | OpError) => void;
-  /** Removes the listener from the caller's signal. */
-  release: (() => void) | undefined;
-  isSent = false;
-  isSettled = false;
-  isAnswered = false;
-  ahead = 0;
-  /** Data of a large answer that arrives in parts. */
-  parts: Uint8Array[] | undefined;
-
-  constructor(shardId: ShardId, question: Question, limitMs: number, end: Waiting["end"]) {
-    this.shardId = shardId;
-    this.question = question;
-    this.bytes = bytesOf(question);
-    this.weight = weightOf(question);
-    this.timeoutMs = requestOf(question).timeoutMs ?? limitMs;
-    this.limitMs = limitMs;
-    this.end = end;
-  }
-}
-
+type Call = SingleCall | PackedCall;
 type Duplex = ClientDuplexStream<CallsRequestSent, CallsReplySent>;
 
 export class CallStream {
   readonly #duplex: Duplex;
   readonly #connection: Connection;
   readonly #release: () => void;
-  readonly #queue = new CallQueue<Waiting>(
+  readonly #queue = new CallQueue<Call>(
     (call) => this.#send(call),
     (call) => this.#refuse(call),
   );
   /** Calls that are sent and not answered, by id. */
-  #open = new Map<number, Waiting>();
+  #open = new Map<number, SingleCall | CallBlock>();
+  /** The newest block of each shard, which takes calls until it leaves. */
+  readonly #lastBlocks = new Map<ShardId, CallBlock>();
+  #takesBlocks = false;
   readonly #timer: NodeJS.Timeout;
-  #outgoing: Waiting[] = [];
+  #outgoing: (SingleCall | CallBlock)[] = [];
   #outgoingBytes = 0;
   #isScheduled = false;
   #lastId = 0;
-  #refused: Waiting[] = [];
+  #refused: Call[] = [];
   /** Time of the last reply. Until the first one the stream is not idle. */
   #usedMs = Number.POSITIVE_INFINITY;
   #isEnded = false;
@@ -143,7 +122,13 @@ export class CallStream {
         stream.#end(reason);
       };
       duplex.on("data", (reply: CallsReplySent) => {
-        stream.#take(reply);
+        try {
+          stream.#take(reply);
+        } catch (error) {
+          if (!(error instanceof MalformedError)) throw error;
+          end(new OpError("DL_ERR_MALFORMED", `answers of ${connection.address}: ${error.message}`));
+          duplex.cancel();
+        }
         resolve(stream);
       });
       duplex.on("error", (error: ServiceError) => end(opErrorOf(error)));
@@ -156,22 +141,33 @@ export class CallStream {
     return this.#isEnded;
   }
 
+  /** False for a host before 0.4, which gets each call of an object as a message. */
+  get takesBlocks(): boolean {
+    return this.#takesBlocks;
+  }
+
   /** Sends a call. Rejects with an OpError whose `outcome` says whether the call had an effect. */
-  ask<T>(
-    shardId: ShardId,
-    question: Question,
-    { timeoutMs, signal }: CallLimit,
-    convert: (answer: AnswerSent) => T,
-  ): Promise<T> {
-    if (this.#isEnded) return Promise.reject(notSent("the connection ended"));
-    if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
+  ask<T>(shardId: ShardId, question: Question, limit: CallLimit, convert: (answer: AnswerSent) => T): Promise<T> {
     return new Promise((resolve, reject) => {
-      const call = new Waiting(shardId, question, timeoutMs, (result) =>
-        result instanceof OpError ? reject(result) : resolve(convert(result)),
-      );
-      if (signal !== undefined) cancelWith(call, signal);
-      this.#queue.add(call);
+      const settler = { resolve: (answer: AnswerSent) => resolve(convert(answer)), reject };
+      this.#add(singleCall(shardId, question, settler, limit), limit.signal);
     });
+  }
+
+  /** Like `ask`, in a block. Needs `takesBlocks`, and a call that `isPackable`. */
+  askPacked(content: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
+    const call = new Waiting(content.shardId, content, settler, limit);
+    call.bytes = content.args.length;
+    this.#add(call, limit.signal);
+  }
+
+  #add(call: Call, signal: AbortSignal | undefined): void {
+    if (this.#isEnded) call.reject(notSent("the connection ended"));
+    else if (signal?.aborted === true) call.reject(new OpError("DL_ERR_ABORTED"));
+    else {
+      if (signal !== undefined) call.cancelWith(signal);
+      this.#queue.add(call);
+    }
   }
 
   /** Closes the stream. Calls that are sent and not answered end `unknown`. */
@@ -180,18 +176,30 @@ export class CallStream {
     this.#end(new OpError("DL_ERR_CANCELED", "the client was closed"));
   }
 
-  #send(call: Waiting): void {
-    this.#lastId += 1;
-    this.#open.set(this.#lastId, call);
+  #send(call: Call): void {
     call.isSent = true;
-    this.#outgoing.push(call);
+    if (!isPacked(call)) {
+      // Later calls for the shard must not overtake this one in an earlier block.
+      if (this.#lastBlocks.size > 0) this.#lastBlocks.delete(call.shardId);
+      this.#begin(call);
+    } else if (this.#lastBlocks.get(call.shardId)?.add(call) !== true) {
+      const block = new CallBlock(call);
+      this.#lastBlocks.set(call.shardId, block);
+      this.#begin(block);
+    }
     this.#outgoingBytes += call.bytes;
     if (this.#outgoingBytes >= MESSAGE_BYTES) this.#flush();
-    else this.#schedule();
+    else if (!this.#isScheduled) this.#schedule();
+  }
+
+  #begin(sent: SingleCall | CallBlock): void {
+    this.#lastId += 1;
+    this.#open.set(this.#lastId, sent);
+    this.#outgoing.push(sent);
   }
 
   /** Refuses at the end of the turn. Otherwise a caller that retries at once would keep all answers from arriving. */
-  #refuse(call: Waiting): void {
+  #refuse(call: Call): void {
     this.#refused.push(call);
     this.#schedule();
   }
@@ -205,7 +213,7 @@ export class CallStream {
       if (this.#refused.length === 0) return;
       // Shared, because creating an error costs more than a whole call.
       const error = this.#backlogError();
-      for (const call of this.#refused) settle(call, error);
+      for (const call of this.#refused) call.reject(error);
       this.#refused = [];
     });
   }
@@ -219,12 +227,16 @@ export class CallStream {
     if (this.#outgoing.length === 0 || this.#isEnded) return;
     const nowMs = performance.now();
     const firstId = this.#lastId - this.#outgoing.length + 1;
-    this.#duplex.write({ calls: this.#outgoing.map((call, i) => toWire(call, firstId + i, nowMs)) });
+    const calls = this.#outgoing.map((sent, i) =>
+      sent instanceof CallBlock ? sent.toWire(firstId + i, nowMs) : singleToWire(sent, firstId + i, nowMs),
+    );
+    this.#duplex.write({ calls });
     this.#outgoing = [];
     this.#outgoingBytes = 0;
   }
 
-  #take({ answers, windowCalls, windowBytes, goingAway, lastId }: CallsReplySent): void {
+  #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks }: CallsReplySent): void {
+    if (takesBlocks === true) this.#takesBlocks = true;
     const nowMs = performance.now();
     this.#usedMs = nowMs;
     this.#connection.liveness.onHeard();
@@ -235,28 +247,58 @@ export class CallStream {
 
   #onAnswer(answer: AnswerSent): void {
     const id = answer.id ?? 0;
-    const call = this.#open.get(id);
-    if (call === undefined) return;
+    const sent = this.#open.get(id);
+    if (sent === undefined) return;
+    const isDone = sent instanceof CallBlock ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
+    if (isDone) this.#open.delete(id);
+  }
+
+  /** Returns false if more of the answer follows. */
+  #answerSingle(call: SingleCall, answer: AnswerSent): boolean {
     const { read, error } = answer;
     if (answer.more === true) call.parts ??= [];
     if (read?.data) call.parts?.push(read.data);
-    if (answer.more === true) return;
-    this.#open.delete(id);
+    if (answer.more === true) return false;
     // A forwarder that names a silent host does not answer for it.
-    call.isAnswered = !call.question.forward || error?.code !== "DL_ERR_UNREACHABLE";
+    call.isAnswered = !call.content.forward || error?.code !== "DL_ERR_UNREACHABLE";
     this.#queue.answered(call);
-    if (error) settle(call, errorFromWire(error));
-    else if (call.parts === undefined) settle(call, answer);
-    else settle(call, { ...answer, read: { ...read, data: Buffer.concat(call.parts) } });
+    if (error) call.reject(errorFromWire(error));
+    else if (call.parts === undefined) call.resolve(answer);
+    else call.resolve({ ...answer, read: { ...read, data: Buffer.concat(call.parts) } });
+    return true;
+  }
+
+  /** Returns false while calls of the block are open. Throws MalformedError. */
+  #answerBlock(block: CallBlock, answer: AnswerSent): boolean {
+    const { objectBlock, error, position } = answer;
+    if (objectBlock) {
+      const leader = leaderOf(objectBlock);
+      unpackAnswers(ownBytes(objectBlock.answers), (at, index, refusal, value) => {
+        this.#answered(block, at)?.resolve(replyOf(value, refusal, index, leader));
+      });
+    } else if (!error) this.#answered(block, (position ?? 0) - 1)?.resolve(objectReplyOf(answer));
+    else {
+      const refusal = errorFromWire(error);
+      for (const at of position ? [position - 1] : block.calls.keys()) this.#answered(block, at)?.reject(refusal);
+    }
+    return block.isAnswered;
+  }
+
+  #answered(block: CallBlock, position: number): PackedCall | undefined {
+    const call = block.take(position);
+    if (call === undefined) return undefined;
+    call.isAnswered = true;
+    this.#queue.answered(call);
+    return call;
   }
 
   /** The host is closing: it still answers the calls up to `lastId`, and did not accept the later ones. */
   #leave(lastId: number): void {
     this.#isEnded = true;
-    for (const [id, call] of this.#open) {
+    for (const [id, sent] of this.#open) {
       if (id <= lastId) continue;
       this.#open.delete(id);
-      settle(call, notSent("the host is closing"));
+      for (const call of callsOf(sent)) call.reject(notSent("the host is closing"));
     }
     this.#rejectWaiting();
   }
@@ -266,13 +308,13 @@ export class CallStream {
     this.#release();
     this.#isEnded = true;
     const unknown = errorWithOutcome(reason, "unknown");
-    for (const call of this.#open.values()) settle(call, unknown);
+    for (const sent of this.#open.values()) for (const call of callsOf(sent)) call.reject(unknown);
     this.#open.clear();
     this.#rejectWaiting();
   }
 
   #rejectWaiting(error = notSent("the connection ended")): void {
-    for (const call of this.#queue.drain()) settle(call, error);
+    for (const call of this.#queue.drain()) call.reject(error);
   }
 
   #tick(): void {
@@ -280,8 +322,12 @@ export class CallStream {
     // answered calls alive until a full garbage collection. A new Map ends the chain.
     this.#open = new Map(this.#open);
     const nowMs = performance.now();
-    for (const call of this.#open.values()) {
-      if (!call.isSettled && call.askedMs + call.limitMs <= nowMs) settle(call, new SilenceError(call));
+    const expire = (call: Call | undefined): void => {
+      if (call?.isSettled === false && call.askedMs + call.limitMs <= nowMs) call.reject(new SilenceError(call));
+    };
+    for (const sent of this.#open.values()) {
+      if (sent instanceof CallBlock) sent.calls.forEach(expire);
+      else expire(sent);
     }
     this.#queue.advance(nowMs);
     // The queue only looks at its first calls, which may have longer timeouts than those behind them.
@@ -289,7 +335,7 @@ export class CallStream {
     this.#queue.forEachWaiting((call) => {
       if (call.isSettled || call.askedMs + call.timeoutMs > nowMs) return;
       late ??= this.#backlogError();
-      settle(call, late);
+      call.reject(late);
     });
     const isIdle = this.#open.size === 0 && this.#queue.waiting === 0;
     if (isIdle && !this.#isEnded && nowMs - this.#usedMs >= IDLE_MS) {
@@ -299,31 +345,9 @@ export class CallStream {
   }
 }
 
-function settle(call: Waiting, result: AnswerSent | OpError): void {
-  if (call.isSettled) return;
-  call.isSettled = true;
-  call.release?.();
-  call.end(result);
-}
-
-function cancelWith(call: Waiting, signal: AbortSignal): void {
-  const abort = (): void => settle(call, new OpError(call.isSent ? "DL_ERR_CANCELED" : "DL_ERR_ABORTED"));
-  signal.addEventListener("abort", abort);
-  call.release = () => signal.removeEventListener("abort", abort);
-}
-
-function requestOf(question: Question): { timeoutMs?: number | null } {
-  if (question.forward) return question.forward.objectCall ?? question.forward.objectList ?? {};
-  return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};
-}
-
-/** Reduces the timeout by the time that the call has waited here. The host then stops when the caller stops waiting. */
-function toWire({ question, askedMs, timeoutMs }: Waiting, id: number, nowMs: number): CallSent {
-  requestOf(question).timeoutMs = Math.max(1, timeoutMs - Math.floor(nowMs - askedMs));
-  // No copy: in Node 20 each `{ ...question, id }` has a hidden class of its own, which slows down all its readers.
-  const call: CallSent = question;
-  call.id = id;
-  return call;
+/** Those that are not answered. */
+function callsOf(sent: SingleCall | CallBlock): readonly Call[] {
+  return sent instanceof CallBlock ? sent.calls.filter((call) => call !== undefined) : [sent];
 }
 
 function notSent(why: string): OpError {

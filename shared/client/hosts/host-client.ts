@@ -6,7 +6,7 @@ import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { type BytesInput, inputBytes, inputList } from "../../codec/input-bytes.js";
 import { OpError } from "../../errors.js";
-import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
+import type { ObjectCall, ObjectListing } from "../../objects/port.js";
 import type { NodeHostInfo, RegistryChange } from "../../types/control.js";
 import { type Index, isSafeUint, type ReplicaId, type ShardId, type Target, type Term } from "../../types/ids.js";
 import type { Membership } from "../../types/membership.js";
@@ -22,6 +22,7 @@ import {
 } from "../../wire/index.js";
 import { Connection } from "./connection.js";
 import { type ClientCallOptions, checkUint, DEFAULT_TIMEOUT_MS, HostLink, limitOf } from "./host-link.js";
+import { type ObjectReply, objectCallOf, objectReplyOf, ownBytes, type Settler } from "./open-calls.js";
 
 export type { ClientCallOptions } from "./host-link.js";
 
@@ -180,19 +181,29 @@ export class HostClient {
   }
 
   /** Calls a command or query of an object; see ObjectClient. With `address`, this host forwards it. @internal */
-  callObject(
-    request: ObjectCall,
-    options?: ClientCallOptions,
-    address?: string,
-  ): Promise<ObjectAnswer & Pick<ProposeAnswer, "leader">> {
-    try {
+  callObject(call: ObjectCall, options?: ClientCallOptions, address?: string): Promise<ObjectReply> {
+    return new Promise((resolve, reject) => {
       const timeoutMs = this.#timeoutOf(options);
-      const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = request;
-      const objectCall = { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs };
-      const question = address === undefined ? { objectCall } : { forward: { address, objectCall } };
-      return this.#link.askFor(shardId, question, limitOf(timeoutMs, options?.signal), objectAnswerOf);
+      if (address === undefined) this.sendObjectCall(call, timeoutMs, options?.signal, { resolve, reject });
+      else {
+        const limit = limitOf(timeoutMs, options?.signal);
+        const forward = { address, objectCall: objectCallOf(call, limit) };
+        resolve(this.#link.askFor(call.shardId, { forward }, limit, objectReplyOf));
+      }
+    });
+  }
+
+  /** Like `callObject`, without a promise. The settler may get an error at once. @internal */
+  sendObjectCall(
+    call: ObjectCall,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+    settler: Settler<ObjectReply>,
+  ): void {
+    try {
+      this.#link.askObject(call, limitOf(timeoutMs, signal), settler);
     } catch (error) {
-      return Promise.reject(error);
+      settler.reject(error);
     }
   }
 
@@ -546,15 +557,6 @@ export class HostClient {
   }
 }
 
-function objectAnswerOf({ objectCall: reply }: AnswerSent): ObjectAnswer & Pick<ProposeAnswer, "leader"> {
-  const value = ownBytes(reply?.value);
-  const index = reply?.index ?? 0;
-  const answer = reply?.leaderReplicaId
-    ? { value, index, leader: { replicaId: reply.leaderReplicaId, term: reply.leaderTerm ?? 0 } }
-    : { value, index };
-  return reply?.refusal ? { refusal: reply.refusal, ...answer } : answer;
-}
-
 function proposeAnswerOf({ propose: reply }: AnswerSent): ProposeAnswer {
   const value = reply?.value ?? 0;
   const data = ownBytes(reply?.data);
@@ -565,16 +567,6 @@ function proposeAnswerOf({ propose: reply }: AnswerSent): ProposeAnswer {
 
 function readAnswerOf({ read: reply }: AnswerSent): Uint8Array | undefined {
   return reply?.found === true ? ownBytes(reply.data) : undefined;
-}
-
-const NOTHING = Buffer.alloc(0);
-
-/** Returns a copy. `bytes` may be part of a message with many answers, and would keep all of it in memory. */
-function ownBytes(bytes: Uint8Array | null | undefined): Buffer {
-  if (!bytes?.length) return NOTHING;
-  const copy = Buffer.allocUnsafe(bytes.length);
-  copy.set(bytes);
-  return copy;
 }
 
 /** Starting and stopping a replica may take long, so these calls have no time limit by default. */

@@ -7,6 +7,8 @@
 import { connectivityState, Metadata } from "@grpc/grpc-js";
 import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
+import { isPackable } from "../../objects/call-block.js";
+import type { ObjectCall } from "../../objects/port.js";
 import { isSafeUint, type ShardId } from "../../types/ids.js";
 import {
   type AnswerSent,
@@ -17,9 +19,18 @@ import {
   type Method,
   NODE_HOST_SERVICE,
 } from "../../wire/index.js";
-import { type CallLimit, CallStream, type Question } from "./call-stream.js";
+import { CallStream } from "./call-stream.js";
 import { CONNECT_MS, type Connection } from "./connection.js";
 import { Newest } from "./newest.js";
+import {
+  type CallLimit,
+  type ObjectReply,
+  objectCallOf,
+  objectReplyOf,
+  type Question,
+  type Settler,
+  settleWith,
+} from "./open-calls.js";
 
 export const DEFAULT_TIMEOUT_MS = 10_000;
 /** Margin of the client's deadline over the server's, so that the server's more specific error arrives first. */
@@ -76,6 +87,33 @@ export class HostLink {
     );
   }
 
+  /** Sends the call of an object, packed if the call and the host allow it. Throws DL_ERR_INVALID_ARGUMENT. */
+  askObject(call: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
+    const { shardId } = call;
+    const stream = this.#stream;
+    checkUint("shardId", shardId);
+    if (!isPackable(call))
+      settleWith(settler, this.askFor(shardId, { objectCall: objectCallOf(call, limit) }, limit, objectReplyOf));
+    else if (stream?.isEnded === false) this.#askOn(stream, call, limit, settler);
+    else {
+      this.#openStream(limit).then(
+        (opened) => this.#askOn(opened, call, limit, settler),
+        (error: unknown) => settler.reject(error),
+      );
+    }
+  }
+
+  #askOn(stream: CallStream | undefined, call: ObjectCall, limit: CallLimit, settler: Settler<ObjectReply>): void {
+    if (stream === undefined) settler.reject(this.#withoutObjects());
+    else if (stream.takesBlocks) stream.askPacked(call, limit, settler);
+    else settleWith(settler, stream.ask(call.shardId, { objectCall: objectCallOf(call, limit) }, limit, objectReplyOf));
+  }
+
+  /** Calls of objects have no unary gRPC method, so they need a call stream. */
+  #withoutObjects(): OpError {
+    return new OpError("DL_ERR_NOT_IMPLEMENTED", `${this.address} has a version without objects`);
+  }
+
   /** Opens the call stream, or throws with the outcome `rejected`. The attempt goes on after `limit`. */
   async prepare(limit: CallLimit): Promise<void> {
     if (this.#stream?.isEnded !== false) await this.#openStream(limit);
@@ -86,8 +124,7 @@ export class HostLink {
     if (propose) return { propose: await this.call(NODE_HOST_SERVICE.propose, propose, limit) };
     if (proposeBatch) return { proposeBatch: await this.call(NODE_HOST_SERVICE.proposeBatch, proposeBatch, limit) };
     if (read) return { read: await this.call(NODE_HOST_SERVICE.read, read, limit) };
-    // Calls of objects have no unary gRPC method, so they need a call stream.
-    throw new OpError("DL_ERR_NOT_IMPLEMENTED", `${this.address} has a version without objects`);
+    throw this.#withoutObjects();
   }
 
   /** Makes a separate gRPC call. */
@@ -251,7 +288,9 @@ export interface ClientCallOptions {
 export function limitOf(timeoutMs: number, signal?: AbortSignal): CallLimit {
   if (!(timeoutMs > 0)) throw new OpError("DL_ERR_INVALID_ARGUMENT", `timeoutMs is ${timeoutMs}, expected above 0`);
   const limitMs = timeoutMs + GRACE_MS;
-  return signal === undefined ? { timeoutMs: limitMs } : { timeoutMs: limitMs, signal };
+  return signal === undefined
+    ? { timeoutMs: limitMs, hostMs: timeoutMs }
+    : { timeoutMs: limitMs, hostMs: timeoutMs, signal };
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT for a number that the wire format cannot carry, or that is below `least`. */

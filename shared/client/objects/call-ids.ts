@@ -13,6 +13,7 @@ import { LIMITS } from "../../limits.js";
 import { timeOfRefusal } from "../../objects/deadline.js";
 import type { CallId } from "../../objects/port.js";
 import type { ShardId } from "../../types/ids.js";
+import { type Settler, settleWith } from "../hosts/open-calls.js";
 
 /** Time after the caller has stopped waiting in which a late attempt is still accepted. */
 const MARGIN_MS = 30_000;
@@ -24,8 +25,11 @@ const FRESH_MS = 10_000;
 /** A latest time that has passed in every shard. */
 const PASSED_MS = 1;
 
-/** Makes all attempts of a command with one id. The outcome of its error must cover all of them. */
-export type SendCommand<T> = (id: CallId, timeoutMs: number) => Promise<T>;
+/**
+ * Makes all attempts of a command with one id. The outcome of its error must cover all of them. Returns a promise, or
+ * ends through `settler`.
+ */
+export type SendCommand<T> = (id: CallId, timeoutMs: number, settler: Settler<T>) => Promise<T> | undefined;
 
 /** The time that a shard has told, and when, on the monotonic clock. */
 interface Told {
@@ -33,35 +37,87 @@ interface Told {
   readonly heardMs: number;
 }
 
+/** An id in the list of open ones. Unlike a Set, a list makes no garbage while its members come and go. */
+interface OpenId {
+  readonly id: CallId;
+  older: OpenId | undefined;
+  newer: OpenId | undefined;
+}
+
+/** One command, over all its ids. As a `Settler` it takes the end of the attempts with its present id. */
+class Command<T> implements Settler<T> {
+  readonly #ids: CallIds;
+  readonly #shardId: ShardId;
+  readonly #send: SendCommand<T>;
+  readonly #endMs: number;
+  #open: OpenId;
+  #count = 1;
+  #resolve: ((answer: T) => void) | undefined;
+  #reject: ((error: unknown) => void) | undefined;
+
+  constructor(ids: CallIds, shardId: ShardId, timeoutMs: number, send: SendCommand<T>) {
+    this.#ids = ids;
+    this.#shardId = shardId;
+    this.#send = send;
+    this.#endMs = ids.now() + timeoutMs;
+    this.#open = ids.open(shardId, timeoutMs);
+  }
+
+  run(timeoutMs: number): Promise<T> {
+    return new Promise((resolve, reject) => {
+      this.#resolve = resolve;
+      this.#reject = reject;
+      this.#attempt(timeoutMs);
+    });
+  }
+
+  #attempt(timeoutMs: number): void {
+    try {
+      const promise = this.#send(this.#open.id, timeoutMs, this);
+      if (promise !== undefined) settleWith(this, promise);
+    } catch (error) {
+      this.reject(error);
+    }
+  }
+
+  resolve(answer: T): void {
+    this.#ids.close(this.#open);
+    this.#resolve?.(answer);
+  }
+
+  reject(error: unknown): void {
+    const ids = this.#ids;
+    const leftMs = Math.floor(this.#endMs - ids.now());
+    ids.close(this.#open);
+    if (!ids.learn(this.#shardId, this.#open.id, error) || this.#count === IDS_MAX || leftMs <= 0)
+      this.#reject?.(error);
+    else {
+      this.#count += 1;
+      this.#open = ids.open(this.#shardId, leftMs);
+      this.#attempt(leftMs);
+    }
+  }
+}
+
 export class CallIds {
   readonly #client = crypto.randomUUID();
   readonly #time: () => number;
-  readonly #now: () => number;
+  readonly now: () => number;
   readonly #told = new Map<ShardId, Told>();
-  /** Numbers of open commands, in ascending order. */
-  readonly #open = new Set<number>();
+  /** The ends of the list of open ids, which is in ascending order. */
+  #oldest: OpenId | undefined;
+  #newest: OpenId | undefined;
   #last = 0;
 
   /** `time` is that of the hosts in milliseconds since 1970, and `now` a monotonic clock. */
   constructor(time: () => number, now: () => number = () => performance.now()) {
     this.#time = time;
-    this.#now = now;
+    this.now = now;
   }
 
   /** Sends a command whose caller waits for at most `timeoutMs`. */
-  async send<T>(shardId: ShardId, timeoutMs: number, send: SendCommand<T>): Promise<T> {
-    const endMs = this.#now() + timeoutMs;
-    for (let ids = 1, leftMs = timeoutMs; ; ids++) {
-      const id = this.#begin(shardId, leftMs);
-      try {
-        return await send(id, leftMs);
-      } catch (error) {
-        leftMs = Math.floor(endMs - this.#now());
-        if (!this.#learn(shardId, id, error) || ids === IDS_MAX || leftMs <= 0) throw error;
-      } finally {
-        this.#open.delete(id.number);
-      }
-    }
+  send<T>(shardId: ShardId, timeoutMs: number, send: SendCommand<T>): Promise<T> {
+    return new Command(this, shardId, timeoutMs, send).run(timeoutMs);
   }
 
   /**
@@ -70,41 +126,63 @@ export class CallIds {
    * A shard that is a few minutes ahead would accept the id, but drop the answer too early. So unless the shard has
    * just told its time, the first id is one that it must refuse.
    */
-  async sendNamed<T>(shardId: ShardId, client: string, timeoutMs: number, send: SendCommand<T>): Promise<T> {
-    const endMs = this.#now() + timeoutMs;
+  async sendNamed<T>(
+    shardId: ShardId,
+    client: string,
+    timeoutMs: number,
+    send: (id: CallId, timeoutMs: number) => Promise<T>,
+  ): Promise<T> {
+    const endMs = this.now() + timeoutMs;
     // Add the timeout, so that a repeat that starts just before the name expires still finds the stored answer.
     const keepMs = LIMITS.objectCallLatestMs + Math.min(timeoutMs, LIMITS.objectCallLatestMs / 2);
     for (let ids = 1, leftMs = timeoutMs; ; ids++) {
-      const isFresh = this.#now() - (this.#told.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
+      const isFresh = this.now() - (this.#told.get(shardId)?.heardMs ?? Number.NEGATIVE_INFINITY) < FRESH_MS;
       const latestMs = isFresh ? Math.round(this.#timeOf(shardId) + keepMs) : PASSED_MS;
       const id = { client, number: 1, latestMs, confirmed: 0 };
       try {
         return await send(id, leftMs);
       } catch (error) {
-        leftMs = Math.floor(endMs - this.#now());
-        if (!this.#learn(shardId, id, error) || ids === IDS_MAX || leftMs <= 0) throw error;
+        leftMs = Math.floor(endMs - this.now());
+        if (!this.learn(shardId, id, error) || ids === IDS_MAX || leftMs <= 0) throw error;
       }
     }
   }
 
-  #begin(shardId: ShardId, timeoutMs: number): CallId {
+  /** For Command only. Makes the next id, which is not confirmed until `close`. */
+  open(shardId: ShardId, timeoutMs: number): OpenId {
     this.#last += 1;
-    this.#open.add(this.#last);
-    const latestMs = this.#timeOf(shardId) + Math.min(timeoutMs + MARGIN_MS, LATEST_MAX_MS);
-    const [first = this.#last] = this.#open;
-    return { client: this.#client, number: this.#last, latestMs: Math.round(latestMs), confirmed: first - 1 };
+    const latestMs = Math.round(this.#timeOf(shardId) + Math.min(timeoutMs + MARGIN_MS, LATEST_MAX_MS));
+    const confirmed = (this.#oldest?.id.number ?? this.#last) - 1;
+    const older = this.#newest;
+    const open = { id: { client: this.#client, number: this.#last, latestMs, confirmed }, older, newer: undefined };
+    if (older === undefined) this.#oldest = open;
+    else older.newer = open;
+    this.#newest = open;
+    return open;
+  }
+
+  /** For Command only, once for each id. */
+  close(open: OpenId): void {
+    const { older, newer } = open;
+    if (older === undefined) this.#oldest = newer;
+    else older.newer = newer;
+    if (newer === undefined) this.#newest = older;
+    else newer.older = older;
+    // A closed id in the old generation would keep all later ones alive.
+    open.older = undefined;
+    open.newer = undefined;
   }
 
   #timeOf(shardId: ShardId): number {
     const told = this.#told.get(shardId);
-    return told === undefined ? this.#time() : told.timeMs + this.#now() - told.heardMs;
+    return told === undefined ? this.#time() : told.timeMs + this.now() - told.heardMs;
   }
 
   /** Notes the time if `error` tells it. True if it does, and the command has certainly not run with this id. */
-  #learn(shardId: ShardId, id: CallId, error: unknown): boolean {
+  learn(shardId: ShardId, id: CallId, error: unknown): boolean {
     const timeMs = timeOfRefusal(error, id);
     if (timeMs === undefined) return false;
-    this.#told.set(shardId, { timeMs, heardMs: this.#now() });
+    this.#told.set(shardId, { timeMs, heardMs: this.now() });
     return id.latestMs === PASSED_MS || (isOpError(error) && error.outcome === "rejected");
   }
 }

@@ -1,7 +1,9 @@
 /** Tests the client of objects against three masters and hosts whose objects are replaced by a small fake. */
+
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { codeIs, Deployment } from "../../../test/kit/deployment.js";
+import { oneByOne } from "../../../test/kit/fake-objects.js";
 import { eventually, HANG_MS } from "../../../test/kit/wait.js";
 import { OpError } from "../../errors.js";
 import { defineObject, isRefusal } from "../../objects/define.js";
@@ -63,7 +65,7 @@ test("calls of objects reach their shard through any host, and each command is a
   const masters = new MasterClient(deployment.members.map(({ apiAddress }) => apiAddress));
   t.after(() => masters.close());
   const objects = new Objects();
-  for (const [i, host] of deployment.hosts) host.attachObjects(objects.of(i));
+  for (const [i, host] of deployment.hosts) host.attachObjects(oneByOne(objects.of(i)));
   const hosts = [...deployment.hosts.values()].map(({ apiAddress }) => apiAddress);
   await assert.rejects(connect(hosts, { timeoutMs: 300 }), codeIs("DL_ERR_KEYSPACE_NOT_FOUND", /there is none yet/));
   await eventually("the keyspace is accepted", () =>

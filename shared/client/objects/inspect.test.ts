@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { oneByOne } from "../../../test/kit/fake-objects.js";
 import { Hosts } from "../../../test/kit/hosts.js";
 import { HANG_MS } from "../../../test/kit/wait.js";
 import { PHRASES } from "../../codec/older-peers.js";
@@ -27,7 +28,7 @@ test("hosts that are old, new or broken each tell what they can", async (t) => {
   const answers = [ofRelease, ofRelease];
   const addresses = answers.map((_, i) => {
     const call = async (given: ObjectCall) => ({ value: encodeValue(answers[i]?.(given), "answer"), index: 1 });
-    hosts.host(i).attachObjects({ call, list: () => assert.fail(), watch: () => assert.fail() });
+    hosts.host(i).attachObjects(oneByOne({ call, list: () => assert.fail(), watch: () => assert.fail() }));
     return hosts.host(i).apiAddress;
   });
   const shards = new ShardClient(async () => addresses);

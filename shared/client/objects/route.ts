@@ -21,6 +21,8 @@ interface Sender {
   readonly mark?: typeof BROWSER_MARK;
 }
 
+type Shards = Pick<ShardClient, "callObject" | "sendObjectCall" | "watch">;
+
 interface Limit {
   readonly timeoutMs?: number | undefined;
   readonly signal?: AbortSignal | undefined;
@@ -34,12 +36,12 @@ interface CommandOptions extends Limit {
 
 export class Route implements DataRoute {
   readonly caller: string | undefined;
-  readonly #shards: Pick<ShardClient, "callObject" | "watch">;
+  readonly #shards: Shards;
   readonly #timeoutMs: number;
   readonly #needsSchema: true | undefined;
   readonly #mark: string;
 
-  constructor(shards: Pick<ShardClient, "callObject" | "watch">, timeoutMs: number, sender: Sender = {}) {
+  constructor(shards: Shards, timeoutMs: number, sender: Sender = {}) {
     this.caller = sender.caller;
     this.#shards = shards;
     this.#timeoutMs = timeoutMs;
@@ -48,14 +50,13 @@ export class Route implements DataRoute {
   }
 
   /** Makes all attempts of a call with one id. Without an id it cannot run a command. */
-  send(
-    shardId: ShardId,
-    { type, key, name, args }: Message,
-    id: CallId | undefined,
-    limit: ClientCallOptions,
-  ): Promise<ObjectAnswer> {
+  send(shardId: ShardId, message: Message, id: CallId | undefined, limit: ClientCallOptions): Promise<ObjectAnswer> {
+    return this.#shards.callObject(this.#callOf(shardId, message, id), limit);
+  }
+
+  #callOf(shardId: ShardId, { type, key, name, args }: Message, id: CallId | undefined): ObjectCall {
     // No spread: in Node 20 each `{ ...call, id }` has a hidden class of its own, which slows down all its readers.
-    const call = {
+    return {
       shardId,
       type: this.#mark + type,
       key,
@@ -65,16 +66,21 @@ export class Route implements DataRoute {
       caller: this.caller,
       needsSchema: this.#needsSchema,
     };
-    return this.#shards.callObject(call, limit);
   }
 
   /** Sends a call that may be a command, with an id from `ids`. */
   command(ids: CallIds, shardId: ShardId, message: Message, options?: CommandOptions): Promise<ObjectAnswer> {
     const timeoutMs = options?.timeoutMs ?? this.#timeoutMs;
+    const signal = options?.signal;
     const names = options?.names;
-    const send = (id: CallId, leftMs: number) => this.send(shardId, message, id, limitOf(leftMs, options?.signal));
-    if (names === undefined) return ids.send(shardId, timeoutMs, send);
-    return ids.sendNamed(shardId, names.client, timeoutMs, (id, leftMs) => send({ ...id, alias: names.alias }, leftMs));
+    if (names === undefined) {
+      return ids.send(shardId, timeoutMs, (id, leftMs, settler): undefined => {
+        this.#shards.sendObjectCall(this.#callOf(shardId, message, id), leftMs, signal, settler);
+      });
+    }
+    return ids.sendNamed(shardId, names.client, timeoutMs, (id, leftMs) =>
+      this.send(shardId, message, { ...id, alias: names.alias }, limitOf(leftMs, signal)),
+    );
   }
 
   /** Sends a query, or an operation that only reads. */

@@ -9,12 +9,16 @@
 import { performance } from "node:perf_hooks";
 import { backoffMs } from "../../codec/backoff.js";
 import { isOpError, OpError } from "../../errors.js";
+import { NONE } from "../../lazy-list.js";
 import type { ShardId } from "../../types/ids.js";
 import { BacklogError } from "../hosts/call-stream.js";
 import type { HostClient } from "../hosts/host-client.js";
 import type { ReadFrom } from "../hosts/host-order.js";
+import { type Settler, settleWith } from "../hosts/open-calls.js";
 import { isOfShard } from "../hosts/retry.js";
 
+/** Time limit of an attempt that is safe to repeat, so that the client moves on to another host early. */
+export const SAFE_ATTEMPT_MS = 2_000;
 /** Pause between two rounds over all hosts. Doubles after each round. */
 const PAUSE_MS = 20;
 const PAUSE_MAX_MS = 500;
@@ -28,8 +32,8 @@ const BUSY_PAUSE_MAX_MS = 1_000;
 const BUSY_ROUNDS = 4;
 
 export interface Attempt<T> {
-  /** Rejects instead of throwing. */
-  call(host: HostClient, timeoutMs: number): Promise<T>;
+  /** Returns a promise, or ends through `settler`. Never throws. */
+  call(host: HostClient, timeoutMs: number, settler: Settler<T>): Promise<T> | undefined;
   /**
    * Makes the call on the host at `address`, through `forwarder`. Without it, the call is one that a host without a
    * replica forwards by itself.
@@ -74,15 +78,20 @@ export interface Hosts {
   forget(shardId: ShardId): void;
 }
 
-export class Attempts<T> {
+/** As a `Settler` it takes the end of the attempt in progress. */
+export class Attempts<T> implements Settler<T> {
   readonly #hosts: Hosts;
   readonly #epoch: number;
   #shardId: ShardId;
   readonly #signal: AbortSignal | undefined;
   readonly #attempt: Attempt<T>;
   readonly #from: ReadFrom;
-  #resolve: (answer: T) => void = ignore;
-  #reject: (error: unknown) => void = ignore;
+  /** Takes the end of the whole call. */
+  #caller: Settler<T> | undefined;
+  /** The attempt in progress: the hosts of its round, the position of its own, and whether it has all remaining time. */
+  #asked: readonly HostClient[] = NONE;
+  #position = 0;
+  #hasAllTime = false;
   #endMs = 0;
   #last: OpError | undefined;
   #rounds = 0;
@@ -105,13 +114,32 @@ export class Attempts<T> {
   }
 
   run(timeoutMs: number): Promise<T> {
-    return new Promise((resolve, reject) => {
-      this.#resolve = resolve;
-      const { explain } = this.#attempt;
-      this.#reject = explain === undefined ? reject : (error) => reject(explain(error));
-      this.#endMs = performance.now() + timeoutMs;
-      this.#beginRound(timeoutMs);
+    return new Promise((resolve, reject) => this.start(timeoutMs, { resolve, reject }));
+  }
+
+  /** Like `run`, without a promise. */
+  start(timeoutMs: number, caller: Settler<T>): void {
+    this.#caller = caller;
+    this.#endMs = performance.now() + timeoutMs;
+    this.#beginRound(timeoutMs);
+  }
+
+  resolve(answer: T): void {
+    const host = this.#asked[this.#position];
+    if (host !== undefined) this.#onAnswer(host, answer);
+  }
+
+  /** Goes on later, because the stream that reports the error may be in the middle of changing its lists. */
+  reject(error: unknown): void {
+    void Promise.resolve().then(() => {
+      const host = this.#asked[this.#position];
+      if (host !== undefined && isUnreached(error)) this.#hosts.onUnreachable(host.address);
+      this.#onError(this.#asked, this.#position, error, this.#hasAllTime);
     });
+  }
+
+  #reject(error: unknown): void {
+    this.#caller?.reject(this.#attempt.explain?.(error) ?? error);
   }
 
   #beginRound(leftMs: number): void {
@@ -122,7 +150,8 @@ export class Attempts<T> {
     try {
       if (this.#rounds > 0) this.#shardId = this.#attempt.locate?.() ?? this.#shardId;
       const hosts = this.#hosts.of(this.#shardId, this.#from);
-      if (hosts instanceof Promise) hosts.then((found) => this.#ask(found, 0, this.#leftMs())).catch(this.#reject);
+      if (hosts instanceof Promise)
+        hosts.then((found) => this.#ask(found, 0, this.#leftMs())).catch((error) => this.#reject(error));
       else this.#ask(hosts, 0, leftMs);
     } catch (error) {
       this.#reject(error);
@@ -149,13 +178,11 @@ export class Attempts<T> {
       void host.connection.liveness.check(leftMs).then(() => this.#ask(hosts, i, this.#leftMs(), true));
     } else {
       const givenMs = this.#givenMs(hosts, i, leftMs);
-      attempt.call(host, givenMs).then(
-        (answer) => this.#onAnswer(host, answer),
-        (error: unknown) => {
-          if (isUnreached(error)) this.#hosts.onUnreachable(host.address);
-          this.#onError(hosts, i, error, givenMs >= leftMs);
-        },
-      );
+      this.#asked = hosts;
+      this.#position = i;
+      this.#hasAllTime = givenMs >= leftMs;
+      const promise = attempt.call(host, givenMs, this);
+      if (promise !== undefined) settleWith(this, promise);
     }
   }
 
@@ -170,7 +197,7 @@ export class Attempts<T> {
   #onAnswer(host: HostClient, answer: T): void {
     this.#hosts.onAnswer(this.#shardId, host.address, this.#from);
     this.#attempt.onAnswer?.(answer);
-    this.#resolve(answer);
+    this.#caller?.resolve(answer);
   }
 
   #onError(hosts: readonly HostClient[], i: number, error: unknown, hadAllTime: boolean): void {
@@ -184,15 +211,15 @@ export class Attempts<T> {
 
   /** False if no host can forward the call. Each round takes another one, because it may be cut off, too, or old. */
   #forward(hosts: readonly HostClient[], i: number, target: HostClient): boolean {
-    const { forward } = this.#attempt;
-    if (forward === undefined) return false;
+    const attempt = this.#attempt;
+    if (attempt.forward === undefined) return false;
     const forwarders = this.#hosts.forwarders(hosts).filter((host) => host !== target);
     const forwarder = forwarders[(this.#shardId + this.#rounds) % forwarders.length];
     const leftMs = this.#leftMs();
     if (forwarder === undefined) return false;
     if (this.#endIfOver(leftMs)) return true;
     const givenMs = this.#givenMs(hosts, i, leftMs);
-    forward(forwarder, target.address, givenMs).then(
+    attempt.forward(forwarder, target.address, givenMs).then(
       (answer) => this.#onAnswer(target, answer),
       (error: unknown) => {
         if (this.#goesOn(target, error, givenMs >= leftMs)) this.#ask(hosts, i + 1, this.#leftMs());
@@ -288,5 +315,3 @@ export function movedError(): OpError {
 function isUnreached(error: unknown): boolean {
   return isOpError(error) && (error.code === "DL_ERR_UNREACHABLE" || error.code === "DL_ERR_DEPLOYMENT_MISMATCH");
 }
-
-function ignore(): void {}

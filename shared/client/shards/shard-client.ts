@@ -12,14 +12,7 @@ import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { type BytesInput, inputBytes } from "../../codec/input-bytes.js";
 import type { OpError } from "../../errors.js";
-import {
-  BROWSER_MARK,
-  isOperationCall,
-  type ObjectAnswer,
-  type ObjectCall,
-  type ObjectListing,
-  OPERATION_TYPE,
-} from "../../objects/port.js";
+import type { ObjectAnswer, ObjectCall, ObjectListing } from "../../objects/port.js";
 import { decodeWatchQuery } from "../../objects/watch-codec.js";
 import type { Index, ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
@@ -28,13 +21,13 @@ import { Connection } from "../hosts/connection.js";
 import { type ClientCallOptions, type CommitAnswer, HostClient, type ProposeAnswer } from "../hosts/host-client.js";
 import { DEFAULT_TIMEOUT_MS, HostLink } from "../hosts/host-link.js";
 import { HostOrder, type ReadFrom } from "../hosts/host-order.js";
+import type { Settler } from "../hosts/open-calls.js";
 import { canRetryOnAnotherHost } from "../hosts/retry.js";
-import { type Attempt, Attempts, type Hosts, movedError } from "./attempts.js";
+import { type Attempt, Attempts, type Hosts, movedError, SAFE_ATTEMPT_MS } from "./attempts.js";
+import { ObjectAttempt, type ObjectShards } from "./object-attempt.js";
 import type { ShardRegistry } from "./shard-registry.js";
 import { ShardSession } from "./shard-session.js";
 import { type OpenWatch, watchShard } from "./shard-watch.js";
-import { SilentHosts } from "./silent-hosts.js";
-import { UnknownName } from "./unknown-name.js";
 
 /**
  * Returns the gRPC addresses of hosts with a replica of the shard, the leader's first. Called again when an answer
@@ -60,9 +53,6 @@ export interface ShardReadOptions extends ClientCallOptions {
 
 const WATCH_OPTIONS = { ...CALL_OPTIONS, from: true } as const;
 const READ_OPTIONS = { ...WATCH_OPTIONS, stale: true, maxAgeMs: true } as const;
-
-/** Time limit of one attempt within a session. Retrying is safe there, so the client moves on to another host early. */
-const SESSION_ATTEMPT_MS = 2_000;
 
 /**
  * A client that proposes commands to Raft shards and reads from them, over gRPC. It finds the leader, and tries one
@@ -110,6 +100,13 @@ export class ShardClient {
     onTimeout: (shardId, address) => this.#order.onTimeout(address, shardId),
     forget: (shardId) => this.#addresses.delete(shardId),
   };
+  readonly #objectShards: ObjectShards = {
+    locate: (shardId, key) => this.locate?.(shardId, key) ?? shardId,
+    learnLeader: (shardId, leader) => this.#learnLeader(shardId, leader),
+  };
+  /** The hosts of the shards that were called since the registry had this number of changes. */
+  readonly #known = new Map<ShardId, readonly HostClient[]>();
+  #knownAt = -1;
   #isClosed = false;
   /** The shard that has a key now, in the keyspace that `shardId` had. Set by clients of objects. @internal */
   locate: ((shardId: ShardId, key: string) => ShardId) | undefined;
@@ -166,37 +163,20 @@ export class ShardClient {
     }
   }
 
-  /**
-   * Calls an object through the leader's host. Also retries after unknown outcomes, because a command with an id is
-   * applied once. @internal
-   */
-  callObject(first: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
-    let call = first;
-    let silent: SilentHosts | undefined;
-    let name: UnknownName | undefined;
-    return this.#try(call.shardId, options, {
-      call: (host, timeoutMs) => host.callObject(call, callOf(timeoutMs, options)),
-      forward: (host, address, timeoutMs) => host.callObject(call, callOf(timeoutMs, options), address),
-      locate: () => {
-        // An operation is meant for its shard, and not for a key.
-        const isOfKey = !isOperationCall(call) && call.type !== BROWSER_MARK + OPERATION_TYPE;
-        const shardId = (isOfKey ? this.locate?.(call.shardId, call.key) : undefined) ?? call.shardId;
-        if (shardId !== call.shardId) call = { ...call, shardId };
-        return shardId;
-      },
-      onAnswer: ({ leader }) => this.#learnLeader(call.shardId, leader),
-      onError: (address, error) => {
-        silent ??= new SilentHosts();
-        silent.note(address, error);
-        name ??= new UnknownName();
-        name.note(address, error);
-      },
-      explain: (error) => silent?.explain(name?.explain(error)) ?? error,
-      allows: (address) => silent?.allows(address) ?? true,
-      needsCheck: (address) => silent?.needsCheck(address) ?? false,
-      limitMs: SESSION_ATTEMPT_MS,
-      again: (error) => isObjectCallAgain(error) || name?.doubts(error) === true,
-    });
+  /** Calls an object through the leader's host (object-attempt.ts). @internal */
+  callObject(call: ObjectCall, options?: ClientCallOptions): Promise<ObjectAnswer> {
+    return this.#try(call.shardId, options, new ObjectAttempt(this.#objectShards, call, options?.signal));
+  }
+
+  /** Like `callObject`, without a promise. @internal */
+  sendObjectCall(
+    call: ObjectCall,
+    timeoutMs: number,
+    signal: AbortSignal | undefined,
+    settler: Settler<ObjectAnswer>,
+  ): void {
+    const attempt = new ObjectAttempt(this.#objectShards, call, signal);
+    new Attempts(this.#hosts, call.shardId, signal, attempt).start(timeoutMs, settler);
   }
 
   /** Returns keys of a shard's objects, from any of its replicas. @internal */
@@ -241,7 +221,7 @@ export class ShardClient {
         again: isReadAgain,
         from: options?.from ?? this.#readFrom,
         share: 0.5,
-        firstMs: SESSION_ATTEMPT_MS,
+        firstMs: SAFE_ATTEMPT_MS,
       });
     };
     return watchShard({ open, again: isReadAgain }, options?.signal);
@@ -257,7 +237,7 @@ export class ShardClient {
           this.#try(shardId, limit, {
             call: (host, ms) => host.propose(shardId, command, { session, ...callOf(ms, limit) }),
             onAnswer: ({ leader }) => this.#learnLeader(shardId, leader),
-            limitMs: SESSION_ATTEMPT_MS,
+            limitMs: SAFE_ATTEMPT_MS,
             again,
           }),
         close: (session, limit, again) =>
@@ -293,6 +273,7 @@ export class ShardClient {
   #disconnect(): void {
     for (const client of this.#clients.values()) client.close();
     this.#clients.clear();
+    this.#known.clear();
   }
 
   #onDeployment(deploymentId: number, isMove: boolean): void {
@@ -361,13 +342,26 @@ export class ShardClient {
 
   #hostsOf(shardId: ShardId, from: ReadFrom): ReturnType<Hosts["of"]> {
     const route = this.#route;
-    if (isRegistry(route)) return this.#ordered(shardId, route.addressesOf(shardId), from);
+    if (isRegistry(route)) return this.#order.of(this.#registered(route, shardId), from, shardId);
     const known = this.#addresses.get(shardId);
     if (known !== undefined && known.length > 0) return this.#ordered(shardId, known, from);
     return Promise.resolve(route(shardId)).then((found) => {
       this.#addresses.set(shardId, found);
       return this.#ordered(shardId, found, from);
     });
+  }
+
+  #registered(registry: ShardRegistry, shardId: ShardId): readonly HostClient[] {
+    // A registry of an older copy of this package counts no changes, so it is asked each time.
+    const { changes = Number.NaN } = registry;
+    if (changes !== this.#knownAt) this.#known.clear();
+    this.#knownAt = changes;
+    let hosts = this.#known.get(shardId);
+    if (hosts === undefined) {
+      hosts = registry.addressesOf(shardId).map((address) => this.host(address));
+      this.#known.set(shardId, hosts);
+    }
+    return hosts;
   }
 
   #ordered(shardId: ShardId, addresses: readonly string[], from: ReadFrom): readonly HostClient[] {
@@ -385,11 +379,6 @@ export class ShardClient {
 
 function isReadAgain(error: OpError): boolean {
   return error.retryable || canRetryOnAnotherHost(error);
-}
-
-/** A call is canceled only if its caller or this client gives up. */
-function isObjectCallAgain(error: OpError): boolean {
-  return (error.outcome === "unknown" && error.code !== "DL_ERR_CANCELED") || canRetryOnAnotherHost(error);
 }
 
 function callOf(timeoutMs: number, options: ClientCallOptions | undefined): ClientCallOptions {

@@ -168,6 +168,11 @@ export class ShardRegistry {
     return Math.round(performance.now() + this.#timeOffsetMs);
   }
 
+  /** Rises with each change of a host or shard. @internal */
+  get changes(): number {
+    return this.#table.changes;
+  }
+
   /** Records a leader that a host reported, which is newer than what the masters know. @internal */
   learnLeader(shardId: ShardId, leader: KnownLeader): void {
     if (this.#table.shards.has(shardId)) this.#table.learnLeader(shardId, leader);

@@ -1,0 +1,131 @@
+/**
+ * Collects the answers to one block of calls (shared/objects/call-block.ts) for its stream. Those of one turn leave
+ * packed. An error or a large answer leaves alone, as that of a single call would. No call waits for another one.
+ *
+ * Invariant: the memory of the block counts until its last call is answered, and that of an answer until it is sent.
+ */
+import { answerWriter, PACKED_BYTES_MAX, packAnswer } from "../../shared/objects/call-block.js";
+import type { CallBatch, ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
+import type { ValueWriter } from "../../shared/objects/value.js";
+import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+import type { CallBytes } from "../../shared/wire/call-memory.js";
+import type { AnswerSent } from "../../shared/wire/calls.js";
+
+/** The stream on which a block has arrived. */
+export interface BlockStream {
+  /** Queues an answer that ends this many calls. */
+  queue(answer: AnswerSent, memory: CallBytes, calls: number): void;
+  /** Calls `flush` of the block before the next message leaves. */
+  flushLater(block: BlockAnswers): void;
+  /** Counts answered calls for the window. */
+  onAnswered(sinceMs: TimeMs, calls: number): void;
+  errorOf(error: unknown): NonNullable<AnswerSent["error"]>;
+}
+
+/** A block as its stream knows it. */
+export interface ArrivedBlock {
+  readonly stream: BlockStream;
+  readonly id: number;
+  readonly sinceMs: TimeMs;
+  /** Holds the bytes of the block. */
+  readonly memory: CallBytes;
+}
+
+export interface BlockContent {
+  readonly shardId: ShardId;
+  readonly calls: readonly ObjectCall[];
+  readonly timeoutMs: number | undefined;
+  leader(): { readonly leaderReplicaId: number; readonly leaderTerm: number };
+}
+
+export class BlockAnswers implements CallBatch {
+  readonly shardId: ShardId;
+  readonly calls: readonly ObjectCall[];
+  readonly timeoutMs: number | undefined;
+  readonly #block: ArrivedBlock;
+  readonly #leader: BlockContent["leader"];
+  #open: number;
+  /** The answers that wait for `flush`. */
+  #packed: { readonly writer: ValueWriter; readonly memory: CallBytes; count: number } | undefined;
+
+  constructor(block: ArrivedBlock, { shardId, calls, timeoutMs, leader }: BlockContent) {
+    this.shardId = shardId;
+    this.calls = calls;
+    this.timeoutMs = timeoutMs;
+    this.#block = block;
+    this.#leader = leader;
+    this.#open = calls.length;
+  }
+
+  answer(position: number, answer: ObjectAnswer): void {
+    if (answer.value.length <= PACKED_BYTES_MAX) this.#pack(position, answer);
+    else this.#sendAlone(position, answer, this.#block.memory.sibling());
+  }
+
+  fail(position: number, error: unknown): void {
+    const { stream, id, memory } = this.#block;
+    stream.queue({ id, position: position + 1, error: stream.errorOf(error) }, memory.sibling(), 1);
+    this.#onEnded();
+  }
+
+  async lookUp(positions: readonly number[], find: (position: number) => ObjectAnswer): Promise<void> {
+    for (const position of positions) {
+      const memory = this.#block.memory.sibling();
+      while (memory.nextTurn !== undefined) await memory.nextTurn;
+      let answer: ObjectAnswer;
+      try {
+        memory.beginLookUp();
+        answer = find(position);
+        memory.endLookUp(answer.value.length);
+      } catch (error) {
+        this.fail(position, error);
+        continue;
+      }
+      if (answer.value.length > PACKED_BYTES_MAX) this.#sendAlone(position, answer, memory);
+      else {
+        memory.end();
+        this.#pack(position, answer);
+      }
+    }
+  }
+
+  /** Queues the packed answers. */
+  flush(): void {
+    if (this.#packed === undefined) return;
+    const { writer, memory, count } = this.#packed;
+    const { stream, id, sinceMs } = this.#block;
+    const { leaderReplicaId, leaderTerm } = this.#leader();
+    this.#packed = undefined;
+    stream.onAnswered(sinceMs, count);
+    stream.queue({ id, objectBlock: { answers: writer.finish(), leaderReplicaId, leaderTerm } }, memory, count);
+  }
+
+  #pack(position: number, answer: ObjectAnswer): void {
+    const isFirst = this.#packed === undefined;
+    this.#packed ??= { writer: answerWriter(this.#open), memory: this.#block.memory.sibling(), count: 0 };
+    const packed = this.#packed;
+    packAnswer(packed.writer, position, answer);
+    packed.count += 1;
+    packed.memory.setAnswer(packed.writer.length);
+    this.#onEnded();
+    if (isFirst) this.#block.stream.flushLater(this);
+  }
+
+  #sendAlone(position: number, { value, refusal = "", index }: ObjectAnswer, memory: CallBytes): void {
+    const { stream, id, sinceMs } = this.#block;
+    try {
+      memory.takeAnswer(value.length);
+    } catch (error) {
+      this.fail(position, error);
+      return;
+    }
+    stream.onAnswered(sinceMs, 1);
+    stream.queue({ id, position: position + 1, objectCall: { value, refusal, index, ...this.#leader() } }, memory, 1);
+    this.#onEnded();
+  }
+
+  #onEnded(): void {
+    this.#open -= 1;
+    if (this.#open === 0) this.#block.memory.end();
+  }
+}

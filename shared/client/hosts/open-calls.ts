@@ -1,0 +1,232 @@
+/** The calls of a call stream until they are answered: single ones, and blocks of calls of objects. */
+import { performance } from "node:perf_hooks";
+import { defined } from "../../assert.js";
+import { OpError } from "../../errors.js";
+import { LIMITS } from "../../limits.js";
+import { CallPacker, sharesHeader } from "../../objects/call-block.js";
+import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
+import type { ReplicaId, ShardId, Term } from "../../types/ids.js";
+import { type AnswerSent, bytesOf, type CallSent, weightOf } from "../../wire/index.js";
+import type { QueuedCall } from "./call-queue.js";
+
+/** Content of a call. The stream reduces its timeout by the time that it waits in the client. */
+export type Question = Omit<CallSent, "id">;
+
+export interface CallLimit {
+  readonly timeoutMs: number;
+  /** The time that the host gets, if that is less. */
+  readonly hostMs?: number;
+  readonly signal?: AbortSignal;
+}
+
+/** Takes the end of a call, as the functions of a promise do. An object that is there anyway saves that promise. */
+export interface Settler<T> {
+  resolve(value: T): void;
+  reject(error: unknown): void;
+}
+
+export function settleWith<T>(settler: Settler<T>, promise: Promise<T>): void {
+  promise.then(
+    (value) => settler.resolve(value),
+    (error: unknown) => settler.reject(error),
+  );
+}
+
+export interface KnownLeader {
+  readonly replicaId: ReplicaId;
+  readonly term: Term;
+}
+
+/** The answer of an object, with the shard's leader if the host knows one. */
+export interface ObjectReply extends ObjectAnswer {
+  readonly leader?: KnownLeader;
+}
+
+/** The calls of a block share its deadline, which is that of the first. The others lose at most this much time. */
+const DEADLINE_SLACK_MS = 10;
+
+/**
+ * A class, not a literal: when many calls wait, V8 would allocate all objects of that literal in the old generation,
+ * also those of refused calls.
+ */
+export class Waiting<Content = unknown, Result = never> implements QueuedCall {
+  readonly shardId: ShardId;
+  readonly content: Content;
+  readonly settler: Settler<Result>;
+  bytes = 0;
+  weight = 1;
+  readonly askedMs = performance.now();
+  timeoutMs: number;
+  /** The client's own time limit, a little longer than the `timeoutMs` of the host. */
+  readonly limitMs: number;
+  /** Removes the listener from the caller's signal. */
+  release: (() => void) | undefined;
+  isSent = false;
+  isSettled = false;
+  isAnswered = false;
+  ahead = 0;
+  /** Data of a large answer that arrives in parts. */
+  parts: Uint8Array[] | undefined;
+
+  constructor(shardId: ShardId, content: Content, settler: Settler<Result>, limit: CallLimit) {
+    this.shardId = shardId;
+    this.content = content;
+    this.settler = settler;
+    this.timeoutMs = limit.hostMs ?? limit.timeoutMs;
+    this.limitMs = limit.timeoutMs;
+  }
+
+  resolve(result: Result): void {
+    if (this.#end()) this.settler.resolve(result);
+  }
+
+  reject(error: OpError): void {
+    if (this.#end()) this.settler.reject(error);
+  }
+
+  cancelWith(signal: AbortSignal): void {
+    const abort = (): void => this.reject(new OpError(this.isSent ? "DL_ERR_CANCELED" : "DL_ERR_ABORTED"));
+    signal.addEventListener("abort", abort);
+    this.release = () => signal.removeEventListener("abort", abort);
+  }
+
+  /** The timeout without the time that the call has waited here. The host then stops when the caller stops waiting. */
+  leftMs(nowMs: number): number {
+    return Math.max(1, this.timeoutMs - Math.floor(nowMs - this.askedMs));
+  }
+
+  #end(): boolean {
+    if (this.isSettled) return false;
+    this.isSettled = true;
+    this.release?.();
+    return true;
+  }
+}
+
+export type SingleCall = Waiting<Question, AnswerSent>;
+export type PackedCall = Waiting<ObjectCall, ObjectReply>;
+
+export function singleCall(
+  shardId: ShardId,
+  question: Question,
+  settler: Settler<AnswerSent>,
+  limit: CallLimit,
+): SingleCall {
+  const call = new Waiting(shardId, question, settler, limit);
+  call.timeoutMs = requestOf(question).timeoutMs ?? limit.timeoutMs;
+  call.bytes = bytesOf(question);
+  call.weight = weightOf(question);
+  return call;
+}
+
+export function isPacked(call: SingleCall | PackedCall): call is PackedCall {
+  return "key" in call.content;
+}
+
+function requestOf(question: Question): { timeoutMs?: number | null } {
+  if (question.forward) return question.forward.objectCall ?? question.forward.objectList ?? {};
+  return question.propose ?? question.read ?? question.proposeBatch ?? question.objectCall ?? question.objectList ?? {};
+}
+
+export function singleToWire(call: SingleCall, id: number, nowMs: number): CallSent {
+  requestOf(call.content).timeoutMs = call.leftMs(nowMs);
+  // No copy: in Node 20 each `{ ...question, id }` has a hidden class of its own, which slows down all its readers.
+  const sent: CallSent = call.content;
+  sent.id = id;
+  return sent;
+}
+
+/** Calls of objects for one shard that have one id on the stream (shared/objects/call-block.ts). */
+export class CallBlock {
+  /** By position. An answered call leaves a gap. */
+  readonly calls: (PackedCall | undefined)[] = [];
+  #open = 0;
+  /** Undefined once the block has left. */
+  #packing: { readonly first: PackedCall; readonly packer: CallPacker } | undefined;
+
+  constructor(first: PackedCall) {
+    this.#packing = { first, packer: new CallPacker() };
+    this.add(first);
+  }
+
+  get isAnswered(): boolean {
+    return this.#open === 0;
+  }
+
+  /** Returns false if the call needs a block of its own. */
+  add(call: PackedCall): boolean {
+    if (this.#packing === undefined || this.calls.length === LIMITS.blockCallsMax) return false;
+    const { first, packer } = this.#packing;
+    const laterMs =
+      call.askedMs - first.askedMs + (call.timeoutMs === first.timeoutMs ? 0 : call.timeoutMs - first.timeoutMs);
+    if (laterMs < 0 || laterMs > DEADLINE_SLACK_MS || !sharesHeader(call.content, first.content)) return false;
+    packer.add(call.content);
+    this.calls.push(call);
+    this.#open += 1;
+    return true;
+  }
+
+  /** The block takes no more calls after this. */
+  toWire(id: number, nowMs: number): CallSent {
+    const { first, packer } = defined(this.#packing, "a block is sent once");
+    this.#packing = undefined;
+    const { shardId, id: callId, caller = null, needsSchema = null } = first.content;
+    const objectBlock = {
+      shardId,
+      timeoutMs: first.leftMs(nowMs),
+      caller,
+      needsSchema,
+      client: callId?.client ?? null,
+      confirmed: packer.confirmed,
+      count: this.calls.length,
+      calls: packer.finish(),
+    };
+    return { id, objectBlock };
+  }
+
+  /** Removes the call that the host has answered. Undefined if there is no open one at this position. */
+  take(position: number): PackedCall | undefined {
+    const call = this.calls[position];
+    if (call === undefined) return undefined;
+    this.calls[position] = undefined;
+    this.#open -= 1;
+    return call;
+  }
+}
+
+/** The call of an object as a message of its own. */
+export function objectCallOf(call: ObjectCall, limit: CallLimit): NonNullable<Question["objectCall"]> {
+  const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = call;
+  return { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs: limit.hostMs ?? limit.timeoutMs };
+}
+
+type LeaderOnWire = { readonly leaderReplicaId?: number | null; readonly leaderTerm?: number | null };
+
+export function leaderOf({ leaderReplicaId, leaderTerm }: LeaderOnWire): KnownLeader | undefined {
+  return leaderReplicaId ? { replicaId: leaderReplicaId, term: leaderTerm ?? 0 } : undefined;
+}
+
+export function replyOf(
+  value: Uint8Array,
+  refusal: string,
+  index: number,
+  leader: KnownLeader | undefined,
+): ObjectReply {
+  const reply = leader === undefined ? { value, index } : { value, index, leader };
+  return refusal === "" ? reply : { refusal, ...reply };
+}
+
+/** The reply to a call of an object that has come in a message of its own. */
+export function objectReplyOf({ objectCall: reply }: AnswerSent): ObjectReply {
+  return replyOf(ownBytes(reply?.value), reply?.refusal ?? "", reply?.index ?? 0, leaderOf(reply ?? {}));
+}
+
+const NOTHING = Buffer.alloc(0);
+
+/** Returns a copy. `bytes` may be part of a message with many answers, and would keep all of it in memory. */
+export function ownBytes(bytes: Uint8Array | null | undefined): Buffer {
+  if (!bytes?.length) return NOTHING;
+  const copy = Buffer.allocUnsafe(bytes.length);
+  copy.set(bytes);
+  return copy;
+}

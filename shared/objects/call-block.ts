@@ -1,0 +1,118 @@
+/**
+ * The packed form of calls of objects, and of their answers. The calls of one turn for one shard travel as one block, in
+ * which neither side needs a message for each call. What they share is in its header (ObjectBlockRequest in
+ * proto/objects.proto). Fields are written as in value.ts.
+ *
+ *   call    varint method, text key, bytes of the arguments, varint number of its id (0: it has none); unless that is 0,
+ *           varint latest time. Methods are numbered from 0 as they first occur, where text type and text name follow
+ *   answer  varint position of its call, varint log index, text refusal ("": it returned), bytes of the value
+ */
+import { MalformedError } from "../codec/bytes.js";
+import { LIMITS } from "../limits.js";
+import { isSafeUint, type ShardId } from "../types/ids.js";
+import { isOperationCall, type ObjectAnswer, type ObjectCall, typeForBrowser } from "./port.js";
+import { ValueReader, ValueWriter } from "./value.js";
+
+/** A call with larger arguments, and a larger answer, travel alone. Packing would only copy them once more. */
+export const PACKED_BYTES_MAX = 1024;
+/** Usual size of a call or an answer, to size the buffer. */
+const USUAL_BYTES = 32;
+
+/** What the calls of a block share. */
+export interface BlockHeader {
+  readonly shardId: ShardId;
+  readonly client: string;
+  readonly confirmed: number;
+  readonly caller: string | undefined;
+  readonly needsSchema: boolean;
+}
+
+type MethodName = Pick<ObjectCall, "type" | "name">;
+
+/** False for a call that needs a role or a field that a block lacks, and for an id that packing would alter. */
+export function isPackable(call: ObjectCall): boolean {
+  const { id, type, args } = call;
+  if (args.length > PACKED_BYTES_MAX || isOperationCall(call) || typeForBrowser(type) !== undefined) return false;
+  if (id === undefined) return true;
+  return !id.alias && id.number > 0 && isSafeUint(id.number) && isSafeUint(id.latestMs) && isSafeUint(id.confirmed);
+}
+
+/** True if two calls for one shard can have the same header. */
+export function sharesHeader(a: ObjectCall, b: ObjectCall): boolean {
+  return a.id?.client === b.id?.client && a.caller === b.caller && a.needsSchema === b.needsSchema;
+}
+
+/** Writes the calls of one block. */
+export class CallPacker {
+  readonly #writer = new ValueWriter(Number.POSITIVE_INFINITY, 16 * USUAL_BYTES);
+  readonly #methods: MethodName[] = [];
+  /** The highest `confirmed` of the calls. It holds for all, because a client never takes a confirmation back. */
+  confirmed = 0;
+
+  add(call: ObjectCall): void {
+    const { key, args, id } = call;
+    const w = this.#method(call).text(key).blob(args);
+    if (id === undefined) w.varint(0);
+    else {
+      w.varint(id.number).varint(id.latestMs);
+      this.confirmed = Math.max(this.confirmed, id.confirmed);
+    }
+  }
+
+  #method({ type, name }: MethodName): ValueWriter {
+    const methods = this.#methods;
+    let number = 0;
+    for (const known of methods) {
+      if (known.name === name && known.type === type) return this.#writer.varint(number);
+      number += 1;
+    }
+    methods.push({ type, name });
+    return this.#writer.varint(number).text(type).text(name);
+  }
+
+  finish(): Uint8Array {
+    return this.#writer.finish();
+  }
+}
+
+/** The arguments are views into `bytes`. Throws MalformedError, also unless there are exactly `count` calls. */
+export function unpackCalls(header: BlockHeader, count: number, bytes: Uint8Array): ObjectCall[] {
+  if (count < 1 || count > LIMITS.blockCallsMax) {
+    throw new MalformedError(`a block has ${count} calls, expected 1 to ${LIMITS.blockCallsMax}`);
+  }
+  const { shardId, client, confirmed, caller, needsSchema } = header;
+  const r = new ValueReader(bytes);
+  const methods: MethodName[] = [];
+  const calls: ObjectCall[] = [];
+  while (calls.length < count) {
+    const position = r.varint();
+    if (position === methods.length) methods.push({ type: r.text(), name: r.text() });
+    const method = methods[position];
+    if (method === undefined) throw new MalformedError(`a call has method ${position} of ${methods.length}`);
+    const key = r.text();
+    const args = r.blob();
+    const number = r.varint();
+    const id = number === 0 ? undefined : { client, number, latestMs: r.varint(), confirmed, alias: "" };
+    calls.push({ shardId, type: method.type, key, name: method.name, args, id, caller, needsSchema });
+  }
+  r.end();
+  return calls;
+}
+
+/** Returns a writer with room for the usual answers to this many calls. */
+export function answerWriter(count: number): ValueWriter {
+  return new ValueWriter(Number.POSITIVE_INFINITY, count * USUAL_BYTES);
+}
+
+export function packAnswer(w: ValueWriter, position: number, { index, refusal = "", value }: ObjectAnswer): void {
+  w.varint(position).varint(index).text(refusal).blob(value);
+}
+
+/** The values are views into `bytes`. Throws MalformedError, possibly after some answers. */
+export function unpackAnswers(
+  bytes: Uint8Array,
+  take: (position: number, index: number, refusal: string, value: Uint8Array) => void,
+): void {
+  const r = new ValueReader(bytes);
+  while (!r.isAtEnd) take(r.varint(), r.varint(), r.text(), r.blob());
+}
