@@ -3,6 +3,7 @@ import { writeFile } from "node:fs/promises";
 import { join } from "node:path";
 import { LocalCluster } from "../../../deploy/cli/local/local-cluster.js";
 import { freePortTriples } from "../../../deploy/cli/local/ports.js";
+import { ShardClient, ShardRegistry } from "../../../shared/client/index.js";
 import { eventually, HANG_MS } from "../../kit/wait.js";
 import { exportOf, KV_SHARDS } from "./drumline-driver.js";
 import type { Operation } from "./plan.js";
@@ -31,6 +32,35 @@ export function drumline(name: string, home: string, shards?: number): System {
   return { name, start: (directory, defer) => start(home, shards, directory, defer) };
 }
 
+/**
+ * The masters would do this, too, but only in the middle of a row. Until then one deployment may have its leaders on two
+ * hosts and another on three, and their speeds differ by a tenth.
+ */
+async function spreadLeaders(addresses: readonly string[]): Promise<void> {
+  const registry = await ShardRegistry.open(addresses);
+  const client = new ShardClient(registry);
+  try {
+    await eventually("the hosts take turns in leading the shards", async () => {
+      const shards = [...registry.shards.values()].filter(({ slots }) => slots !== undefined);
+      let isEven = shards.length > 0;
+      for (const { shardId, replicas, leaderReplicaId } of shards) {
+        const addressOf = (replicaId: number): string | undefined =>
+          registry.hosts.get(replicas.find((one) => one.replicaId === replicaId)?.hostId ?? "")?.apiAddress;
+        const wanted = replicas.find(({ replicaId }) => addressOf(replicaId) === addresses[shardId % addresses.length]);
+        const leader = addressOf(leaderReplicaId);
+        if (wanted?.replicaId === leaderReplicaId) continue;
+        isEven = false;
+        if (wanted !== undefined && leader !== undefined)
+          await client.host(leader).transferLeader(shardId, wanted.replicaId);
+      }
+      return isEven;
+    });
+  } finally {
+    client.close();
+    registry.close();
+  }
+}
+
 async function start(home: string, shards: number | undefined, directory: string, defer: Defer): Promise<Servers> {
   const module = join(directory, "accounts.mjs");
   await writeFile(module, application(home));
@@ -49,6 +79,7 @@ async function start(home: string, shards: number | undefined, directory: string
   const settings = { app: "accounts", ...(shards === undefined ? {} : { shards }) };
   await eventually("the keyspace", () => control.createKeyspace("main", settings));
   await control.waitForKeyspace("main", PATIENT);
+  await spreadLeaders(hosts.map(({ apiAddress }) => apiAddress));
   return {
     access: {
       kind: "drumline",
@@ -63,7 +94,6 @@ async function start(home: string, shards: number | undefined, directory: string
         await control.waitForShards(await control.createShards(KV_SHARDS, { app: "kv" }), PATIENT);
       return true;
     },
-    // The masters spread the leaders, so every host leads some shards.
     killLeader: async () => hosts[0]?.process.kill(),
   };
 }
