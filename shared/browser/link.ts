@@ -5,7 +5,7 @@
 
 import { backoffMs } from "../codec/backoff.js";
 import { Allowance, CLOSE_NOT_LOGGED_IN, PROTOCOL, type Reply, type Request, type Welcome } from "./protocol.js";
-import { decode, encode } from "./values.js";
+import { decodeEnvelope, encode } from "./values.js";
 
 /**
  * `connecting`: before the first connection, and after a lost one; calls wait. `refused`: the server does not know the
@@ -141,7 +141,7 @@ export class Link {
     };
     this.#socket = socket;
     socket.binaryType = "arraybuffer";
-    on("message", ({ data }: { data: ArrayBuffer }) => this.#onMessage(decode(new Uint8Array(data)) as Reply));
+    on("message", ({ data }: { data: ArrayBuffer }) => this.#onMessage(decodeEnvelope(new Uint8Array(data)) as Reply));
     // Not every implementation reports `close` after `error`.
     on("error", () => this.#onLost("the connection failed"));
     on("close", ({ code, reason }: { code: number; reason: string }) => {

@@ -17,7 +17,7 @@ import {
   type WatchRequest,
 } from "./protocol.js";
 import { errorOf, excessOf, returnedBy } from "./replies.js";
-import { decode, encode } from "./values.js";
+import { decode, decodeEnvelope, encode } from "./values.js";
 
 const RETRY_MS = 1_000;
 
@@ -81,7 +81,7 @@ export class Subscriptions {
       for (let last: Answer | undefined; !hasLeft(); ) {
         const reply = one.inbox.shift();
         if (reply?.kind === "rows") {
-          for (const [key, value] of decode(reply.value) as [number, Uint8Array][]) {
+          for (const [key, value] of decodeEnvelope(reply.value) as [number, Uint8Array][]) {
             if (!hasLeft()) yield { key, value: decode(value) };
           }
           this.#take(one, reply);

@@ -9,6 +9,7 @@ import { isBytes } from "../kinds.js";
 const [UNDEFINED, NULL, FALSE, TRUE, NUMBER, INTEGER, NEGATIVE_INTEGER, TEXT, TEXT_16] = [0, 1, 2, 3, 4, 5, 6, 7, 8];
 const [BYTES, BIGINT, NEGATIVE_BIGINT, ARRAY, OBJECT, MAP, SET, DICTIONARY, HOLE] = [9, 10, 11, 12, 13, 14, 15, 16, 17];
 const DEPTH_MAX = 100;
+const SHORT_TEXT = 12;
 /** Far above every limit of a message. It ends the encoding of parts that repeat each other. */
 const BYTES_MAX = 64 * 1024 * 1024;
 const HALF_SURROGATE = /\p{Surrogate}/u;
@@ -26,7 +27,12 @@ export function encode(value: unknown, what = "a message"): Uint8Array {
 }
 
 export function decode(bytes: Uint8Array): unknown {
-  return new Reader(bytes).value();
+  return new Reader(bytes, false).value();
+}
+
+/** For messages that only carry encoded values. Their bytes are views, because a copy costs more than all the rest. */
+export function decodeEnvelope(bytes: Uint8Array): unknown {
+  return new Reader(bytes, true).value();
 }
 
 class Writer {
@@ -138,31 +144,39 @@ class Writer {
 
 class Reader {
   readonly #bytes: Uint8Array;
+  readonly #makesViews: boolean;
   #at = 0;
 
-  constructor(bytes: Uint8Array) {
+  constructor(bytes: Uint8Array, makesViews: boolean) {
+    this.#makesViews = makesViews;
     this.#bytes = bytes;
   }
 
   value(): unknown {
-    const [tag] = this.#take(1);
+    const tag = this.#byte();
     if (tag === UNDEFINED) return undefined;
     if (tag === NULL) return null;
     if (tag === FALSE || tag === TRUE) return tag === TRUE;
-    if (tag === NUMBER) return new DataView(new Uint8Array(this.#take(8)).buffer).getFloat64(0, true);
+    if (tag === NUMBER) return new DataView(this.#bytes.buffer, this.#take(8).byteOffset).getFloat64(0, true);
     if (tag === INTEGER) return this.#varint();
     if (tag === NEGATIVE_INTEGER) return -this.#varint();
     if (tag === TEXT) return this.#text();
     if (tag === TEXT_16) return this.#text16();
-    if (tag === BYTES) return new Uint8Array(this.#take(this.#varint()));
+    if (tag === BYTES)
+      return this.#makesViews ? this.#take(this.#varint()) : new Uint8Array(this.#take(this.#varint()));
     if (tag === BIGINT) return BigInt(`0x${this.#text()}`);
     if (tag === NEGATIVE_BIGINT) return -BigInt(`0x${this.#text()}`);
     if (tag === ARRAY) return this.#array();
     if (tag === SET) return new Set(this.#array());
-    if (tag === MAP) return new Map(this.#pairs(() => this.value()));
+    if (tag === MAP) return new Map(Array.from({ length: this.#varint() }, () => [this.value(), this.value()]));
     if (tag !== OBJECT && tag !== DICTIONARY) throw new OpError("DL_ERR_MALFORMED", `tag ${tag} of a value is unknown`);
-    const record = Object.fromEntries(this.#pairs(() => this.#text()));
-    return tag === OBJECT ? record : Object.setPrototypeOf(record, null);
+    const record: Record<string, unknown> = tag === OBJECT ? {} : Object.create(null);
+    for (let left = this.#varint(); left > 0; left--) {
+      const key = this.#text();
+      if (key === "__proto__") throw new OpError("DL_ERR_MALFORMED", "a value has the key __proto__");
+      record[key] = this.value();
+    }
+    return record;
   }
 
   #array(): unknown[] {
@@ -174,12 +188,17 @@ class Reader {
     return list;
   }
 
-  #pairs<Key>(readKey: () => Key): [Key, unknown][] {
-    return Array.from({ length: this.#varint() }, () => [readKey(), this.value()]);
-  }
-
   #text(): string {
-    return decoder.decode(this.#take(this.#varint()));
+    const length = this.#varint();
+    const start = this.#at;
+    // The decoder costs more than a loop over the short names of properties.
+    let text = "";
+    while (length <= SHORT_TEXT && text.length < length && (this.#bytes[this.#at] ?? 0x80) < 0x80) {
+      text += String.fromCharCode(this.#byte());
+    }
+    if (text.length === length) return text;
+    this.#at = start;
+    return decoder.decode(this.#take(length));
   }
 
   /** A TextDecoder would replace the half of a surrogate pair. */
@@ -194,15 +213,23 @@ class Reader {
 
   #varint(): number {
     for (let value = 0, scale = 1; ; scale *= 0x80) {
-      const [byte = 0] = this.#take(1);
+      const byte = this.#byte();
       value += (byte & 0x7f) * scale;
       if (byte < 0x80) return value;
     }
   }
 
+  #byte(): number {
+    return this.#bytes[this.#at++] ?? endsEarly();
+  }
+
   #take(count: number): Uint8Array {
     this.#at += count;
-    if (this.#at > this.#bytes.length) throw new OpError("DL_ERR_MALFORMED", "a value ends too early");
+    if (this.#at > this.#bytes.length) endsEarly();
     return this.#bytes.subarray(this.#at - count, this.#at);
   }
+}
+
+function endsEarly(): never {
+  throw new OpError("DL_ERR_MALFORMED", "a value ends too early");
 }

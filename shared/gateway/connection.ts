@@ -23,8 +23,8 @@ import {
 import { canRetryOnAnotherHost } from "../client/hosts/retry.js";
 import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../errors.js";
 import { timeOfRefusal } from "../objects/deadline.js";
-import { encodeValue } from "../objects/value.js";
 import type { Feeds } from "./feeds.js";
+import { FrameWriter, frameOf } from "./frames.js";
 import type { Monitor, PageStats } from "./monitor.js";
 import { Outlet } from "./outlet.js";
 import { checkOpen, PublicError, readRequest } from "./requests.js";
@@ -61,6 +61,7 @@ export class Connection {
   readonly #context: ConnectionContext;
   readonly #webSocket: WebSocket;
   readonly #socket: Duplex;
+  readonly #frames: FrameWriter;
   readonly #allowance: Allowance;
   readonly #ending = new AbortController();
   readonly #outlets = new Map<number, Outlet>();
@@ -78,6 +79,7 @@ export class Connection {
     this.#context = context;
     this.#webSocket = webSocket;
     this.#socket = socket;
+    this.#frames = new FrameWriter(socket, env.timers, () => webSocket.readyState === webSocket.OPEN);
     this.#allowance = new Allowance(messagesPerSecond, BURST_SECONDS, env.now());
     setMaxListeners(0, this.signal);
     const heartbeat = env.timers.every(heartbeatMs, () => this.#beat());
@@ -116,12 +118,16 @@ export class Connection {
   }
 
   send(reply: Reply): void {
+    if (!this.signal.aborted) this.sendFrame(frameOf(reply));
+  }
+
+  sendFrame(frame: Uint8Array): void {
     if (this.signal.aborted) return;
     const { unreadBytes } = this.#context.settings.limits;
     // What waits already counts, and not this reply, so that an answer of any size can be sent.
     if (this.#webSocket.bufferedAmount > unreadBytes)
       this.cutOff("unreadBytes", `over ${unreadBytes} bytes are unread`);
-    else this.#webSocket.send(encodeValue(reply, "a reply"));
+    else this.#frames.write(frame);
   }
 
   /** Makes each watch and `follow` pass `authorize` again. */
@@ -132,6 +138,7 @@ export class Connection {
   close(code: number, reason: string): void {
     if (this.signal.aborted) return;
     this.#ending.abort();
+    this.#frames.flush();
     closeSocket(this.#webSocket, { code, reason }, this.#context.env);
   }
 

@@ -6,17 +6,23 @@
  * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. Its
  * position is never before the feed's, so it misses none. Only its own read decides that its object was replaced.
  */
+import type { Rows } from "../browser/protocol.js";
 import { pause } from "../env/env.js";
 import { OpError } from "../errors.js";
 import { adopt, type Followed, type FollowedPage, type Position, type Tail, tailQueryOf } from "../objects/follow.js";
 import { returnedBy } from "../objects/handle.js";
 import { encodeValue } from "../objects/value.js";
 import { decodeWatchAnswer } from "../objects/watch-codec.js";
+import { frameOf } from "./frames.js";
 import type { Outlet } from "./outlet.js";
 import type { Context } from "./route.js";
 
 /** Pause of a reader that has seen another life of the object than the feed, until one of them has caught up. */
 const DISAGREE_MS = 250;
+
+/** A feed whose rows took longer than this to reach all sockets pauses for as long. */
+const NOTABLE_MS = 5;
+const PAUSE_MAX_MS = 250;
 
 export interface Reader {
   readonly caller: string;
@@ -43,7 +49,7 @@ export class Feeds {
       const isNews = page.rows.length > 0 || (position.born === 0 && page.born !== 0);
       adopt(page, position, followed);
       while (outlet.isBlocked) await outlet.changed();
-      if (isNews) deliver(reader, page, encodeValue(page.rows, "rows"));
+      if (isNews) outlet.send(advance(reader, page, encodeValue(page.rows, "rows")));
       position.after = Math.max(position.after, page.upTo);
       if (position.after < page.last || !outlet.isOpen) continue;
       const feed = this.#feeds.get(name) ?? new Feed(this.#context, followed, page, () => this.#feeds.delete(name));
@@ -54,10 +60,11 @@ export class Feeds {
   }
 }
 
-function deliver({ position, outlet }: Reader, { born, upTo }: FollowedPage, value: Uint8Array): void {
+/** Moves the reader behind the page, and returns the reply that brings it these rows. */
+function advance({ position, outlet }: Reader, { born, upTo }: FollowedPage, value: Uint8Array): Rows {
   position.born ||= born;
   position.after = Math.max(position.after, upTo);
-  outlet.send({ kind: "rows", id: outlet.id, value, born: position.born, upTo: position.after });
+  return { kind: "rows", id: outlet.id, value, born: position.born, upTo: position.after };
 }
 
 /** One upstream for the end of one collection. It begins with its first reader, and ends with its last. */
@@ -124,7 +131,7 @@ class Feed implements Position {
         if (reader === undefined) return;
         const page = await route.as(reader.caller).page({ ...this.#followed, after: this.after }, signal);
         if (!this.#sees(page)) return;
-        this.#broadcast(page);
+        await this.#broadcast(page);
       }
     }
     throw new OpError("DL_ERR_CLOSED");
@@ -140,24 +147,39 @@ class Feed implements Position {
     return true;
   }
 
-  #broadcast(page: FollowedPage): void {
+  /**
+   * A large feed takes at most half of the web server's time. Rows that are appended during its pause leave together,
+   * which costs the server and the browsers hardly more than one row.
+   */
+  async #broadcast(page: FollowedPage): Promise<void> {
+    const { now, timers } = this.#context.env;
+    const beganMs = now();
+    this.#deliver(page);
+    // The frames are written before this.
+    await new Promise<void>((resolve) => void timers.soon(resolve));
+    const tookMs = now() - beganMs;
+    if (tookMs > NOTABLE_MS) await pause(timers, Math.min(tookMs, PAUSE_MAX_MS), this.#ending.signal);
+  }
+
+  #deliver(page: FollowedPage): void {
     const all = encodeValue(page.rows, "rows");
     const from = this.after;
+    /** By the id that a browser has given its `follow`. Pages that run the same code choose the same. */
+    const frames = new Map<number, Uint8Array>();
     this.after = page.upTo;
     for (const [reader, release] of this.#readers) {
-      const { after } = reader.position;
+      const { outlet, position } = reader;
+      const { after } = position;
       if (after >= page.upTo) continue;
-      if (reader.outlet.isBlocked) release();
-      else if (after === from) deliver(reader, page, all);
-      else
-        deliver(
-          reader,
-          page,
-          encodeValue(
-            page.rows.filter(([key]) => key > after),
-            "rows",
-          ),
-        );
+      if (outlet.isBlocked) release();
+      else if (after === from && (position.born || page.born) === page.born) {
+        const reply = advance(reader, page, all);
+        if (!frames.has(reply.id)) frames.set(reply.id, frameOf(reply));
+        outlet.send(reply, frames.get(reply.id));
+      } else {
+        const rows = page.rows.filter(([key]) => key > after);
+        outlet.send(advance(reader, page, encodeValue(rows, "rows")));
+      }
     }
   }
 }

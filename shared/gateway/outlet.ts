@@ -1,11 +1,12 @@
 /** The server's end of one watch or `follow` of a browser. It knows when the browser can take more. */
 import { type Answer, type Rows, TAKEN_BYTES, WINDOW_BYTES } from "../browser/protocol.js";
+import { frameOf } from "./frames.js";
 
 /** The connection of an outlet. */
 export interface Wire {
   /** True while bytes wait in this process because the network does not take them. */
   readonly isCongested: boolean;
-  send(reply: Answer | Rows): void;
+  sendFrame(frame: Uint8Array): void;
 }
 
 export class Outlet {
@@ -37,10 +38,11 @@ export class Outlet {
     return this.isOpen && (this.#untaken >= WINDOW_BYTES || this.#wire.isCongested);
   }
 
-  send(reply: Answer | Rows): void {
+  /** `frame` is that of the reply, if it exists already. */
+  send(reply: Answer | Rows, frame?: Uint8Array): void {
     if (!this.isOpen) return;
     this.#untaken += reply.value.length;
-    this.#wire.send(reply);
+    this.#wire.sendFrame(frame ?? frameOf(reply));
   }
 
   /** Returns false for a report that the client would not have sent. */
