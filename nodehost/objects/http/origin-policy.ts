@@ -20,6 +20,8 @@ interface Allowed {
 export class OriginPolicy {
   readonly #origins: readonly string[];
   readonly #names: readonly string[];
+  /** Nearly all requests ask for the same name. */
+  #lastOwn: string | undefined;
 
   /** `own` are the addresses of this host. Throws DL_ERR_INVALID_CONFIG. */
   constructor({ hosts = [], origins = [] }: Allowed, own: readonly string[]) {
@@ -40,7 +42,11 @@ export class OriginPolicy {
       throw new HttpError(403, `Origin is ${origin}, ${expected}: foreign pages may not call`);
     }
     // With TLS the browser has checked the host name against the certificate, which prevents DNS rebinding.
-    if ("encrypted" in request.socket || isOwnName(host, this.#names)) return;
+    if (host === this.#lastOwn || "encrypted" in request.socket) return;
+    if (isOwnName(host, this.#names)) {
+      this.#lastOwn = host;
+      return;
+    }
     const expected = "an address, a name without dots, the name of this host, or one in the setting objectsHosts";
     throw new HttpError(421, `Host is ${host}, expected ${expected}`);
   }

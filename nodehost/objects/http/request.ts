@@ -20,6 +20,9 @@ import { HttpError } from "./failure.js";
 const BODY_BYTES_MAX = 8 * LIMITS.objectArgumentBytesMax;
 export const METHODS = "GET, HEAD, POST";
 
+/** A path of ASCII without parameters, which needs no splitting. */
+const USUAL_PATH = /^\/[!->@-~]*$/;
+
 export interface HttpCall extends Message {
   readonly keyspace: string;
   /** Set if `name` is a collection or an index. */
@@ -37,6 +40,7 @@ export interface Target {
 
 /** Splits by hand, because `URL` would treat the object keys "." and ".." as relative path segments. */
 export function targetOf({ url = "", headers }: Pick<IncomingMessage, "url" | "headers">): Target {
+  if (USUAL_PATH.test(url)) return { host: headers.host ?? "", path: url, search: "" };
   // Node gives each byte as a character, and some clients send UTF-8 without percent-encoding.
   const ascii = url.replace(/[\u0080-\u00ff]/g, (byte) => `%${byte.charCodeAt(0).toString(16)}`);
   // Proxies send a whole URL, whose host takes the place of the header (RFC 9112, 3.2.2).
@@ -56,8 +60,8 @@ export async function readCall(
     throw new HttpError(405, `method is ${method}, expected GET or POST`, { headers: { allow: METHODS } });
   }
   const [, keyspace = "", type = "", key = "", name = "", ...more] = path.split("/").map(unescaped);
-  const action =
-    more.join("/") === "follow" ? "follow" : key === "indexes" && more.join("/") === "find" ? "find" : undefined;
+  const rest = more.length === 0 ? "" : more.join("/");
+  const action = rest === "follow" ? "follow" : key === "indexes" && rest === "find" ? "find" : undefined;
   if (type === "" || name === "" || (more.length > 0 && action === undefined)) {
     throw new HttpError(404, `path is ${path}, expected /KEYSPACE/TYPE/KEY/METHOD, with %2F for a / in the key`);
   }
@@ -90,6 +94,7 @@ function isNothing(text: string): boolean {
 }
 
 function unescaped(segment: string): string {
+  if (!segment.includes("%")) return segment;
   try {
     return decodeURIComponent(segment);
   } catch {
@@ -148,7 +153,7 @@ function bytesOf(request: IncomingMessage, onBytes: (bytes: number) => void): Pr
     };
     const onEnd = (): void => {
       stop();
-      resolve(Buffer.concat(chunks));
+      resolve(chunks.length === 1 ? (chunks[0] as Buffer) : Buffer.concat(chunks));
     };
     const onClose = (): void => {
       stop();
