@@ -45,8 +45,8 @@ export class DurableAddressBook implements AddressBook {
   }
 
   resolve(target: Target): string | undefined {
-    if (isHostId(target)) return this.#places.get(target)?.raftAddress;
-    return target;
+    // Every flush asks, so the lookup comes before the slower test.
+    return this.#places.get(target)?.raftAddress ?? (isHostId(target) ? undefined : target);
   }
 
   learn(hostId: HostId, raftAddress: string, incarnation: number): void {

@@ -132,7 +132,7 @@ export class Engine {
       lostMs: () => stall.lostMs,
       wait: (forMs) => this.pause(forMs),
       ready,
-      send: (target, message) => transport.send(target, message),
+      send: (target, message, mayWait) => transport.send(target, message, mayWait),
       membersChanged: (replica, added) => this.#peers.membersChanged(replica, added),
       snapshotJob: (job, cost) => this.#saves.run(job, cost),
     };
@@ -342,8 +342,9 @@ export class Engine {
   }
 
   onMessages(from: Hello, messages: readonly WireMessage[]): void {
-    this.hosts.heard(from, this.#options.env.now());
-    this.#peers.onMessages(from, this.#pressure.admit(this.#fullDisk.admit(messages)));
+    const nowMs = this.#options.env.now();
+    this.hosts.heard(from, nowMs);
+    this.#peers.onMessages(from, this.#pressure.admit(this.#fullDisk.admit(messages)), nowMs);
     this.#turns.hostsChanged();
   }
 

@@ -70,8 +70,7 @@ export class Peers {
     }
   }
 
-  onMessages(from: Hello, messages: readonly WireMessage[]): void {
-    const nowMs = this.#options.ports.env.now();
+  onMessages(from: Hello, messages: readonly WireMessage[], nowMs: TimeMs): void {
     for (const message of messages) {
       if (message.type === HostMessageType.IdentityQuery) this.#peerDataDirs.answer(from, message);
       else if (message.type === HostMessageType.RecallResp) {

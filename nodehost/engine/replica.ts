@@ -261,7 +261,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     const inbox = this.#inbox;
     if (!this.#talking || (inbox !== undefined && inbox.length >= LIMITS.inboxMessagesMax)) return;
     if (message.type === MessageType.TimeoutNow && this.lacksRoom) return;
-    this.#routes.learn(this.raft.membership, message, fromHost);
+    this.#routes.learn(this.raft.membership, message, fromHost, nowMs);
     if (inbox !== undefined) inbox.push(message);
     else if (this.#ports.beats.take(this, message, nowMs)) return;
     else this.#inbox = [message];
@@ -583,20 +583,31 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 /** Maximum number of remembered peers outside of the membership. A peer that invents ids must not fill the memory. */
 const ROUTES_MAX = 64;
 
-/** Finds the host for each message of a replica. */
+/** For this long after a peer has forwarded a proposal, the peers learn each commit index at once. */
+const FORWARDING_MS = 1_000;
+
+/**
+ * Finds the host for each message of a replica. A message that only tells a follower the commit index may wait for the
+ * next one to that host, which saves a system call and a turn on both sides. It does not while callers wait on followers.
+ */
 class Routes {
   readonly #send: ReplicaPorts["send"];
   /**
    * Hosts of replicas that are not in the membership (yet): those from which their messages came. Created on demand.
    */
   #strangers: Map<ReplicaId, Target> | undefined;
+  /** Time of the last proposal that a peer has forwarded; undefined if that is long ago. */
+  #forwardedMs: TimeMs | undefined;
 
   constructor(send: ReplicaPorts["send"]) {
     this.#send = send;
   }
 
   /** Remembers the host of a sender that the membership does not place, so that replies can reach it. */
-  learn(membership: Membership, { from: peer, lineage }: Message, hostId: Target): void {
+  learn(membership: Membership, { type, from: peer, lineage }: Message, hostId: Target, nowMs: TimeMs): void {
+    if (type === MessageType.Propose) this.#forwardedMs = nowMs;
+    else if (this.#forwardedMs !== undefined && nowMs - this.#forwardedMs > FORWARDING_MS)
+      this.#forwardedMs = undefined;
     if (lineage <= membership.lineage && targetOf(membership, peer) !== undefined) return;
     this.#strangers ??= new Map();
     if (this.#strangers.has(peer) || this.#strangers.size < ROUTES_MAX) this.#strangers.set(peer, hostId);
@@ -607,7 +618,8 @@ class Routes {
       // A joining replica replays memberships from before a recovery, which may have moved the leader.
       const moved = message.lineage > membership.lineage ? this.#strangers?.get(message.to) : undefined;
       const target = moved ?? targetOf(membership, message.to) ?? this.#strangers?.get(message.to);
-      if (target !== undefined) this.#send(target, message);
+      const isNotice = message.type === MessageType.Replicate && message.blocks.length === 0;
+      if (target !== undefined) this.#send(target, message, isNotice && this.#forwardedMs === undefined);
     }
   }
 }

@@ -149,9 +149,9 @@ export class FrameBuilder {
     const bodyEnd = this.at;
     bytes.fill(0, bodyEnd, trailerOffset);
     bytes.fill(0, trailerOffset + bodyOffset, totalBytes);
-    const header: FrameHeader = {
+    const header = {
       kind: stamp.kind,
-      part: FramePart.Head,
+      part: FramePart.Head as FramePart,
       sequence: stamp.sequence,
       startBlock: stamp.startBlock,
       frameBlocks: totalBytes / WAL_BLOCK_BYTES,
@@ -162,7 +162,8 @@ export class FrameBuilder {
     };
     this.#header(0, header, stamp.segment);
     bytes.copyWithin(trailerOffset + FRAME_HEADER_BYTES, FRAME_HEADER_BYTES, bodyOffset);
-    this.#header(trailerOffset, { ...header, part: FramePart.Trailer }, stamp.segment);
+    header.part = FramePart.Trailer;
+    this.#header(trailerOffset, header, stamp.segment);
     return bytes.subarray(0, totalBytes);
   }
 

@@ -337,7 +337,7 @@ export class WalLog implements WalLogDb {
   }
 
   #idle(): void {
-    for (const resolve of this.#whenIdle.splice(0)) resolve();
+    if (this.#whenIdle.length > 0) for (const resolve of this.#whenIdle.splice(0)) resolve();
     if (!this.#writer.sealed && !this.#sealArmed && this.#closing === undefined) {
       this.#armSeal(this.#start.sealAfterMs);
     }

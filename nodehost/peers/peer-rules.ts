@@ -99,8 +99,8 @@ export class PeerLevels {
 function guarded(transport: Transport, levels: PeerLevels): Transport {
   return {
     start: (handler) => transport.start(guardedHandler(handler, levels)),
-    send: (target, message) => {
-      if (levels.mayTalkTo(target)) transport.send(target, message);
+    send: (target, message, mayWait) => {
+      if (levels.mayTalkTo(target)) transport.send(target, message, mayWait);
       // Only a new handshake shows that the peer was upgraded.
       else transport.beat(target);
     },

@@ -6,6 +6,7 @@
  * contiguous: entries that are already queued are skipped, a gap is a bug of the caller.
  */
 import { AssertionError, assert } from "../../shared/assert.js";
+import { u32At } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText } from "../../shared/errors.js";
 import type { Entry, EntryBlock, EntryCursor } from "../../shared/raft/block.js";
@@ -117,7 +118,7 @@ export class ApplyQueue {
     const block = this.#blocks[this.#head];
     if (block === undefined) return undefined;
     const { bytes } = block;
-    const claimed = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength).getUint32(0, true);
+    const claimed = u32At(bytes, 0);
     const found = this.#crc32(bytes.subarray(4));
     if (claimed !== found) {
       this.#damage = { index: block.first, message: `block checksum is ${found}, expected ${claimed}` };

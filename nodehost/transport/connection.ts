@@ -123,7 +123,7 @@ export class Connection implements FrameSink, Closable {
   writeParts(parts: readonly Uint8Array[]): void {
     if (parts.length > 1) this.#socket.cork();
     for (const part of parts) this.write(part);
-    this.#socket.uncork();
+    if (parts.length > 1) this.#socket.uncork();
   }
 
   pause(): void {

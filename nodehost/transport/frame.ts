@@ -7,7 +7,7 @@
  * The memory of `FrameReader` is limited by the bytes that arrived and by `maxBytes`, never by the length in a header.
  */
 import { defined } from "../../shared/assert.js";
-import { type ByteWriter, getU64, MalformedError, setU64 } from "../../shared/codec/bytes.js";
+import { type ByteWriter, MalformedError, putU32, putU64, u32At, u64At } from "../../shared/codec/bytes.js";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 
 export const FRAME_HEADER_BYTES = 20;
@@ -57,16 +57,15 @@ export function sealFrame(w: ByteWriter, range: FrameRange, durableSequence: num
 /** Completes the header of a frame that consists of `parts`. The first part contains the whole header. */
 export function sealParts(parts: readonly Uint8Array[], durableSequence: number, crc: Crc32): void {
   const head = defined(parts[0], "a frame has a header");
-  const view = new DataView(head.buffer, head.byteOffset, FRAME_HEADER_BYTES);
-  setU64(view, 12, durableSequence);
+  putU64(head, 12, durableSequence);
   let length = 0;
   let sum = 0;
   for (const part of parts) {
     sum = crc(length === 0 ? part.subarray(8) : part, sum);
     length += part.length;
   }
-  view.setUint32(0, length, true);
-  view.setUint32(4, sum, true);
+  putU32(head, 0, length);
+  putU32(head, 4, sum);
 }
 
 export interface FrameRange {
@@ -140,10 +139,9 @@ export class FrameReader {
   }
 
   #cut(chunk: Uint8Array): void {
-    const view = new DataView(chunk.buffer, chunk.byteOffset, chunk.byteLength);
     let at = 0;
     while (chunk.length - at >= 4) {
-      const length = view.getUint32(at, true);
+      const length = u32At(chunk, at);
       if (length < FRAME_HEADER_BYTES || length > this.#maxBytes) {
         throw new MalformedError(`frame of ${length} bytes, expected ${FRAME_HEADER_BYTES} to ${this.#maxBytes}`);
       }
@@ -151,7 +149,7 @@ export class FrameReader {
         this.#keep(chunk.subarray(at), length);
         return;
       }
-      if (!this.#emit(chunk.subarray(at, at + length))) return;
+      if (!this.#emit(length === chunk.length ? chunk : chunk.subarray(at, at + length))) return;
       at += length;
     }
     if (at < chunk.length) this.#keep(chunk.subarray(at), 0);
@@ -170,16 +168,15 @@ export class FrameReader {
   }
 
   #emit(frame: Uint8Array): boolean {
-    const view = new DataView(frame.buffer, frame.byteOffset, frame.byteLength);
-    const expected = view.getUint32(4, true);
+    const expected = u32At(frame, 4);
     if (this.#crc(frame.subarray(8)) !== expected) throw new MalformedError("frame checksum does not match");
-    if (view.getUint16(10, true) !== 0) throw new MalformedError("reserved bytes of a frame are not zero");
-    const kind = view.getUint8(8);
+    if (frame[10] !== 0 || frame[11] !== 0) throw new MalformedError("reserved bytes of a frame are not zero");
+    const kind = frame[8] ?? 0;
     // All versions can read the three handshake frames. Other kinds are sent only after the handshake.
-    if (kind > FrameKind.Refuse && view.getUint8(9) !== FRAME_VERSION) {
-      throw new MalformedError(`frame version ${view.getUint8(9)}, expected ${FRAME_VERSION}`);
+    if (kind > FrameKind.Refuse && frame[9] !== FRAME_VERSION) {
+      throw new MalformedError(`frame version ${frame[9]}, expected ${FRAME_VERSION}`);
     }
-    return this.#sink.onFrame(kind, frame, getU64(view, 12));
+    return this.#sink.onFrame(kind, frame, u64At(frame, 12));
   }
 }
 

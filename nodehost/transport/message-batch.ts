@@ -87,6 +87,12 @@ export class MessageBatch implements BlockSink {
   takeParts(durableSequence: number): Uint8Array[] {
     // Buffer.from uses Node's pool for small copies, and does not zero large ones first.
     const written = Buffer.from(this.#writer.view());
+    if (this.#frames.length === 1 && this.#attachedBytes === 0) {
+      const parts = [written];
+      sealParts(parts, durableSequence, this.#crc);
+      this.clear();
+      return parts;
+    }
     const all: Uint8Array[] = [];
     for (const [i, frame] of this.#frames.entries()) {
       const parts = partsOf(frame, written, this.#frames[i + 1]?.start ?? written.length);

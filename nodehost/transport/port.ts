@@ -111,8 +111,11 @@ export interface TransportStats {
 export interface Transport {
   /** Starts to accept connections. Resolves to the bound address. DL_ERR_ADDRESS_IN_USE, DL_ERR_INVALID_ADDRESS. */
   start(handler: TransportHandler): Promise<{ readonly raftAddress: string }>;
-  /** Buffers a message. Never blocks or throws; drops it if the peer is unreachable or its buffer is full. */
-  send(target: Target, message: WireMessage): void;
+  /**
+   * Buffers a message. Never blocks or throws; drops it if the peer is unreachable or its buffer is full. With
+   * `mayWait` it can miss the next flush: it leaves with the next message to this peer, or within a few milliseconds.
+   */
+  send(target: Target, message: WireMessage, mayWait?: boolean): void;
   /**
    * Makes the next flush send at least an empty frame. It tells the peer that this host is alive, its incarnation, and
    * its durable WAL sequence. Connects like `send`.

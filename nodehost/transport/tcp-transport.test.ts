@@ -329,3 +329,28 @@ test("an advertised address replaces the bound one; 0.0.0.0 is not an address fo
   await assert.rejects(wild.start(handler), (error) => isOpError(error) && error.code === "DL_ERR_INVALID_ADDRESS");
   await wild.close();
 });
+
+test("a message that may wait leaves with the next one, after a few milliseconds, or at the close", async () => {
+  const clock = new HandClock();
+  await withCluster(clock.env, async (c) => {
+    const [a, b] = [await c.host({ host: 1 }), await c.host({ host: 2 })];
+    const hold = (n: number): void => {
+      a.transport.send(b.address, numbered(n), true);
+      a.transport.flush();
+      assert.equal(a.transport.stats().messagesSent, n - 1, "it waits");
+    };
+    const received = (count: number) => b.recorder.until(() => b.recorder.received.length === count);
+    c.send(a, b.address, numbered(1));
+    await received(1);
+    hold(2);
+    c.send(a, b.address, numbered(3));
+    await received(3);
+    clock.advance(5);
+    hold(4);
+    clock.advance(5);
+    await received(4);
+    hold(5);
+    await a.transport.close();
+    await received(5);
+  });
+});

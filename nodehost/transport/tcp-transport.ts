@@ -22,6 +22,9 @@ import { SnapshotSender } from "./snapshot-sender.js";
 import { TlsAcceptor } from "./tls-acceptor.js";
 import type { TransportTls } from "./tls-link.js";
 
+/** Longest wait of a message for another one to the same peer. */
+const HOLD_MS = 5;
+
 export interface TcpTransportOptions {
   readonly env: Env;
   /** Address to listen on, `host:port`. Port 0 chooses a free one. */
@@ -51,6 +54,8 @@ export class TcpTransport implements Transport, InboundHost {
   readonly #senders = new Set<SnapshotSender>();
   readonly #acceptor: TlsAcceptor | undefined;
   #unflushed: Peer[] = [];
+  /** Peers with a message that may wait. */
+  readonly #held: Peer[] = [];
   #server: Server | undefined;
   #snapshotsIn = 0;
   #closing: Promise<void> | undefined;
@@ -104,9 +109,26 @@ export class TcpTransport implements Transport, InboundHost {
     this.#inbounds.add(new Inbound(this, socket, refusal));
   }
 
-  send(target: Target, message: WireMessage): void {
+  send(target: Target, message: WireMessage, mayWait = false): void {
     const peer = this.#peer(target);
-    if (peer.send(message)) this.#flushLater(peer);
+    if (!peer.send(message)) return;
+    if (mayWait) this.#hold(peer);
+    else this.#flushLater(peer);
+  }
+
+  #hold(peer: Peer): void {
+    if (peer.held) return;
+    peer.held = true;
+    if (this.#held.push(peer) === 1) this.core.env.timers.after(HOLD_MS, () => this.#flushHeld());
+  }
+
+  /** Most of these peers have had a flush meanwhile, and have nothing to send. */
+  #flushHeld(): void {
+    for (const peer of this.#held.splice(0)) {
+      peer.held = false;
+      this.#flushLater(peer);
+    }
+    this.flush();
   }
 
   beat(target: Target): void {
@@ -199,6 +221,7 @@ export class TcpTransport implements Transport, InboundHost {
   }
 
   async #close(): Promise<void> {
+    if (this.#held.length > 0) this.#flushHeld();
     this.core.close();
     this.#acceptor?.close();
     for (const inbound of this.#inbounds) inbound.shutdown();

@@ -20,11 +20,36 @@ export function setU64(view: DataView, at: number, value: number): void {
 
 /** Reads a u64. Throws MalformedError if it is not a safe integer. */
 export function getU64(view: DataView, at: number): number {
-  const high = view.getUint32(at + 4, true);
+  return joinU64(view.getUint32(at, true), view.getUint32(at + 4, true), at);
+}
+
+function joinU64(low: number, high: number, at: number): number {
   if (high > 0x1fffff) throw new MalformedError(`integer at ${at} is above 2^53 - 1`);
-  const low = view.getUint32(at, true);
   // Avoids the arithmetic for small values: its result would be a heap number in V8, however small it is.
   return high === 0 ? low : high * TWO_32 + low;
+}
+
+/** These four work on the bytes themselves, because making a DataView costs more than reading a whole header. */
+export function u32At(bytes: Uint8Array, at: number): number {
+  const low = (bytes[at] as number) | ((bytes[at + 1] as number) << 8) | ((bytes[at + 2] as number) << 16);
+  return (low | ((bytes[at + 3] as number) << 24)) >>> 0;
+}
+
+/** Throws like `getU64`. */
+export function u64At(bytes: Uint8Array, at: number): number {
+  return joinU64(u32At(bytes, at), u32At(bytes, at + 4), at);
+}
+
+export function putU32(bytes: Uint8Array, at: number, value: number): void {
+  bytes[at] = value;
+  bytes[at + 1] = value >>> 8;
+  bytes[at + 2] = value >>> 16;
+  bytes[at + 3] = value >>> 24;
+}
+
+export function putU64(bytes: Uint8Array, at: number, value: number): void {
+  putU32(bytes, at, value);
+  putU32(bytes, at + 4, Math.floor(value / TWO_32));
 }
 
 export class ByteWriter {
@@ -121,15 +146,13 @@ export class ByteWriter {
 
 export class ByteReader {
   readonly #bytes: Uint8Array;
-  readonly #view: DataView;
   #offset: number;
   readonly #end: number;
 
   constructor(bytes: Uint8Array, offset = 0, end = bytes.length) {
     this.#bytes = bytes;
-    this.#view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
     this.#offset = offset;
-    this.#end = end;
+    this.#end = Math.min(end, bytes.length);
   }
 
   get offset(): number {
@@ -148,20 +171,21 @@ export class ByteReader {
   }
 
   u8(): number {
-    return this.#view.getUint8(this.#take(1));
+    return this.#bytes[this.#take(1)] as number;
   }
 
   u16(): number {
-    return this.#view.getUint16(this.#take(2), true);
+    const at = this.#take(2);
+    return (this.#bytes[at] as number) | ((this.#bytes[at + 1] as number) << 8);
   }
 
   u32(): number {
-    return this.#view.getUint32(this.#take(4), true);
+    return u32At(this.#bytes, this.#take(4));
   }
 
   /** Reads a u64 that must be a safe integer. */
   u64(): number {
-    return getU64(this.#view, this.#take(8));
+    return u64At(this.#bytes, this.#take(8));
   }
 
   bool(): boolean {

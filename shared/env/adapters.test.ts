@@ -67,3 +67,17 @@ test("one name for two kinds of metrics is a bug", () => {
   metrics.counter("drumline_a", "A");
   assert.throws(() => metrics.gauge("drumline_a", "A"), AssertionError);
 });
+
+test("a histogram shows every value in each form, and forgets all of them at a reset", async () => {
+  const registry = createRegistry();
+  const histogram = createPromMetrics(registry).histogram("drumline_c_ms", "C");
+  for (let i = 0; i < 1_300; i++) histogram.observe(1);
+  assert.match(await registry.getSingleMetricAsString("drumline_c_seconds"), /^drumline_c_seconds_count 1300$/m);
+  histogram.observe(1);
+  const [{ values = [] } = {}] = await registry.getMetricsAsJSON();
+  assert.equal(values.at(-1)?.value, 1_301);
+  histogram.observe(1);
+  registry.resetMetrics();
+  histogram.observe(1);
+  assert.match(await registry.metrics(), /^drumline_c_ms_count 1$/m);
+});

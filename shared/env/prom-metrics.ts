@@ -9,6 +9,32 @@ import { BUCKETS, MS_PER_SECOND, secondsName } from "./metric-units.js";
 
 type Values = Awaited<ReturnType<Histogram["get"]>>;
 
+/** Values that wait for the histogram. */
+const BATCH_MAX = 512;
+
+/**
+ * Takes values in batches, and at the latest when it is read. A host observes several in each turn, and prom-client's
+ * code for one costs many times more when it has left the processor's caches.
+ */
+class Batched extends Histogram {
+  #values: number[] = [];
+
+  add(value: number): void {
+    if (this.#values.push(value) === BATCH_MAX) this.collect();
+  }
+
+  /** prom-client calls this before each reading. */
+  collect(): void {
+    for (const value of this.#values.splice(0)) this.observe(value);
+  }
+
+  override reset(): void {
+    // The constructor of prom-client may call this before the field exists.
+    if (#values in this) this.#values = [];
+    super.reset();
+  }
+}
+
 /** A histogram in milliseconds, reported in seconds. */
 class InSeconds extends Histogram {
   readonly #ms: Histogram;
@@ -82,11 +108,12 @@ export function createPromMetrics(registry: Registry): Metrics {
     },
     histogram(name, help) {
       const known = registry.getSingleMetric(name);
-      const metric = known ?? new Histogram({ name, help, registers, buckets: BUCKETS });
+      const metric = known ?? new Batched({ name, help, registers, buckets: BUCKETS });
       if (!(metric instanceof Histogram)) throw otherKind(name, "histogram");
       const inSeconds = secondsName(name);
       if (known === undefined && inSeconds !== undefined) new InSeconds(inSeconds, metric, { help, registry });
-      return { observe: (value) => metric.observe(value) };
+      // Another copy of this package may have made it.
+      return { observe: metric instanceof Batched ? (value) => metric.add(value) : (value) => metric.observe(value) };
     },
     family(family) {
       registry.removeSingleMetric(family.name);

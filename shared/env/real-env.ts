@@ -3,6 +3,7 @@ import { randomBytes, randomUUID } from "node:crypto";
 import { createRequire } from "node:module";
 import { performance } from "node:perf_hooks";
 import type { crc32 } from "@node-rs/crc32";
+import { SHORT_CRC_BYTES, crc32 as tableCrc32 } from "../codec/crc32.js";
 import {
   type Env,
   type Logger,
@@ -36,6 +37,7 @@ function nativeCrc32(): Env["crc32"] {
   const load = (): typeof crc32 => createRequire(import.meta.url)("@node-rs/crc32").crc32;
   let native: typeof crc32 | undefined;
   return (bytes, seed = 0) => {
+    if (bytes.length <= SHORT_CRC_BYTES) return tableCrc32(bytes, seed);
     native ??= load();
     return native(bytes, seed);
   };

@@ -18,7 +18,7 @@
  * count. A BlockBody is a block that has no index and term yet.
  */
 import { assert } from "../assert.js";
-import { getU64, MalformedError, setU64 } from "../codec/bytes.js";
+import { getU64, MalformedError, putU32, putU64, setU64, u32At, u64At } from "../codec/bytes.js";
 import { type Crc32, crc32 } from "../codec/crc32.js";
 import { Slab } from "../codec/slab.js";
 import type { Index, RequestKey, ShardId, Term } from "../types/ids.js";
@@ -256,11 +256,10 @@ export function sealBlock(
   crc: Crc32 = crc32,
 ): EntryBlock {
   const { bytes } = body;
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  setU64(view, 16, at.shardId);
-  setU64(view, 24, at.firstIndex);
-  setU64(view, 32, at.term);
-  view.setUint32(0, crc(bytes.subarray(4)), true);
+  putU64(bytes, 16, at.shardId);
+  putU64(bytes, 24, at.firstIndex);
+  putU64(bytes, 32, at.term);
+  putU32(bytes, 0, crc(bytes.subarray(4)));
   const base = { index: at.firstIndex, count: body.count };
   const clip = { first: at.firstIndex, last: at.firstIndex + body.count - 1 };
   return new EntryBlock(bytes, at.term, body.hasConfigChange, base, clip);
@@ -272,13 +271,12 @@ export function sealBlock(
  */
 export function openBlock(bytes: Uint8Array, shardId: ShardId, crc: Crc32 = crc32): EntryBlock {
   const header = checkHeader(bytes);
-  const view = new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength);
-  if (view.getUint32(0, true) !== crc(bytes.subarray(4))) throw new MalformedError("block checksum does not match");
-  if (getU64(view, 16) !== shardId) throw new MalformedError(`block of shard ${getU64(view, 16)}, expected ${shardId}`);
-  const firstIndex = getU64(view, 24);
-  const term = getU64(view, 32);
+  if (u32At(bytes, 0) !== crc(bytes.subarray(4))) throw new MalformedError("block checksum does not match");
+  if (u64At(bytes, 16) !== shardId) throw new MalformedError(`block of shard ${u64At(bytes, 16)}, expected ${shardId}`);
+  const firstIndex = u64At(bytes, 24);
+  const term = u64At(bytes, 32);
   if (firstIndex < 1 || term < 1) throw new MalformedError("block without index or term");
-  checkOrigin(view);
+  checkOrigin(bytes);
   const base = { index: firstIndex, count: header.count };
   const clip = { first: firstIndex, last: firstIndex + header.count - 1 };
   return new EntryBlock(bytes, term, header.hasConfigChange, base, clip);
@@ -294,9 +292,9 @@ export function openBody(bytes: Uint8Array): BlockBody {
 }
 
 /** Decodes the origin fields once, because EntryCursor must not throw when it derives the keys from them. */
-function checkOrigin(view: DataView): void {
-  getU64(view, 40);
-  getU64(view, 56);
+function checkOrigin(bytes: Uint8Array): void {
+  u64At(bytes, 40);
+  u64At(bytes, 56);
 }
 
 /**
@@ -367,7 +365,7 @@ export function* entriesOf(block: EntryBlock): Generator<Entry> {
 
 /** Sequence in the key of the block's first entry: the request with which the block began when it was encoded. */
 export function originSequence({ bytes }: EntryBlock): number {
-  return getU64(new DataView(bytes.buffer, bytes.byteOffset, bytes.byteLength), 56);
+  return u64At(bytes, 56);
 }
 
 function setHex8(view: DataView, at: number, hex: string): void {

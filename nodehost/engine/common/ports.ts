@@ -105,7 +105,7 @@ export interface ReplicaPorts {
   readonly lostMs: () => number;
   /** Resolves after `forMs` milliseconds. */
   readonly wait: (forMs: TimeMs) => Promise<void>;
-  send(target: Target, message: WireMessage): void;
+  send(target: Target, message: WireMessage, mayWait?: boolean): void;
   /** Runs a snapshot job as soon as the host's budget allows it. `cost` is one of LIMITS.snapshotSaveCost. */
   snapshotJob(job: () => Promise<void>, cost: number): void;
 }

@@ -290,6 +290,7 @@ export class HostWatch {
 
   /** Before a turn: wakes the next replicas in the queue. */
   wakeSome(nowMs: TimeMs): void {
+    if (this.#wakes.length === 0) return;
     for (const { replica, gone } of this.#wakes.splice(0, LIMITS.restWakesPerTurnMax)) {
       replica.watched.waking = false;
       if (!replica.serving || !replica.raft.quiesced) continue;
@@ -307,6 +308,8 @@ export class HostWatch {
    * be flushed.
    */
   settlePulses(nowMs: TimeMs): boolean {
+    // Most turns have none, and emptying a Set makes a new table.
+    if (this.#received.length === 0 && this.#strangers.size === 0) return false;
     this.#answered = false;
     for (const hostId of this.#strangers) this.#send(hostId, UNWATCHED);
     this.#strangers.clear();
