@@ -48,7 +48,9 @@ export const DEPTH_MAX = 100;
 const SHORT_TEXT = 40;
 const SHORT_READ = 8;
 const SHORT_COPY = 32;
+/** First size of a buffer. Most arguments are small, and small buffers come from a pool that must last. */
 const FIRST_BYTES = 256;
+const SMALL_BYTES = 64;
 
 /** Far above all limits of objects. It ends the encoding of a huge sparse array, or of parts that repeat each other. */
 const VALUE_BYTES_MAX = 64 * 1024 * 1024;
@@ -84,17 +86,8 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE);
 }
 
-/** Most values are small, and cost less than a new writer with its buffer. */
-let idleWriter: ValueWriter | undefined;
-
 export function encodeWith(value: unknown, what: string, encoding: Encoding): Uint8Array {
-  // A getter of the value may encode another one meanwhile.
-  const writer = idleWriter ?? new ValueWriter(VALUE_BYTES_MAX);
-  idleWriter = undefined;
-  writer.begin(what, encoding).value(value);
-  if (writer.hasGrown) return writer.finish();
-  idleWriter = writer;
-  return writer.take();
+  return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding).value(value).finish();
 }
 
 /**
@@ -128,8 +121,8 @@ export class ValueWriter {
   #encoding = PORTABLE;
   readonly #bytesMax: number;
   /** Keys from the outermost value to the present one, and the values that have these keys. */
-  readonly #path: unknown[] = [];
-  readonly #owners: object[] = [];
+  readonly #path: unknown[] = new Array(2);
+  readonly #owners: object[] = new Array(2);
 
   /** Writing throws DL_ERR_INVALID_ARGUMENT instead of growing beyond `bytesMax`. */
   constructor(bytesMax = Number.POSITIVE_INFINITY, firstBytes = FIRST_BYTES) {
@@ -153,11 +146,6 @@ export class ValueWriter {
 
   get length(): number {
     return this.#length;
-  }
-
-  /** True if its buffer is larger than that of a new writer. */
-  get hasGrown(): boolean {
-    return this.#bytes.length > FIRST_BYTES;
   }
 
   /** Removes everything after the first `length` bytes. */

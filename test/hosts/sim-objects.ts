@@ -1,5 +1,7 @@
 /** Replicated objects on three simulated hosts: a keyspace of two shards, a client, and faults. */
+
 import assert from "node:assert/strict";
+import type { AttachedObjects } from "../../nodehost/api/host-calls.js";
 import { isOpError, OpError } from "../../nodehost/index.js";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import {
@@ -11,6 +13,8 @@ import {
   objectCalls,
 } from "../../nodehost/objects.js";
 import { slotOf } from "../../shared/codec/slots.js";
+import { isOperationCall } from "../../shared/objects/port.js";
+import { SimBatch } from "./sim-batch.js";
 import { SimCluster } from "./sim-cluster.js";
 
 export const SHARDS = [1, 2];
@@ -23,6 +27,7 @@ export function shardOf(key: string): number {
 }
 
 export class SimObjects {
+  readonly #batches: SimBatch[] = [];
   readonly cluster: SimCluster;
   readonly #definition: ObjectDefinition;
   #number = 0;
@@ -150,10 +155,28 @@ export class SimObjects {
   }
 
   async #attempt(number: number, call: ObjectCall): Promise<ObjectAnswer> {
-    const called = this.cluster.machine(number).host?.objects?.call(call, { timeoutMs: ATTEMPT_MS });
+    // Half of the commands, and all queries, arrive as those of a block do.
+    const isAlone = isOperationCall(call) || (call.id?.number ?? 0) % 2 === 1;
+    const objects = this.cluster.machine(number).host?.objects;
+    const called =
+      objects && (isAlone ? objects.call(call, { timeoutMs: ATTEMPT_MS }) : this.#callInBatch(objects, call));
     // A crashed host never answers.
     const answer = await Promise.race([called, this.pause(ATTEMPT_MS)]);
     if (answer === undefined) throw new OpError("DL_ERR_TIMEOUT");
     return answer;
+  }
+
+  /** The calls of one moment for one replica share a batch. Each must end at most once, or the simulation stops. */
+  #callInBatch(objects: AttachedObjects, call: ObjectCall): Promise<ObjectAnswer> {
+    let batch = this.#batches.find((one) => one.objects === objects && one.shardId === call.shardId);
+    if (batch === undefined) {
+      batch = new SimBatch(objects, call.shardId, ATTEMPT_MS);
+      if (this.#batches.push(batch) === 1) {
+        void this.pause(0).then(() => {
+          for (const one of this.#batches.splice(0)) one.start();
+        });
+      }
+    }
+    return batch.add(call);
   }
 }

@@ -134,6 +134,7 @@ const REAL_TIME = new Map([
   ["shared/client/hosts/call-stream.ts", "runs in applications, over real connections"],
   ["shared/client/hosts/host-link.ts", "runs in applications, over real connections"],
   ["shared/client/hosts/host-order.ts", "runs in applications, over real connections"],
+  ["shared/client/hosts/open-calls.ts", "runs in applications, over real connections"],
   ["shared/client/hosts/liveness.ts", "runs in applications, over real connections"],
   ["shared/client/masters/master-link.ts", "runs in applications, over real connections"],
   ["shared/client/objects/call-ids.ts", "sets until when hosts accept a call"],

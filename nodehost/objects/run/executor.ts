@@ -192,8 +192,8 @@ export class Executor {
   }
 
   #queueOf({ type, key }: Pick<Queue, "type" | "key">): Queue {
-    const known = this.#queues.get(type)?.get(key);
-    if (known !== undefined) return known;
+    const found = this.#queues.get(type)?.get(key);
+    if (found !== undefined) return found;
     if (this.#queueCount >= this.#queuesMax) this.#dropIdleQueues();
     const queue = { type, key, waiting: NONE, busy: false };
     this.#queues.set(type, (this.#queues.get(type) ?? new Map<string, Queue>()).set(key, queue));

@@ -1,10 +1,13 @@
 /** Stored answers: whom they belong to, and who is refused when there are too many. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { crc32 } from "node:zlib";
+import fc from "fast-check";
 import { LIMITS } from "../../../shared/limits.js";
 import { defineObject } from "../../../shared/objects/define.js";
 import { encodeValue } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { fingerprintOf } from "./answers.js";
 
 const Account = defineObject("account", {
   initial: () => ({ balance: 0 }),
@@ -103,4 +106,13 @@ test("a page of an import that is repeated overwrites no newer command", async (
   const page = () => shards.operate(1, "import", { records, replace: true }, fields);
   assert.deepEqual([await page(), await deposit("a", 1), await page()], [1, "a has 8", 1]);
   assert.equal(await deposit("a", 0), "a has 8");
+});
+
+test("the fingerprint of a call is the checksum that stored answers have, for any names and arguments", () => {
+  const text = fc.oneof(fc.string(), fc.string({ unit: "binary" }));
+  const calls = fc.record({ type: text, name: text, key: text, args: fc.uint8Array({ maxLength: 200, size: "max" }) });
+  const property = fc.property(calls, (call) => {
+    assert.equal(fingerprintOf(call), crc32(call.args, crc32(`${call.type} ${call.name} ${call.key}`)) % 2 ** 30);
+  });
+  fc.assert(property, { seed: 1, numRuns: 500 });
 });

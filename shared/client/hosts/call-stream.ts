@@ -23,6 +23,7 @@ import {
 } from "../../wire/index.js";
 import { CallQueue } from "./call-queue.js";
 import type { Connection } from "./connection.js";
+import { Gathering, HANGING_MS } from "./gathering.js";
 import {
   CallBlock,
   type CallLimit,
@@ -76,7 +77,7 @@ type Duplex = ClientDuplexStream<CallsRequestSent, CallsReplySent>;
 export class CallStream {
   readonly #duplex: Duplex;
   readonly #connection: Connection;
-  readonly #release: () => void;
+  readonly #leaveLiveness: () => void;
   readonly #queue = new CallQueue<Call>(
     (call) => this.#send(call),
     (call) => this.#refuse(call),
@@ -89,6 +90,10 @@ export class CallStream {
   readonly #timer: NodeJS.Timeout;
   #outgoing: (SingleCall | CallBlock)[] = [];
   #outgoingBytes = 0;
+  #outgoingWeight = 0;
+  readonly #gathering = new Gathering();
+  /** Set while the outgoing calls wait for more. */
+  #wait: NodeJS.Timeout | undefined;
   #isScheduled = false;
   #lastId = 0;
   #refused: Call[] = [];
@@ -99,7 +104,7 @@ export class CallStream {
   private constructor(duplex: Duplex, connection: Connection) {
     this.#duplex = duplex;
     this.#connection = connection;
-    this.#release = connection.liveness.add({
+    this.#leaveLiveness = connection.liveness.add({
       isWaiting: () => this.#open.size > 0 || this.#usedMs === Number.POSITIVE_INFINITY,
       onSilent: () => {
         if (connection.leavesSilent) this.#rejectWaiting(connection.silence());
@@ -188,8 +193,9 @@ export class CallStream {
       this.#begin(block);
     }
     this.#outgoingBytes += call.bytes;
+    this.#outgoingWeight += call.weight;
     if (this.#outgoingBytes >= MESSAGE_BYTES) this.#flush();
-    else if (!this.#isScheduled) this.#schedule();
+    else if (!this.#isScheduled && (this.#wait === undefined || this.#waitMs() === 0)) this.#schedule();
   }
 
   #begin(sent: SingleCall | CallBlock): void {
@@ -209,7 +215,9 @@ export class CallStream {
     this.#isScheduled = true;
     setImmediate(() => {
       this.#isScheduled = false;
-      this.#flush();
+      const waitMs = this.#waitMs();
+      if (waitMs === 0) this.#flush();
+      else if (this.#outgoing.length > 0) this.#wait ??= setTimeout(() => this.#flush(), waitMs);
       if (this.#refused.length === 0) return;
       // Shared, because creating an error costs more than a whole call.
       const error = this.#backlogError();
@@ -223,7 +231,14 @@ export class CallStream {
     return this.#connection.silence() ?? new BacklogError();
   }
 
+  /** How long the outgoing calls may wait for more. */
+  #waitMs(): number {
+    return this.#gathering.waitMs(this.#outgoingWeight, this.#queue.open - this.#outgoingWeight);
+  }
+
   #flush(): void {
+    clearTimeout(this.#wait);
+    this.#wait = undefined;
     if (this.#outgoing.length === 0 || this.#isEnded) return;
     const nowMs = performance.now();
     const firstId = this.#lastId - this.#outgoing.length + 1;
@@ -233,6 +248,7 @@ export class CallStream {
     this.#duplex.write({ calls });
     this.#outgoing = [];
     this.#outgoingBytes = 0;
+    this.#outgoingWeight = 0;
   }
 
   #take({ answers, windowCalls, windowBytes, goingAway, lastId, takesBlocks }: CallsReplySent): void {
@@ -243,12 +259,14 @@ export class CallStream {
     for (const answer of answers ?? []) this.#onAnswer(answer);
     if (goingAway === true) this.#leave(lastId ?? 0);
     else this.#queue.grant(windowCalls ?? 0, windowBytes ?? 0, nowMs);
+    if (this.#wait !== undefined && this.#waitMs() === 0) this.#schedule();
   }
 
   #onAnswer(answer: AnswerSent): void {
     const id = answer.id ?? 0;
     const sent = this.#open.get(id);
     if (sent === undefined) return;
+    this.#gathering.onAnswer(this.#usedMs - sent.sentMs);
     const isDone = sent instanceof CallBlock ? this.#answerBlock(sent, answer) : this.#answerSingle(sent, answer);
     if (isDone) this.#open.delete(id);
   }
@@ -305,8 +323,9 @@ export class CallStream {
 
   #end(reason: OpError): void {
     clearInterval(this.#timer);
-    this.#release();
+    this.#leaveLiveness();
     this.#isEnded = true;
+    clearTimeout(this.#wait);
     const unknown = errorWithOutcome(reason, "unknown");
     for (const sent of this.#open.values()) for (const call of callsOf(sent)) call.reject(unknown);
     this.#open.clear();
@@ -322,13 +341,17 @@ export class CallStream {
     // answered calls alive until a full garbage collection. A new Map ends the chain.
     this.#open = new Map(this.#open);
     const nowMs = performance.now();
-    const expire = (call: Call | undefined): void => {
-      if (call?.isSettled === false && call.askedMs + call.limitMs <= nowMs) call.reject(new SilenceError(call));
+    let hanging = 0;
+    const check = (call: Call | undefined): void => {
+      if (call === undefined) return;
+      if (call.askedMs + HANGING_MS <= nowMs) hanging += call.weight;
+      if (!call.isSettled && call.askedMs + call.limitMs <= nowMs) call.reject(new SilenceError(call));
     };
     for (const sent of this.#open.values()) {
-      if (sent instanceof CallBlock) sent.calls.forEach(expire);
-      else expire(sent);
+      if (sent instanceof CallBlock) sent.calls.forEach(check);
+      else check(sent);
     }
+    this.#gathering.tick(hanging);
     this.#queue.advance(nowMs);
     // The queue only looks at its first calls, which may have longer timeouts than those behind them.
     let late: OpError | undefined;

@@ -56,6 +56,8 @@ export class Waiting<Content = unknown, Result = never> implements QueuedCall {
   bytes = 0;
   weight = 1;
   readonly askedMs = performance.now();
+  /** When it left; set only for a single call. */
+  sentMs = 0;
   timeoutMs: number;
   /** The client's own time limit, a little longer than the `timeoutMs` of the host. */
   readonly limitMs: number;
@@ -129,6 +131,7 @@ function requestOf(question: Question): { timeoutMs?: number | null } {
 }
 
 export function singleToWire(call: SingleCall, id: number, nowMs: number): CallSent {
+  call.sentMs = nowMs;
   requestOf(call.content).timeoutMs = call.leftMs(nowMs);
   // No copy: in Node 20 each `{ ...question, id }` has a hidden class of its own, which slows down all its readers.
   const sent: CallSent = call.content;
@@ -140,6 +143,8 @@ export function singleToWire(call: SingleCall, id: number, nowMs: number): CallS
 export class CallBlock {
   /** By position. An answered call leaves a gap. */
   readonly calls: (PackedCall | undefined)[] = [];
+  /** When it left. */
+  sentMs = 0;
   #open = 0;
   /** Undefined once the block has left. */
   #packing: { readonly first: PackedCall; readonly packer: CallPacker } | undefined;
@@ -170,6 +175,7 @@ export class CallBlock {
   toWire(id: number, nowMs: number): CallSent {
     const { first, packer } = defined(this.#packing, "a block is sent once");
     this.#packing = undefined;
+    this.sentMs = nowMs;
     const { shardId, id: callId, caller = null, needsSchema = null } = first.content;
     const objectBlock = {
       shardId,

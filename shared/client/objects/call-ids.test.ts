@@ -2,6 +2,7 @@
 
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import fc from "fast-check";
 import type { OpError } from "../../errors.js";
 import { checkNotTooFar, timeOfRefusal, tooLate } from "../../objects/deadline.js";
 import type { CallId } from "../../objects/port.js";
@@ -44,6 +45,30 @@ test("a client learns the time of each shard from one refusal, ahead or behind",
     assert.deepEqual([await ids.send(2, 10_000, shard), state.attempts], [3, 4], "another shard has its own time");
     assert.equal(await ids.send(1, 10_000, shard), 4);
   }
+});
+
+test("a client confirms exactly the numbers below its oldest open command, in whatever order they end", async () => {
+  const property = fc.asyncProperty(fc.array(fc.option(fc.nat()), { size: "medium" }), async (steps) => {
+    const ids = rig(0).client();
+    const open: { readonly number: number; end(): void }[] = [];
+    for (const ended of steps) {
+      if (ended !== null && ended % 2 === 0) open.splice((ended / 2) % open.length, 1)[0]?.end();
+      else {
+        const sent = ids.send(1, 10_000, ({ number, confirmed }, _, settler): undefined => {
+          open.push({ number, end: () => (number % 3 === 0 ? settler.reject(new Error()) : settler.resolve(0)) });
+          seen.push([confirmed, (open[0]?.number ?? 0) - 1]);
+        });
+        sent.catch(() => {});
+      }
+    }
+  });
+  const seen: number[][] = [];
+  await fc.assert(property, { seed: 1, numRuns: 100 });
+  assert.deepEqual(
+    seen.filter(([confirmed, expected]) => confirmed !== expected),
+    [],
+  );
+  assert.ok(seen.some(([confirmed = 0]) => confirmed > 3));
 });
 
 test("a command that may have run gets no second id, but the next one works", async () => {
