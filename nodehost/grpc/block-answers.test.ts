@@ -96,6 +96,14 @@ test("calls keep their order over full blocks and calls that travel alone", asyn
   assert.deepEqual(await send(callOf("a", "items")), items);
 });
 
+test("the answers of one object arrive in the order of its commands, small or large", async (t) => {
+  const { callOf, send } = await open(t);
+  const ended: number[] = [];
+  const calls = Array.from({ length: 300 }, (_, i) => (i % 7 === 3 ? callOf("a", "large") : callOf("a", "add", "")));
+  await Promise.all(calls.map((call, i) => send(call).then(() => ended.push(i))));
+  assert.deepEqual(ended, [...calls.keys()]);
+});
+
 test("a block for a shard that is not here is refused as a whole, and leaves the window free", async (t) => {
   const { callOf, send } = await open(t);
   for (let round = 0; round < 12; round++) {
@@ -160,7 +168,7 @@ test("the queries of a block stop while their answers are unread, and all memory
   const queued: { answer: AnswerSent; end: () => void }[] = [];
   const stream: BlockStream = {
     queue: (answer, bytes) => void queued.push({ answer, end: () => bytes.end() }),
-    flushLater() {},
+    onPacked() {},
     onAnswered() {},
     errorOf: errorToWire,
   };

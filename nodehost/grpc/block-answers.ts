@@ -15,8 +15,8 @@ import type { AnswerSent } from "../../shared/wire/calls.js";
 export interface BlockStream {
   /** Queues an answer that ends this many calls. */
   queue(answer: AnswerSent, memory: CallBytes, calls: number): void;
-  /** Calls `flush` of the block before the next message leaves. */
-  flushLater(block: BlockAnswers): void;
+  /** The block has packed an answer. The stream calls its `flush` before it queues or sends any other. */
+  onPacked(block: BlockAnswers): void;
   /** Counts answered calls for the window. */
   onAnswered(sinceMs: TimeMs, calls: number): void;
   errorOf(error: unknown): NonNullable<AnswerSent["error"]>;
@@ -101,14 +101,13 @@ export class BlockAnswers implements CallBatch {
   }
 
   #pack(position: number, answer: ObjectAnswer): void {
-    const isFirst = this.#packed === undefined;
     this.#packed ??= { writer: answerWriter(this.#open), memory: this.#block.memory.sibling(), count: 0 };
     const packed = this.#packed;
     packAnswer(packed.writer, position, answer);
     packed.count += 1;
     packed.memory.setAnswer(packed.writer.length);
     this.#onEnded();
-    if (isFirst) this.#block.stream.flushLater(this);
+    if (packed.count === 1) this.#block.stream.onPacked(this);
   }
 
   #sendAlone(position: number, { value, refusal = "", index }: ObjectAnswer, memory: CallBytes): void {

@@ -134,8 +134,8 @@ class CallStream implements BlockStream {
   #answers: Waiting[] = [];
   /** Answers whose data is sent in parts. */
   readonly #large: Waiting[] = [];
-  /** Blocks with answers that are not queued yet. */
-  #blocks: BlockAnswers[] = [];
+  /** The block whose answers come after all queued ones. Any other answer queues them, which keeps the order. */
+  #packing: BlockAnswers | undefined;
   #open = 0;
   #lastId = 0;
   /**
@@ -183,7 +183,7 @@ class CallStream implements BlockStream {
   end(): void {
     if (this.#isEnded) return;
     this.#isEnded = true;
-    this.#queueBlocks();
+    this.#queuePacked();
     for (const { memory } of [...this.#answers, ...this.#large]) memory.end();
     this.#answers = [];
     this.#large.length = 0;
@@ -277,20 +277,21 @@ class CallStream implements BlockStream {
     return wire;
   }
 
-  flushLater(block: BlockAnswers): void {
-    this.#blocks.push(block);
-    if (this.#isEnded) this.#queueBlocks();
+  onPacked(block: BlockAnswers): void {
+    if (this.#packing !== block) this.#queuePacked();
+    this.#packing = block;
+    if (this.#isEnded) this.#queuePacked();
     else this.#schedule();
   }
 
-  #queueBlocks(): void {
-    const blocks = this.#blocks;
-    if (blocks.length === 0) return;
-    this.#blocks = [];
-    for (const block of blocks) block.flush();
+  #queuePacked(): void {
+    const block = this.#packing;
+    this.#packing = undefined;
+    block?.flush();
   }
 
   queue(answer: AnswerSent, memory: CallBytes, calls: number): void {
+    this.#queuePacked();
     if (this.#isEnded) {
       memory.end();
       return;
@@ -308,7 +309,7 @@ class CallStream implements BlockStream {
     if (this.#isScheduled || this.#isFull || this.#isEnded) return;
     this.#isScheduled = true;
     this.#options.env.timers.soon(() => {
-      this.#queueBlocks();
+      this.#queuePacked();
       this.#isScheduled = false;
       this.#flush();
     });

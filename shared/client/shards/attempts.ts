@@ -139,7 +139,14 @@ export class Attempts<T> implements Settler<T> {
   }
 
   #reject(error: unknown): void {
-    this.#caller?.reject(this.#attempt.explain?.(error) ?? error);
+    this.#takeCaller()?.reject(this.#attempt.explain?.(error) ?? error);
+  }
+
+  /** Unlike a promise, a settler relies on being called once. */
+  #takeCaller(): Settler<T> | undefined {
+    const caller = this.#caller;
+    this.#caller = undefined;
+    return caller;
   }
 
   #beginRound(leftMs: number): void {
@@ -197,7 +204,7 @@ export class Attempts<T> implements Settler<T> {
   #onAnswer(host: HostClient, answer: T): void {
     this.#hosts.onAnswer(this.#shardId, host.address, this.#from);
     this.#attempt.onAnswer?.(answer);
-    this.#caller?.resolve(answer);
+    this.#takeCaller()?.resolve(answer);
   }
 
   #onError(hosts: readonly HostClient[], i: number, error: unknown, hadAllTime: boolean): void {
