@@ -42,6 +42,16 @@ test("such a call keeps half of its time for another host", async () => {
   assert.ok(second > 40 * HANG_MS && second <= 50 * HANG_MS, String(second));
 });
 
+test("a replica is avoided after a timeout only if it had the time to answer", async () => {
+  const avoided: number[] = [];
+  for (const limitMs of [249, 250]) {
+    const call = () => Promise.reject(new OpError("DL_ERR_TIMEOUT"));
+    const hosts = { ...HOSTS, onTimeout: () => void avoided.push(limitMs) };
+    await assert.rejects(new Attempts(hosts, 1, undefined, { call, again: () => false, limitMs }).run(HANG_MS));
+  }
+  assert.deepEqual(avoided, [250]);
+});
+
 test("a host that is not reached gets the call through the others in turn, until one can forward", async () => {
   const hosts = ["a", "old", "new"].map((address) => ({ address }) as HostClient);
   const tried: string[] = [];

@@ -19,6 +19,11 @@ import { isOfShard } from "../hosts/retry.js";
 
 /** Time limit of an attempt that is safe to repeat, so that the client moves on to another host early. */
 export const SAFE_ATTEMPT_MS = 2_000;
+/**
+ * A shorter attempt that times out tells nothing about its replica. Avoiding a healthy leader after it would send the
+ * next impatient calls to followers, which refuse them.
+ */
+const TELLING_MS = 250;
 /** Pause between two rounds over all hosts. Doubles after each round. */
 const PAUSE_MS = 20;
 const PAUSE_MAX_MS = 500;
@@ -92,6 +97,8 @@ export class Attempts<T> implements Settler<T> {
   #asked: readonly HostClient[] = NONE;
   #position = 0;
   #hasAllTime = false;
+  /** The time limit of the last attempt. */
+  #attemptMs = 0;
   #endMs = 0;
   #last: OpError | undefined;
   #rounds = 0;
@@ -188,6 +195,7 @@ export class Attempts<T> implements Settler<T> {
       this.#asked = hosts;
       this.#position = i;
       this.#hasAllTime = givenMs >= leftMs;
+      this.#attemptMs = givenMs;
       const promise = attempt.call(host, givenMs, this);
       if (promise !== undefined) settleWith(this, promise);
     }
@@ -226,6 +234,7 @@ export class Attempts<T> implements Settler<T> {
     if (forwarder === undefined) return false;
     if (this.#endIfOver(leftMs)) return true;
     const givenMs = this.#givenMs(hosts, i, leftMs);
+    this.#attemptMs = givenMs;
     attempt.forward(forwarder, target.address, givenMs).then(
       (answer) => this.#onAnswer(target, answer),
       (error: unknown) => {
@@ -239,7 +248,8 @@ export class Attempts<T> implements Settler<T> {
   #goesOn({ address }: HostClient, error: unknown, hadAllTime: boolean): boolean {
     if (this.#endIfMoved()) return false;
     this.#attempt.onError?.(address, error);
-    if (isOpError(error) && error.code === "DL_ERR_TIMEOUT") this.#hosts.onTimeout(this.#shardId, address);
+    const isLate = isOpError(error) && error.code === "DL_ERR_TIMEOUT" && this.#attemptMs >= TELLING_MS;
+    if (isLate) this.#hosts.onTimeout(this.#shardId, address);
     if (this.#mayRetry(error, hadAllTime)) return true;
     this.#reject(error);
     return false;
