@@ -25,7 +25,8 @@ import { eventually, HANG_MS } from "./wait.js";
 export const SHARDS = [1, 2];
 const HOSTS = [0, 1, 2];
 /** Short logs, so that replicas that were away get snapshots. */
-const CONFIG = { snapshotEntries: 20, compactionOverhead: 2 };
+const SHORT_LOGS = { snapshotEntries: 20, compactionOverhead: 2 };
+type LogConfig = Partial<typeof SHORT_LOGS>;
 /** So small that most reads come from the disk. */
 const CACHE_BYTES = 8_000;
 const PATIENT = { timeoutMs: HANG_MS };
@@ -44,19 +45,27 @@ export class ObjectHosts implements Subject {
     watch: (shardId, query, signal) => this.#client.watch(shardId, query, { ...PATIENT, signal }),
   };
   readonly #storage: ObjectStorage;
+  readonly #logs: LogConfig;
   #number = 0;
 
-  private constructor(hosts: Hosts, definition: ObjectDefinition, storage: ObjectStorage) {
+  private constructor(hosts: Hosts, definition: ObjectDefinition, storage: ObjectStorage, logs: LogConfig) {
     this.#storage = storage;
+    this.#logs = logs;
     this.hosts = hosts;
     this.definition = definition;
   }
 
-  static async open(t: TestContext, definition: ObjectDefinition, storage: ObjectStorage): Promise<ObjectHosts> {
+  static async open(
+    t: TestContext,
+    definition: ObjectDefinition,
+    storage: ObjectStorage,
+    logs: LogConfig = SHORT_LOGS,
+  ): Promise<ObjectHosts> {
     const objects = new ObjectHosts(
       await Hosts.open(t, HOSTS.length, { apiAddress: "127.0.0.1:0" }),
       definition,
       storage,
+      logs,
     );
     t.after(() => objects.#client.close());
     for (const i of HOSTS) await objects.#start(i);
@@ -138,7 +147,7 @@ export class ObjectHosts implements Subject {
     const app = objectApp("objects", [this.definition], { storage: this.#storage, cacheBytes: CACHE_BYTES });
     objectCalls(host, { commandLimitMs: 0, showErrors: true });
     for (const shardId of SHARDS) {
-      await host.startApp(this.hosts.members(3), false, app, { shardId, replicaId: i + 1, ...CONFIG });
+      await host.startApp(this.hosts.members(3), false, app, { shardId, replicaId: i + 1, ...this.#logs });
     }
   }
 }

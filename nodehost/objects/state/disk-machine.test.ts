@@ -161,7 +161,8 @@ test("a damaged page of a table is an error after a crash, and does not end the 
 });
 
 test("a damaged row fences its replica, and a command that catches the error runs again elsewhere", async (t) => {
-  const objects = await ObjectHosts.open(t, Note, "disk");
+  // The log stays whole: a snapshot from the leader would replace the damaged row.
+  const objects = await ObjectHosts.open(t, Note, "disk", { snapshotEntries: 10_000 });
   await objects.call("a", "write", "a precious text");
   await objects.call("a", "write", "another");
   await objects.settle([2]);
