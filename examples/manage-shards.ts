@@ -14,7 +14,9 @@ const PATIENT = { timeoutMs: 60_000 };
 const deployment = await openDeployment(fileURLToPath(new URL("./votes-app.js", import.meta.url)));
 try {
   const masters = new MasterClient(deployment.master);
-  const shards = await masters.createShards(10, { app: "kv", name: "orders", ...PATIENT });
+  // Without this rule the masters would move replicas to the new host themselves, and could get there first.
+  const place = ["balance=off"];
+  const shards = await masters.createShards(10, { app: "kv", name: "orders", place, ...PATIENT });
   const healthy = await masters.waitForShards(shards, PATIENT);
   console.log(`${healthy.length} shards are ${healthy[0]?.state}`);
 
