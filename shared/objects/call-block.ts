@@ -18,7 +18,7 @@ export const PACKED_BYTES_MAX = 1024;
 /** Usual size of a call or an answer, to size the buffer. */
 const USUAL_BYTES = 32;
 
-/** What the calls of a block share. */
+/** The common fields of the calls of a block. */
 export interface BlockHeader {
   readonly shardId: ShardId;
   readonly client: string;

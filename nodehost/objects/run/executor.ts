@@ -53,7 +53,7 @@ interface Command {
   readonly binding: Binding;
 }
 
-/** What the commands or tasks that have arrived together share. */
+/** The common fields of commands or tasks that have arrived together. */
 export interface Arrival {
   readonly recipient: Recipient;
   readonly signal: AbortSignal | undefined;

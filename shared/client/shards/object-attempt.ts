@@ -12,7 +12,7 @@ import { type Attempt, SAFE_ATTEMPT_MS } from "./attempts.js";
 import { SilentHosts } from "./silent-hosts.js";
 import { UnknownName } from "./unknown-name.js";
 
-/** What a client knows of the shards of objects. */
+/** A client's knowledge of the shards of objects. */
 export interface ObjectShards {
   /** The shard that has a key now, in the keyspace that `shardId` had. */
   locate(shardId: ShardId, key: string): ShardId;
