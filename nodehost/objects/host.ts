@@ -36,6 +36,7 @@ import { type MethodNames, Rollout, UnknownMethod } from "./rollout.js";
 import { Application } from "./run/application.js";
 import { CrashMarker } from "./run/crash-marker.js";
 import { EffectScopes } from "./run/effect-scope.js";
+import { FIXED_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_MS } from "./run/runner-election.js";
 import { Watchdog } from "./run/watchdog.js";
@@ -138,6 +139,7 @@ class HostObjects implements ObjectCalls {
   readonly #peers: ObjectPeers;
   /** By state machine, because a replica that is started again gets a new one. */
   readonly #replicas = new Map<unknown, ObjectReplica>();
+  readonly #budgets: HeapBudgets | undefined;
   readonly #meter: KeyspaceMeter;
   readonly #rollout: Rollout;
   readonly #operated: OperatedHost;
@@ -157,6 +159,7 @@ class HostObjects implements ObjectCalls {
     const peers = new HostPeers(host);
     this.#host = host;
     this.#marker = marker;
+    this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
     this.#application = new Application(this.#env, {
       showErrors,
       watchdog,
@@ -186,6 +189,7 @@ class HostObjects implements ObjectCalls {
       for (const replica of this.#replicas.values()) replica.close("DL_ERR_CLOSED");
       watchdog?.close();
       marker?.close();
+      this.#budgets?.close();
       peers.close();
       closing.close();
     });
@@ -280,7 +284,10 @@ class HostObjects implements ObjectCalls {
         `shard ${shardId} holds no objects here`,
       );
     }
-    const onClosed = (): void => void this.#replicas.delete(machine);
+    const onClosed = (): void => {
+      this.#replicas.delete(machine);
+      this.#budgets?.remove(machine);
+    };
     const replica = new ObjectReplica(this.#portOf(shardId, machine), this.#application, onClosed, this.#marker);
     this.#replicas.set(machine, replica);
     return replica;
@@ -299,6 +306,7 @@ class HostObjects implements ObjectCalls {
       shardId,
       machine,
       peers: this.#peers,
+      budgets: this.#budgets?.add(machine) ?? FIXED_BUDGETS,
       time: () => host.time(),
       level: () => host.featureLevelOf(shardId),
       keepLevel: (level) => void host.level.keep(level),

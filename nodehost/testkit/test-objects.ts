@@ -37,6 +37,7 @@ import { statusOf } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
 import { Application } from "../objects/run/application.js";
 import type { EffectHost } from "../objects/run/effect-host.js";
+import { FIXED_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
 import { LEVEL_3, levelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
@@ -303,6 +304,7 @@ export class TestObjects {
       },
       shardId: SHARD,
       machine: this.#machine,
+      budgets: FIXED_BUDGETS,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.call(call, options) },
       time: () => this.#nowMs,
       level: () => LEVEL_3,

@@ -137,6 +137,16 @@ export interface Env {
   rssBytes?(): number;
   /** Processor time that this process has used so far, if known. */
   cpuMs?(): TimeMs;
+  /** The heap of this process, if known. The budgets of objects follow its size. */
+  readonly heap?: Heap | undefined;
+}
+
+/** The part of a process's heap in which lasting data lives. */
+export interface Heap {
+  /** The size at which the process ends. */
+  limitBytes(): number;
+  /** Calls after each full garbage collection with the size of what is left, until canceled. */
+  onCollected(call: (liveBytes: number) => void): TimerHandle;
 }
 
 export const silentLogger: Logger = {

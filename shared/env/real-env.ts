@@ -14,6 +14,7 @@ import {
   silentLogger,
   type Timers,
 } from "./env.js";
+import { realHeap } from "./heap.js";
 
 export function createRealEnv(options: { readonly logger?: Logger; readonly metrics?: Metrics } = {}): Env {
   return {
@@ -29,6 +30,7 @@ export function createRealEnv(options: { readonly logger?: Logger; readonly metr
       const { user, system } = process.cpuUsage();
       return (user + system) / 1_000;
     },
+    heap: realHeap,
   };
 }
 

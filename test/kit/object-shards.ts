@@ -6,6 +6,7 @@
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { Application } from "../../nodehost/objects/run/application.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
+import { FIXED_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { silentLogger } from "../../shared/env/env.js";
@@ -34,9 +35,13 @@ export class ObjectShards {
   level = 3;
   aheadMs = 0;
   definitions: readonly ObjectDefinition[];
-  readonly #env = this.world.hostEnv(silentLogger).env;
+  /** Set it before the first call. */
+  heapBudgets: HeapBudgets | undefined;
+  readonly env = this.world.hostEnv(silentLogger).env;
   readonly #shards = new Map<number, Shard>();
   #number = 0;
+  #confirmed = 0;
+  #open = 0;
 
   constructor(definitions: readonly ObjectDefinition[]) {
     this.definitions = definitions;
@@ -56,11 +61,20 @@ export class ObjectShards {
 
   /** Calls an object of the first type, as a client that confirms its answers, unless `fields` has another id. */
   call(key: string, name: string, args: unknown[] = [], fields: Partial<ObjectCall> = {}) {
+    return this.world.until(this.send(key, name, args, fields));
+  }
+
+  /** Like `call`, but the time does not advance, so that several calls can be under way. */
+  send(key: string, name: string, args: unknown[] = [], fields: Partial<ObjectCall> = {}) {
     const type = this.definitions[0]?.name ?? "";
+    if (this.#open === 0) this.#confirmed = this.#number;
+    this.#open += 1;
     this.#number += 1;
-    const id = { client: "c", number: this.#number, latestMs: this.now + 40_000, confirmed: this.#number - 1 };
+    const id = { client: "c", number: this.#number, latestMs: this.now + 40_000, confirmed: this.#confirmed };
     const call = { shardId: shardOf(key), type, key, name, args: encodeValue(args, "arguments"), id, ...fields };
-    return this.world.until(this.#send(call).then(returnedBy));
+    return this.#send(call)
+      .finally(() => void this.#open--)
+      .then(returnedBy);
   }
 
   async operate<Name extends keyof Operations>(
@@ -109,7 +123,7 @@ export class ObjectShards {
   }
 
   #start(shardId: number, machine: ObjectMachine, note?: CrashMarker): Shard {
-    const application = new Application(this.#env, { showErrors: true });
+    const application = new Application(this.env, { showErrors: true });
     const shard = { machine, replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note) };
     this.#shards.set(shardId, shard);
     return shard;
@@ -122,7 +136,8 @@ export class ObjectShards {
       return await this.#send(call);
     };
     return {
-      env: this.#env,
+      env: this.env,
+      budgets: this.heapBudgets?.add(machine) ?? FIXED_BUDGETS,
       shardId,
       machine,
       peers: { shardOf: (_, key) => shardOf(key), call: deliver },
@@ -135,7 +150,7 @@ export class ObjectShards {
       wasRemoved: () => false,
       readPoint: async () => {},
       propose: (cmd, _, settled) =>
-        this.#env.timers.after(1, () => {
+        this.env.timers.after(1, () => {
           if (this.#shards.get(shardId)?.machine !== machine) return;
           const index = machine.index + 1;
           const [result] = machine.update([{ index, cmd }]);

@@ -69,7 +69,7 @@ export function objectMetrics({ keyspaces, objects, failing, runs }: Measurement
     ),
     gauge(
       "object_budget_ratio",
-      "Used share of a budget in the fullest shard, by keyspace and budget: answers, inbox, outbox, failed or effects",
+      "Used share of a budget in the fullest shard, or of its host's if that is fuller, by keyspace and budget: answers, inbox, outbox, failed or effects",
       [...keyspaces].flatMap(([keyspace, { budgets }]) =>
         Object.entries(budgets).map(([budget, { value }]) => ({ labels: { keyspace, budget }, value })),
       ),

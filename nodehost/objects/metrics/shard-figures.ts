@@ -61,8 +61,7 @@ export class ShardGauge {
       return undefined;
     }
     const { machine } = this.#replica;
-    const { tasks, outbox, answers } = machine;
-    const { courier, waiting } = this.#workers;
+    const { tasks, outbox } = machine;
     const objects = machine.counts();
     let unfilled = 0;
     let leftOut = 0;
@@ -85,13 +84,22 @@ export class ShardGauge {
         return { type, method: shownName(name), count: all.size, stopped };
       }),
       waitingMs: this.#waitingMs(),
-      budgets: {
-        answers: answers.bytes / LIMITS.objectAnswersBytesMax,
-        inbox: Math.max(tasks.messageBytes - waiting.bytes, waiting.bytes) / LIMITS.objectMessagesBytesMax,
-        outbox: courier.fullness,
-        failed: tasks.parkedBytes / LIMITS.objectParkedBytesMax,
-        effects: tasks.effectBudget.bytes / LIMITS.shardEffectsBytesMax,
-      },
+      budgets: this.#budgets(),
+    };
+  }
+
+  #budgets(): ShardFigures["budgets"] {
+    const { machine, budgets } = this.#replica;
+    const { tasks, answers } = machine;
+    const { courier, waiting } = this.#workers;
+    const fuller = (kind: ShardBudget, ofShard: number): number => Math.max(ofShard, budgets.hostFullness(kind));
+    const inboxBytes = Math.max(tasks.messageBytes - waiting.bytes, waiting.bytes);
+    return {
+      answers: fuller("answers", answers.bytes / LIMITS.objectAnswersBytesMax),
+      inbox: fuller("inbox", inboxBytes / LIMITS.objectMessagesBytesMax),
+      outbox: fuller("outbox", courier.fullness),
+      failed: fuller("failed", tasks.parkedBytes / LIMITS.objectParkedBytesMax),
+      effects: fuller("effects", tasks.effectBudget.bytes / LIMITS.shardEffectsBytesMax),
     };
   }
 

@@ -6,7 +6,6 @@
  * Invariant: a task never fails for lack of room. It waits, and the later tasks of its object wait behind it.
  */
 
-import { LIMITS } from "../../../shared/limits.js";
 import type { Message } from "../../../shared/objects/message.js";
 import type { ClosedTarget } from "../../../shared/objects/operations.js";
 import { bytesOf, isMessage, objectOf, type Task } from "../state/task-store.js";
@@ -17,11 +16,11 @@ import { bytesOf, isMessage, objectOf, type Task } from "../state/task-store.js"
  */
 export const Sender = { Caller: 0, GrowingTask: 1, Task: 2, ParkedTask: 3, Reply: 4 } as const;
 
-/** Single objects are closed if they are among the largest and have at least this much. */
+/** Single objects are closed if they are among the largest and have at least this part of the budget. */
 const CLOSED_OBJECTS_MAX = 16;
-const OBJECT_BYTES = 1024 * 1024;
-/** A type is closed if its other objects have more than this together. */
-const TYPE_BYTES = LIMITS.objectParkedBytesMax / 4;
+const OBJECT_SHARE = 1 / 128;
+/** A type is closed if its other objects have more than this part together. */
+const TYPE_SHARE = 1 / 4;
 
 export function senderOf(task: Task, sentBytes: number): number {
   if (isMessage(task) && task.failures > 0) return Sender.ParkedTask;
@@ -29,14 +28,14 @@ export function senderOf(task: Task, sentBytes: number): number {
 }
 
 /** Closes the objects and types that have most of these messages. */
-export function closeLargest(messages: Iterable<Message>, stops: number): ClosedTarget[] {
+export function closeLargest(messages: Iterable<Message>, stops: number, budget: number): ClosedTarget[] {
   const objects = new Map<string, { readonly message: Message; bytes: number }>();
   for (const message of messages) {
     const object = objects.get(objectOf(message));
     if (object === undefined) objects.set(objectOf(message), { message, bytes: bytesOf(message) });
     else object.bytes += bytesOf(message);
   }
-  const large = [...objects.values()].filter(({ bytes }) => bytes >= OBJECT_BYTES);
+  const large = [...objects.values()].filter(({ bytes }) => bytes >= OBJECT_SHARE * budget);
   const closed = new Set(large.sort((a, b) => b.bytes - a.bytes).slice(0, CLOSED_OBJECTS_MAX));
   const types = new Map<string, number>();
   for (const object of objects.values()) {
@@ -44,7 +43,7 @@ export function closeLargest(messages: Iterable<Message>, stops: number): Closed
   }
   return [
     ...[...closed].map(({ message: { type, key } }) => ({ type, key, stops })),
-    ...[...types].filter(([, bytes]) => bytes > TYPE_BYTES).map(([type]) => ({ type, stops })),
+    ...[...types].filter(([, bytes]) => bytes > TYPE_SHARE * budget).map(([type]) => ({ type, stops })),
   ];
 }
 

@@ -9,7 +9,6 @@ import { EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { DataChanges, Indexed } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
-import { TASK_FACTOR } from "../state/effect-budget.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
@@ -30,6 +29,7 @@ import { type Application, answered, failure, NO_ANSWER, stateOf, tooNew, tooOld
 import { type Backpressure, Sender, senderOf } from "./backpressure.js";
 import { outcomeTooLarge } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
+import { type Budgets, FIXED_BUDGETS, heapHint } from "./heap-budgets.js";
 import type { RunResult, Subject } from "./method.js";
 import { RowDraft } from "./row-draft.js";
 
@@ -44,6 +44,7 @@ export class CommandBatch implements Subject {
   readonly stored: Stored | undefined;
   readonly #type: string;
   readonly #key: string;
+  readonly #budgets: Budgets;
   #calls: readonly CallResult[] = NONE;
   #tasks: readonly TaskResult[] = NONE;
   #sent: readonly Envelope[] = NONE;
@@ -65,7 +66,13 @@ export class CommandBatch implements Subject {
   #size: number;
   #bytes = 0;
 
-  constructor(machine: ShardMachine, { type, key }: Pick<Stored, "type" | "key">, now: number) {
+  constructor(
+    machine: ShardMachine,
+    { type, key }: Pick<Stored, "type" | "key">,
+    now: number,
+    budgets = FIXED_BUDGETS,
+  ) {
+    this.#budgets = budgets;
     this.machine = machine;
     this.now = now;
     this.#type = type;
@@ -77,6 +84,11 @@ export class CommandBatch implements Subject {
   /** Approximate size of the outcome. */
   get bytes(): number {
     return this.#bytes + (this.#stateChange === StateChange.Whole ? this.#size : 0);
+  }
+
+  /** Size of the effects that it starts. */
+  get startedBytes(): number {
+    return this.#startedBytes;
   }
 
   /** True if an earlier command of this outcome has made the task stale: replaced it, or removed its object. */
@@ -102,12 +114,9 @@ export class CommandBatch implements Subject {
   startBlockReason(effect: Effect, bytes: number, isTask: boolean): string | undefined {
     const incarnation = this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
     const { effectBudget } = this.machine.tasks;
-    return effectBudget.blockReason(
-      incarnation,
-      effectNameOf(effect),
-      this.#startedBytes + bytes,
-      isTask ? TASK_FACTOR : 1,
-    );
+    const room = { bytesMax: this.#budgets.bytesMax("effects"), proposedBytes: this.#budgets.proposedBytes, isTask };
+    const reason = effectBudget.blockReason(incarnation, effectNameOf(effect), this.#startedBytes + bytes, room);
+    return reason && reason + heapHint(this.#budgets, "effects");
   }
 
   state(definition: ObjectDefinition): Tree {

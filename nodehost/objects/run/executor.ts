@@ -24,6 +24,7 @@ import type { Task } from "../state/task-store.js";
 import { type Application, tooNew, tooOld } from "./application.js";
 import { type Backpressure, Sender } from "./backpressure.js";
 import { CommandBatch, hasFailed, runTask, type TaskParts } from "./command-batch.js";
+import { heapHint } from "./heap-budgets.js";
 import type { Method } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
@@ -97,6 +98,7 @@ interface Group {
   readonly outcome: Outcome;
   readonly calls: readonly Pending[];
   readonly bytes: number;
+  readonly startedBytes: number;
 }
 
 export class Executor {
@@ -266,6 +268,7 @@ export class Executor {
         continue;
       }
       groups.push(group);
+      this.#replica.budgets.propose(group.startedBytes);
       bytes += group.bytes;
       if (bytes < ENTRY_BYTES && groups.length < OUTCOMES_MAX) continue;
       this.#propose(groups, now);
@@ -297,8 +300,8 @@ export class Executor {
 
   /** Runs commands of one object until their outcomes fill an entry, or `endMs`. Undefined if none had to run. */
   #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
-    const { machine, env } = this.#replica;
-    const batch = new CommandBatch(machine, queue, now);
+    const { machine, env, budgets } = this.#replica;
+    const batch = new CommandBatch(machine, queue, now, budgets);
     let calls: readonly Pending[] = NONE;
     let taken = 0;
     for (const pending of queue.waiting) {
@@ -318,7 +321,8 @@ export class Executor {
       else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#blocked.get(work));
     }
     queue.waiting = taken === queue.waiting.length ? NONE : queue.waiting.slice(taken);
-    return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes: batch.bytes };
+    const { bytes, startedBytes } = batch;
+    return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
   }
 
   /** The result of a call that has run already, or must not run. */
@@ -343,12 +347,14 @@ export class Executor {
   }
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
-    const { answers, level } = this.#replica.machine;
-    const shortage = answers.shortage(call, id, shardSupports(level, "boundAnswers") ? binding : undefined);
+    const { machine, budgets } = this.#replica;
+    const { answers, level } = machine;
+    const bound = shardSupports(level, "boundAnswers") ? binding : undefined;
+    const shortage = answers.shortage(call, id, bound, budgets.bytesMax("answers"));
     if (shortage === undefined) return undefined;
     // Stored answers expire only when an entry advances the shard's time, and all commands may be refused.
     if (this.#proposed.length === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
-    return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage} (shard ${call.shardId})`);
+    return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage}${heapHint(budgets, "answers")} (shard ${call.shardId})`);
   }
 
   #runCommand({ call, id, method, binding }: Command, batch: CommandBatch): Answer {
@@ -379,7 +385,8 @@ export class Executor {
     this.#replica.propose(encodeEntry(timeMs, outcomes), endMs - nowMs, (result) => {
       this.#proposed.splice(this.#proposed.indexOf(groups), 1);
       this.#applied(groups, result);
-      for (const { queue } of groups) {
+      for (const { queue, startedBytes } of groups) {
+        this.#replica.budgets.propose(-startedBytes);
         if (queue.waiting.length === 0) queue.busy = false;
         else this.#runSoon(queue);
       }

@@ -10,6 +10,7 @@ import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { LEVEL_3, levelEntry } from "../state/entry.js";
 import type { ShardMachine } from "../state/machine.js";
+import type { Budgets } from "./heap-budgets.js";
 
 /** Time limit of the requests that a replica makes by itself, and repeats. */
 export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
@@ -28,6 +29,7 @@ export interface ReplicaPort {
   readonly shardId: ShardId;
   readonly machine: ShardMachine;
   readonly peers: ObjectPeers;
+  readonly budgets: Budgets;
   /** Whole milliseconds since 1970. */
   time(): number;
   /** The feature level that all replicas of the shard are known to support. */

@@ -26,9 +26,9 @@ const ANSWER_BYTES = 200;
 const KEYED_MS = 285_000;
 /** A fingerprint has 30 bits, because V8 stores such a number without an allocation. */
 const FINGERPRINT_MASK = 2 ** 30 - 1;
-/** Once the budget is used up, a client, an object or a caller with more than this is refused. */
-const SHARE_BYTES = 1024 * 1024;
-const CALLER_BYTES = 8 * 1024 * 1024;
+/** Once the budget is used up, a client or an object, and later a caller, with more than this part of it is refused. */
+const SHARE = 1 / 64;
+const CALLER_SHARE = 1 / 8;
 
 interface Client {
   confirmed: number;
@@ -82,6 +82,7 @@ export class Answers {
   readonly #accounts = new Map<string | undefined, Account>();
   #timeMs = 0;
   #bytes = 0;
+  #clients = 0;
 
   /** Time of the shard in milliseconds since 1970. It never goes back. */
   get timeMs(): number {
@@ -91,6 +92,11 @@ export class Answers {
   /** Approximate memory of all stored answers. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** Number of clients and idempotency keys that are remembered. */
+  get clients(): number {
+    return this.#clients;
   }
 
   /** The first answer of the call; "late" if it must not run any more; undefined if it has not run. */
@@ -104,20 +110,24 @@ export class Answers {
    * Says why there is no room for another answer of this call. Above the budget, the largest users are refused first:
    * one object or client, then its caller, and everybody only at twice the budget.
    */
-  shortage({ type, key }: Pick<ObjectCall, "type" | "key">, id: CallId, binding?: Binding): string | undefined {
-    const budget = LIMITS.objectAnswersBytesMax;
+  shortage(
+    { type, key }: Pick<ObjectCall, "type" | "key">,
+    id: CallId,
+    binding?: Binding,
+    budget: number = LIMITS.objectAnswersBytesMax,
+  ): string | undefined {
     if (this.#bytes <= budget) return undefined;
     if (this.#bytes > 2 * budget) return "clients have not confirmed enough answers";
     const account = this.#accounts.get(binding?.caller);
     if (account === undefined) return undefined;
     const isTight = this.#bytes > 1.5 * budget;
     if (binding?.isKeyed === true) {
-      const isLarge = (account.keyedByObject.get(`${type} ${key}`) ?? 0) > SHARE_BYTES;
-      if (!isLarge && !(isTight && account.keyedBytes > CALLER_BYTES)) return undefined;
+      const isLarge = (account.keyedByObject.get(`${type} ${key}`) ?? 0) > SHARE * budget;
+      if (!isLarge && !(isTight && account.keyedBytes > CALLER_SHARE * budget)) return undefined;
       return "too many answers are kept for this caller's idempotency keys, each for five minutes";
     }
-    const isLarge = (account.clients.get(id.client)?.bytes ?? 0) > SHARE_BYTES;
-    if (!isLarge && !(isTight && account.unconfirmedBytes > CALLER_BYTES)) return undefined;
+    const isLarge = (account.clients.get(id.client)?.bytes ?? 0) > SHARE * budget;
+    if (!isLarge && !(isTight && account.unconfirmedBytes > CALLER_SHARE * budget)) return undefined;
     return "clients of this caller have not confirmed enough answers";
   }
 
@@ -136,7 +146,9 @@ export class Answers {
           if (!isKept) this.#charge(account, client, -sizeOf(answer));
           return isKept;
         });
-        if (client.latestMs < this.#timeMs) account.clients.delete(name);
+        if (client.latestMs >= this.#timeMs) continue;
+        account.clients.delete(name);
+        this.#clients -= 1;
       }
       if (account.clients.size === 0) this.#accounts.delete(caller);
     }
@@ -149,6 +161,7 @@ export class Answers {
     if (client === undefined) {
       client = { confirmed: 0, latestMs: 0, answers: [], object: call.isKeyed ? `${type} ${key}` : "", bytes: 0 };
       account.clients.set(call.client, client);
+      this.#clients += 1;
     }
     client.latestMs = Math.max(client.latestMs, call.latestMs);
     const { answers } = client;
@@ -199,6 +212,7 @@ export class Answers {
     const client: Client = { confirmed: r.varint(), latestMs: r.varint(), answers: [], object, bytes: 0 };
     const account = this.#account(caller);
     account.clients.set(name, client);
+    this.#clients += 1;
     for (let left = r.varint(); left > 0; left--) {
       const id = { client: name, number: r.varint(), latestMs: r.varint(), confirmed: 0 };
       const binding = { caller, isKeyed: object !== "", fingerprint: caller === undefined ? 0 : r.varint() };

@@ -5,14 +5,23 @@
  */
 import { LIMITS } from "../../../shared/limits.js";
 
-/** Above the budget, an object or an effect with more than this is refused. */
-const OBJECT_SHARE_BYTES = 1024 * 1024;
-const EFFECT_SHARE_BYTES = LIMITS.shardEffectsBytesMax / 4;
+/** Above the budget, an object or an effect with more than this part of it is refused. */
+const OBJECT_SHARE = 1 / 128;
+const EFFECT_SHARE = 1 / 4;
 /** No further attempt begins for an object or an effect with more results than this. */
 const OBJECT_RESULTS_BYTES = 8 * 1024 * 1024;
 const EFFECT_RESULTS_BYTES = 64 * 1024 * 1024;
 /** Tasks may go further than callers, so that a `done` can start the next effect while callers are refused. */
-export const TASK_FACTOR = 1.25;
+const TASK_FACTOR = 1.25;
+
+/** The limits for one command. */
+export interface EffectRoom {
+  /** The budget of the shard. */
+  readonly bytesMax: number;
+  /** Effects that earlier commands have started, and that are not applied yet. */
+  readonly proposedBytes: number;
+  readonly isTask: boolean;
+}
 
 export class EffectBudget {
   /** By the incarnation of an object, and by type and name of an effect. */
@@ -31,14 +40,15 @@ export class EffectBudget {
   }
 
   /** Says why there is no room for `bytes` more; undefined if there is. */
-  blockReason(incarnation: number, effect: string, bytes: number, factor: number): string | undefined {
+  blockReason(incarnation: number, effect: string, bytes: number, room: EffectRoom): string | undefined {
+    const factor = room.isTask ? TASK_FACTOR : 1;
     const ofObject = (this.#used.get(incarnation)?.bytes ?? 0) + bytes;
-    const fullness = (this.#bytes + bytes) / (factor * LIMITS.shardEffectsBytesMax);
-    if (ofObject > (fullness > 1 ? OBJECT_SHARE_BYTES : factor * LIMITS.objectEffectsBytesMax)) {
+    const fullness = (this.#bytes + room.proposedBytes + bytes) / (factor * room.bytesMax);
+    if (ofObject > (fullness > 1 ? OBJECT_SHARE * room.bytesMax : factor * LIMITS.objectEffectsBytesMax)) {
       return "too many effects of this object are unfinished";
     }
     if (fullness > 2) return "too many effects of this shard are unfinished";
-    const isLarge = fullness > 1.5 && (this.#used.get(effect)?.bytes ?? 0) > EFFECT_SHARE_BYTES;
+    const isLarge = fullness > 1.5 && (this.#used.get(effect)?.bytes ?? 0) > EFFECT_SHARE * room.bytesMax;
     return isLarge ? "too many effects of this name are unfinished" : undefined;
   }
 

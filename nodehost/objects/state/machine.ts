@@ -125,7 +125,7 @@ export abstract class ShardMachine {
     return this.#data;
   }
 
-  get answers(): Pick<Answers, "find" | "shortage" | "timeMs" | "bytes"> {
+  get answers(): Pick<Answers, "find" | "shortage" | "timeMs" | "bytes" | "clients"> {
     return this.#answers;
   }
 

@@ -82,7 +82,10 @@ export class TaskStore {
   suspects = new Map<number, number>();
   #messageBytes = 0;
   #parkedBytes = 0;
+  #parked = 0;
   #effects = 0;
+  /** Length of the errors of failed tasks. */
+  readonly errorChars = { messages: 0, effects: 0 };
   lastId = 0;
 
   constructor(listener?: TaskListener) {
@@ -120,6 +123,11 @@ export class TaskStore {
   /** Size of the messages that have failed. They are parked outside the budget of the others. */
   get parkedBytes(): number {
     return this.#parkedBytes;
+  }
+
+  /** Number of the messages that have failed. */
+  get parked(): number {
+    return this.#parked;
   }
 
   /** Tasks that are not tried again, because they ended a host (crash-guard.ts). */
@@ -241,6 +249,10 @@ export class TaskStore {
 
   #trackFailure(task: Task, change: 1 | -1): void {
     if (task.failures === 0) return;
+    if (isMessage(task)) {
+      this.#parked += change;
+      this.errorChars.messages += change * task.error.length;
+    } else if (isOfEffect(task)) this.errorChars.effects += change * task.error.length;
     if (isStopped(task) && change > 0) this.#stopped.add(task);
     else this.#stopped.delete(task);
 

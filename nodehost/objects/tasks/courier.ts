@@ -13,6 +13,7 @@ import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { closedReason, Sender } from "../run/backpressure.js";
+import { FULL_LINKS_MAX, heapHint } from "../run/heap-budgets.js";
 import { commit, OWN_REQUEST, type ReplicaPort } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { deliveredEntry, messagesEntry, rewindEntry } from "../state/entry.js";
@@ -30,9 +31,8 @@ const PROBE_MS = 500;
 const TASK_FACTOR = 1.5;
 /** Replies have room that asks cannot take, so two shards that ask each other go on answering. */
 const REPLY_FACTOR = 2;
-/** When the whole outbox has the budget of this many links, each link gets only `SMALL_BYTES`. */
-const FULL_LINKS_MAX = 4;
-const SMALL_BYTES = 1024 * 1024;
+/** When the whole outbox is full, each link gets only this part of its budget. */
+const SMALL_SHARE = 1 / 256;
 const NO_RECEIPT: Receipt = { closed: [], last: 0 };
 
 interface Link {
@@ -78,9 +78,10 @@ export class Courier {
 
   /** Says why there is no room for this message; undefined if there is. `sender` is a `Sender`. */
   blockReason(message: Envelope, sender: number): string | undefined {
-    const { machine, peers, shardId } = this.#replica;
+    const { machine, peers, shardId, budgets } = this.#replica;
     const factor = sender === Sender.Caller ? 1 : sender === Sender.Reply ? REPLY_FACTOR : TASK_FACTOR;
-    const budget = LIMITS.objectMessagesBytesMax * factor;
+    const outboxMax = budgets.bytesMax("outbox");
+    const budget = Math.min(LIMITS.objectMessagesBytesMax, outboxMax) * factor;
     const asker = message.kind === TaskKind.Ask ? message.asker : undefined;
     // Nothing holds replies back, so an object that does not get through them must not ask for more. A task is not
     // stopped by messages that wait, because they may wait for this task.
@@ -90,12 +91,13 @@ export class Courier {
     if (own !== undefined) return own;
     const target = peers.shardOf(shardId, message.key);
     if (target === undefined || this.#unrouted === undefined) {
-      return machine.outbox.bytes > budget ? "too many messages of this shard wait for delivery" : undefined;
+      if (machine.outbox.bytes <= budget) return undefined;
+      return `too many messages of this shard wait for delivery${heapHint(budgets, "outbox")}`;
     }
     const link = this.#links.get(target);
     if (link === undefined) return undefined;
-    if (link.bytes > (machine.outbox.bytes > FULL_LINKS_MAX * budget ? SMALL_BYTES : budget)) {
-      return `too many messages of this shard wait for delivery to shard ${target}`;
+    if (link.bytes > (machine.outbox.bytes > factor * outboxMax ? SMALL_SHARE * outboxMax : budget)) {
+      return `too many messages of this shard wait for delivery to shard ${target}${heapHint(budgets, "outbox")}`;
     }
     return closedReason(link.closed, message, sender);
   }

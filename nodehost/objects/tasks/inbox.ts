@@ -2,11 +2,11 @@
 
 import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
-import { LIMITS } from "../../../shared/limits.js";
 import type { ClosedTarget, Receipt } from "../../../shared/objects/operations.js";
 import { ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { closeLargest, Sender, type WaitList } from "../run/backpressure.js";
+import { heapHint } from "../run/heap-budgets.js";
 import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { EntryKind, holdEntry, readKind } from "../state/entry.js";
 import { activeHold, HoldState } from "../state/holds.js";
@@ -15,8 +15,8 @@ import { isMessage } from "../state/task-store.js";
 
 /** Finding the closed objects reads all tasks, so the result is used for this long. */
 const CLOSED_CACHE_MS = 500;
-/** Senders learn of a closed object late, and those of 0.2 never. At this size the shard refuses all deliveries. */
-const BACKLOG_BYTES_MAX = 3 * LIMITS.objectParkedBytesMax;
+/** Senders learn of a closed object late, and those of 0.2 never. At this many budgets the shard takes no delivery. */
+const BACKLOG_FACTOR = 3;
 
 export class Inbox {
   readonly #replica: ReplicaPort;
@@ -47,33 +47,39 @@ export class Inbox {
 
   /** The objects that take no more messages. */
   closed(): readonly ClosedTarget[] {
-    const { machine, env } = this.#replica;
-    const isParkedFull = machine.tasks.parkedBytes > LIMITS.objectParkedBytesMax;
+    const { machine, env, budgets } = this.#replica;
+    const [parkedMax, waitingMax] = [budgets.bytesMax("failed"), budgets.bytesMax("inbox")];
+    const isParkedFull = machine.tasks.parkedBytes > parkedMax;
     const waitingBytes = this.#waiting.bytes;
-    if (!isParkedFull && waitingBytes <= LIMITS.objectMessagesBytesMax) {
+    if (!isParkedFull && waitingBytes <= waitingMax) {
       this.#closedUntilMs = Number.NEGATIVE_INFINITY;
       return [];
     }
     if (env.now() < this.#closedUntilMs) return this.#closed;
     const parked = isParkedFull ? [...machine.tasks.all.values()].filter((t) => t.failures > 0 && isMessage(t)) : [];
-    const waiting = waitingBytes > LIMITS.objectMessagesBytesMax ? [...this.#waiting.objects] : [];
+    const waiting = waitingBytes > waitingMax ? [...this.#waiting.objects] : [];
     // Tasks that multiply, such as a message that sends itself twice, are stopped only after the callers.
-    const stops = waitingBytes > LIMITS.objectParkedBytesMax ? Sender.GrowingTask : Sender.Caller;
+    const stops = waitingBytes > 2 * waitingMax ? Sender.GrowingTask : Sender.Caller;
     const waitingTasks = waiting.flatMap(({ tasks }) => tasks);
-    this.#closed = [...closeLargest(parked, Sender.Task), ...closeLargest(waitingTasks, stops)];
+    this.#closed = [
+      ...closeLargest(parked, Sender.Task, parkedMax),
+      ...closeLargest(waitingTasks, stops, 2 * waitingMax),
+    ];
     this.#closedUntilMs = env.now() + CLOSED_CACHE_MS;
     return this.#closed;
   }
 
   async #store(entry: Uint8Array): Promise<void> {
-    const { machine, shardId } = this.#replica;
+    const { machine, shardId, budgets } = this.#replica;
     const { messageBytes, parkedBytes } = machine.tasks;
     const waitingBytes = this.#waiting.bytes;
-    if (messageBytes - waitingBytes > LIMITS.objectMessagesBytesMax) {
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many messages wait to run in shard ${shardId}`);
+    if (messageBytes - waitingBytes > budgets.bytesMax("inbox")) {
+      const what = `too many messages wait to run in shard ${shardId}`;
+      throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapHint(budgets, "inbox"));
     }
-    if (parkedBytes + waitingBytes > BACKLOG_BYTES_MAX) {
-      throw new OpError("DL_ERR_SYSTEM_BUSY", `too many messages have failed or cannot send in shard ${shardId}`);
+    if (parkedBytes + waitingBytes > BACKLOG_FACTOR * budgets.bytesMax("failed")) {
+      const what = `too many messages have failed or cannot send in shard ${shardId}`;
+      throw new OpError("DL_ERR_SYSTEM_BUSY", what + heapHint(budgets, "failed"));
     }
     const hold = activeHold(machine.holds);
     const isOver = hold !== undefined && hold.untilMs <= shardTime(this.#replica);

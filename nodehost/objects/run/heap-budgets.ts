@@ -1,0 +1,198 @@
+/**
+ * Lowers the budgets of a host's shards when their work would not fit into its heap together. Each kind of work gets a
+ * part of the heap that nothing else uses. Shards may take from it freely until it is used up, and from then on each
+ * has a budget in proportion to what it holds. So a shard is as full as its host, and refuses its largest users first.
+ *
+ * Invariant: only the runner's decision to take work depends on these budgets. What an entry does never depends on
+ * them, because replicas have different heaps.
+ */
+import type { Heap, TimerHandle, Timers } from "../../../shared/env/env.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { ShardBudget } from "../../../shared/types/object-reports.js";
+import type { ShardMachine } from "../state/machine.js";
+
+/** The budget of a shard's whole outbox is that of this many links. */
+export const FULL_LINKS_MAX = 4;
+
+type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers">;
+
+interface Kind {
+  /** The budget of a shard whose host has room. */
+  readonly bytesMax: number;
+  /** The host's budget, as a part of the free heap. Work is refused altogether only at two or three times a budget. */
+  readonly share: number;
+  /** What counts against the budget of the shard. */
+  bytes(machine: Holder): number;
+  /** What the items take of the heap besides that. heap-budgets.test.ts measures it. */
+  extraBytes(machine: Holder): number;
+}
+
+/** An effect counts as if it had failed already, because all of them do when their provider goes down. */
+const EFFECT_EXTRA_BYTES = 1_000;
+const MESSAGE_EXTRA_BYTES = 300;
+const CLIENT_EXTRA_BYTES = 400;
+
+const KINDS: Readonly<Record<ShardBudget, Kind>> = {
+  answers: {
+    bytesMax: LIMITS.objectAnswersBytesMax,
+    share: 1 / 4,
+    bytes: ({ answers }) => answers.bytes,
+    extraBytes: ({ answers }) => answers.clients * CLIENT_EXTRA_BYTES,
+  },
+  inbox: {
+    bytesMax: LIMITS.objectMessagesBytesMax,
+    share: 1 / 6,
+    bytes: ({ tasks }) => tasks.messageBytes,
+    extraBytes: ({ tasks }) => (tasks.messages - tasks.parked) * MESSAGE_EXTRA_BYTES,
+  },
+  outbox: {
+    bytesMax: FULL_LINKS_MAX * LIMITS.objectMessagesBytesMax,
+    share: 1 / 4,
+    bytes: ({ outbox }) => outbox.bytes,
+    extraBytes: ({ outbox }) => outbox.all.size * MESSAGE_EXTRA_BYTES,
+  },
+  failed: {
+    bytesMax: LIMITS.objectParkedBytesMax,
+    share: 1 / 6,
+    bytes: ({ tasks }) => tasks.parkedBytes,
+    extraBytes: ({ tasks }) => tasks.parked * MESSAGE_EXTRA_BYTES + tasks.errorChars.messages,
+  },
+  effects: {
+    bytesMax: LIMITS.shardEffectsBytesMax,
+    share: 1 / 4,
+    bytes: ({ tasks }) => tasks.effectBudget.bytes,
+    extraBytes: ({ tasks }) => tasks.effects * EFFECT_EXTRA_BYTES + tasks.errorChars.effects,
+  },
+};
+
+/** V8 gives up when collections free little, which is before the heap is full. */
+const USABLE_SHARE = 0.85;
+/** Each kind keeps this part of the heap, so that an application whose own data is large can still work. */
+const SHARE_MIN = 1 / 64;
+/** A shard keeps this part of an even share, so that it still takes some work while another one fills the host. */
+const EVEN_SHARE_MIN = 1 / 4;
+/** An effect takes about this many times its counted size. */
+const PROPOSED_FACTOR = 3;
+/** Adding up all shards for each command would cost too much. */
+const SUMS_MS = 20;
+
+/** What the work of one kind takes of the heap in this machine. */
+export function heapBytesOf(machine: Holder, kind: ShardBudget): number {
+  return KINDS[kind].bytes(machine) + KINDS[kind].extraBytes(machine);
+}
+
+/** The budgets of one shard. */
+export interface Budgets {
+  /** In the bytes that the shard counts. */
+  bytesMax(kind: ShardBudget): number;
+  /** The used share of the host's budget; 0 if the shard has no such work. */
+  hostFullness(kind: ShardBudget): number;
+  /** Size of the effects that commands have started, and that are not applied yet. */
+  readonly proposedBytes: number;
+  /** A negative size takes them back. */
+  propose(bytes: number): void;
+}
+
+/** For a host whose heap is not known, as on simulated time. */
+export const FIXED_BUDGETS: Budgets = {
+  bytesMax: (kind) => KINDS[kind].bytesMax,
+  hostFullness: () => 0,
+  proposedBytes: 0,
+  propose() {},
+};
+
+/** The end of the message with which work is refused. */
+export function heapHint(budgets: Budgets, kind: ShardBudget): string {
+  return budgets.bytesMax(kind) < KINDS[kind].bytesMax ? " for the heap of this host (--max-old-space-size)" : "";
+}
+
+type Sums = Record<ShardBudget, number>;
+
+export class HeapBudgets {
+  readonly #timers: Pick<Timers, "after">;
+  readonly #limitBytes: number;
+  readonly #collections: TimerHandle;
+  /** Followers count too: they hold the same work. */
+  readonly #machines = new Set<Holder>();
+  /** The part of the heap that the host may fill with each kind: what was free, and what this kind had. */
+  readonly #room: Sums;
+  #sums: Sums | undefined;
+  #proposedBytes = 0;
+
+  constructor(heap: Heap, timers: Pick<Timers, "after">) {
+    this.#timers = timers;
+    this.#limitBytes = heap.limitBytes();
+    const usable = USABLE_SHARE * this.#limitBytes;
+    this.#room = byKind(() => usable);
+    this.#collections = heap.onCollected((liveBytes) => {
+      // Counted bytes may lie outside of the heap, as large arguments do.
+      const room = (kind: ShardBudget): number => usable - Math.max(0, liveBytes - this.#sum(kind));
+      Object.assign(this.#room, byKind(room));
+    });
+  }
+
+  /** Counts the machine until `remove`. */
+  add(machine: Holder): Budgets {
+    this.#machines.add(machine);
+    const budgets = {
+      bytesMax: (kind: ShardBudget) => this.#bytesMax(kind, KINDS[kind].bytes(machine) + proposed(kind)),
+      hostFullness: (kind: ShardBudget) =>
+        KINDS[kind].bytes(machine) + proposed(kind) === 0 ? 0 : this.#used(kind) / this.#hostBytesMax(kind),
+      proposedBytes: 0,
+      propose: (bytes: number) => {
+        budgets.proposedBytes += bytes;
+        this.#proposedBytes += bytes;
+        // They have moved into the machine.
+        if (bytes < 0 && this.#sums !== undefined) this.#sums.effects -= PROPOSED_FACTOR * bytes;
+      },
+    };
+    const proposed = (kind: ShardBudget): number => (kind === "effects" ? budgets.proposedBytes : 0);
+    return budgets;
+  }
+
+  remove(machine: Holder): void {
+    this.#machines.delete(machine);
+  }
+
+  close(): void {
+    this.#collections.cancel();
+  }
+
+  #bytesMax(kind: ShardBudget, ownBytes: number): number {
+    const hostBytesMax = this.#hostBytesMax(kind);
+    const used = this.#used(kind);
+    const least = (EVEN_SHARE_MIN * hostBytesMax) / Math.max(1, this.#machines.size);
+    const bytes = used <= hostBytesMax ? ownBytes + hostBytesMax - used : (hostBytesMax * ownBytes) / used;
+    return Math.min(KINDS[kind].bytesMax, Math.max(least, bytes));
+  }
+
+  #hostBytesMax(kind: ShardBudget): number {
+    return Math.max(SHARE_MIN * this.#limitBytes, KINDS[kind].share * this.#room[kind]);
+  }
+
+  #used(kind: ShardBudget): number {
+    if (this.#sums === undefined) {
+      this.#sums = byKind((each) => this.#sum(each));
+      this.#timers.after(SUMS_MS, () => {
+        this.#sums = undefined;
+      });
+    }
+    return this.#sums[kind] + (kind === "effects" ? PROPOSED_FACTOR * this.#proposedBytes : 0);
+  }
+
+  #sum(kind: ShardBudget): number {
+    let bytes = 0;
+    for (const machine of this.#machines) bytes += heapBytesOf(machine, kind);
+    return bytes;
+  }
+}
+
+function byKind(of: (kind: ShardBudget) => number): Sums {
+  return {
+    answers: of("answers"),
+    inbox: of("inbox"),
+    outbox: of("outbox"),
+    failed: of("failed"),
+    effects: of("effects"),
+  };
+}
