@@ -144,6 +144,7 @@ const FIRST = [
   "test/e2e/shop.long.test.ts",
   "test/e2e/upgrade-objects.long.test.ts",
   "test/mutants/sample.long.test.ts",
+  "test/neighbours/",
   "test/pack/",
   "test/sim/sim.test.ts",
   "test/system-sim/smoke-",
