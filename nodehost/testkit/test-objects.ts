@@ -38,7 +38,7 @@ import { ObjectReplica } from "../objects/object-replica.js";
 import { Application } from "../objects/run/application.js";
 import type { EffectHost } from "../objects/run/effect-host.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
-import { LEVEL_3, levelEntry } from "../objects/state/entry.js";
+import { LEVEL_4, levelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
 
 const SHARD = 1;
@@ -107,7 +107,7 @@ export class TestObjects {
     this.#effects = application.effects;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
-    this.#machine.update([{ index: 1, cmd: levelEntry(LEVEL_3) }]);
+    this.#machine.update([{ index: 1, cmd: levelEntry(LEVEL_4) }]);
     this.#replica = new ObjectReplica(this.#port(), application, () => {});
   }
 
@@ -305,7 +305,7 @@ export class TestObjects {
       machine: this.#machine,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.call(call, options) },
       time: () => this.#nowMs,
-      level: () => LEVEL_3,
+      level: () => LEVEL_4,
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},

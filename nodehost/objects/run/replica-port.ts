@@ -3,12 +3,13 @@ import type { Env } from "../../../shared/env/env.js";
 import { OpError } from "../../../shared/errors.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../../shared/objects/port.js";
+import { versionOfLevel } from "../../../shared/types/features.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { WatchedValue } from "../../../shared/types/watched-value.js";
 import type { CallOptions } from "../../api/call-options.js";
 import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
-import { LEVEL_3, levelEntry } from "../state/entry.js";
+import { LEVEL_3, LEVEL_4, levelEntry } from "../state/entry.js";
 import type { ShardMachine } from "../state/machine.js";
 
 /** Time limit of the requests that a replica makes by itself, and repeats. */
@@ -74,12 +75,21 @@ export async function commit(
   return result;
 }
 
-/** Raises the shard to feature level 3, or throws DL_ERR_VERSION. */
-export async function demandLevel(replica: ReplicaPort, { timeoutMs }: CallOptions = {}): Promise<void> {
-  if (replica.machine.level >= LEVEL_3) return;
-  if (replica.level() < LEVEL_3) {
-    const what = `shard ${replica.shardId} is below feature level ${LEVEL_3}: all hosts and masters need version 0.3`;
-    throw new OpError("DL_ERR_VERSION", what);
+/** The highest feature level to which this host may raise the shard. */
+export function reachableLevel(replica: ReplicaPort): number {
+  return Math.min(replica.level(), LEVEL_4);
+}
+
+/** Raises the shard as far as its host may, unless it has `level`. Throws DL_ERR_VERSION if that is out of reach. */
+export async function demandLevel(
+  replica: ReplicaPort,
+  { timeoutMs }: CallOptions = {},
+  level = LEVEL_3,
+): Promise<void> {
+  if (replica.machine.level >= level) return;
+  if (replica.level() < level) {
+    const what = `shard ${replica.shardId} is below feature level ${level}`;
+    throw new OpError("DL_ERR_VERSION", `${what}: all hosts and masters need version ${versionOfLevel(level)}`);
   }
-  await commit(replica, levelEntry(LEVEL_3), timeoutMs);
+  await commit(replica, levelEntry(reachableLevel(replica)), timeoutMs);
 }

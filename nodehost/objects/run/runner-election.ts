@@ -12,9 +12,9 @@
 import { pause } from "../../../shared/env/env.js";
 import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { CallOptions } from "../../api/call-options.js";
-import { LEVEL_3, levelEntry, type Versions, versionsEntry } from "../state/entry.js";
+import { LEVEL_4, levelEntry, type Versions, versionsEntry } from "../state/entry.js";
 import { BackgroundJob } from "./background-job.js";
-import { commit, OWN_REQUEST, type ReplicaPort } from "./replica-port.js";
+import { commit, OWN_REQUEST, type ReplicaPort, reachableLevel } from "./replica-port.js";
 
 const ROUND_MS = 1_000;
 /**
@@ -95,12 +95,13 @@ export class RunnerElection {
   async catchUp(options: CallOptions): Promise<void> {
     const term = this.#replica.leader()?.term ?? -1;
     await this.#replica.readPoint(options);
-    if (this.#canRaise()) await commit(this.#replica, levelEntry(LEVEL_3), options.timeoutMs);
+    if (this.#canRaise()) await commit(this.#replica, levelEntry(reachableLevel(this.#replica)), options.timeoutMs);
     this.#caughtUpTerm = Math.max(this.#caughtUpTerm, term);
   }
 
   #canRaise(): boolean {
-    return this.#replica.machine.level < LEVEL_3 && this.#replica.level() >= LEVEL_3;
+    const { level } = this.#replica.machine;
+    return level < LEVEL_4 && level < this.#replica.level();
   }
 
   /**
@@ -153,7 +154,7 @@ export class RunnerElection {
     if (!this.#replica.knowsTime()) return TIME_POLL_MS;
     this.#onChange();
     if (isMixed) return Math.max(1, this.#nextRoundMs - env.now());
-    return machine.level < LEVEL_3 ? ROUND_MS : undefined;
+    return machine.level < LEVEL_4 ? ROUND_MS : undefined;
   }
 
   async #announce(): Promise<void> {

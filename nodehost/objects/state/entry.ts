@@ -55,9 +55,10 @@ export const EntryKind = {
   Effects: 17,
 } as const;
 
-/** The feature level of a shard without an entry that raises it, and the highest one that this version knows. */
+/** The feature level of a shard without an entry that raises it, and the later ones that this version knows. */
 export const FIRST_LEVEL: number = FEATURES.createKeyspace;
 export const LEVEL_3: number = FEATURES.objectsOf03;
+export const LEVEL_4: number = FEATURES.commandsOf04;
 
 /** Versions of objects, by type. */
 export type Versions = ReadonlyMap<string, number>;

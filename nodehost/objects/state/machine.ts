@@ -31,7 +31,7 @@ import {
 } from "./apply-tasks.js";
 import { readFill, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
-import { EntryKind, FIRST_LEVEL, LEVEL_3, readKind, readLevel, readVersions, type Versions } from "./entry.js";
+import { EntryKind, FIRST_LEVEL, LEVEL_3, LEVEL_4, readKind, readLevel, readVersions, type Versions } from "./entry.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
@@ -231,7 +231,7 @@ export abstract class ShardMachine {
 
   /** A replica stops at a level that it does not know. If it skipped such entries, it could lead with a stale state. */
   #raise(level: number): void {
-    if (level > LEVEL_3) {
+    if (level > LEVEL_4) {
       const what = `the shard is at feature level ${level}: install version ${versionOfLevel(level)} or later`;
       throw new OpError("DL_ERR_VERSION", what);
     }
