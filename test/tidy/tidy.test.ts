@@ -128,6 +128,8 @@ const REAL_TIME = new Map([
   ["shared/env/real-env.ts", "is the real environment"],
   ["shared/access/grpc-client.ts", "waits for real connections"],
   ["master/loop/cron.ts", "converts given times to the local time zone"],
+  ["shared/objects/json.ts", "makes the Dates of values, from given times"],
+  ["shared/objects/value.ts", "makes the Dates of values, from given times"],
   ["shared/wire/channel.ts", "waits for real connections"],
   ["shared/wire/grpc.ts", "deadlines of grpc-js are wall-clock times"],
   ["shared/client/shards/attempts.ts", "runs in applications, over real connections"],
