@@ -8,14 +8,14 @@ import { isBytes } from "../kinds.js";
 
 const [UNDEFINED, NULL, FALSE, TRUE, NUMBER, INTEGER, NEGATIVE_INTEGER, TEXT, TEXT_16] = [0, 1, 2, 3, 4, 5, 6, 7, 8];
 const [BYTES, BIGINT, NEGATIVE_BIGINT, ARRAY, OBJECT, MAP, SET, DICTIONARY, HOLE] = [9, 10, 11, 12, 13, 14, 15, 16, 17];
+const DATE = 18;
 const DEPTH_MAX = 100;
 const SHORT_TEXT = 12;
 /** Far above every limit of a message. It ends the encoding of parts that repeat each other. */
 const BYTES_MAX = 64 * 1024 * 1024;
 const HALF_SURROGATE = /\p{Surrogate}/u;
 const ALLOWED =
-  "use plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map or Set, " +
-  "and a number for a time";
+  "use plain objects, arrays, strings, finite numbers, booleans, null, bigint, Date, Uint8Array, Map or Set";
 const encoder = new TextEncoder();
 const decoder = new TextDecoder("utf-8", { ignoreBOM: true });
 
@@ -55,8 +55,14 @@ class Writer {
         encoder.encode((value < 0n ? -value : value).toString(16)),
       );
     } else if (isBytes(value)) this.#put([BYTES]).#blob(value);
-    else if (typeof value === "object") this.#container(value);
-    else this.#refuse(`is a ${typeof value}: ${ALLOWED}`);
+    else if (typeof value !== "object") this.#refuse(`is a ${typeof value}: ${ALLOWED}`);
+    else if (Object.prototype.toString.call(value) === "[object Date]") this.#date(Date.prototype.getTime.call(value));
+    else this.#container(value);
+  }
+
+  #date(timeMs: number): void {
+    if (Number.isNaN(timeMs)) this.#refuse("is an invalid Date: use a valid one, or null");
+    this.#put([DATE]).#number(timeMs);
   }
 
   #number(value: number): void {
@@ -166,6 +172,7 @@ class Reader {
       return this.#makesViews ? this.#take(this.#varint()) : new Uint8Array(this.#take(this.#varint()));
     if (tag === BIGINT) return BigInt(`0x${this.#text()}`);
     if (tag === NEGATIVE_BIGINT) return -BigInt(`0x${this.#text()}`);
+    if (tag === DATE) return new Date(this.value() as number);
     if (tag === ARRAY) return this.#array();
     if (tag === SET) return new Set(this.#array());
     if (tag === MAP) return new Map(Array.from({ length: this.#varint() }, () => [this.value(), this.value()]));

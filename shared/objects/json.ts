@@ -3,15 +3,16 @@
  * {"$bigint": "12"}, {"$bytes": base64}, {"$map": [[key, value]]}, {"$set": […]}, {"$undefined": true}. A plain object
  * that looks like one of these is written as {"$object": …}, so every value comes back as it was.
  *
- * An object without a prototype is {"$object": [[key, value]]}, and a hole in an array {"$undefined": "hole"}. They have
- * no tags of their own, because a new tag would change the meaning of existing exports.
+ * An object without a prototype is {"$object": [[key, value]]}, a Date {"$object": "2030-01-01T00:00:00.000Z"}, and a
+ * hole in an array {"$undefined": "hole"}. They have no tags of their own, because a new tag would change the meaning of
+ * existing exports, and older versions would take it for a plain object.
  */
 import { invalid } from "../codec/arguments.js";
 import { escapeJson, parseJson } from "../codec/json-text.js";
 import { errorText } from "../errors.js";
 import { isBytes } from "../kinds.js";
 import { DEPTH_MAX, isPlain, type Plain } from "./value.js";
-import { isDictionary, isMap, isSet } from "./value-kinds.js";
+import { isDate, isDictionary, isMap, isSet, millisecondsOf } from "./value-kinds.js";
 
 /** The tags, and what each one holds. */
 const TAGS: ReadonlyMap<string, string> = new Map([
@@ -20,9 +21,14 @@ const TAGS: ReadonlyMap<string, string> = new Map([
   ["$map", "an array of [key, value] in which no key occurs twice"],
   ["$set", "an array in which no value occurs twice"],
   ["$undefined", "true"],
-  ["$object", "an object, or an array of [name, value] in which no name occurs twice"],
+  [
+    "$object",
+    'an object, or an array of [name, value] in which no name occurs twice, or a time such as "2030-01-31T12:00:00.000Z"',
+  ],
 ]);
 const HOLE = "hole";
+/** The day and time, then a fraction of whole milliseconds, then the zone, without which it would be the host's. */
+const TIME = /^((?:\d{4}|[+-]\d{6})-\d\d-\d\dT\d\d:\d\d:\d\d)(?:\.\d{1,3}0{0,6})?(?:Z|[+-]\d\d:\d\d)$/;
 /** One extra level, because a line of an export wraps the state in a record. */
 const LEVELS_MAX = DEPTH_MAX + 1;
 /** One level of a Map takes three in JSON: the tag, the list and the pair. */
@@ -43,6 +49,7 @@ function jsonOf(value: unknown): string {
   if (Array.isArray(value)) {
     return `[${Array.from(value, (item, at) => (at in value ? jsonOf(item) : `{"$undefined":"${HOLE}"}`)).join(",")}]`;
   }
+  if (isDate(value)) return Number.isNaN(millisecondsOf(value)) ? "null" : `{"$object":"${isoOf(value)}"}`;
   if (!isPlain(value)) return Object.is(value, -0) ? "-0" : JSON.stringify(value);
   if (isDictionary(value)) return `{"$object":${list(Object.entries(value))}}`;
   const properties = Object.entries(value).map(([key, item]) => `${JSON.stringify(key)}:${jsonOf(item)}`);
@@ -100,7 +107,21 @@ function isHole(json: unknown): boolean {
 /** Undefined if the text does not fit the tag. */
 function scalarOf(tag: string | undefined, text: string): unknown {
   if (tag === "$bigint" && /^-?\d+$/.test(text)) return BigInt(text);
+  if (tag === "$object") return dateOf(text);
   return tag === "$bytes" && isBase64(text) ? new Uint8Array(Buffer.from(text, "base64")) : undefined;
+}
+
+function isoOf(date: Date): string {
+  return Date.prototype.toISOString.call(date);
+}
+
+/** `Date` reads February 30 as a day in March, so the day and time must come back from it. */
+function dateOf(text: string): Date | undefined {
+  const [, local] = TIME.exec(text) ?? [];
+  if (local === undefined) return undefined;
+  const [date, withoutZone] = [new Date(text), new Date(`${local}Z`)];
+  if (Number.isNaN(millisecondsOf(date) + millisecondsOf(withoutZone))) return undefined;
+  return isoOf(withoutZone).startsWith(local) ? date : undefined;
 }
 
 /** Undefined if the content does not fit the tag, or if one item would replace another. */

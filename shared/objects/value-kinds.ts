@@ -44,6 +44,24 @@ export function isSet(value: unknown): value is Set<unknown> {
   return value instanceof Set || types.isSet(value);
 }
 
+/** True for a Date of any realm or class, even an invalid one. */
+export function isDate(value: unknown): value is Date {
+  return typeof value === "object" && types.isDate(value);
+}
+
+/** The milliseconds of a Date, whatever its class overrides. NaN if it is invalid. */
+export function millisecondsOf(date: Date): number {
+  return Date.prototype.getTime.call(date);
+}
+
+/** The Dates in a decoded value. */
+export function datesIn(value: unknown, found: Date[] = []): Date[] {
+  if (typeof value !== "object" || value === null || isBytes(value)) return found;
+  if (isDate(value)) found.push(value);
+  else for (const part of isMap(value) || isSet(value) ? value : Object.values(value)) datesIn(part, found);
+  return found;
+}
+
 /** True if the key names an element of an array. */
 export function isIndex(key: string): boolean {
   const index = Number(key) >>> 0;
@@ -59,6 +77,7 @@ export function lossOf(value: object): Loss | undefined {
   if (Array.isArray(value)) return classLoss(value, Array) ?? propertyLoss(value, true);
   if (isPlain(value)) return propertyLoss(value, false);
   if (isBytes(value)) return (Buffer.isBuffer(value) ? undefined : classLoss(value, Uint8Array)) ?? bytesLoss(value);
+  if (isDate(value)) return dateLoss(value);
   const type = isMap(value) ? Map : isSet(value) ? Set : undefined;
   return type && (classLoss(value, type) ?? extra(Reflect.ownKeys(value)[0], `a ${type.name}`));
 }
@@ -67,6 +86,20 @@ function classLoss(value: object, type: { readonly name: string; readonly protot
   const prototype: object | null = Object.getPrototypeOf(value);
   if (prototype === type.prototype || classNameOf(prototype) === type.name) return undefined;
   return { reason: `has a class of its own, which is not stored: use a plain ${type.name}` };
+}
+
+/**
+ * Fake timers replace the global class by a subclass. Its instances count as plain, also after the timers are removed:
+ * those of Sinon, Jest and Vitest name the real class in a hidden property `constructor`.
+ */
+function dateLoss(date: Date): Loss | undefined {
+  const own = Object.getOwnPropertyDescriptor(date, "constructor");
+  const isFaked = own?.enumerable === false && own.value?.name === "Date";
+  const loss = isFaked ? undefined : classLoss(date, { name: "Date", prototype: Date.prototype });
+  const key = Reflect.ownKeys(date).find((one) => !isFaked || one !== "constructor");
+  return (
+    loss ?? (key === undefined ? undefined : { key, reason: "is a property of a Date, which stores only its time" })
+  );
 }
 
 function propertyLoss(value: object, isArray: boolean): Loss | undefined {

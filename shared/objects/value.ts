@@ -6,18 +6,31 @@
  *           text16: the same in UTF-16, for text with half of a surrogate pair · bytes: varint length, bytes ·
  *           bigint: text of its digits in hexadecimal · array, set: varint count, values · object: varint count, then
  *           text (without tag) and value · map: varint count, then key and value · dictionary: as an object ·
- *           hole (only as an element of an array): nothing
+ *           hole (only as an element of an array): nothing · date: its milliseconds since 1970, as an integer with a tag
  *
- * Version 0.2 cannot read the last two tags. They are written only with `exact`; otherwise a dictionary is written as
- * an object, and a hole as undefined.
+ * Version 0.2 cannot read dictionaries and holes. They are written only with `exact`; otherwise a dictionary is written
+ * as an object, and a hole as undefined. Version 0.3 cannot read dates. They have no other form, so that such a reader
+ * gets an error and never a wrong value, and they are refused for the log of a shard below feature level 4.
  */
 import { invalid } from "../codec/arguments.js";
 import { MalformedError } from "../codec/bytes.js";
 import type { OpError } from "../errors.js";
 import { isBytes } from "../kinds.js";
 import { NONE } from "../lazy-list.js";
-import { shardSupports } from "../types/features.js";
-import { isDictionary, isMap, isPlain, isSet, lossOf, type Plain, placeOf, type Tree } from "./value-kinds.js";
+import { FEATURE_LEVEL, levelNeeded, shardSupports } from "../types/features.js";
+import {
+  datesIn,
+  isDate,
+  isDictionary,
+  isMap,
+  isPlain,
+  isSet,
+  lossOf,
+  millisecondsOf,
+  type Plain,
+  placeOf,
+  type Tree,
+} from "./value-kinds.js";
 
 export { isPlain, type Plain, type Tree };
 
@@ -40,6 +53,7 @@ const Tag = {
   Set: 15,
   Dictionary: 16,
   Hole: 17,
+  Date: 18,
 } as const;
 
 /** Maximum nesting of a value. It also stops the encoding of a cyclic value. */
@@ -55,8 +69,7 @@ const SMALL_BYTES = 64;
 /** Far above all limits of objects. It ends the encoding of a huge sparse array, or of parts that repeat each other. */
 const VALUE_BYTES_MAX = 64 * 1024 * 1024;
 const ALLOWED =
-  "use plain objects, arrays, strings, finite numbers, booleans, null, bigint, Uint8Array, Map or Set, " +
-  "and a number for a time";
+  "use plain objects, arrays, strings, finite numbers, booleans, null, bigint, Date, Uint8Array, Map or Set";
 
 /** How a value is written. */
 export interface Encoding {
@@ -68,8 +81,8 @@ export interface Encoding {
   readonly draft: { contentOf(value: object): object } | undefined;
 }
 
-/** For arguments, answers and messages, which every version must read. */
-const PORTABLE: Encoding = { exact: false, strict: false, draft: undefined };
+/** For arguments, answers and messages, which may go to any version. */
+export const PORTABLE: Encoding = { exact: false, strict: false, draft: undefined };
 /** For stored states. They hold only what their shard's feature level allows. */
 export const EXACT: Encoding = { exact: true, strict: false, draft: undefined };
 
@@ -86,8 +99,29 @@ export function encodeValue(value: unknown, what: string): Uint8Array {
   return encodeWith(value, what, PORTABLE);
 }
 
-export function encodeWith(value: unknown, what: string, encoding: Encoding): Uint8Array {
-  return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding).value(value).finish();
+/** `level` is as in `ValueWriter.begin`. */
+export function encodeWith(value: unknown, what: string, encoding: Encoding, level = FEATURE_LEVEL): Uint8Array {
+  return new ValueWriter(VALUE_BYTES_MAX, SMALL_BYTES).begin(what, encoding, level).value(value).finish();
+}
+
+/** False if the encoded value certainly holds no Date. It decodes nothing. */
+export function mayHoldDate(bytes: Uint8Array): boolean {
+  return bytes.includes(Tag.Date);
+}
+
+/** True if the encoded value holds a Date. Bytes that are no value hold none. */
+export function holdsDate(bytes: Uint8Array): boolean {
+  try {
+    return mayHoldDate(bytes) && datesIn(decodeValue(bytes)).length > 0;
+  } catch (error) {
+    if (error instanceof MalformedError) return false;
+    throw error;
+  }
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT with the place if a shard at this feature level cannot store the encoded value. */
+export function checkLevel(bytes: Uint8Array, what: string, level: number): void {
+  if (!shardSupports(level, "dates") && holdsDate(bytes)) encodeWith(decodeValue(bytes), what, EXACT, level);
 }
 
 /**
@@ -119,6 +153,7 @@ export class ValueWriter {
   #depth = 0;
   #what = "";
   #encoding = PORTABLE;
+  #level = FEATURE_LEVEL;
   readonly #bytesMax: number;
   /** Keys from the outermost value to the present one, and the values that have these keys. */
   readonly #path: unknown[] = new Array(2);
@@ -130,8 +165,12 @@ export class ValueWriter {
     this.#bytesMax = bytesMax;
   }
 
-  /** Starts anew. `what` names the value in the message of an error. */
-  begin(what: string, encoding = PORTABLE): this {
+  /**
+   * Starts anew. `what` names the value in the message of an error. A value that goes into a log must have the feature
+   * `level` of its shard, so that what the shard cannot store is refused.
+   */
+  begin(what: string, encoding = PORTABLE, level = FEATURE_LEVEL): this {
+    this.#level = level;
     this.#what = what;
     this.#encoding = encoding;
     this.#length = 0;
@@ -335,8 +374,15 @@ export class ValueWriter {
     else if (isBytes(value)) this.u8(Tag.Bytes).blob(value);
     else if (isMap(value)) this.#map(value);
     else if (isSet(value)) this.#set(value);
+    else if (isDate(value)) this.#date(millisecondsOf(value));
     else throw this.#refusal(`is a ${value.constructor?.name ?? "special object"}: ${ALLOWED}`);
     return this;
+  }
+
+  #date(timeMs: number): void {
+    if (Number.isNaN(timeMs)) throw this.#refusal("is an invalid Date: use a valid one, or null");
+    if (!shardSupports(this.#level, "dates")) throw this.#refusal(levelNeeded("is a Date, which", "dates"));
+    this.u8(Tag.Date).#number(timeMs);
   }
 
   /** Throws if something of the value that is written next would be lost. */
@@ -541,6 +587,8 @@ export class ValueReader {
         return this.#bigint();
       case Tag.NegativeBigInt:
         return -this.#bigint();
+      case Tag.Date:
+        return this.#date();
       default:
         return this.#container(tag);
     }
@@ -550,6 +598,14 @@ export class ValueReader {
     const value = this.#bytes.readDoubleLE(this.#take(8));
     if (!Number.isFinite(value)) throw new MalformedError("a number in a value is not finite");
     return value;
+  }
+
+  #date(): Date {
+    const tag = this.u8();
+    const sign = tag === Tag.Integer ? 1 : tag === Tag.NegativeInteger ? -1 : Number.NaN;
+    const date = new Date(sign * this.varint());
+    if (Number.isNaN(millisecondsOf(date))) throw new MalformedError("a Date in a value is invalid");
+    return date;
   }
 
   #bigint(): bigint {
