@@ -47,7 +47,7 @@ export type {
   OpenEffect,
   TaskSelection,
 } from "../shared/objects/operations.js";
-export type { IndexValue, RowKey } from "../shared/objects/order.js";
+export type { IndexInput, IndexValue, RowKey } from "../shared/objects/order.js";
 /** @internal */
 export type {
   CallId,

@@ -30,6 +30,7 @@ import {
   type Operations,
   operationCall,
 } from "../../shared/objects/operations.js";
+import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId } from "../../shared/objects/port.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
@@ -223,7 +224,7 @@ export class TestObjects {
   >(
     definition: Definition,
     index: Name,
-    options: FindOptions<Query> & { readonly caller?: string | undefined } = {},
+    options: FindOptions<Query, IndexInput> & { readonly caller?: string | undefined } = {},
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
     const { caller, ...others } = options;
     await this.#started;

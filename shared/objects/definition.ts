@@ -1,6 +1,6 @@
 /** The types of a definition, of what its functions get, and of its handles. `defineObject` is in define.ts. */
 import type { CollectionDefinition, CollectionsOf, ReadonlyCollectionsOf } from "./collection.js";
-import type { IndexValue } from "./order.js";
+import type { IndexInput } from "./order.js";
 import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
 /** The first argument of a query: the object's state, key and time. A query cannot change anything. */
@@ -196,7 +196,7 @@ export type Schemas = Readonly<Record<string, readonly ArgumentSchema[]>>;
 /** Collections by name. */
 export type CollectionDefinitions = Readonly<Record<string, CollectionDefinition>>;
 /** Indexes by name. */
-export type IndexFunctions<State> = Readonly<Record<string, (state: State) => IndexValue | undefined>>;
+export type IndexFunctions<State> = Readonly<Record<string, (state: State) => IndexInput | undefined>>;
 /** The parts of a definition besides its methods. */
 export interface Hooks<State, Collections = unknown> {
   /** Returns the state of an object that does not exist yet. */

@@ -38,6 +38,7 @@ import type {
   TaskSelection,
 } from "../../objects/operations.js";
 import { type ObjectRecord, type ObjectShardStatus, operateWith, operationCall } from "../../objects/operations.js";
+import type { IndexInput } from "../../objects/order.js";
 import type { ObjectAnswer } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
@@ -260,7 +261,7 @@ export class ObjectClient {
   >(
     type: Definition | string,
     index: Name,
-    options?: FindOptions<Query>,
+    options?: FindOptions<Query, IndexInput>,
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
     const shards = finders(this.#route, await this.#shardIds());
     const hits = findIn(shards, { type: typeof type === "string" ? type : type.name, index }, options);
