@@ -11,7 +11,7 @@ import { countOf } from "../../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { type EncodedCollection, type EncodedRow, PAGE, sizeOfRow } from "../../../shared/objects/operations.js";
 import { decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
-import { decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
+import { checkLevel, decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { type CollectionChange, type RowChange, stageEntry } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -55,14 +55,18 @@ export async function stageRows(replica: ReplicaPort, fields: Plain, timeoutMs: 
   if (definition === undefined) {
     throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(type) + [...definitions.keys()].join(" or "));
   }
-  const rows = changesOf(fields["rows"], checkedName(definition, fields["collection"]));
+  const rows = changesOf(fields["rows"], checkedName(definition, fields["collection"]), replica.machine.level);
   if (rows.length === 0) return;
   const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];
   const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
   await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
 }
 
-export function importedCollections(definition: ObjectDefinition, collections: unknown = []): CollectionChange[] {
+export function importedCollections(
+  definition: ObjectDefinition,
+  level: number,
+  collections: unknown = [],
+): CollectionChange[] {
   if (!Array.isArray(collections)) throw invalid(`the collections of ${definition.name} must be an array`);
   return collections.map((collection) => {
     const { name: given, last, rows, staged } = isPlain(collection) ? collection : {};
@@ -72,7 +76,7 @@ export function importedCollections(definition: ObjectDefinition, collections: u
       isCleared: true,
       last: countOf(last, `last of ${name}`),
       staged: isPlain(staged) ? { id: String(staged["id"]), parts: countOf(staged["parts"], "parts") } : undefined,
-      rows: changesOf(rows, name),
+      rows: changesOf(rows, name, level),
     };
   });
 }
@@ -83,12 +87,13 @@ function checkedName({ name: type, collections = {} }: ObjectDefinition, name: u
   throw invalid(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
 }
 
-function changesOf(rows: unknown, name: string): RowChange[] {
+function changesOf(rows: unknown, name: string, level: number): RowChange[] {
   if (!Array.isArray(rows)) throw invalid(`the rows of ${name} must be an array`);
   return rows.map((row) => {
     const [key, value] = Array.isArray(row) ? row : [];
     if (!(value instanceof Uint8Array) || decodeValue(value) === undefined)
       throw invalid(`a row of ${name} has no value`);
+    checkLevel(value, `a row of ${name}`, level);
     if (value.length <= LIMITS.objectRowBytesMax) return [encodeRowKey(key, `a key of ${name}`), latin1Of(value)];
     const what = `a row of ${name} has ${value.length} bytes, at most ${LIMITS.objectRowBytesMax}`;
     throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);

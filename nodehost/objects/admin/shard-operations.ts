@@ -26,7 +26,15 @@ import {
   sizeOfParts,
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
-import { decodeValue, EXACT, encodeValue, encodeWith, isExactAt, isPlain } from "../../../shared/objects/value.js";
+import {
+  decodeValue,
+  EXACT,
+  encodeValue,
+  encodeWith,
+  isExactAt,
+  isPlain,
+  PORTABLE,
+} from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type Application, stateOf, tooOld } from "../run/application.js";
@@ -325,7 +333,8 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
   }
   const given = rest["exact"] ?? state;
   const value = checkState(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
-  const bytes = isExactAt(machine.level) ? encodeWith(value, "state", EXACT) : encodeValue(value, "state");
+  const encoding = isExactAt(machine.level) ? EXACT : PORTABLE;
+  const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -345,7 +354,8 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
     refs: undefined,
     hash: undefined,
   };
-  const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"]);
+  const taskChanges =
+    rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"], machine.level);
   const data = dataOf(parts, definition, stored, rest["collections"]);
   return {
     type: definition.name,
@@ -373,7 +383,7 @@ function dataOf(
   const { type, key } = stored;
   const refusal = tooOld(machine, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
-  const collections = importedCollections(definition, given);
+  const collections = importedCollections(definition, machine.level, given);
   const hasIndexes = definition.indexes !== undefined || machine.data.indexes.has(type);
   if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
   const indexed = hasIndexes

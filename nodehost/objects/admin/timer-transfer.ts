@@ -6,7 +6,7 @@ import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import { type EncodedTimer, PAGE, sizeOfTimer, type TimerPage } from "../../../shared/objects/operations.js";
-import { isPlain, type Plain } from "../../../shared/objects/value.js";
+import { checkLevel, isPlain, type Plain } from "../../../shared/objects/value.js";
 import { timeOf, timerName } from "../run/context.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -51,7 +51,11 @@ export function timerPage(machine: ShardMachine, incarnation: number, after?: st
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
-export function importedTimers({ name: type, commands }: ObjectDefinition, given: unknown): TaskChange[] {
+export function importedTimers(
+  { name: type, commands }: ObjectDefinition,
+  given: unknown,
+  level: number,
+): TaskChange[] {
   if (!Array.isArray(given)) throw invalid(`the timers of ${type} must be an array`);
   return given.map((timer) => {
     const { name, time, command, args } = isPlain(timer) ? timer : {};
@@ -65,6 +69,7 @@ export function importedTimers({ name: type, commands }: ObjectDefinition, given
     if (!(args instanceof Uint8Array) || args.length > LIMITS.objectCallBytesMax) {
       throw invalid(`the arguments of a timer of ${type} must have at most ${LIMITS.objectCallBytesMax} bytes`);
     }
+    checkLevel(args, `the arguments of a timer of ${type}`, level);
     return { kind: TaskKind.Timer, label: timerName(name), dueMs, name: command, args };
   });
 }
@@ -78,7 +83,7 @@ export async function setTimers(replica: ReplicaPort, fields: Plain, timeoutMs?:
     const known = [...machine.definitions.keys()].join(" or ");
     throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(String(fields["type"])) + known);
   }
-  const taskChanges = importedTimers(definition, timers);
+  const taskChanges = importedTimers(definition, timers, machine.level);
   if (typeof key !== "string") return;
   const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
   for (let tries = 0; tries < TRIES_MAX; tries++) {

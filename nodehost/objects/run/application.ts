@@ -9,12 +9,12 @@ import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { isRefusal, type ObjectDefinition, storedForm } from "../../../shared/objects/define.js";
+import { isRefusal, type ObjectDefinition, type Refusal, storedForm } from "../../../shared/objects/define.js";
 import { encodeIndexValue } from "../../../shared/objects/order.js";
 import { isPromised, WrongArguments } from "../../../shared/objects/schemas.js";
-import { copyValue, isExactAt, type Tree, ValueWriter } from "../../../shared/objects/value.js";
+import { copyValue, EXACT, encodeWith, isExactAt, type Tree, ValueWriter } from "../../../shared/objects/value.js";
 import { placeOf } from "../../../shared/objects/value-kinds.js";
-import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
+import { FEATURE_LEVEL, levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import type { Declaration, Indexed } from "../state/data-changes.js";
 import { applyChanges, Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
@@ -125,6 +125,8 @@ export class Application {
     const { key } = invocation;
     const { what, kind } = method;
     const { indexes, collections } = method.definition;
+    // The answer of a query is not stored, and a new shard answers queries before it has raised its level.
+    const level = kind === "query" ? FEATURE_LEVEL : subject.machine.level;
     const result = answered(NO_ANSWER);
     let running: Running | undefined;
     const inherited = inheritedKeys();
@@ -149,7 +151,7 @@ export class Application {
       };
       const context = contextOf(running, rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows));
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
-      const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft });
+      const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft }, level);
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
       result.answer = { kind: AnswerKind.Returned, code: "", value: within(bytesMax, writer.value(value)) };
       draft.close();
@@ -168,7 +170,7 @@ export class Application {
       running?.draft.close();
       if (running !== undefined) running.hasEnded = true;
       restorePrototype(inherited);
-      return answered(this.failed(error, what, key));
+      return answered(isRefusal(error) ? this.#refused(error, what, key, level) : this.failed(error, what, key));
     } finally {
       this.#options.watchdog?.end();
     }
@@ -187,8 +189,9 @@ export class Application {
     }
   }
 
-  /** Such a query is not refused, because its answer is right if it only sorts a list in a Map, for example. */
+  /** A query that changes a Map is not refused, because its answer is right if it only sorts a list there, for example. */
   #checkQuery(method: Method, draft: Draft): void {
+    draft.checkDates();
     const runs = this.#queryRuns.get(method) ?? 0;
     if (runs === -1) return;
     const hasChanged = runs % QUERIES_PER_CHECK === 0 && draft.hasChangedCopies();
@@ -200,14 +203,7 @@ export class Application {
 
   /** The answer for something that the application has thrown. An exception is logged, unless the caller does that. */
   failed(error: unknown, what: string, key: string, logs = true): Answer {
-    if (isRefusal(error)) {
-      try {
-        const value = encoded(error.data, `the data of refusal ${error.code}`, this.#writer);
-        return { kind: AnswerKind.Refused, code: error.code, value };
-      } catch (cause) {
-        return this.failed(cause, what, key, logs);
-      }
-    }
+    if (isRefusal(error)) return this.#refused(error, what, key, FEATURE_LEVEL);
     if (error instanceof WrongArguments) {
       const text = "cause" in error ? `${error.message}, ${this.#logged(error.cause, what, key)}` : error.message;
       return {
@@ -220,6 +216,15 @@ export class Application {
     const isClone = isError(error) && error.name === "DataCloneError";
     const hint = isClone ? "; the state is a proxy: copy it with copyValue, not with structuredClone" : "";
     return { ...failure(`${what}, ${this.#logged(error, what, key, logs)}${hint}`), thrown: detailsOf(error) };
+  }
+
+  #refused(refusal: Refusal, what: string, key: string, level: number): Answer {
+    try {
+      const value = encoded(refusal.data, `the data of refusal ${refusal.code}`, level, this.#writer);
+      return { kind: AnswerKind.Refused, code: refusal.code, value };
+    } catch (cause) {
+      return isRefusal(cause) ? this.#refused(cause, what, key, level) : this.failed(cause, what, key);
+    }
   }
 
   /** Logs an exception of the application, and returns what its caller may know of it. */
@@ -266,6 +271,7 @@ function indexedOf(definition: ObjectDefinition, state: Tree): Indexed {
     const what = `the value of index ${definition.name}.${name}`;
     const draft = new Draft(state, false, "an index function");
     const value = atOnce(definition.indexes?.[name]?.(draft.state as never), what);
+    draft.checkDates();
     return value === undefined ? "" : encodeIndexValue(value, what);
   });
   return { version, names, values };
@@ -280,7 +286,7 @@ function collectionsIn(running: Running, rows: RowDraft): object {
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
     if (!shardSupports(subject.machine.level, "collections")) throw new Mistake(levelNeeded(what, "collections"));
   };
-  return collectionsOf(method.definition, { rows, draft, check });
+  return collectionsOf(method.definition, { rows, draft, check, level: subject.machine.level });
 }
 
 /** The enumerable keys of `Object.prototype`. Usually there are none. */
@@ -321,6 +327,19 @@ export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefiniti
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
   return `version ${needed} made the indexes of ${name}, and this host has version ${version}: deploy the newer code`;
+}
+
+/**
+ * Returns an error text if a shard at this level cannot store the state. `stateOf` does not check that, because a query
+ * or an index may use an initial or migrated state that is never stored.
+ */
+export function levelBlockReason(level: number, state: Tree, type: string): string | undefined {
+  try {
+    if (!shardSupports(level, "dates")) encodeWith(state, `${type}: state`, EXACT, level);
+    return undefined;
+  } catch (error) {
+    return reasonOf(error);
+  }
 }
 
 /** The state of an object in the form of the definition's version. For `Subject.state`. */

@@ -27,6 +27,8 @@ const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 export interface CollectionOwner {
   readonly rows: RowDraft;
   readonly draft: Encoding["draft"];
+  /** The feature level of the shard. */
+  readonly level: number;
   /** Throws if the run has ended, or if it `writes` and must not. `what` names the method of the collection. */
   check(what: string, writes: boolean): void;
 }
@@ -109,7 +111,7 @@ class OpenCollection implements Collection {
   }
 
   #encoded(value: unknown, what: string): string {
-    return encodeRow(value, `the row of ${what}`, this.#owner.draft);
+    return encodeRow(value, `the row of ${what}`, this.#owner);
   }
 }
 
@@ -117,9 +119,9 @@ export function outcomeTooLarge(what: string): string {
   return `${what} writes more than ${LIMITS.objectOutcomeBytesMax} bytes: write the rest in a later command`;
 }
 
-function encodeRow(value: unknown, what: string, draft: Encoding["draft"]): string {
+function encodeRow(value: unknown, what: string, { draft, level }: CollectionOwner): string {
   if (value === undefined) throw new Mistake(`${what} is undefined: store null, or delete the row`);
-  const writer = new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(what, { exact: true, strict: true, draft });
+  const writer = new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(what, { exact: true, strict: true, draft }, level);
   const bytes = writer.value(value).finish();
   if (bytes.length <= LIMITS.objectRowBytesMax) return latin1Of(bytes);
   throw new Mistake(`${what} has ${bytes.length} bytes, at most ${LIMITS.objectRowBytesMax}`);

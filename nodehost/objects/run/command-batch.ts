@@ -26,7 +26,17 @@ import {
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { bytesOf, effectNameOf, methodOf, retryAt, type Task, type TaskResult } from "../state/task-store.js";
-import { type Application, answered, failure, NO_ANSWER, stateOf, tooNew, tooOld, writesState } from "./application.js";
+import {
+  type Application,
+  answered,
+  failure,
+  levelBlockReason,
+  NO_ANSWER,
+  stateOf,
+  tooNew,
+  tooOld,
+  writesState,
+} from "./application.js";
 import { type Backpressure, Sender, senderOf } from "./backpressure.js";
 import { outcomeTooLarge } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
@@ -209,6 +219,8 @@ export class CommandBatch implements Subject {
     // `size` is an upper bound that only grows, so measure the real size when it exceeds the limit.
     if (isNew || size > LIMITS.objectStateBytesMax) {
       const next = changes === undefined ? this.#state : applyChanges(this.#state, changes);
+      const reason = levelBlockReason(this.machine.level, next, this.#type);
+      if (reason !== undefined) return failure(reason);
       size = encodeWith(next, "state", EXACT).length;
     }
     if (size > LIMITS.objectStateBytesMax) {

@@ -9,7 +9,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { checkKey, isObjectDefinition, type ObjectDefinition, TIME_MAX_MS } from "../../../shared/objects/define.js";
 import { shown } from "../../../shared/objects/order.js";
 import { checkArguments } from "../../../shared/objects/schemas.js";
-import { isExactAt, ValueWriter } from "../../../shared/objects/value.js";
+import { PORTABLE, ValueWriter } from "../../../shared/objects/value.js";
 import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
@@ -69,7 +69,7 @@ function commandContext(running: Running, collections: object): { state: unknown
 }
 
 function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
-  return draft.changes(writer, method.ofState, isExactAt(subject.machine.level));
+  return draft.changes(writer, method.ofState, subject.machine.level);
 }
 
 /** `state` is what the context holds at the end. Throws if the command has done something that would be lost. */
@@ -156,7 +156,7 @@ function start(running: Running, effect: unknown, args: readonly unknown[]): voi
   const label = running.random.uuid();
   const schemas = effects[effect]?.args;
   const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
-  const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`);
+  const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`, subject.machine.level);
   const [{ key }, name] = [invocation, `${effect}.run`];
   const task = { kind: TaskKind.Effect, type, key, name, args: bytes, incarnation: 0, label, attempts: 0, runner: 0 };
   const startedBytes = result.startedBytes + bytesOf(task);
@@ -172,7 +172,8 @@ function schedule(running: Running, [timer, timeMs, command, ...args]: readonly 
   const label = timerName(timer);
   const dueMs = timeOf(timeMs, "schedule");
   const name = commandOf(definition, command, "schedule");
-  const bytes = checkedArguments(definition, name, args, "schedule of");
+  checkSchemas(definition, name, args, "schedule of");
+  const bytes = encoded(args, `the arguments of ${definition.name}.${name}`, running.subject.machine.level);
   addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes }, dueMs);
 }
 
@@ -250,7 +251,8 @@ function messageOf(
   }
   checkKey(key);
   const name = commandOf(target, command, what);
-  const bytes = checkedArguments(target, name, args, what === "ask" ? "ask of" : "send to");
+  checkSchemas(target, name, args, what === "ask" ? "ask of" : "send to");
+  const bytes = encoded(args, `the arguments of ${type}.${name}`, subject.machine.level);
   return { kind: TaskKind.Message, type, key, name, args: bytes };
 }
 
@@ -260,15 +262,19 @@ function commandOf({ name: type, commands }: ObjectDefinition, name: unknown, wh
   throw new Mistake(`${what}: "${type}" has no command "${textOf(name)}", expected one of ${names}`);
 }
 
-function checkedArguments(target: ObjectDefinition, name: string, args: readonly unknown[], what: string): Uint8Array {
+function checkSchemas(target: ObjectDefinition, name: string, args: readonly unknown[], what: string): void {
   const schemas = Object.hasOwn(target.args, name) ? target.args[name] : undefined;
   if (schemas !== undefined) checkArguments(args, schemas, `${what} ${target.name}.${name}`);
-  return encoded(args, `the arguments of ${target.name}.${name}`);
 }
 
-/** Throws if the value is too large for a message or an answer. */
-export function encoded(value: unknown, what: string, writer = new ValueWriter(WRITTEN_BYTES_MAX)): Uint8Array {
-  return within(LIMITS.objectCallBytesMax, writer.begin(what).value(value));
+/** Throws if the value is too large for a message or an answer, or too new for a shard at this level. */
+export function encoded(
+  value: unknown,
+  what: string,
+  level: number,
+  writer = new ValueWriter(WRITTEN_BYTES_MAX),
+): Uint8Array {
+  return within(LIMITS.objectCallBytesMax, writer.begin(what, PORTABLE, level).value(value));
 }
 
 /** Takes the bytes of the writer, or throws if they are too many. */

@@ -80,13 +80,13 @@ export function reachableLevel(replica: ReplicaPort): number {
   return Math.min(replica.level(), LEVEL_4);
 }
 
-/** Raises the shard as far as its host may, unless it has `level`. Throws DL_ERR_VERSION if that is out of reach. */
+/** Raises the shard as far as its host may. Throws DL_ERR_VERSION if that is below `level`. */
 export async function demandLevel(
   replica: ReplicaPort,
   { timeoutMs }: CallOptions = {},
   level = LEVEL_3,
 ): Promise<void> {
-  if (replica.machine.level >= level) return;
+  if (replica.machine.level >= Math.max(level, reachableLevel(replica))) return;
   if (replica.level() < level) {
     const what = `shard ${replica.shardId} is below feature level ${level}`;
     throw new OpError("DL_ERR_VERSION", `${what}: all hosts and masters need version ${versionOfLevel(level)}`);

@@ -8,24 +8,29 @@
  *             position, changes of the part · add (4): text key, value · order (5, first in an array): the runs of the
  *             new array, then u8 0: copied (u8 1): varint start, varint count · new (u8 2): value
  *
- * Map, Set and Uint8Array are copied when a command reads them, and written as a whole if they have changed.
+ * Map, Set, Date and Uint8Array are copied when a command reads them, and written as a whole if they have changed.
  *
  * Invariants: the next state equals what the same code leaves in a plain value, or the command fails and names the
  * place. The state is a tree as `decodeValue` makes it: no part is in it twice. The command never gets one of its
  * objects, only proxies and copies.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
+import { NONE } from "../../../shared/lazy-list.js";
 import {
   decodeValue,
   EXACT,
   encodeWith,
+  isExactAt,
   isPlain,
+  mayHoldDate,
   type Plain,
   type Tree,
   ValueReader,
   ValueWriter,
 } from "../../../shared/objects/value.js";
+import { datesIn, millisecondsOf } from "../../../shared/objects/value-kinds.js";
 import { Mistake, Part, type PartOwner, shallowCopy } from "./draft-part.js";
+import { FIRST_LEVEL } from "./entry.js";
 
 const Op = { End: 0, Set: 1, Delete: 2, Into: 3, Add: 4, Order: 5 } as const;
 const Run = { End: 0, Copy: 1, Value: 2 } as const;
@@ -33,11 +38,19 @@ const Run = { End: 0, Copy: 1, Value: 2 } as const;
 /** How far the elements of an array may have moved between two changes, to be found again. */
 const WINDOW = 16;
 
-/** The copy that a command got of a Map, Set or Uint8Array. */
+/** The copy that a command got of a Map, Set, Date or Uint8Array. */
 interface Copy {
   readonly value: object;
   /** The encoded original. */
   readonly before: Uint8Array;
+}
+
+/** A Date in the copy that a reader got of `key` of `parent`, and the time that it had. */
+interface ReadDate {
+  readonly date: Date;
+  readonly timeMs: number;
+  readonly parent: Part;
+  readonly key: string;
 }
 
 export class Draft implements PartOwner {
@@ -45,6 +58,8 @@ export class Draft implements PartOwner {
   #parts: Map<unknown, Part> | undefined;
   /** By their originals. */
   #copies: Map<object, Copy> | undefined;
+  /** Only of a draft that is not writable. */
+  #dates: ReadDate[] | undefined;
   /** Objects that the command made and put into the state. */
   #fresh: Set<unknown> | undefined;
   readonly #root: Part;
@@ -72,11 +87,19 @@ export class Draft implements PartOwner {
     this.#isRemoved = true;
   }
 
-  /** The changes so far; undefined if there are none. `what` names the state in errors, `exact` is as in value.ts. */
-  changes(writer: ValueWriter, what = "state", exact = false): Uint8Array | undefined {
-    return this.#write(writer.begin(what, { exact, strict: true, draft: this }), this.#root)
-      ? writer.take()
-      : undefined;
+  /** The changes so far; undefined if there are none. `what` names the state in errors, `level` is its shard's. */
+  changes(writer: ValueWriter, what = "state", level = FIRST_LEVEL): Uint8Array | undefined {
+    writer.begin(what, { exact: isExactAt(level), strict: true, draft: this }, level);
+    return this.#write(writer, this.#root) ? writer.take() : undefined;
+  }
+
+  /** Throws if a reader has changed a Date. No proxy guards its setters, because a proxy of a Date is no Date. */
+  checkDates(): void {
+    if (this.#dates === undefined) return;
+    for (const { date, timeMs, parent, key } of this.#dates) {
+      if (millisecondsOf(date) === timeMs) continue;
+      throw new Mistake(`${this.#closed} (a Date at ${parent.placeOf(key)}): change a copy, made by new Date(date)`);
+    }
   }
 
   /** Throws a TypeError in a query, and after the end of the command. */
@@ -105,6 +128,10 @@ export class Draft implements PartOwner {
       const before = encodeWith(value, "state", EXACT);
       copy = { value: decodeValue(before) as object, before };
       this.#copies.set(value, copy);
+      for (const date of this.#closed !== undefined && mayHoldDate(before) ? datesIn(copy.value) : NONE) {
+        this.#dates ??= [];
+        this.#dates.push({ date, timeMs: millisecondsOf(date), parent, key });
+      }
     }
     return copy.value;
   }

@@ -4,13 +4,15 @@ import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ClosedTarget, Receipt } from "../../../shared/objects/operations.js";
-import { ValueReader } from "../../../shared/objects/value.js";
+import { holdsDate, ValueReader } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import { closeLargest, Sender, type WaitList } from "../run/backpressure.js";
 import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
-import { EntryKind, holdEntry, readKind } from "../state/entry.js";
+import { EntryKind, holdEntry, LEVEL_4, readKind } from "../state/entry.js";
 import { activeHold, HoldState } from "../state/holds.js";
 import { HELD } from "../state/machine.js";
+import { readSent, readSentEnvelope } from "../state/outbox.js";
+import { TaskKind } from "../state/task.js";
 import { isMessage } from "../state/task-store.js";
 
 /** Finding the closed objects reads all tasks, so the result is used for this long. */
@@ -38,6 +40,7 @@ export class Inbox {
     if (kind === EntryKind.Envelopes) await demandLevel(this.#replica);
     else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
       throw invalid(`a delivery must hold messages, but is an entry of kind ${kind}`);
+    if (!shardSupports(machine.level, "dates") && carriesDate(entry)) await demandLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
@@ -82,4 +85,15 @@ export class Inbox {
       throw new OpError("DL_ERR_SYSTEM_BUSY", `a backup holds shard ${shardId}`);
     }
   }
+}
+
+function carriesDate(entry: Uint8Array): boolean {
+  const r = new ValueReader(entry);
+  const kind = readKind(r);
+  if (kind === EntryKind.Rewind) return false;
+  r.varint();
+  const messages = r.items(kind === EntryKind.Messages ? readSent : readSentEnvelope);
+  return messages.some(
+    (one) => holdsDate(one.args) || (one.kind === TaskKind.Reply && holdsDate(one.completion.value)),
+  );
 }
