@@ -5,6 +5,8 @@ import { isError } from "../kinds.js";
 const CODE_CHARS_MAX = 200;
 /** Marks the refusals of all copies of this package. */
 const REFUSAL = Symbol.for("drumline.refusal");
+/** On the error for a wrong code, it holds the code and the data that were given. */
+const INTENDED = Symbol.for("drumline.refusal.intended");
 
 function isCode(code: unknown): code is string {
   return typeof code === "string" && code !== "" && code.length <= CODE_CHARS_MAX;
@@ -37,8 +39,10 @@ export class Refusal extends Error {
 
   /** `code` has up to 200 characters. */
   constructor(code: string, data: Readonly<Record<string, unknown>> = {}) {
-    if (!isCode(code))
-      throw new TypeError(`the code of a Refusal must be a string of 1 to ${CODE_CHARS_MAX} characters`);
+    if (!isCode(code)) {
+      const error = new TypeError(`the code of a Refusal must be a string of 1 to ${CODE_CHARS_MAX} characters`);
+      throw Object.defineProperty(error, INTENDED, { value: { code, data } });
+    }
     super(`refused: ${code}`);
     this.code = code;
     this.data = data;
@@ -61,4 +65,17 @@ export function isRefusal(error: unknown, code?: string): error is Refusal {
   if (!isError(error) || !("code" in error && "data" in error) || !isCode(error.code)) return false;
   const isMarked = REFUSAL in error || isUnmarkedRefusal(error, error.code);
   return isMarked && (code === undefined || error.code === code);
+}
+
+/**
+ * The refusal that was meant by this error, even if its code is not valid; undefined for other errors. Effects take the
+ * code from a provider's answer, so it may be a long text, a number, or missing.
+ */
+export function intendedRefusal(error: unknown): Pick<Refusal, "code" | "data"> | undefined {
+  if (!isError(error)) return undefined;
+  const given = isRefusal(error) || REFUSAL in error ? error : Reflect.get(error, INTENDED);
+  if (given === undefined) return undefined;
+  const text = typeof given.code === "string" || typeof given.code === "number" ? String(given.code) : "";
+  const code = text.length > CODE_CHARS_MAX ? `${text.slice(0, CODE_CHARS_MAX - 1)}…` : text || "refused";
+  return { code: code.toWellFormed(), data: given.data };
 }

@@ -1,0 +1,199 @@
+/**
+ * Turns what an effect returns or refuses with into bytes. The work has happened by then, so its form must not lose it:
+ * an instance of a class is stored by its `toJSON`, or else by its enumerable data properties.
+ *
+ * Invariants: a value that a state can hold is stored as it is. What cannot be data, such as a stream, fails with its
+ * place, and never becomes an empty object. The client and the request behind an instance are not stored, because they
+ * hold credentials.
+ */
+import { types } from "node:util";
+import { invalid } from "../../../shared/codec/arguments.js";
+import type { OpError } from "../../../shared/errors.js";
+import { isBytes, isError } from "../../../shared/kinds.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { intendedRefusal } from "../../../shared/objects/refusal.js";
+import { DEPTH_MAX, PORTABLE, ValueWriter } from "../../../shared/objects/value.js";
+import {
+  isDate,
+  isMap,
+  isPlain,
+  isSet,
+  millisecondsOf,
+  type Plain,
+  placeOf,
+} from "../../../shared/objects/value-kinds.js";
+import { within } from "../run/context.js";
+import { cut, ERROR_CHARS_MAX, reasonOf, textOf } from "../run/failures.js";
+import { type Answer, AnswerKind } from "../state/outcome.js";
+
+/** Methods of Node's streams and sockets, of web streams, and of the streams of generated API clients. */
+const STREAM_METHODS = ["pipe", "getReader", "getWriter", "toReadableStream"];
+const CLIENT_NAME = /^_|client$/i;
+const CREDENTIAL = /api_?key|token|secret|password|credentials|^_?auth$/i;
+
+/** `what` names the effect, and `level` is its shard's. Throws an error that names the place. */
+export function encodeResult(value: unknown, what: string, level: number): Uint8Array {
+  return encodeData(value, `the result of ${what}`, LIMITS.objectResultBytesMax, level);
+}
+
+/**
+ * The answer for a refusal that an effect has thrown or tried to make; undefined for any other error. A provider's "no"
+ * must not be retried, so data that cannot be stored is replaced by the reason.
+ */
+export function refusalAnswer(error: unknown, level: number): Answer | undefined {
+  const refusal = intendedRefusal(error);
+  if (refusal === undefined) return undefined;
+  const { code } = refusal;
+  const encode = (data: unknown) => encodeData(data, `the data of refusal ${code}`, LIMITS.objectCallBytesMax, level);
+  try {
+    return { kind: AnswerKind.Refused, code, value: encode(refusal.data) };
+  } catch (cause) {
+    return { kind: AnswerKind.Refused, code, value: encode({ notStored: cut(reasonOf(cause), ERROR_CHARS_MAX) }) };
+  }
+}
+
+function encodeData(value: unknown, what: string, bytesMax: number, level: number): Uint8Array {
+  const writer = new ValueWriter(2 * bytesMax);
+  try {
+    writer.begin(what, PORTABLE, level).value(value);
+  } catch {
+    writer.begin(what, PORTABLE, level).value(new DataCopier(what, bytesMax).copy(value, false));
+  }
+  return within(bytesMax, writer);
+}
+
+/** Copies a value, with data in the place of instances. It leaves all other faults to the writer. */
+class DataCopier {
+  readonly #what: string;
+  readonly #bytesMax: number;
+  readonly #path: unknown[] = [];
+  readonly #owners: object[] = [];
+  /** Each part takes at least one byte. Counting them ends the copy of parts that repeat each other. */
+  #parts = 0;
+
+  constructor(what: string, bytesMax: number) {
+    this.#what = what;
+    this.#bytesMax = bytesMax;
+  }
+
+  /** The application has not chosen what is `inInstance`, so that follows JSON: no functions, and null for NaN. */
+  copy(value: unknown, inInstance: boolean): unknown {
+    if (++this.#parts > this.#bytesMax) throw this.#refusal(`makes the value larger than ${this.#bytesMax} bytes`);
+    if (inInstance && isCode(value)) return undefined;
+    if (inInstance && typeof value === "number" && !Number.isFinite(value)) return null;
+    if (typeof value !== "object" || value === null || isBytes(value)) return value;
+    if (isDate(value)) return Number.isNaN(millisecondsOf(value)) ? null : value;
+    if (this.#owners.includes(value)) throw this.#refusal("refers to a value that contains it, which is a cycle");
+    if (this.#owners.length > 2 * DEPTH_MAX) throw this.#refusal(`is nested deeper than ${DEPTH_MAX} levels`);
+    this.#owners.push(value);
+    const copy = this.#object(value, inInstance);
+    this.#owners.pop();
+    return copy;
+  }
+
+  #object(value: object, inInstance: boolean): unknown {
+    const part = (item: unknown, key: unknown): unknown => this.#part(key, item, inInstance);
+    if (Array.isArray(value)) return this.#items(value, inInstance);
+    if (isMap(value)) return new Map(Array.from(value, ([key, item]) => [part(key, key), part(item, key)]));
+    if (isSet(value)) return new Set(Array.from(value, part));
+    if (!isPlain(value)) return this.#instance(value);
+    // Libraries without classes give each object a `toJSON` of its own.
+    const hasToJson = Object.prototype.propertyIsEnumerable.call(value, "toJSON") && has(value, "toJSON");
+    return hasToJson ? this.#instance(value) : this.#record(Object.entries(value), inInstance);
+  }
+
+  #instance(value: object): unknown {
+    const kind = liveKindOf(value);
+    if (kind !== undefined) throw this.#refusal(`is ${kind} (${value.constructor?.name ?? "without a class"})`);
+    if (types.isAnyArrayBuffer(value)) return new Uint8Array(value);
+    if (types.isDataView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
+    if (types.isTypedArray(value)) return this.#items(value, true);
+    if (types.isBoxedPrimitive(value)) return this.copy(value.valueOf(), true);
+    const json = has(value, "toJSON") ? this.#jsonOf(value) : value;
+    if (json !== value && !isPlain(json)) return this.copy(json, true);
+    const entries = json === value ? dataOf(value) : Object.entries(json as Plain);
+    return this.#record(
+      entries.filter(([key, item]) => !isClient(key, item) && !isRequest(key, item)),
+      true,
+    );
+  }
+
+  #jsonOf(value: object): unknown {
+    try {
+      return (value as { toJSON(key: string): unknown }).toJSON(String(this.#path.at(-1) ?? ""));
+    } catch (error) {
+      throw this.#refusal(`has a toJSON that throws ${cut(textOf(error), 200)}`);
+    }
+  }
+
+  #items(list: ArrayLike<unknown>, inInstance: boolean): unknown[] {
+    const items: unknown[] = [];
+    for (let index = 0; index < list.length; index++) items.push(this.#part(index, list[index], inInstance));
+    return items;
+  }
+
+  #record(entries: readonly (readonly [string, unknown])[], inInstance: boolean): Plain {
+    const kept = inInstance ? entries.filter(([, item]) => !isCode(item)) : entries;
+    return Object.fromEntries(kept.map(([key, item]) => [key, this.#part(key, item, inInstance)]));
+  }
+
+  #part(key: unknown, value: unknown, inInstance: boolean): unknown {
+    this.#path.push(key);
+    const copy = this.copy(value, inInstance);
+    this.#path.pop();
+    return copy;
+  }
+
+  #refusal(reason: string): OpError {
+    const place = this.#path.length === 0 ? "" : `: the value at ${placeOf(this.#path)}`;
+    return invalid(`${this.#what}${place} ${reason}: return only the data that you need`);
+  }
+}
+
+function isCode(value: unknown): boolean {
+  return typeof value === "function" || typeof value === "symbol";
+}
+
+function has(value: object, method: string | symbol): boolean {
+  return typeof Reflect.get(value, method) === "function";
+}
+
+/** The enumerable data properties. An error has what matters most in hidden ones. */
+function dataOf(instance: object): (readonly [string, unknown])[] {
+  const entries = Object.entries(Object.getOwnPropertyDescriptors(instance)).flatMap(([key, property]) => {
+    const isShown = property.enumerable === true || (isError(instance) && (key === "cause" || key === "errors"));
+    return isShown && "value" in property ? [[key, property.value] as const] : [];
+  });
+  return isError(instance) ? [["name", instance.name], ["message", instance.message], ...entries] : entries;
+}
+
+/** Names the kind of an instance whose content is yet to come; undefined for all others. */
+function liveKindOf(value: object): string | undefined {
+  if (has(value, "then")) return "a promise that was not awaited";
+  if (has(value, "send") && has(value, "close")) return "a socket";
+  if (STREAM_METHODS.some((method) => has(value, method))) return "a stream or socket";
+  if (has(value, "next") && (has(value, Symbol.iterator) || has(value, Symbol.asyncIterator))) return "an iterator";
+  // A page of a list can be iterated too, but has its items with it.
+  if (has(value, Symbol.asyncIterator) && !dataOf(value).some(([, item]) => Array.isArray(item))) return "a stream";
+  const tag = Reflect.get(value, Symbol.toStringTag);
+  // A request also holds credentials. A response whose body was read is part of every page of OpenAI.
+  const isUnread = tag === "Response" && Reflect.get(value, "body") !== null && Reflect.get(value, "bodyUsed") !== true;
+  return isUnread || tag === "Request" || tag === "Blob" || tag === "File" ? "a stream" : undefined;
+}
+
+/** True for the link from an instance to the client that has made it. The client of an invoice is data. */
+function isClient(key: string, value: unknown): boolean {
+  if (typeof value !== "object" || value === null) return false;
+  if (!isPlain(value) && !has(value, "toJSON") && (has(value, "request") || has(value, "fetch"))) return true;
+  return CLIENT_NAME.test(key) && !isBytes(value) && Object.keys(value).some((name) => CREDENTIAL.test(name));
+}
+
+/** True for the request that a page of OpenAI or an error of axios keeps, with its headers. */
+function isRequest(key: string, value: unknown): boolean {
+  return (
+    (key === "options" || key === "config") &&
+    isPlain(value) &&
+    "method" in value &&
+    ("url" in value || "path" in value)
+  );
+}
