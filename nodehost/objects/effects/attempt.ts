@@ -9,21 +9,22 @@ import { LIMITS } from "../../../shared/limits.js";
 import { isObjectDefinition, isRefusal } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../../shared/objects/definition.js";
 import { handleOf } from "../../../shared/objects/handle.js";
-import { decodeValue, ValueWriter } from "../../../shared/objects/value.js";
+import { decodeValue } from "../../../shared/objects/value.js";
 import { type Application, failure, NO_ANSWER } from "../run/application.js";
-import { within } from "../run/context.js";
 import type { Scope } from "../run/effect-scope.js";
 import { reasonOf } from "../run/failures.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { type Completion, unknownOutcome } from "../state/task.js";
 import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import type { InsideCalls } from "./inside-calls.js";
+import { encodeResult, refusalAnswer } from "./result.js";
 
 /** The parts of a replica that an attempt uses. */
 export interface AttemptParts {
   readonly application: Application;
   readonly inside: Pick<InsideCalls, "call">;
   readonly timers: Pick<Timers, "after">;
+  readonly machine: { readonly level: number };
   mark(task: EffectTask): void;
   /** With a completion, the effect is over whatever the answer says. */
   onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
@@ -149,11 +150,10 @@ export class Attempt implements Scope {
       return;
     }
     try {
-      const writer = new ValueWriter(2 * LIMITS.objectResultBytesMax).begin(`the result of ${this.what}`);
       const answer = {
         kind: AnswerKind.Returned,
         code: "",
-        value: within(LIMITS.objectResultBytesMax, writer.value(value)),
+        value: encodeResult(value, this.what, this.#parts.machine.level),
       };
       this.#end(answer, answer);
     } catch (error) {
@@ -174,7 +174,8 @@ export class Attempt implements Scope {
       if (isRefusal(error) && this.#foreign?.has(error.code) === true) {
         return failure(`${this.what} did not catch the refusal "${error.code}" of an object that it called`);
       }
-      return this.#parts.application.failed(error, this.what, this.key, false);
+      const { application, machine } = this.#parts;
+      return refusalAnswer(error, machine.level) ?? application.failed(error, this.what, this.key, false);
     } catch {
       return failure(`${this.what} has thrown a value that cannot be read`);
     }

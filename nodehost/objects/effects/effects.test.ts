@@ -60,7 +60,7 @@ function jobOf(run: Run, options: EffectOptions = {}, fault = { inDone: false })
         },
       },
       other: {
-        run: () => new Date(),
+        run: () => new Blob([]),
       },
     },
   });
@@ -130,7 +130,7 @@ test("a refusal fails at once; exhausted attempts and results that cannot be sto
     refused: () => Promise.reject(new Refusal("declined", { why: "funds" })),
     throws: () => Promise.reject(new Error("down")),
     hangs: never,
-    date: () => new Date(),
+    stream: () => new Blob([]).stream(),
     large: () => "x".repeat(largest + 1),
     foreign: ({ object, key }) => object(Job, key).note(""),
   };
@@ -144,7 +144,7 @@ test("a refusal fails at once; exhausted attempts and results that cannot be sto
   assert.equal(await seen("refused"), '[1,[["rejected","declined",{"why":"funds"}]]]');
   assert.equal(await seen("throws"), '[2,[["unknown","attempts","attempt 2 of 2 has failed: Error: down"]]]');
   assert.match(await seen("hangs"), /^\[2,\[\["unknown","attempts",".*has not ended within 500 ms"\]\]\]$/);
-  assert.match(await seen("date"), /^\[1,\[\["unknown","result",".*the result of job\.work\.run is a Date/);
+  assert.match(await seen("stream"), /^\[1,\[\["unknown","result",".*the result of job\.work\.run is a stream/);
   assert.match(await seen("large"), /^\[1,\[\["unknown","result",".*has 1048577 bytes, at most 1048576/);
   assert.match(await seen("foreign"), /^\[2,\[\["unknown","attempts",".*did not catch the refusal/);
   assert.equal(runs.find(({ key }) => key === "hangs")?.signal.reason.name, "TimeoutError");

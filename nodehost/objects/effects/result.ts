@@ -28,7 +28,6 @@ import { type Answer, AnswerKind } from "../state/outcome.js";
 
 /** Methods of Node's streams and sockets, of web streams, and of the streams of generated API clients. */
 const STREAM_METHODS = ["pipe", "getReader", "getWriter", "toReadableStream"];
-const CLIENT_NAME = /^_|client$/i;
 const CREDENTIAL = /api_?key|token|secret|password|credentials|^_?auth$/i;
 
 /** `what` names the effect, and `level` is its shard's. Throws an error that names the place. */
@@ -185,7 +184,8 @@ function liveKindOf(value: object): string | undefined {
 function isClient(key: string, value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
   if (!isPlain(value) && !has(value, "toJSON") && (has(value, "request") || has(value, "fetch"))) return true;
-  return CLIENT_NAME.test(key) && !isBytes(value) && Object.keys(value).some((name) => CREDENTIAL.test(name));
+  const isLink = /client$/i.test(key) && (key.startsWith("_") || !isPlain(value));
+  return isLink && Object.keys(value).some((name) => CREDENTIAL.test(name));
 }
 
 /** True for the request that a page of OpenAI or an error of axios keeps, with its headers. */

@@ -67,7 +67,13 @@ export class EffectRunner {
     this.#replica = replica;
     this.#parts = parts;
     this.#host = parts.application.effects;
-    this.#attemptParts = { ...parts, timers: replica.env.timers, mark: this.#mark, onEnded: this.#onEnded };
+    this.#attemptParts = {
+      ...parts,
+      machine: replica.machine,
+      timers: replica.env.timers,
+      mark: this.#mark,
+      onEnded: this.#onEnded,
+    };
     this.job = new BackgroundJob(replica, "effects of objects cannot begin, or their results wait", () => this.#step());
   }
 
