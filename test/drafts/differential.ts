@@ -1,12 +1,13 @@
 /**
  * Runs one random program on a replicated object and on a plain value. After each command the two states are equal, or
  * the command has failed, has named a place, and had a reason. Commands go through `CommandBatch`, log entries and
- * snapshots, alone and in batches. Every fourth program runs at feature level 2.
+ * snapshots, alone and in batches. Every fourth program runs at feature level 2, and every eighth at level 3, where
+ * no Date may be stored.
  */
 import assert from "node:assert/strict";
 import { Application } from "../../nodehost/objects/run/application.js";
 import { CommandBatch } from "../../nodehost/objects/run/command-batch.js";
-import { LEVEL_3, levelEntry } from "../../nodehost/objects/state/entry.js";
+import { FIRST_LEVEL, LEVEL_3, LEVEL_4, levelEntry } from "../../nodehost/objects/state/entry.js";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { AnswerKind, encodeEntry } from "../../nodehost/objects/state/outcome.js";
 import { readObject, writeObject } from "../../nodehost/objects/state/stored-object.js";
@@ -14,7 +15,7 @@ import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { type CommandContext, defineObject, type ObjectDefinition } from "../../shared/objects/define.js";
 import { encodeValue, ValueReader, ValueWriter } from "../../shared/objects/value.js";
-import { describe, differenceOf, isSame, stored, UNSTORABLE } from "./model.js";
+import { DATE, describe, differenceOf, isSame, stored, UNSTORABLE } from "./model.js";
 import { Command } from "./program.js";
 
 const COMMANDS_MAX = 5;
@@ -85,17 +86,21 @@ export class Differential {
   #check(seed: number): void {
     const { ObjectMachine, CommandBatch } = this.#subject;
     const random = seededRandom(seed);
-    const exact = seed % 4 !== 0;
+    const level = seed % 4 === 0 ? FIRST_LEVEL : seed % 8 === 1 ? LEVEL_3 : LEVEL_4;
+    const exact = level >= LEVEL_3;
+    // Release 0.2 has no Dates.
+    const makesDates = this.#subject === PRESENT && level >= LEVEL_3;
     const machine = new ObjectMachine(1, new Map([[OBJECT.type, this.#definition]]), { giveWay: async () => {} });
-    if (exact) machine.update([{ index: 1, cmd: levelEntry(LEVEL_3) }]);
-    this.#initial = new Command(random.int(2 ** 32)).initial();
+    if (exact) machine.update([{ index: 1, cmd: levelEntry(level) }]);
+    this.#initial = new Command(random.int(2 ** 32), makesDates && level === LEVEL_4).initial();
     const first = stored(this.#initial, exact);
     let plain = first;
     let run = new CommandBatch(machine, OBJECT, 1);
     for (let left = 1 + random.int(COMMANDS_MAX); left > 0; left--) {
       const commandSeed = random.int(2 ** 32);
-      const expected = onPlain(commandSeed, stored(plain, exact) as object, exact);
-      if (this.#onDraft(commandSeed, run, expected)) plain = stored(expected.state, exact) ?? first;
+      const expected = onPlain(new Command(commandSeed, makesDates), stored(plain, exact) as object, level);
+      if (this.#onDraft(new Command(commandSeed, makesDates), run, expected))
+        plain = stored(expected.state, exact) ?? first;
       if (left > 1 && random.int(2) === 0) {
         checkSame(run.state(this.#definition), plain, "the state within a batch");
         continue;
@@ -107,11 +112,11 @@ export class Differential {
   }
 
   /** Returns false if the command has failed. */
-  #onDraft(seed: number, run: CommandBatch, { command, mustFail, mayFail }: Expected): boolean {
+  #onDraft(twin: Command, run: CommandBatch, { command, mustFail, mayFail }: Expected): boolean {
     const methods = this.#application.methods(this.#definition);
     // Release 0.2 returns the map itself.
     const method = (methods instanceof Map ? methods : methods.named).get("run") ?? assert.fail();
-    this.#command = new Command(seed);
+    this.#command = twin;
     if (command.isHuge) this.#onHuge?.();
     const { kind, code } = run.keep(this.#application.run(method, CALL, run));
     if (kind === AnswerKind.Returned) {
@@ -131,10 +136,10 @@ function checkSame(found: unknown, expected: unknown, what: string, root?: strin
   if (!isSame(found, expected)) assert.fail(`${what} differs: ${differenceOf(found, expected, root)}`);
 }
 
-function onPlain(seed: number, state: object, exact: boolean): Expected {
+function onPlain(command: Command, state: object, level: number): Expected {
+  const exact = level >= LEVEL_3;
   // Below level 3 a hole that is filled with undefined is no change.
   const asStored = (text: string): string => (exact || UNSTORABLE.test(text) ? text : describe(stored(state, false)));
-  const command = new Command(seed);
   let atRemoval: string | undefined;
   let losesAlarm = false;
   const context = {
@@ -155,6 +160,7 @@ function onPlain(seed: number, state: object, exact: boolean): Expected {
     [losesAlarm, "it sets the alarm after remove()"],
     [isRemoved && asStored(text) !== atRemoval, "it changes the state after remove()"],
     [UNSTORABLE.test(text), `it leaves ${text}`],
+    [level < LEVEL_4 && DATE.test(text), "it leaves a Date below feature level 4"],
   ] as const;
   const mustFail = reasons.find(([applies]) => applies)?.[1];
   return { command, mustFail, mayFail: command.isDoubtful || isRemoved, state: isRemoved ? undefined : state };

@@ -2,7 +2,10 @@
 
 export type Loose = Record<string | symbol, unknown>;
 
-const STORABLE = ["Object", "Dictionary", "Array", "Map", "Set", "Uint8Array"];
+const STORABLE = ["Object", "Dictionary", "Array", "Map", "Set", "Uint8Array", "Date"];
+
+/** Finds in a description what only a shard at feature level 4 can hold. */
+export const DATE = /\bDate\(/;
 
 /** Marks in a description what no state can hold. */
 export const UNSTORABLE = /<\w+>/;
@@ -13,6 +16,10 @@ export function isMap(value: object): value is Map<unknown, unknown> {
 
 export function isSet(value: object): value is Set<unknown> {
   return (value as Loose)[Symbol.toStringTag] === "Set";
+}
+
+export function isDate(value: object): value is Date {
+  return Object.prototype.toString.call(value) === "[object Date]";
 }
 
 export function partsOf(value: object): unknown[] {
@@ -38,7 +45,7 @@ export function describe(value: unknown, owners: object[] = []): string {
   const kind = kindOf(value);
   if (!STORABLE.includes(kind)) return `<${kind}>`;
   owners.push(value);
-  let text = `${kind}(`;
+  let text = `${kind}(${isDate(value) ? describe(value.getTime()) : ""}`;
   for (const part of partsOf(value)) text += `${describe(part, owners)},`;
   for (const key of Reflect.ownKeys(value)) text += `${describeProperty(value, kind, key, owners)},`;
   owners.pop();
@@ -51,7 +58,9 @@ function describeProperty(owner: object, kind: string, key: string | symbol, own
   if (typeof key === "symbol" || key === "__proto__" || !key.isWellFormed()) return "<key>";
   if (!("value" in property) || property.enumerable !== true) return "<hidden>";
   const isAllowed =
-    kind === "Object" || kind === "Dictionary" || (/^(0|[1-9]\d*)$/.test(key) && Number(key) < 2 ** 32 - 1);
+    kind === "Object" ||
+    kind === "Dictionary" ||
+    (kind !== "Date" && /^(0|[1-9]\d*)$/.test(key) && Number(key) < 2 ** 32 - 1);
   if (!isAllowed) return "<extra>";
   return `${key}:${describe(property.value, owners)}`;
 }
@@ -64,6 +73,7 @@ export function stored(value: unknown, exact: boolean): unknown {
   if (typeof value !== "object" || value === null) return value;
   const inner = (part: unknown): unknown => stored(part, exact);
   if (ArrayBuffer.isView(value)) return new Uint8Array(value as Uint8Array);
+  if (isDate(value)) return new Date(value.getTime());
   if (isMap(value)) return new Map([...value].map(([key, part]) => [inner(key), inner(part)]));
   if (isSet(value)) return new Set([...value].map(inner));
   if (Array.isArray(value) && !exact) return Array.from(value, inner);
@@ -94,6 +104,7 @@ export function isSame(a: unknown, b: unknown): boolean {
     for (let i = 0; i < a.length; i++) if (i in a !== i in b || !isSame(a[i], b[i])) return false;
     return a.length === b.length;
   }
+  if (isDate(a) && isDate(b)) return Object.is(a.getTime(), b.getTime());
   if (Symbol.iterator in a) return isSame([...(a as Iterable<unknown>)], [...(b as Iterable<unknown>)]);
   const keys = Object.keys(a);
   return isSame(keys, Object.keys(b)) && keys.every((key) => isSame((a as Loose)[key], (b as Loose)[key]));

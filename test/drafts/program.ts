@@ -6,7 +6,7 @@ import { inspect } from "node:util";
 import { runInNewContext } from "node:vm";
 import { seededRandom } from "../../nodehost/testkit/seeded-random.js";
 import type { Random } from "../../shared/env/env.js";
-import { describe, isMap, isSet, type Loose, partsOf } from "./model.js";
+import { describe, isDate, isMap, isSet, type Loose, partsOf } from "./model.js";
 
 export interface Context {
   state: object;
@@ -20,6 +20,8 @@ const NUMBERS = [0, -0, 1, 2, -1, 1.5, 300, 2 ** 53, -1e300];
 const PRIMITIVES = [undefined, undefined, null, null, true, false, "", "x", "\ud800", "\ufeffü", 0n, -5n, ...NUMBERS];
 const SYMBOL = Symbol("s");
 const GETTER = { get: () => 1, set() {}, enumerable: true, configurable: true };
+/** With the first and the last time of a Date, and years before 0 and after 9999. */
+const TIMES = [0, 1, -1, 18, 1_893_456_000_000, -1e14, 3e14, 8.64e15, -8.64e15];
 const STEPS_MAX = 6;
 
 interface Kinds {
@@ -28,9 +30,10 @@ interface Kinds {
   map(): Map<unknown, unknown>;
   set(): Set<unknown>;
   bytes(): Uint8Array;
+  date(timeMs: number): Date;
 }
 const KINDS = `({ object: () => ({}), array: () => [], map: () => new Map(), set: () => new Set(),
-  bytes: () => new Uint8Array(3) })`;
+  bytes: () => new Uint8Array(3), date: (timeMs) => new Date(timeMs) })`;
 const FOREIGN: Kinds = runInNewContext(KINDS);
 const OWN: Kinds = {
   object: () => ({}),
@@ -38,6 +41,7 @@ const OWN: Kinds = {
   map: () => new Map(),
   set: () => new Set(),
   bytes: () => new Uint8Array(3),
+  date: (timeMs) => new Date(timeMs),
 };
 
 /** Values that no state can hold. */
@@ -46,7 +50,8 @@ const UNSTORABLE: readonly (() => unknown)[] = [
   () => Number.NEGATIVE_INFINITY,
   () => SYMBOL,
   () => Math.abs,
-  () => new Date(0),
+  () => new Date(Number.NaN),
+  () => new (class Day extends Date {})(0),
   () => new DataView(new ArrayBuffer(1)),
   () => new (class Point {})(),
   () => new (class List extends Array {})(),
@@ -68,12 +73,14 @@ export class Command {
   /** It did something that is too costly for the plain value, and that a draft must refuse. */
   isHuge = false;
   readonly #random: Random;
+  readonly #makesDates: boolean;
   /** Parts that the command keeps in variables. They may have left the state since. */
   readonly #held: object[] = [];
   #root: object = {};
   #isPlain = false;
 
-  constructor(seed: number) {
+  constructor(seed: number, makesDates = false) {
+    this.#makesDates = makesDates;
     this.#random = seededRandom(seed);
   }
 
@@ -96,6 +103,7 @@ export class Command {
       else if (Array.isArray(part)) this.#changeArray(part);
       else if (isMap(part)) this.#changeMap(part);
       else if (isSet(part)) this.#changeSet(part);
+      else if (isDate(part)) this.#changeDate(part);
       else if (ArrayBuffer.isView(part)) Reflect.set(part, this.#random.int(4), this.#random.int(3));
       else this.#changeObject(part as Loose);
     }
@@ -132,6 +140,7 @@ export class Command {
 
   /** A storable value, unless a part that the command holds is none. */
   #value(depth = this.#one(6) ? 2 : 1): unknown {
+    if (this.#makesDates && this.#one(6)) return this.#hold((this.#one(8) ? FOREIGN : OWN).date(this.#pick(TIMES)));
     const kind = this.#random.int(depth === 0 ? 8 : 18);
     if (kind < 8) return this.#pick(PRIMITIVES);
     if (kind < 10 && this.#held.length > 0) return this.#pick(this.#held);
@@ -237,6 +246,19 @@ export class Command {
     const value = this.#one(2) ? this.#pick([...set]) : this.#new();
     if (this.#one(2)) this.seen.push(set.delete(value));
     if (!this.#one(3)) set.add(value);
+  }
+
+  /** At the ends of its range a setter makes the Date invalid. */
+  #changeDate(date: Date): void {
+    const result = this.#pick([
+      () => date.setTime(this.#pick(TIMES)),
+      () => date.setTime(date.getTime()),
+      () => date.setHours(this.#random.int(24)),
+      () => date.setUTCDate(date.getUTCDate() + 1),
+      () => Date.prototype.setUTCFullYear.call(date, 10_000),
+      () => date.toJSON(),
+    ])();
+    this.seen.push(result);
   }
 
   #observe(part: object): void {
