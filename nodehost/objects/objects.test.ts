@@ -71,7 +71,7 @@ test("what fails changes nothing, and says why", async () => {
   await assert.rejects(job.note(""), failed(/job\.note.*an empty note/));
   await assert.rejects(job.later(), failed(/job\.later returned a promise/));
   await assert.rejects(job.spoil(), failed(/a query cannot change the state/));
-  await assert.rejects(job.store({ a: [1, new Date(0)] }), fails("DL_ERR_INVALID_ARGUMENT", /\[0\]\.a\[1\] is a Date/));
+  await assert.rejects(job.store({ a: [1, /a/] }), fails("DL_ERR_INVALID_ARGUMENT", /\[0\]\.a\[1\] is a RegExp/));
   await assert.rejects(
     job.store("x".repeat(LIMITS.objectArgumentBytesMax)),
     fails("DL_ERR_PAYLOAD_TOO_BIG", /job\.store/),

@@ -74,7 +74,7 @@ test("a page calls as its user, with the values and refusals of objects, and in 
   assert.equal(await room.mine(), "Zoë K 0");
   const value = { map: new Map([[1, new Set([2n])]]), bytes: new Uint8Array([1, 2]), none: undefined, half: "\ud800" };
   assert.deepEqual(await room.echo(value), value);
-  await assert.rejects(room.echo({ at: new Date() }), { code: "DL_ERR_INVALID_ARGUMENT", message: /at.* is a Date/ });
+  await assert.rejects(room.echo({ at: /a/ }), { code: "DL_ERR_INVALID_ARGUMENT", message: /at.* is a RegExp/ });
   await assert.rejects(room.refuse(), (error) => isRefusal(error, "no") && error.data["at"] instanceof Map);
   // More than may be open, and more than the rate allows at once.
   const counts = await Promise.all(Array.from({ length: 130 }, () => room.add()));

@@ -51,8 +51,8 @@ test("a definition that cannot work is refused with its reason", () => {
   );
   // @ts-expect-error commands are synchronous
   refused(/x\.c is async/, () => defineObject("x", { initial, commands: { c: async () => 1 } }));
-  refused(/x: the initial state\.at is a Date.*a number for a time/, () =>
-    defineObject("x", { initial: () => ({ at: new Date() }), commands: {} }),
+  refused(/x: the initial state\.at is a RegExp.*Date, Uint8Array/, () =>
+    defineObject("x", { initial: () => ({ at: /a/ }), commands: {} }),
   );
   refused(/initial state must be a plain object/, () => defineObject("x", { initial: () => new Date(), commands: {} }));
 });

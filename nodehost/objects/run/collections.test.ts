@@ -33,7 +33,7 @@ const Room = defineObject("room", {
     fill({ collections }, count: number, chars: number) {
       for (let i = 0; i < count; i++) collections.things.append("x".repeat(chars));
     },
-    date: ({ collections }) => collections.things.append({ at: new Date(0) }),
+    date: ({ collections }) => collections.things.append({ at: new Date(Number.NaN) }),
     leak: ({ collections }) => void leaked.push(collections.things),
     close({ collections, remove }, writes?: boolean) {
       remove();
@@ -69,7 +69,7 @@ test("wrong use says what is wrong, and changes neither rows nor the state", asy
   ] as const) {
     await assert.rejects(room.use(method, ...args), failed(message));
   }
-  await assert.rejects(room.date(), failed(/row of things\.append: the value at \.at is a Date/));
+  await assert.rejects(room.date(), failed(/row of things\.append: the value at \.at is an invalid Date/));
   await assert.rejects(room.spoil(), failed(/a query cannot change rows/));
   await assert.rejects(room.close(true), failed(/messages.append after remove\(\)/));
   await room.leak();

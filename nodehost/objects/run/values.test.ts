@@ -56,8 +56,8 @@ test("a command whose effect cannot be stored fails, and names the place", async
 
 test("a value that cannot be stored is not called a wrong argument", async () => {
   await assert.rejects(
-    run(({ state }) => state.list.push(new Date(0))),
-    (error: Error) => /after t\.c, state\.list\[1\] is a Date/.test(error.message) && !/argument/.test(error.message),
+    run(({ state }) => state.list.push(/a/)),
+    (error: Error) => /after t\.c, state\.list\[1\] is a RegExp/.test(error.message) && !/argument/.test(error.message),
   );
 });
 
