@@ -5,10 +5,10 @@
  * Invariants: a call keeps its `latestMs` unless its only attempt was certainly refused, because the hosts forget an
  * answer at that time. `confirmed` never includes a call that may be sent again.
  */
-import { type ErrorCode, OpError } from "../errors.js";
+import { detailOf, type ErrorCode, OpError } from "../errors.js";
 import type { Link } from "./link.js";
 import { type Answer, type CallRequest, type Failure, type Invocation, LATE_MS } from "./protocol.js";
-import { errorOf, excessOf } from "./replies.js";
+import { errorOf, excessOf, unreadableOf } from "./replies.js";
 import { encode } from "./values.js";
 
 /** More than one correction is needed only if a clock steps again during the call. */
@@ -76,6 +76,11 @@ export class Calls {
       const [first = id] = this.#open.keys();
       const timing = { latestMs, confirmed: first - 1, timeoutMs: leftOf(call) };
       const bytes = encode({ kind: "call", id, page: this.#page, ...invocation, ...timing } satisfies CallRequest);
+      const unreadable = unreadableOf(invocation.args, welcome);
+      if (unreadable !== undefined) {
+        fail(call, unreadable.code, detailOf(unreadable));
+        continue;
+      }
       const excess = excessOf(bytes, welcome);
       if (excess === undefined) {
         call.attempts += 1;

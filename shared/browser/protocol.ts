@@ -71,6 +71,8 @@ export interface Welcome {
   readonly messageBytes: number;
   readonly messagesPerSecond: number;
   readonly openCalls: number;
+  /** A server of version 0.3 lacks it, and cuts the connection off for a Date in arguments. */
+  readonly takesDates?: true;
 }
 
 /** Of a call, or of a watch. With `refusal`, `value` is the data of the refusal. */

@@ -2,7 +2,7 @@
 import { isErrorCode, OpError, type Outcome } from "../errors.js";
 import { Refusal } from "../objects/refusal.js";
 import type { Answer, Failure, Welcome } from "./protocol.js";
-import { decode } from "./values.js";
+import { decode, holdsDate } from "./values.js";
 
 /** Returns what the method returned, or throws its `Refusal`. */
 export function returnedBy({ value, refusal }: Answer): unknown {
@@ -19,4 +19,10 @@ export function errorOf({ code, detail }: Failure, outcome: Outcome): OpError {
 export function excessOf({ length }: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
   if (welcome === undefined || length <= welcome.messageBytes) return undefined;
   return new OpError("DL_ERR_PAYLOAD_TOO_BIG", `the request has ${length} bytes, at most ${welcome.messageBytes}`);
+}
+
+/** The error for arguments that the server cannot read, and would cut the connection off for. */
+export function unreadableOf(args: Uint8Array, welcome: Welcome | undefined): OpError | undefined {
+  if (welcome?.takesDates === true || !holdsDate(args)) return undefined;
+  return new OpError("DL_ERR_INVALID_ARGUMENT", "a Date in arguments needs version 0.4 on the web server");
 }

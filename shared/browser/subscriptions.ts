@@ -16,7 +16,7 @@ import {
   TAKEN_BYTES,
   type WatchRequest,
 } from "./protocol.js";
-import { errorOf, excessOf, returnedBy } from "./replies.js";
+import { errorOf, excessOf, returnedBy, unreadableOf } from "./replies.js";
 import { decode, decodeEnvelope, encode } from "./values.js";
 
 const RETRY_MS = 1_000;
@@ -105,7 +105,9 @@ export class Subscriptions {
       this.#toOpen.delete(one);
       const id = this.#nextId();
       const bytes = encode({ ...one.wanted, id });
-      const excess = excessOf(bytes, this.#link.welcome);
+      const { welcome } = this.#link;
+      const excess =
+        excessOf(bytes, welcome) ?? ("args" in one.wanted ? unreadableOf(one.wanted.args, welcome) : undefined);
       if (excess === undefined) {
         this.#byId.set(id, Object.assign(one, { id, taken: 0 }));
         return bytes;

@@ -35,6 +35,12 @@ export function decodeEnvelope(bytes: Uint8Array): unknown {
   return new Reader(bytes, true).value();
 }
 
+export function holdsDate(bytes: Uint8Array): boolean {
+  const reader = new Reader(bytes, true);
+  reader.value();
+  return reader.hasReadDate;
+}
+
 class Writer {
   bytes = new Uint8Array(256);
   length = 0;
@@ -149,6 +155,7 @@ class Writer {
 }
 
 class Reader {
+  hasReadDate = false;
   readonly #bytes: Uint8Array;
   readonly #makesViews: boolean;
   #at = 0;
@@ -172,7 +179,7 @@ class Reader {
       return this.#makesViews ? this.#take(this.#varint()) : new Uint8Array(this.#take(this.#varint()));
     if (tag === BIGINT) return BigInt(`0x${this.#text()}`);
     if (tag === NEGATIVE_BIGINT) return -BigInt(`0x${this.#text()}`);
-    if (tag === DATE) return new Date(this.value() as number);
+    if (tag === DATE) return this.#date();
     if (tag === ARRAY) return this.#array();
     if (tag === SET) return new Set(this.#array());
     if (tag === MAP) return new Map(Array.from({ length: this.#varint() }, () => [this.value(), this.value()]));
@@ -184,6 +191,11 @@ class Reader {
       record[key] = this.value();
     }
     return record;
+  }
+
+  #date(): Date {
+    this.hasReadDate = true;
+    return new Date(this.value() as number);
   }
 
   #array(): unknown[] {

@@ -99,6 +99,7 @@ export class Connection {
     });
     this.send({
       kind: "welcome",
+      takesDates: true,
       caller,
       timeMs: route.time(),
       heartbeatMs,
