@@ -32,6 +32,7 @@ export class ObjectShards {
   readonly deliveries: number[] = [];
   /** The feature level that the hosts support. */
   level = 3;
+  levelOf = (_shardId: number): number => this.level;
   aheadMs = 0;
   definitions: readonly ObjectDefinition[];
   readonly #env = this.world.hostEnv(silentLogger).env;
@@ -127,7 +128,7 @@ export class ObjectShards {
       machine,
       peers: { shardOf: (_, key) => shardOf(key), call: deliver },
       time: () => this.now,
-      level: () => this.level,
+      level: () => this.levelOf(shardId),
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},
