@@ -33,6 +33,7 @@ export class ObjectShards {
   readonly deliveries: number[] = [];
   /** The feature level that the hosts support. */
   level = 3;
+  levelOf = (_shardId: number): number => this.level;
   aheadMs = 0;
   definitions: readonly ObjectDefinition[];
   /** Set it before the first call. */
@@ -142,7 +143,7 @@ export class ObjectShards {
       machine,
       peers: { shardOf: (_, key) => shardOf(key), call: deliver },
       time: () => this.now,
-      level: () => this.level,
+      level: () => this.levelOf(shardId),
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},
