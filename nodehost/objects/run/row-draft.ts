@@ -3,8 +3,9 @@
  * outcome. The changes of the last command are tentative until `commit`.
  */
 
+import { KeyGaps } from "../../../shared/codec/key-gaps.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
-import { type KeyRange, lastAfter } from "../../../shared/objects/order.js";
+import { justAfter, type KeyRange, lastAfter } from "../../../shared/objects/order.js";
 import type { CollectionChange } from "../state/data-changes.js";
 import type { ShardData } from "../state/shard-data.js";
 import { collectionOf, type Stored } from "../state/stored-object.js";
@@ -12,13 +13,18 @@ import { collectionOf, type Stored } from "../state/stored-object.js";
 /** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
 const ROW_BYTES = 8;
 const COLLECTION_BYTES = 96;
+/** A scan may leave a page at its first key, to jump over a gap. So its first page is short. */
+const FIRST_PAGE_KEYS = 16;
 
 interface Pending {
   /** Number of the stored rows that lie below the changes; undefined if there are none, or after `clear`. */
   readonly id: number | undefined;
   /** An empty value is a deleted row. */
   readonly rows: Map<string, string>;
+  /** The keys of `rows` that are not deleted. */
   readonly order: SortedKeys;
+  /** Runs of stored rows that are deleted. */
+  readonly gaps: KeyGaps;
   size: number;
   last: number;
 }
@@ -55,10 +61,13 @@ export class RowDraft {
 
   keys(name: string, range: KeyRange, limit: number): string[] {
     const pending = this.#pending.get(name);
-    const stored = this.#storedKeys(this.head(name).id, range, limit);
-    if (pending === undefined) return firstOf(stored, limit);
-    const all = merged(stored, pending.order.within(range), range.reverse);
-    return firstOf(all, limit, (key) => pending.rows.get(key) !== "");
+    const { id } = this.head(name);
+    if (pending === undefined) return id === undefined ? [] : this.#data.rowKeys(id, range, limit);
+    const source = {
+      read: (rest: KeyRange) => this.#storedKeys(id, rest, Math.min(limit + 1, FIRST_PAGE_KEYS)),
+      isHidden: (key: string) => pending.rows.get(key) === "",
+    };
+    return firstOf(merged(pending.gaps.scan(source, range), pending.order.within(range), range.reverse), limit);
   }
 
   /** An empty value deletes the row. Returns true if it existed. */
@@ -68,15 +77,13 @@ export class RowDraft {
     const existed = last === head.last && this.get(name, key) !== undefined;
     if (value === "" && !existed) return false;
     const pending = this.#pending.get(name) ?? this.#begin(name, head);
-    const { rows, order, size: oldSize, last: oldLast } = pending;
+    const { rows, size: oldSize, last: oldLast } = pending;
     const old = rows.get(key);
     this.#undo.push(() => {
       Object.assign(pending, { size: oldSize, last: oldLast });
-      if (old !== undefined) rows.set(key, old);
-      else if (rows.delete(key)) order.delete(key);
+      putRow(pending, key, old);
     });
-    if (old === undefined) order.add(key);
-    rows.set(key, value);
+    putRow(pending, key, value);
     pending.size += Number(value !== "") - Number(existed);
     pending.last = last;
     this.#bytes += ROW_BYTES + Buffer.byteLength(key) + value.length;
@@ -108,7 +115,7 @@ export class RowDraft {
 
   #begin(name: string, { id, size, last }: Pick<Pending, "id" | "size" | "last">): Pending {
     const old = this.#pending.get(name);
-    const pending = { id, size, last, rows: new Map(), order: new SortedKeys() };
+    const pending = { id, size, last, rows: new Map(), order: new SortedKeys(), gaps: new KeyGaps() };
     this.#undo.push(() => (old === undefined ? this.#pending.delete(name) : this.#pending.set(name, old)));
     this.#pending.set(name, pending);
     this.#bytes += COLLECTION_BYTES;
@@ -116,11 +123,22 @@ export class RowDraft {
   }
 
   /** Reads in growing pages, because an unknown number of the rows may be deleted. */
-  *#storedKeys(id: number | undefined, range: KeyRange, limit: number): Generator<string> {
-    for (let skip = 0, count = limit; id !== undefined; skip = count, count *= 2) {
-      const keys = this.#data.rowKeys(id, range, count);
-      yield* keys.slice(skip);
-      if (keys.length < count) return;
+  *#storedKeys(id: number | undefined, range: KeyRange, firstCount: number): Generator<string> {
+    for (let rest = range, count = firstCount; id !== undefined; count *= 2) {
+      const keys = this.#data.rowKeys(id, rest, count);
+      yield* keys;
+      const last = keys[count - 1];
+      if (last === undefined) return;
+      rest = range.reverse === true ? { ...range, to: last } : { ...range, from: justAfter(last) };
     }
   }
+}
+
+/** An empty value deletes the row, and undefined takes its change back. */
+function putRow({ rows, order, gaps }: Pending, key: string, value: string | undefined): void {
+  const [existed, exists] = [Boolean(rows.get(key)), Boolean(value)];
+  if (exists && !existed) order.add(key);
+  if (existed && !exists) order.delete(key);
+  if (value !== undefined) rows.set(key, value);
+  else if (rows.delete(key)) gaps.reveal(key);
 }

@@ -1,0 +1,88 @@
+/**
+ * Lets a scan jump over deleted keys. The keys of a sorted source cannot be removed at once, so a reader hides them. A
+ * scan remembers each run of hidden keys as a gap, and later scans go on behind it. So taking the first key again and
+ * again costs the same each time.
+ *
+ * Invariants: gaps do not overlap. The owner calls `reveal` or `clear` when a key in a gap must be found in the source.
+ */
+import { type KeyRange, SortedKeys } from "./sorted-keys.js";
+
+/** The keys from `from` up to, but without, `to`. */
+interface Gap {
+  readonly from: string;
+  readonly to: string;
+}
+
+export interface KeySource {
+  /** The keys of the range in its direction, also the hidden ones. */
+  read(range: KeyRange): Iterable<string>;
+  isHidden(key: string): boolean;
+}
+
+export class KeyGaps {
+  #starts = new SortedKeys();
+  readonly #ends = new Map<string, string>();
+
+  /** The keys of the range that are not hidden, without those in gaps. */
+  *scan(source: KeySource, range: KeyRange): Generator<string> {
+    let run: Gap | undefined;
+    for (let rest: KeyRange | undefined = range; rest !== undefined; ) {
+      const keys = source.read(rest);
+      rest = undefined;
+      for (const key of keys) {
+        if (!source.isHidden(key)) {
+          if (run !== undefined) this.#add(run);
+          run = undefined;
+          yield key;
+          continue;
+        }
+        const gap = this.#around(key);
+        run = joined(run, gap ?? { from: key, to: `${key}\0` });
+        if (gap === undefined) continue;
+        rest = range.reverse === true ? { ...range, to: gap.from } : { ...range, from: gap.to };
+        break;
+      }
+    }
+    if (run !== undefined) this.#add(run);
+  }
+
+  /** The key is not hidden any more. */
+  reveal(key: string): void {
+    const gap = this.#around(key);
+    if (gap === undefined) return;
+    this.#delete(gap.from);
+    this.#add({ from: gap.from, to: key });
+    this.#add({ from: `${key}\0`, to: gap.to });
+  }
+
+  clear(): void {
+    if (this.#ends.size === 0) return;
+    this.#starts = new SortedKeys();
+    this.#ends.clear();
+  }
+
+  #around(key: string): Gap | undefined {
+    for (const from of this.#starts.within({ to: `${key}\0`, reverse: true })) {
+      const to = this.#ends.get(from) ?? from;
+      return key < to ? { from, to } : undefined;
+    }
+    return undefined;
+  }
+
+  /** Replaces the gaps that begin within it. */
+  #add(gap: Gap): void {
+    if (gap.from >= gap.to) return;
+    for (const from of [...this.#starts.within(gap)]) this.#delete(from);
+    this.#starts.add(gap.from);
+    this.#ends.set(gap.from, gap.to);
+  }
+
+  #delete(from: string): void {
+    this.#starts.delete(from);
+    this.#ends.delete(from);
+  }
+}
+
+function joined(a: Gap | undefined, b: Gap): Gap {
+  return a === undefined ? b : { from: a.from < b.from ? a.from : b.from, to: a.to > b.to ? a.to : b.to };
+}
