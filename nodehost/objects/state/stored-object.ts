@@ -9,6 +9,7 @@
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../../shared/codec/mix.js";
 import { readTree, type Tree, ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { heapSizeOf } from "../table/heap-size.js";
 import type { ValueKind } from "../table/port.js";
 
 /** One object at one revision. Never changed, apart from the cached hash. */
@@ -93,11 +94,13 @@ function readHead(r: ValueReader): CollectionHead {
 /** The hash of an object is calculated once for each revision that is asked for. */
 export function objectKind(): ValueKind<Stored> {
   const w = new ValueWriter();
+  const names = new Set<string>();
   return {
     hash: (_type, _key, stored) => (stored.hash ??= mix32(crc32(writeObject(w.begin("state"), stored).since(0)))),
     encode: (stored) => writeBody(w.begin("state"), stored).since(0),
     decode: (type, key, bytes) => readBody(new ValueReader(bytes), type, key),
     sizeOf: ({ size, refs }) => size + (refs?.entries.reduce((sum, { length }) => sum + length, 0) ?? 0),
+    heapSizeOf: (stored) => heapSizeOf(stored, names),
     hashCost: ({ hash, size, key }) => (hash === undefined ? size + key.length : 0),
   };
 }
@@ -108,6 +111,7 @@ export const ROW_KIND: ValueKind<string> = {
   encode: bytesOfRow,
   decode: (_prefix, _key, bytes) => latin1Of(bytes),
   sizeOf: ({ length }) => length,
+  heapSizeOf: ({ length }) => length,
 };
 
 export function latin1Of(bytes: Uint8Array): string {

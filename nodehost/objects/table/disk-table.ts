@@ -6,14 +6,17 @@
  * matter whether a read of LMDB sees a transaction that is under way.
  */
 
+import { KeyGaps } from "../../../shared/codec/key-gaps.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import type { KeyRange } from "../../../shared/objects/order.js";
 import type { Entry, Table, TableView, ValueKind } from "./port.js";
 import { nameOf, partsOf, type Records } from "./records.js";
 import type { CachedSlot, SlotCache } from "./slot-cache.js";
 
-/** Memory of a slot besides its key and value, and that of a decoded value for each of its encoded bytes. */
-const SLOT_BYTES = 400;
+/** Memory of a slot besides its key and value. */
+const SLOT_BYTES = 300;
+/** Weights of a change and of each of its encoded bytes. Measuring the value would cost too much at every change. */
+const CHANGE_BYTES = 400;
 const DECODED_BYTES = 4;
 
 /** The number of keys under each prefix of a table, and the sum of its hashes. */
@@ -25,8 +28,10 @@ export interface Totals {
 class Prefix<Value> {
   readonly name: string;
   readonly slots = new Map<string, Slot<Value>>();
-  /** The keys of the changed slots that LMDB may lack. */
+  /** The keys of the changed slots that exist, and that LMDB may lack or a gap may cover. */
   readonly added = new SortedKeys();
+  /** Runs of deleted keys that LMDB still has. */
+  readonly gaps = new KeyGaps();
   count = 0;
 
   constructor(name: string) {
@@ -44,6 +49,8 @@ class Slot<Value> implements CachedSlot {
   hashed: Value | undefined;
   /** Size of the body in LMDB. */
   encodedBytes = 0;
+  /** Memory of the value when the slot was last clean. */
+  valueBytes = 0;
   isUsed = false;
   isChanged = false;
   isAdded = false;
@@ -54,7 +61,11 @@ class Slot<Value> implements CachedSlot {
   }
 
   get bytes(): number {
-    return SLOT_BYTES + 2 * this.key.length + DECODED_BYTES * this.encodedBytes;
+    return SLOT_BYTES + 2 * this.key.length + this.valueBytes;
+  }
+
+  get changeBytes(): number {
+    return CHANGE_BYTES + 2 * this.key.length + DECODED_BYTES * this.encodedBytes;
   }
 
   forget(): void {
@@ -100,7 +111,7 @@ export class DiskTable<Value> implements Table<Value> {
     this.#change(slot, value);
     if (!isNew) return false;
     slot.prefix.count += 1;
-    if (!slot.isAdded) slot.prefix.added.add(key);
+    slot.prefix.added.add(key);
     slot.isAdded = true;
     return true;
   }
@@ -111,6 +122,8 @@ export class DiskTable<Value> implements Table<Value> {
     if (slot?.value === undefined) return false;
     this.#change(slot, undefined);
     slot.prefix.count -= 1;
+    if (slot.isAdded) slot.prefix.added.delete(key);
+    slot.isAdded = false;
     return true;
   }
 
@@ -118,8 +131,11 @@ export class DiskTable<Value> implements Table<Value> {
     const found = this.#prefixes.get(prefix);
     if (found === undefined || found.count === 0) return [];
     const { number, records } = this.#place;
-    const all = merged(records.keys(number, prefix, range), found.added.within(range), range.reverse);
-    return firstOf(all, limit, (key) => !found.slots.has(key) || found.slots.get(key)?.value !== undefined);
+    const source = {
+      read: (rest: KeyRange) => records.keys(number, prefix, rest),
+      isHidden: (key: string) => found.slots.has(key) && found.slots.get(key)?.value === undefined,
+    };
+    return firstOf(merged(found.gaps.scan(source, range), found.added.within(range), range.reverse), limit);
   }
 
   counts(): Map<string, number> {
@@ -191,9 +207,10 @@ export class DiskTable<Value> implements Table<Value> {
     });
     return () => {
       this.#changedBytes -= bytes;
+      for (const { gaps } of this.#prefixes.values()) gaps.clear();
       for (const { slot, value } of written) {
         if (slot.value !== value) {
-          this.#changedBytes += slot.bytes;
+          this.#changedBytes += slot.changeBytes;
           continue;
         }
         // A hash may have been asked for while the slot had another value for a time.
@@ -202,6 +219,7 @@ export class DiskTable<Value> implements Table<Value> {
         if (slot.isAdded) slot.prefix.added.delete(slot.key);
         slot.isAdded = false;
         slot.isChanged = false;
+        slot.valueBytes = value === undefined ? 0 : this.#kind.heapSizeOf(value);
         if (value === undefined) slot.forget();
         else cache.add(slot);
       }
@@ -237,6 +255,7 @@ export class DiskTable<Value> implements Table<Value> {
       slot.hashed = slot.value;
       slot.hash = record.hash;
       slot.encodedBytes = record.body.length;
+      slot.valueBytes = this.#kind.heapSizeOf(slot.value);
     }
     cache.add(slot);
     prefix.slots.set(key, slot);
@@ -247,7 +266,7 @@ export class DiskTable<Value> implements Table<Value> {
     if (!slot.isChanged) {
       this.#place.cache.delete(slot);
       this.#changed.add(slot);
-      this.#changedBytes += slot.bytes;
+      this.#changedBytes += slot.changeBytes;
       slot.isChanged = true;
     }
     const sizeOf = (one: Value | undefined): number => (one === undefined ? 0 : this.#kind.sizeOf(one));

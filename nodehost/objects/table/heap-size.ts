@@ -1,0 +1,109 @@
+/**
+ * Estimates the memory of a decoded value. The size of its encoding says little: `[1, 2]` has 6 bytes there, and 184 in
+ * the heap. The numbers are those of V8 with pointers of 8 bytes, and heap-size.test.ts compares them with the heap.
+ */
+import { isBytes } from "../../../shared/kinds.js";
+import { isDictionary, isIndex, isMap, isPlain, isSet, type Plain } from "../../../shared/objects/value-kinds.js";
+
+const WORD = 8;
+/** Header of a string, a bigint or a backing store. */
+const HEADER = 16;
+/** A number that is not a small integer has a box of 16 bytes, except in some arrays of numbers. */
+const BOX = 12;
+const ARRAY = 32;
+/** An array that grows gets room for half as many elements again, and this number more. */
+const SPARE_ELEMENTS = 16;
+/** An object has room for `INLINE_FIELDS`. With more than `FAST_FIELDS` it becomes a hash table. */
+const OBJECT = 56;
+const INLINE_FIELDS = 4;
+const FAST_FIELDS = 19;
+const HASH_TABLE = 64;
+const HASH_ENTRY = 24;
+/** The hidden class for a name that other objects do not have. */
+const HIDDEN_CLASS = 120;
+/** Integer keys below these are stored as in an array, however few they are: the first one, and all. */
+const DENSE_FIRST = 1_024;
+const DENSE_LAST = 5_000;
+const COLLECTION = 72;
+const MAP_ENTRY = 28;
+const SET_ENTRY = 20;
+const BYTES = 200;
+const DATE = 112;
+const KNOWN_NAMES_MAX = 4_096;
+const KNOWN_NAME_CHARS_MAX = 64;
+const TWO_BYTES = /[\u0100-\uffff]/;
+
+/**
+ * The bytes that a value keeps alive, without the pointer to it. The value must be a tree, as `decodeValue` returns it.
+ * Objects share the names of their fields, so a name counts only once: pass the same `names` for values that are kept
+ * together. That set stays small.
+ */
+export function heapSizeOf(value: unknown, names: Set<string> = new Set()): number {
+  switch (typeof value) {
+    case "string":
+      return stringSize(value);
+    case "number":
+      return (value | 0) === value ? 0 : BOX;
+    case "bigint":
+      return HEADER + WORD * Math.ceil(value.toString(16).length / 16);
+    case "object":
+      return value === null ? 0 : objectSize(value, names);
+    default:
+      return 0;
+  }
+}
+
+function stringSize(text: string): number {
+  return HEADER + WORD * Math.ceil((TWO_BYTES.test(text) ? 2 * text.length : text.length) / WORD);
+}
+
+function objectSize(value: object, names: Set<string>): number {
+  if (Array.isArray(value)) return ARRAY + elementsSize(value.length) + sumOf(value, names);
+  if (isPlain(value)) return recordSize(value, names);
+  if (isBytes(value)) return BYTES + value.length;
+  if (isSet(value)) return COLLECTION + SET_ENTRY * capacityFor(value.size) + sumOf(value, names);
+  if (!isMap(value)) return DATE;
+  return COLLECTION + MAP_ENTRY * capacityFor(value.size) + sumOf(value.keys(), names) + sumOf(value.values(), names);
+}
+
+function sumOf(values: Iterable<unknown>, names: Set<string>): number {
+  let bytes = 0;
+  for (const value of values) bytes += heapSizeOf(value, names);
+  return bytes;
+}
+
+function elementsSize(length: number): number {
+  return length === 0 ? 0 : HEADER + WORD * (SPARE_ELEMENTS + length + (length >> 2));
+}
+
+function capacityFor(count: number): number {
+  return count <= 4 ? 4 : 2 ** (32 - Math.clz32(count - 1));
+}
+
+function hashTableSize(count: number): number {
+  return HASH_TABLE + HASH_ENTRY * capacityFor(count + (count >> 1));
+}
+
+function recordSize(record: Plain, names: Set<string>): number {
+  const keys = Object.keys(record);
+  // Integer keys come first, in rising order.
+  let indexes = 0;
+  while (indexes < keys.length && isIndex(keys[indexes] ?? "")) indexes += 1;
+  const fields = keys.length - indexes;
+  const isHashed = fields > FAST_FIELDS || isDictionary(record);
+  let bytes = OBJECT;
+  if (isHashed) bytes += hashTableSize(fields);
+  else if (fields > INLINE_FIELDS) bytes += HEADER + WORD * (fields - INLINE_FIELDS + 1);
+  if (indexes > 0) {
+    const last = Number(keys[indexes - 1]);
+    bytes += Number(keys[0]) < DENSE_FIRST && last < DENSE_LAST ? elementsSize(last + 1) : hashTableSize(indexes);
+  }
+  for (const [at, key] of keys.entries()) {
+    bytes += heapSizeOf(record[key], names);
+    if (at < indexes || names.has(key)) continue;
+    bytes += stringSize(key) + (isHashed ? WORD : HIDDEN_CLASS);
+    if (names.size >= KNOWN_NAMES_MAX) names.clear();
+    if (key.length <= KNOWN_NAME_CHARS_MAX) names.add(key);
+  }
+  return bytes;
+}
