@@ -125,7 +125,7 @@ function networkOptions(values: NodeHostConfig): Omit<NodeHostOptions, "dataDir"
 }
 
 /** Moves leaderships away first, so that clients wait for a round trip and not for an election. */
-async function closeHost(host: NodeHost, env: Env, limits: { rttMs: number; timeoutMs: number }): Promise<void> {
+export async function closeHost(host: NodeHost, env: Env, limits: { rttMs: number; timeoutMs: number }): Promise<void> {
   const { rttMs, timeoutMs } = limits;
   const { moved, steppedDown } = await host.drain({ timeoutMs });
   if (moved + steppedDown > 0) env.logger.info({ moved, steppedDown }, "leaderships handed over");

@@ -8,7 +8,7 @@
 import { isDiskFull } from "../../../shared/errors.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSource } from "../../rsm/state-machine.js";
-import { DiskStore } from "../table/disk-store.js";
+import { DiskStore, type OpenLmdb } from "../table/disk-store.js";
 import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { ShardMachine } from "./machine.js";
@@ -22,6 +22,8 @@ const WRITE_BYTES = 2 * 1024 * 1024;
 export interface DiskOptions extends MachineOptions {
   readonly directory: string;
   readonly cache: SlotCache;
+  /** For a simulated disk. */
+  readonly openLmdb?: OpenLmdb;
 }
 
 interface Opened {
@@ -45,7 +47,7 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   async open(signal: AbortSignal): Promise<number> {
     const { directory, cache } = this.#options;
-    this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged());
+    this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged(), this.#options.openLmdb);
     const { tables, mirror } = this.#openTables();
     await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal);
     mirror.adopt(this.smallParts());

@@ -26,6 +26,7 @@ interface Summary {
   readonly sheets: readonly Totals[];
 }
 
+export type OpenLmdb = typeof openCheckedLmdb;
 type OpenTable = Pick<DiskTable<unknown>, "changedBytes" | "totals" | "write" | "release">;
 
 export class DiskStore {
@@ -42,8 +43,8 @@ export class DiskStore {
   }
 
   /** Reads all records only after a crash. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
-  static open(directory: string, cache: SlotCache, onDamage: () => void): Promise<DiskStore> {
-    return openCheckedLmdb(directory, async (lmdb) => {
+  static open(directory: string, cache: SlotCache, onDamage: () => void, open = openCheckedLmdb): Promise<DiskStore> {
+    return open(directory, async (lmdb) => {
       const store = new DiskStore(lmdb, cache, onDamage);
       await store.#read();
       return store;
