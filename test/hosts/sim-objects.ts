@@ -1,9 +1,13 @@
 /** Replicated objects on three simulated hosts: a keyspace of two shards, a client, and faults. */
 
 import assert from "node:assert/strict";
+import { closeHost } from "../../deploy/cli/process/open-nodehost.js";
 import type { AttachedObjects } from "../../nodehost/api/host-calls.js";
-import { isOpError, OpError } from "../../nodehost/index.js";
-import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
+import { type App, isOpError, OpError } from "../../nodehost/index.js";
+import { envOf } from "../../nodehost/objects/host.js";
+import { DiskObjectMachine } from "../../nodehost/objects/state/disk-machine.js";
+import { ShardMachine } from "../../nodehost/objects/state/machine.js";
+import { SlotCache } from "../../nodehost/objects/table/slot-cache.js";
 import {
   encodeValue,
   type ObjectAnswer,
@@ -12,15 +16,34 @@ import {
   objectApp,
   objectCalls,
 } from "../../nodehost/objects.js";
+import { defined } from "../../shared/assert.js";
 import { slotOf } from "../../shared/codec/slots.js";
+import type { Env } from "../../shared/env/env.js";
 import { isOperationCall } from "../../shared/objects/port.js";
+import type { ObjectStorage } from "../../shared/types/storage.js";
+import { ObjectFaults } from "./object-faults.js";
 import { SimBatch } from "./sim-batch.js";
 import { SimCluster } from "./sim-cluster.js";
+import { SimLmdb } from "./sim-lmdb.js";
 
 export const SHARDS = [1, 2];
 const ATTEMPT_MS = 400;
 /** Short logs, so that replicas that were away get snapshots. */
 const CONFIG = { snapshotEntries: 40, compactionOverhead: 5 };
+const RTT_MS = 20;
+const HANDOVER_MS = 1_000;
+/** Room for a few objects, so that most are read from the disk again. */
+const CACHE_BYTES = 8_000;
+
+export interface SimObjectsOptions {
+  /** Default "memory". */
+  readonly storage?: ObjectStorage;
+  /** How long a host that stops waits for its effects. Default: that of the product. */
+  readonly effectsFinishMs?: number;
+}
+
+/** A function is called at each start of a host, so that the code of an effect can know its process. */
+type Module = ObjectDefinition | ((number: number, env: Env) => ObjectDefinition);
 
 export function shardOf(key: string): number {
   return 1 + (slotOf(key) % SHARDS.length);
@@ -29,18 +52,23 @@ export function shardOf(key: string): number {
 export class SimObjects {
   readonly #batches: SimBatch[] = [];
   readonly cluster: SimCluster;
-  readonly #definition: ObjectDefinition;
+  readonly #module: Module;
+  readonly #options: SimObjectsOptions;
+  readonly #lmdbs: readonly SimLmdb[];
+  #type = "";
   #number = 0;
 
-  private constructor(cluster: SimCluster, definition: ObjectDefinition) {
+  private constructor(cluster: SimCluster, module: Module, options: SimObjectsOptions) {
     this.cluster = cluster;
-    this.#definition = definition;
+    this.#module = module;
+    this.#options = options;
+    this.#lmdbs = cluster.machines.map(() => new SimLmdb());
   }
 
-  static async open(seed: number, definition: ObjectDefinition): Promise<SimObjects> {
-    const objects = new SimObjects(await SimCluster.open({ seed }), definition);
+  static async open(seed: number, module: Module, options: SimObjectsOptions = {}): Promise<SimObjects> {
+    const objects = new SimObjects(await SimCluster.open({ seed, rttMs: RTT_MS }), module, options);
     const { world, machines } = objects.cluster;
-    for (const { number } of machines) await world.until(objects.#start(number, definition));
+    for (const { number } of machines) await world.until(objects.#start(number, module));
     for (const shardId of SHARDS) await objects.cluster.leader(shardId);
     await world.when("all replicas have announced their versions", () =>
       objects.machines().every((m) => m.announced.size === 3),
@@ -52,26 +80,26 @@ export class SimObjects {
     return new Promise((resolve) => void this.cluster.env.timers.after(ms, resolve));
   }
 
-  /** Opens a crashed host again, with its replicas. */
-  async reopen(number: number, definition = this.#definition): Promise<void> {
+  /** Opens a host again after a crash or a stop, with its replicas. */
+  async reopen(number: number, module = this.#module): Promise<void> {
     await this.cluster.openHost(number);
-    await this.#start(number, definition);
+    await this.#start(number, module);
   }
 
   /** The state machines of all running replicas of these shards. */
-  machines(shardIds = SHARDS): ObjectMachine[] {
+  machines(shardIds = SHARDS): ShardMachine[] {
     const all = this.cluster.machines.flatMap(({ host }) => shardIds.map((shardId) => host?.machineOf(shardId)));
-    return all.filter((machine) => machine instanceof ObjectMachine);
+    return all.filter((machine) => machine instanceof ShardMachine);
   }
 
   /** Calls until the outcome is certain, on one host after the other, always with the same id. */
   async call(key: string, name: string, args: readonly unknown[] = [], first = 0): Promise<ObjectAnswer> {
     const { world } = this.cluster;
     this.#number += 1;
-    const id = { client: "client", number: this.#number, latestMs: Math.floor(world.nowMs) + 300_000, confirmed: 0 };
+    const id = { client: "client", number: this.#number, latestMs: world.wallClockMs + 300_000, confirmed: 0 };
     const call = {
       shardId: shardOf(key),
-      type: this.#definition.name,
+      type: this.#type,
       key,
       name,
       args: encodeValue(args, "arguments"),
@@ -87,28 +115,19 @@ export class SimObjects {
     }
   }
 
-  /** Injects faults until `running` is false, then ends them. */
-  async trouble(running: () => boolean): Promise<void> {
-    const {
-      world: { random },
-      network,
-    } = this.cluster;
-    while (running()) {
-      await this.pause(100 + random.int(500));
-      const shardId = 1 + random.int(SHARDS.length);
-      const leader = this.cluster.leaderNow(shardId);
-      const number = leader === -1 ? random.int(3) : leader;
-      const kind = random.int(3);
-      if (kind === 0) {
-        this.cluster.crash(number);
-        await this.pause(random.int(600));
-        await this.reopen(number);
-      } else if (kind === 1) {
-        this.isolate(number);
-        await this.pause(300 + random.int(900));
-        network.heal();
-      } else this.cluster.host(number).requestLeaderTransfer(shardId, 1 + random.int(3));
-    }
+  /** Injects crashes, partitions and moves of leaders until `running` is false, then ends them. */
+  trouble(running: () => boolean): Promise<void> {
+    return new ObjectFaults(this, SHARDS).inject(["crash", "isolate", "transfer"], running);
+  }
+
+  /** Stops a host as its process does on SIGTERM. */
+  async stop(number: number): Promise<void> {
+    const { cluster } = this;
+    const machine = cluster.machine(number);
+    const host = cluster.host(number);
+    await closeHost(host, envOf(host), { rttMs: RTT_MS, timeoutMs: HANDOVER_MS });
+    machine.kill();
+    machine.host = undefined;
   }
 
   isolate(number: number): void {
@@ -118,7 +137,7 @@ export class SimObjects {
 
   /** Waits until all alarms and messages have run, and compares the replicas. */
   async settle(): Promise<void> {
-    const isIdle = ({ tasks, outbox }: ObjectMachine): boolean => tasks.all.size + outbox.all.size === 0;
+    const isIdle = ({ tasks, outbox }: ShardMachine): boolean => tasks.all.size + outbox.all.size === 0;
     const isEven = (shardId: number): boolean => new Set(this.machines([shardId]).map(({ index }) => index)).size === 1;
     await this.cluster.world.when(
       "all alarms and messages have run",
@@ -130,16 +149,34 @@ export class SimObjects {
     }
   }
 
-  async #start(number: number, definition: ObjectDefinition): Promise<void> {
+  async #start(number: number, module: Module): Promise<void> {
     const host = this.cluster.host(number);
-    const app = objectApp("objects", [definition], { giveWay: async () => {} });
+    const env = envOf(host);
+    const definition = "commands" in module ? module : module(number, env);
+    const app = this.#appOf(definition, number, env);
+    this.#type = definition.name;
     objectCalls(host, {
       commandLimitMs: 0,
+      effectsFinishMs: this.#options.effectsFinishMs,
       peers: { shardOf: (_, key) => shardOf(key), call: (call) => this.#deliver(call) },
     });
     for (const shardId of SHARDS) {
       await host.startApp(this.cluster.members(3), false, app, { shardId, replicaId: number + 1, ...CONFIG });
     }
+  }
+
+  #appOf(definition: ObjectDefinition, number: number, env: Env): App {
+    const giveWay = async (): Promise<void> => {};
+    if (this.#options.storage !== "disk") return objectApp("objects", [definition], { giveWay });
+    const definitions = new Map([[definition.name, definition]]);
+    const openLmdb = defined(this.#lmdbs[number], "the disk of a host").openerOf(env);
+    const options = { giveWay, cache: new SlotCache(CACHE_BYTES), openLmdb };
+    return {
+      name: "objects",
+      kind: "onDisk",
+      create: (_, replicaId, { dataDir }) =>
+        new DiskObjectMachine(replicaId, definitions, { ...options, directory: dataDir }),
+    };
   }
 
   /** A fifth of the deliveries fail for their sender, and half of these arrive much later. */

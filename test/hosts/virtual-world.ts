@@ -42,6 +42,7 @@ export class VirtualWorld {
   #events = 0;
   #fired = 0;
   #nowMs = 0;
+  #skippedMs = 0;
   #order = 0;
   readonly #heap: Timer[] = [];
 
@@ -51,6 +52,16 @@ export class VirtualWorld {
 
   get nowMs(): number {
     return this.#nowMs;
+  }
+
+  /** The time of day of all hosts. */
+  get wallClockMs(): number {
+    return Math.floor(this.#nowMs) + this.#skippedMs;
+  }
+
+  /** Advances only the time of day. While no host runs, that is the same as waiting, and costs nothing. */
+  skip(forMs: number): void {
+    this.#skippedMs += forMs;
   }
 
   /** Number of events and checksum of the history so far. */
@@ -92,7 +103,7 @@ export class VirtualWorld {
     };
     const env: Env = {
       now: () => this.#nowMs,
-      wallClockMs: () => Math.floor(this.#nowMs),
+      wallClockMs: () => this.wallClockMs,
       timers: { after, every, soon: (call) => after(0, call) },
       random: this.random,
       logger,

@@ -1,0 +1,122 @@
+/** Injects faults and planned stops into simulated hosts with objects, one after the other, and records them. */
+import type { SimCluster } from "./sim-cluster.js";
+
+export const OBJECT_FAULTS = ["crash", "isolate", "cutOff", "transfer", "rollingRestart", "downtime"] as const;
+export type ObjectFault = (typeof OBJECT_FAULTS)[number];
+
+const HOSTS = [0, 1, 2];
+/** A downtime takes between one and two of these. */
+export const DOWNTIME_MS = 12 * 3_600_000;
+
+/** Times are those of the world, which a downtime does not advance. */
+export interface Incident {
+  readonly fault: ObjectFault;
+  readonly fromMs: number;
+  readonly toMs: number;
+}
+
+/** Lets the clients of a run prepare for a downtime, and be the first callers after it. */
+export interface DowntimeHooks {
+  before(): Promise<void>;
+  /** The time has jumped, and the hosts are about to start. */
+  after(): void;
+}
+
+/** The part of `SimObjects` that faults need. */
+interface Hosts {
+  readonly cluster: SimCluster;
+  pause(ms: number): Promise<void>;
+  isolate(number: number): void;
+  stop(number: number): Promise<void>;
+  reopen(number: number): Promise<void>;
+}
+
+export class ObjectFaults {
+  readonly incidents: Incident[] = [];
+  /** The events in order, for the report. */
+  readonly log: string[] = [];
+  hooks: DowntimeHooks | undefined;
+  readonly #objects: Hosts;
+  readonly #shards: readonly number[];
+
+  constructor(objects: Hosts, shards: readonly number[]) {
+    this.#objects = objects;
+    this.#shards = shards;
+  }
+
+  /** Resolves when `running` is false and all hosts work again. */
+  async inject(faults: readonly ObjectFault[], running: () => boolean): Promise<void> {
+    const { random } = this.#objects.cluster.world;
+    while (running()) {
+      await this.#objects.pause(100 + random.int(500));
+      const target = this.#drawTarget();
+      await this.strike(faults[random.int(faults.length)] ?? "transfer", target);
+    }
+  }
+
+  /** Resolves when the fault has ended. */
+  async strike(fault: ObjectFault, { shardId, number } = this.#drawTarget()): Promise<void> {
+    const objects = this.#objects;
+    const { world, network } = objects.cluster;
+    const { random } = world;
+    if (fault === "downtime") await this.hooks?.before();
+    const fromMs = world.nowMs;
+    this.#note(`${fault} ${number}`);
+    if (fault === "crash") {
+      objects.cluster.crash(number);
+      await objects.pause(random.int(600));
+      await objects.reopen(number);
+    } else if (fault === "isolate" || fault === "cutOff") {
+      objects.isolate(number);
+      // A host that is cut off loses the lease of its attempts.
+      await objects.pause((fault === "cutOff" ? 3_300 : 300) + random.int(900));
+      network.heal();
+    } else if (fault === "transfer") objects.cluster.host(number).requestLeaderTransfer(shardId, 1 + random.int(3));
+    else if (fault === "rollingRestart") await this.#restartEach(number);
+    else await this.#shutDown();
+    this.#note(`end of ${fault}`);
+    this.incidents.push({ fault, fromMs, toMs: world.nowMs });
+  }
+
+  /** The host of a leader, because that runs the commands and effects. */
+  #drawTarget(): { readonly shardId: number; readonly number: number } {
+    const { cluster } = this.#objects;
+    const shardId = 1 + cluster.world.random.int(this.#shards.length);
+    const leader = cluster.leaderNow(shardId);
+    return { shardId, number: leader === -1 ? cluster.world.random.int(HOSTS.length) : leader };
+  }
+
+  /** As a deployment does it: the next host stops when the last one is ready. */
+  async #restartEach(first: number): Promise<void> {
+    const objects = this.#objects;
+    for (const offset of HOSTS) {
+      const number = (first + offset) % HOSTS.length;
+      for (const other of HOSTS) await objects.cluster.host(other).watchReadiness().whenReady;
+      this.#note(`host ${number} stops`);
+      await objects.stop(number);
+      this.#note(`host ${number} has stopped`);
+      await objects.pause(objects.cluster.world.random.int(200));
+      await objects.reopen(number);
+    }
+  }
+
+  /** All hosts stop or lose power at once, and start again many hours later. */
+  async #shutDown(): Promise<void> {
+    const objects = this.#objects;
+    const { world } = objects.cluster;
+    const isPlanned = world.random.int(2) === 0;
+    await Promise.all(HOSTS.map((number) => (isPlanned ? objects.stop(number) : objects.cluster.crash(number))));
+    world.skip(DOWNTIME_MS + world.random.int(DOWNTIME_MS));
+    this.#note(`all hosts have ${isPlanned ? "stopped" : "crashed"}, and start at ${world.wallClockMs}`);
+    this.hooks?.after();
+    const start = async (number: number): Promise<void> => {
+      await objects.pause(world.random.int(300));
+      await objects.reopen(number);
+    };
+    await Promise.all(HOSTS.map(start));
+  }
+
+  #note(what: string): void {
+    this.log.push(`${this.#objects.cluster.world.nowMs.toFixed(1)} ${what}`);
+  }
+}
