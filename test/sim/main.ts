@@ -42,7 +42,7 @@ interface Flags extends Omit<How, "shrink"> {
 
 function main(): Promise<number> {
   const defined = command(
-    "sim -- [core|hosts|system]",
+    "sim -- [core|hosts|objects|system]",
     "The Raft core and its storage under seeded faults; code 1 if a seed failed",
   )
     .option("--seed <n>", "one seed: its options, what it did, trace hash, verdict", whole)
