@@ -6,9 +6,13 @@
  * as a heartbeat, and still reports. The new runner gives up an attempt of which it has not heard for `LEASE_MS`, and a
  * replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock: an effect may run twice
  * at once, and apply-tasks.ts takes only one result.
+ *
+ * A replica that is stopped on purpose hands its attempts back. One that was removed from the shard cannot write to its
+ * log any more, so the runner does that for it.
  */
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import { failure } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import type { CrashGuard } from "../run/crash-guard.js";
@@ -36,6 +40,15 @@ const REPORT_BYTES = 100;
 /** No effect is taken from the queue while this many reports wait. Those that cannot run need no slot. */
 const REPORTS_MAX = 4_096;
 const STALE_TASKS = 1_024;
+/** How long a stop waits for its last reports. The shard may have lost its quorum. */
+const HAND_BACK_MS = 1_500;
+const STOPS = "the host or the replica stops";
+
+interface StoppedAttempt {
+  readonly attempt: number;
+  readonly runner: number;
+  readonly hasBegun: boolean;
+}
 
 export interface EffectParts extends Pick<AttemptParts, "application" | "inside"> {
   readonly election: Pick<RunnerElection, "isRunner">;
@@ -62,6 +75,10 @@ export class EffectRunner {
   /** Until this time no other replica has given up the attempts of this one. */
   #leaseEndMs = 0;
   #marked: TimerHandle | undefined;
+  /** Set by `handBack`, and resolves its promise. */
+  #onHandedBack: (() => void) | undefined;
+  #handingBack: Promise<void> | undefined;
+  #isStopping = false;
 
   constructor(replica: ReplicaPort, parts: EffectParts) {
     this.#replica = replica;
@@ -103,10 +120,29 @@ export class EffectRunner {
     for (const attempt of this.#attempts.values()) this.#check(attempt);
   }
 
+  /**
+   * Call it before a planned stop. Aborts the attempts that run, and begins no more. Resolves when the shard knows how
+   * all of them have ended, or after `timeoutMs` at the latest. Undefined if there is nothing to wait for.
+   */
+  handBack(timeoutMs: number): Promise<void> | undefined {
+    this.#isStopping = true;
+    for (const attempt of [...this.#holding]) this.#stop(attempt);
+    if (this.#reports.length === 0) return undefined;
+    this.#handingBack ??= new Promise((resolve) => {
+      const timer = this.#replica.env.timers.after(Math.min(timeoutMs, HAND_BACK_MS), resolve);
+      this.#onHandedBack = () => {
+        timer.cancel();
+        resolve();
+      };
+    });
+    return this.#handingBack;
+  }
+
   close(): void {
     this.job.stop();
+    this.#onHandedBack?.();
     this.#resign();
-    for (const attempt of this.#attempts.values()) this.#drop(attempt, "the host or the replica stops");
+    for (const attempt of this.#attempts.values()) this.#drop(attempt, STOPS);
   }
 
   #resign(): void {
@@ -137,30 +173,70 @@ export class EffectRunner {
     await commit(this.#replica, effectsEntry({ replicaId: machine.replicaId, claims, reports }));
     if (beats) this.#leaseEndMs = startMs + LEASE_MS;
     this.#reports.splice(0, reports.length);
-    for (const attempt of this.#unclaimed.splice(0)) if (this.#holding.has(attempt)) attempt.begin();
+    if (this.#reports.length === 0) this.#onHandedBack?.();
+    for (const attempt of this.#unclaimed.splice(0)) {
+      if (!this.#holding.has(attempt)) continue;
+      if (this.#host.isFinishing && shardSupports(machine.level, "handBack")) this.#stop(attempt);
+      else attempt.begin();
+    }
     return 0;
   }
 
   /** Takes slots for the effects that are due, and gives up silent attempts. Returns the time until there is more. */
   #serve(): number | undefined {
-    const { machine, env } = this.#replica;
+    const { machine } = this.#replica;
     if (this.#parts.crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     if (isPaused(machine)) return PAUSE_POLL_MS;
     const queue = this.#currentQueue();
-    for (const [id, heardMs] of this.#heardMs) {
-      const task = this.#stored(id);
-      if (task === undefined || env.now() < heardMs + LEASE_MS) continue;
-      this.#heardMs.delete(id);
-      const text = `the host of attempt ${task.attempts} of ${methodOf(task)} has stopped or lost contact`;
-      this.#failed(task, task.attempts, failure(text));
-    }
+    this.#endSilentAttempts();
     const now = shardTime(this.#replica);
     // Results count as piled up only once they are in the log.
     if (this.#nextReports().length === this.#reports.length) queue.serve(now, this.#turns);
     this.#host.setWaiting(this.job, queue.isWaiting);
     const sleepMs = queue.nextDueMs === undefined ? undefined : Math.min(queue.nextDueMs - now, SLEEP_MAX_MS);
     return this.#heardMs.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
+  }
+
+  #endSilentAttempts(): void {
+    const { env, machine } = this.#replica;
+    const isStopping = this.#isStopping || this.#host.isFinishing;
+    const removed = new Map<number, boolean>();
+    for (const [id, heardMs] of this.#heardMs) {
+      const task = this.#stored(id);
+      // The claim of an attempt that is being handed back may be applied before its report.
+      if (task === undefined || (isStopping && task.runner === machine.replicaId)) continue;
+      // The masters replace the replica of a dead host only long after its lease, so this one was moved on purpose.
+      const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
+      removed.set(task.runner, wasRemoved);
+      if (!wasRemoved && env.now() < heardMs + LEASE_MS) continue;
+      this.#heardMs.delete(id);
+      const text = `the host of attempt ${task.attempts} of ${methodOf(task)} has stopped or lost contact`;
+      if (wasRemoved) this.#stopped(task, { attempt: task.attempts, runner: task.runner, hasBegun: true });
+      else this.#failed(task, task.attempts, failure(text));
+    }
+  }
+
+  /** Ends an attempt of this replica because of a planned stop. */
+  #stop(attempt: Attempt): void {
+    const { replicaId: runner, level } = this.#replica.machine;
+    const hasBegun = attempt.state === "running";
+    // A failure must not be reported without a claim: another replica may have got this attempt.
+    if (hasBegun || shardSupports(level, "handBack"))
+      this.#stopped(attempt.task, { attempt: attempt.number, runner, hasBegun });
+    if (!hasBegun) this.#drop(attempt, STOPS);
+    else {
+      this.#release(attempt);
+      attempt.abort(STOPS);
+    }
+  }
+
+  /** With `attempts: 1` the application relies on `run` never beginning twice. */
+  #stopped(task: EffectTask, { attempt, runner, hasBegun }: StoppedAttempt): void {
+    const isOnly = hasBegun && this.#effectOf(task)?.attempts === 1;
+    if (!isOnly && shardSupports(this.#replica.machine.level, "handBack"))
+      this.#reports.push({ id: task.id, attempt, handedBackBy: runner });
+    else this.#failed(task, attempt, failure(`the host or the replica was stopped during ${methodOf(task)}`));
   }
 
   #currentQueue(): EffectQueue {
@@ -188,6 +264,7 @@ export class EffectRunner {
 
   readonly #turns: Turns = {
     hasRoom: (effect) =>
+      !this.#isStopping &&
       this.#reports.length < REPORTS_MAX &&
       this.#host.hasSlot(effect) &&
       !this.#replica.machine.tasks.effectBudget.isCongested(effect),
@@ -208,11 +285,12 @@ export class EffectRunner {
 
   #claim(task: EffectTask): void {
     const effect = this.#effectOf(task);
-    const { attempts } = task;
+    const { attempts, uncounted = 0 } = task;
     const reason = effect
       ? this.#parts.crashGuard.blockReason(task)
       : `the module has no effect ${task.type}.${effectOf(task)}`;
-    if (effect === undefined || reason !== undefined || attempts >= (effect.attempts ?? Number.POSITIVE_INFINITY)) {
+    const isUsedUp = attempts - uncounted >= (effect?.attempts ?? Number.POSITIVE_INFINITY);
+    if (effect === undefined || reason !== undefined || isUsedUp) {
       this.#failed(task, attempts, failure(reason ?? readTaskError(task.error).error));
       return;
     }
@@ -273,8 +351,9 @@ export class EffectRunner {
 
   #failed(task: EffectTask, attempt: number, answer: Answer): void {
     const { attempts = Number.POSITIVE_INFINITY } = this.#effectOf(task) ?? {};
-    if (attempt >= attempts) {
-      const text = `attempt ${attempt} of ${attempts} has failed: ${answer.thrown?.text ?? answer.code}`;
+    const counted = attempt - (task.uncounted ?? 0);
+    if (counted >= attempts) {
+      const text = `attempt ${counted} of ${attempts} has failed: ${answer.thrown?.text ?? answer.code}`;
       this.#conclude(task, attempt, unknownOutcome("attempts", text), answer);
       return;
     }

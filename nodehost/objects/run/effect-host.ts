@@ -52,6 +52,11 @@ export class EffectHost {
     this.objectMax = Math.ceil(Math.min(this.#max, this.#eachMax) * OBJECT_SHARE);
   }
 
+  /** True once the host has begun to stop. */
+  get isFinishing(): boolean {
+    return this.#isFinishing;
+  }
+
   hasSlot(effect: string): boolean {
     return !this.#isFinishing && this.#running < this.#max && (this.#slots.get(effect) ?? 0) < this.#eachMax;
   }

@@ -3,7 +3,8 @@
  *
  * Invariants: a timer, an effect and a reply belong to one incarnation of their object (stored-object.ts), and end with
  * it. A timer is either a row or a task, never both. An effect becomes its result in one step, so it has at most one.
- * An attempt is claimed before it runs, so the count of attempts includes those whose host has died.
+ * An attempt is claimed before it runs, so the count of attempts includes those whose host has died. Those that
+ * a planned stop has handed back keep their numbers, and are counted apart.
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
@@ -139,12 +140,14 @@ function applyClaim({ tasks, timeMs }: TaskState, { id, attempt }: Claim, runner
   }
 }
 
-function applyReport({ tasks, timeMs }: TaskState, { id, attempt, completion, retry }: Report): void {
+function applyReport({ tasks, timeMs }: TaskState, { id, attempt, completion, retry, handedBackBy }: Report): void {
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
   // The success of an earlier attempt is still true. Its failure says nothing about the later one.
   if (attempt !== task.attempts && completion?.kind !== CompletionKind.Returned) return;
-  if (retry === undefined) {
+  if (handedBackBy !== undefined) {
+    if (task.runner === handedBackBy) tasks.replace(task, { runner: 0, uncounted: (task.uncounted ?? 0) + 1 });
+  } else if (retry === undefined) {
     tasks.remove(id);
     if (completion !== undefined) tasks.add(resultOfEffect(task, completion), timeMs);
   } else if (task.runner !== 0 || retry.dueMs !== task.dueMs) {

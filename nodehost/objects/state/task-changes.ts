@@ -7,7 +7,8 @@
  *   effects  varint replica; varint count, claims; varint count, reports
  *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
  *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion
- *            (task.ts) · u8 2: varint time of the next attempt, text of the failure
+ *            (task.ts) · u8 2: varint time of the next attempt, text of the failure · from feature level 4 on u8 3:
+ *            varint replica, whose attempt is handed back
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { TIME_MAX_MS } from "../../../shared/objects/define.js";
@@ -32,10 +33,12 @@ export interface Claim {
   readonly attempt: number;
 }
 
-/** The end of an attempt. With neither field, the effect is over and the application wants no completion. */
+/** The end of an attempt. With none of these fields, the effect is over and the application wants no completion. */
 export interface Report extends Claim {
   readonly completion?: Completion | undefined;
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
+  /** The replica that was stopped on purpose. Its attempt does not count, and the next one is due at once. */
+  readonly handedBackBy?: number | undefined;
 }
 
 /** One entry of effects: the attempts that a replica claims, and the results of those that have ended. */
@@ -71,10 +74,11 @@ export function effectsEntry({ replicaId, claims, reports }: AttemptBatch): Uint
   const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
   for (const { id, attempt } of claims) w.varint(id).varint(attempt);
   w.varint(reports.length);
-  for (const { id, attempt, completion, retry } of reports) {
+  for (const { id, attempt, completion, retry, handedBackBy } of reports) {
     w.varint(id).varint(attempt);
     if (completion !== undefined) writeCompletion(w.u8(1), completion);
     else if (retry !== undefined) w.u8(2).varint(retry.dueMs).text(retry.error);
+    else if (handedBackBy !== undefined) w.u8(3).varint(handedBackBy);
     else w.u8(0);
   }
   return w.finish();
@@ -88,7 +92,8 @@ export function readAttemptBatch(r: ValueReader): AttemptBatch {
 
 function readReport(r: ValueReader): Report {
   const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
-  if (form > 2) throw new MalformedError(`unknown form ${form} of a report`);
+  if (form === 3) return { id, attempt, handedBackBy: r.varint() };
+  if (form > 3) throw new MalformedError(`unknown form ${form} of a report`);
   const completion = form === 1 ? readCompletion(r) : undefined;
   return { id, attempt, completion, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
 }

@@ -166,7 +166,7 @@ export class TaskStore {
   /** Changes an effect. It keeps its id over all attempts, so that a host that it has ended can name it. */
   replace(
     old: EffectTask,
-    changes: Partial<Pick<EffectTask, "dueMs" | "failures" | "error" | "attempts" | "runner">>,
+    changes: Partial<Pick<EffectTask, "dueMs" | "failures" | "error" | "attempts" | "runner" | "uncounted">>,
   ): void {
     const changed = { ...old, ...changes };
     const task = taskOf(changed, changed);
@@ -274,11 +274,11 @@ function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress): Task 
       error,
     };
   }
-  const { incarnation, label, asker, completion, attempts, runner }: ExtensionFields = given;
+  const { incarnation, label, asker, completion, attempts, runner, uncounted }: ExtensionFields = given;
   // biome-ignore format: one line for the fields of every task, and one for those of the extensions
   return {
     kind, type, key, name, args, id, dueMs, failures, error,
-    incarnation, label, asker, completion, attempts, runner,
+    incarnation, label, asker, completion, attempts, runner, uncounted,
   } as Task;
 }
 

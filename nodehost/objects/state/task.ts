@@ -3,7 +3,7 @@
  *
  *   extension   u8 kind, varint incarnation, text label, then the fields of its kind:
  *               ask: text type and text key of the asker · reply, result: completion · effect: varint attempts,
- *               varint runner
+ *               varint runner, and from feature level 4 on varint uncounted attempts, unless that is 0
  *   completion  u8 kind, text code, bytes of the value
  *   envelope    message (entry.ts), then an extension, or u8 0 for a plain message
  *
@@ -77,6 +77,8 @@ export interface Effect extends Extended<Kind["Effect"]> {
   readonly attempts: number;
   /** The replica that has claimed the last attempt, until that has ended; otherwise 0. */
   readonly runner: number;
+  /** Number of the claimed attempts that were handed back. Undefined if none was. */
+  readonly uncounted?: number | undefined;
 }
 
 /** Runs `done` or `failed` of an effect that has ended, and keeps its label. */
@@ -153,7 +155,8 @@ export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
     case TaskKind.Result:
       return writeCompletion(w, task.completion);
     case TaskKind.Effect:
-      return w.varint(task.attempts).varint(task.runner);
+      w.varint(task.attempts).varint(task.runner);
+      return task.uncounted === undefined ? w : w.varint(task.uncounted);
     case TaskKind.Timer:
     case TaskKind.Expiry:
       return w;
@@ -174,8 +177,11 @@ export function readExtension(r: ValueReader, message: Message): NewTask {
     case TaskKind.Reply:
     case TaskKind.Result:
       return { kind, type, key, name, args, incarnation, label, completion: readCompletion(r) };
-    case TaskKind.Effect:
-      return { kind, type, key, name, args, incarnation, label, attempts: r.varint(), runner: r.varint() };
+    case TaskKind.Effect: {
+      // An effect is never sent, so its extension ends the frame of a snapshot.
+      const [attempts, runner, uncounted] = [r.varint(), r.varint(), r.isAtEnd ? undefined : r.varint()];
+      return { kind, type, key, name, args, incarnation, label, attempts, runner, uncounted };
+    }
     case TaskKind.Timer:
     case TaskKind.Expiry:
       return { kind, type, key, name, args, incarnation, label };
