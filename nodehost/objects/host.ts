@@ -225,7 +225,17 @@ class HostObjects implements ObjectCalls {
   }
 
   finishEffects(timeoutMs: number): Promise<void> | undefined {
-    return this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
+    const finished = this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
+    const handBack = async (): Promise<void> => {
+      await Promise.all([...this.#replicas.values()].map((replica) => replica.handBack(timeoutMs)));
+    };
+    return finished?.then(handBack);
+  }
+
+  handBack(shardId: ShardId, replicaId: number | undefined, timeoutMs: number): Promise<void> | undefined {
+    const machine = this.#host.machineOf(shardId);
+    if (!(machine instanceof ShardMachine) || machine.replicaId !== (replicaId ?? machine.replicaId)) return undefined;
+    return this.#replicas.get(machine)?.handBack(timeoutMs);
   }
 
   withdrawVersions(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined {

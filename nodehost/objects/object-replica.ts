@@ -322,6 +322,11 @@ export class ObjectReplica {
     return this.#election.withdraw(effects);
   }
 
+  /** See EffectRunner. */
+  handBack(timeoutMs: number): Promise<void> | undefined {
+    return this.#effects.handBack(timeoutMs);
+  }
+
   /** Stops all background work, and ends open calls with this code. */
   close(code: ErrorCode): void {
     this.#election.stop();
