@@ -323,6 +323,22 @@ export type HandleWith<Definition extends ObjectDefinition, Commands> = Remote<D
     ): ObjectWatch<AnswerOf<Definition["queries"][Name]>>;
   };
 
+/** Options for all calls of the handle that `object` returns. */
+export interface ObjectOptions {
+  /**
+   * A command that is repeated with this key within five minutes gets the first answer and does not run again, whichever
+   * process repeats it. It is the `Idempotency-Key` of HTTP, and belongs to one caller, object and command.
+   */
+  readonly idempotencyKey?: string | undefined;
+  /** Ends the calls and watches. A command that was already sent rejects with outcome `unknown`. */
+  readonly signal?: AbortSignal | undefined;
+  /**
+   * Time limit of each call, and of the first answer of a watch, in milliseconds. Default: that of the client, and
+   * 10,000 in an effect.
+   */
+  readonly timeoutMs?: number | undefined;
+}
+
 /** First argument of an effect's `run`. */
 export interface EffectContext {
   /** A random UUID, the same in every attempt and on every host. Give it to the other side as an idempotency key. */
@@ -333,8 +349,15 @@ export interface EffectContext {
   readonly attempt: number;
   /** Aborts at the timeout, when the object is removed, and when the host stops or another one takes over. */
   readonly signal: AbortSignal;
-  /** Returns the handle of an object of the same keyspace. Its calls skip `authorize`, and end with `signal`. */
-  object<Definition extends ObjectDefinition>(type: Definition | string, key: string): InsideHandle<Definition>;
+  /**
+   * Returns the handle of an object of the same keyspace. Its calls skip `authorize`, and end with `signal`. Once the
+   * effect's own object is removed, calls to it fail.
+   */
+  object<Definition extends ObjectDefinition>(
+    type: Definition | string,
+    key: string,
+    options?: ObjectOptions,
+  ): InsideHandle<Definition>;
 }
 
 /** Effects are the application's own code, so they may call internal commands. */

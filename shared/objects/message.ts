@@ -12,6 +12,30 @@ export interface Message {
   readonly args: Uint8Array;
 }
 
+/** The effect that calls its own object. */
+export interface Origin {
+  /** The incarnation of the object that has started it. The call reaches no other. */
+  readonly incarnation: number;
+  readonly taskId: number;
+}
+
+/** A call that an effect makes. It has an origin if it is for the effect's own object. */
+export interface InsideMessage extends Message {
+  readonly origin?: Origin | undefined;
+}
+
+/** The origin follows the message. Hosts of version 0.3 neither send nor read it. */
+export function writeInsideMessage(w: ValueWriter, message: InsideMessage): ValueWriter {
+  const { origin } = message;
+  writeMessage(w, message);
+  return origin === undefined ? w : w.varint(origin.incarnation).varint(origin.taskId);
+}
+
+export function readInsideMessage(r: ValueReader): InsideMessage {
+  const { type, key, name, args } = readMessage(r);
+  return { type, key, name, args, origin: r.isAtEnd ? undefined : { incarnation: r.varint(), taskId: r.varint() } };
+}
+
 export function writeMessage(w: ValueWriter, { type, key, name, args }: Message): ValueWriter {
   return w.text(type).text(key).text(name).blob(args);
 }

@@ -14,7 +14,7 @@ import { checkKey } from "./define.js";
 import type { FindRequest, FoundPage } from "./find.js";
 import { PAGE_HITS } from "./find.js";
 import type { Followed, FollowedPage } from "./follow.js";
-import { type Message, readMessage, writeMessage } from "./message.js";
+import { type InsideMessage, readInsideMessage, writeInsideMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
 import { type ObjectAnswer, OPERATION_TYPE } from "./port.js";
@@ -419,10 +419,10 @@ export const OPERATIONS = {
     parse: parseFollow,
   }),
   /** A call that an effect makes. The answer is that of the object. */
-  inside: operation<Message, unknown>({
+  inside: operation<InsideMessage, unknown>({
     role: "admin",
     parse: parseInside,
-    encode: (message) => writeMessage(new ValueWriter(), message).finish(),
+    encode: (message) => writeInsideMessage(new ValueWriter(), message).finish(),
   }),
   /** An entry with messages of another shard. */
   deliver: operation<Uint8Array, Receipt | undefined>({ role: "admin", parse: parseDelivery }),
@@ -591,9 +591,9 @@ function parseDelivery(args: Uint8Array): Uint8Array {
   throw invalid("a delivery must be the bytes of an entry");
 }
 
-function parseInside(args: Uint8Array): Message {
+function parseInside(args: Uint8Array): InsideMessage {
   try {
-    return readMessage(new ValueReader(args));
+    return readInsideMessage(new ValueReader(args));
   } catch {
     throw invalid("the call of an effect cannot be read");
   }

@@ -3,6 +3,7 @@
  * within their budgets. A key that begins with a digit belongs to that shard, every other key to shard 1.
  */
 
+import type { CallOptions } from "../../nodehost/api/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { Application } from "../../nodehost/objects/run/application.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
@@ -33,6 +34,8 @@ export class ObjectShards {
   /** The feature level that the hosts support. */
   level = 3;
   aheadMs = 0;
+  /** Time from a proposal until it is applied. */
+  commitMs = 1;
   definitions: readonly ObjectDefinition[];
   readonly #env = this.world.hostEnv(silentLogger).env;
   readonly #shards = new Map<number, Shard>();
@@ -96,8 +99,8 @@ export class ObjectShards {
     this.#start(shardId, machine, from.note);
   }
 
-  async #send(call: ObjectCall): Promise<ObjectAnswer> {
-    return await this.#shard(call.shardId).replica.call(call, {});
+  async #send(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
+    return await this.#shard(call.shardId).replica.call(call, options);
   }
 
   #shard(shardId: number): Shard {
@@ -116,10 +119,10 @@ export class ObjectShards {
   }
 
   #port(shardId: number, machine: ObjectMachine): ReplicaPort {
-    const deliver = async (call: ObjectCall): Promise<ObjectAnswer> => {
+    const deliver = async (call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> => {
       if (this.away.has(call.shardId)) throw new OpError("DL_ERR_UNREACHABLE", `shard ${call.shardId}`);
       this.deliveries.push(call.args.length);
-      return await this.#send(call);
+      return await this.#send(call, options);
     };
     return {
       env: this.#env,
@@ -135,7 +138,7 @@ export class ObjectShards {
       wasRemoved: () => false,
       readPoint: async () => {},
       propose: (cmd, _, settled) =>
-        this.#env.timers.after(1, () => {
+        this.#env.timers.after(this.commitMs, () => {
           if (this.#shards.get(shardId)?.machine !== machine) return;
           const index = machine.index + 1;
           const [result] = machine.update([{ index, cmd }]);

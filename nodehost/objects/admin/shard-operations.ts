@@ -9,7 +9,6 @@ import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkKey, checkState, type ObjectDefinition } from "../../../shared/objects/define.js";
-import type { Message } from "../../../shared/objects/message.js";
 import {
   type Delay,
   type EncodedRecord,
@@ -58,7 +57,7 @@ export interface Operated {
   /** The next three run code of the application, as calls of objects do. */
   find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
   follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
-  callInside(message: Message, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+  callInside(message: Operations["inside"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
 }
 
 /** The parts of a host that operations use if they need no replica. */

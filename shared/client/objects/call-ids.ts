@@ -178,11 +178,16 @@ export class CallIds {
     return told === undefined ? this.#time() : told.timeMs + this.now() - told.heardMs;
   }
 
+  /** For a caller that has a replica of the shard, and so need not ask for its time. */
+  noteTime(shardId: ShardId, timeMs: number): void {
+    this.#told.set(shardId, { timeMs, heardMs: this.now() });
+  }
+
   /** Notes the time if `error` tells it. True if it does, and the command has certainly not run with this id. */
   learn(shardId: ShardId, id: CallId, error: unknown): boolean {
     const timeMs = timeOfRefusal(error, id);
     if (timeMs === undefined) return false;
-    this.#told.set(shardId, { timeMs, heardMs: this.now() });
+    this.noteTime(shardId, timeMs);
     return id.latestMs === PASSED_MS || (isOpError(error) && error.outcome === "rejected");
   }
 }

@@ -2,20 +2,10 @@
 
 import { invalid } from "../../codec/arguments.js";
 import { optionsOf } from "../../objects/collection.js";
+import type { ObjectOptions } from "../../objects/definition.js";
 import { shown } from "../../objects/order.js";
 
-/** Options for all calls of the handle that `object` returns. */
-export interface ObjectOptions {
-  /**
-   * A command that is repeated with this key within five minutes gets the first answer and does not run again, whichever
-   * process repeats it. It is the `Idempotency-Key` of HTTP, and belongs to one caller, object and command.
-   */
-  readonly idempotencyKey?: string | undefined;
-  /** Ends the calls and watches. A command that was already sent rejects with outcome `unknown`. */
-  readonly signal?: AbortSignal | undefined;
-  /** Time limit of each call, and of the first answer of a watch, in milliseconds. Default: that of the client. */
-  readonly timeoutMs?: number | undefined;
-}
+export type { ObjectOptions };
 
 /** Node fires timers with a longer delay at once. */
 const TIMEOUT_MAX_MS = 2 ** 31 - 1;
