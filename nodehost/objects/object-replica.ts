@@ -37,7 +37,7 @@ import { type Application, AuthorizeFailure, stateOf, tooNew } from "./run/appli
 import { WaitList } from "./run/backpressure.js";
 import { CrashGuard } from "./run/crash-guard.js";
 import type { CrashMarker } from "./run/crash-marker.js";
-import { Executor } from "./run/executor.js";
+import { Executor, type MethodCall, removedError } from "./run/executor.js";
 import { type Method, publicNames } from "./run/method.js";
 import { MethodCounters, type TakenRuns } from "./run/method-counters.js";
 import { commit, type ReplicaPort, shardTime } from "./run/replica-port.js";
@@ -55,7 +55,7 @@ import { ShardClock } from "./tasks/shard-clock.js";
 
 const NO_ARGUMENTS = encodeValue([], "arguments");
 
-type Call = Omit<ObjectCall, "shardId">;
+type Call = Omit<MethodCall, "shardId">;
 
 /** The calls of a batch that may run, by their positions. */
 interface Admitted {
@@ -248,14 +248,14 @@ export class ObjectReplica {
     );
   }
 
-  #callObject(call: ObjectCall, options: CallOptions, isInside: boolean): Promise<ObjectAnswer> {
+  #callObject(call: MethodCall, options: CallOptions, isInside: boolean): Promise<ObjectAnswer> {
     const method = this.#admit(call, isInside);
     // A read that waits for the disk on this thread would stall all shards of the host.
     const cold = this.#replica.machine.data.tables.objects.prefetch(call.type, call.key);
     return cold === undefined ? this.#run(call, method, options) : cold.then(() => this.#run(call, method, options));
   }
 
-  #run(call: ObjectCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
+  #run(call: MethodCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
     if (method.kind === "query") {
       const arrivedMs = this.#replica.env.now();
       return this.#read(options, (machine) => this.#query(machine, call, method, arrivedMs));
@@ -444,6 +444,7 @@ export class ObjectReplica {
 
   #query(machine: ShardMachine, call: Call, method: Method, arrivedMs: number): ObjectAnswer {
     const stored = machine.find(call.type, call.key);
+    if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation) throw removedError(call);
     const state = () => stateOf(stored, method.definition, machine.level);
     const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
     const refusal = tooNew(stored, method.definition);

@@ -22,7 +22,7 @@ import type { InsideCalls } from "./inside-calls.js";
 /** The parts of a replica that an attempt uses. */
 export interface AttemptParts {
   readonly application: Application;
-  readonly inside: Pick<InsideCalls, "call">;
+  readonly inside: Pick<InsideCalls, "call" | "optionsOf">;
   readonly timers: Pick<Timers, "after">;
   mark(task: EffectTask): void;
   /** With a completion, the effect is over whatever the answer says. */
@@ -118,19 +118,20 @@ export class Attempt implements Scope {
       get signal() {
         return signal();
       },
-      object: (type, key) => this.#handle(type, key) as never,
+      object: (type, key, options) => this.#handle(type, key, options) as never,
     };
   }
 
-  #handle(type: unknown, key: string): unknown {
+  #handle(type: unknown, key: string, given: unknown): unknown {
     const { application, inside } = this.#parts;
     const { scopes } = application.effects.options;
     const name = isObjectDefinition(type) ? type.name : type;
     if (typeof name !== "string" || name === "")
       throw invalid("the first argument of object() must be a definition, or the name of a type");
+    const options = inside.optionsOf(given);
     return handleOf(name, key, {
       call: async (message) => {
-        const call = () => inside.call(message, this.#signal());
+        const call = () => inside.call(message, this.task, this.#signal(), options);
         const answer = await (scopes === undefined ? call() : scopes.leave(call));
         if (answer.refusal !== undefined) this.#foreign = (this.#foreign ?? new Set()).add(answer.refusal);
         return answer;

@@ -2,17 +2,24 @@
  * The calls that effects make with `object(Type, key)`. Like messages they come from the application itself, so they
  * have no caller, skip `authorize`, and may run internal commands. Each travels as an operation on the shard, which only
  * hosts and administrators may send, and has an id like any command, so it counts once.
+ *
+ * Invariant: a call of the effect's own object names the incarnation that has started the effect, and reaches no other.
+ * The abort of the attempt cannot ensure that, because the call may be on its way already.
  */
 
+import { OptionCheck } from "../../../shared/access/option-check.js";
 import { CallIds } from "../../../shared/client/objects/call-ids.js";
+import { namesOf } from "../../../shared/client/objects/idempotency-key.js";
+import { checkObjectOptions, type ObjectOptions } from "../../../shared/client/objects/object-options.js";
 import { pause } from "../../../shared/env/env.js";
-import { isOpError, OpError } from "../../../shared/errors.js";
-import type { Message } from "../../../shared/objects/message.js";
+import { detailOf, isOpError, OpError } from "../../../shared/errors.js";
+import type { InsideMessage, Message } from "../../../shared/objects/message.js";
 import { operationCall } from "../../../shared/objects/operations.js";
-import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
+import type { CallId, ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import type { EffectTask } from "../state/task-store.js";
 
 const TIMEOUT_MS = 10_000;
 const KEYSPACE_POLL_MS = 50;
@@ -27,12 +34,19 @@ const ELSEWHERE: readonly string[] = [
 ];
 /** A proposal that a change of the leader has lost is noticed only by its timeout. */
 const LOCAL_MS = 2_000;
+const NO_OPTIONS: ObjectOptions = {};
 
 type Local = (call: ObjectCall, options: CallOptions) => Promise<ObjectAnswer>;
+
+interface Limit {
+  readonly timeoutMs: number;
+  readonly signal: AbortSignal;
+}
 
 export class InsideCalls {
   readonly #replica: ReplicaPort;
   readonly #local: Local;
+  readonly #check = new OptionCheck("object() of an effect");
   #ids: CallIds | undefined;
 
   constructor(replica: ReplicaPort, local: Local) {
@@ -40,36 +54,82 @@ export class InsideCalls {
     this.#local = local;
   }
 
-  async call(message: Message, signal: AbortSignal): Promise<ObjectAnswer> {
+  /** Warns about the options that a client would refuse, and leaves them out: effects of version 0.3 may pass any. */
+  optionsOf(given: unknown): ObjectOptions {
+    if (given === undefined) return NO_OPTIONS;
+    if (typeof given !== "object" || given === null) {
+      this.#check.ignores("its third argument, which is not an object with options");
+      return NO_OPTIONS;
+    }
+    const options = {};
+    for (const name in given) {
+      const value: unknown = Reflect.get(given, name);
+      try {
+        if (value !== undefined) Reflect.set(options, name, Reflect.get(checkObjectOptions({ [name]: value }), name));
+      } catch (error) {
+        if (!isOpError(error)) throw error;
+        this.#check.ignores(`an option: ${detailOf(error)}`);
+      }
+    }
+    return options;
+  }
+
+  /** `signal` is that of the effect's attempt. */
+  async call(message: Message, effect: EffectTask, signal: AbortSignal, options: ObjectOptions): Promise<ObjectAnswer> {
+    const { type, key, name, args } = message;
+    const isOwn = type === effect.type && key === effect.key;
+    const origin = isOwn ? { incarnation: effect.incarnation, taskId: effect.id } : undefined;
+    const sent = { type, key, name, args, origin };
+    const { idempotencyKey, signal: given, timeoutMs = TIMEOUT_MS } = options;
+    if (given === undefined || given === signal) return await this.#call(sent, idempotencyKey, { timeoutMs, signal });
+    if (given.aborted) throw new OpError("DL_ERR_ABORTED");
+    // Not AbortSignal.any, which in Node 20 keeps a little memory per call for as long as a shared signal lives.
+    const either = new AbortController();
+    const abort = (): void => either.abort();
+    if (signal.aborted) abort();
+    for (const one of [signal, given]) one.addEventListener("abort", abort);
+    try {
+      return await this.#call(sent, idempotencyKey, { timeoutMs, signal: either.signal });
+    } finally {
+      for (const one of [signal, given]) one.removeEventListener("abort", abort);
+    }
+  }
+
+  async #call(message: InsideMessage, idempotencyKey: string | undefined, limit: Limit): Promise<ObjectAnswer> {
     const { env } = this.#replica;
-    const shardId = await this.#shardOf(message.key, signal);
+    const endMs = env.now() + limit.timeoutMs;
+    const shardId = await this.#shardOf(message.key, endMs, limit.signal);
     const { type, key, name, args } = operationCall(shardId, "inside", message);
+    const send = (id: CallId): Promise<ObjectAnswer> =>
+      this.#send({ shardId, type, key, name, args, id }, endMs, limit.signal);
     this.#ids ??= new CallIds(
       () => shardTime(this.#replica),
       () => env.now(),
     );
-    return await this.#ids.send(shardId, TIMEOUT_MS, (id, timeoutMs) =>
-      this.#send({ shardId, type, key, name, args, id }, timeoutMs, signal),
-    );
+    if (idempotencyKey === undefined) return await this.#ids.send(shardId, limit.timeoutMs, send);
+    if (shardId === this.#replica.shardId) this.#ids.noteTime(shardId, shardTime(this.#replica));
+    const { client, alias } = namesOf(message, [idempotencyKey]);
+    return await this.#ids.sendNamed(shardId, client, limit.timeoutMs, (id) => send({ ...id, alias }));
   }
 
-  async #send(call: ObjectCall, timeoutMs: number, signal: AbortSignal): Promise<ObjectAnswer> {
-    const { shardId, peers } = this.#replica;
-    if (call.shardId !== shardId) return await peers.call(call, { timeoutMs, signal });
+  async #send(call: ObjectCall, endMs: number, signal: AbortSignal): Promise<ObjectAnswer> {
+    const { shardId, peers, env } = this.#replica;
+    const leftMs = (): number => Math.max(1, Math.ceil(endMs - env.now()));
+    if (call.shardId !== shardId) return await peers.call(call, { timeoutMs: leftMs(), signal });
     try {
-      return await this.#local(call, { timeoutMs: Math.min(timeoutMs, LOCAL_MS), signal });
+      return await this.#local(call, { timeoutMs: Math.min(leftMs(), LOCAL_MS), signal });
     } catch (error) {
-      if (!isOpError(error) || !ELSEWHERE.includes(error.code)) throw error;
+      if (!isOpError(error) || !ELSEWHERE.includes(error.code) || env.now() >= endMs) throw error;
       // The error of the second try must not claim that the first one had no effect.
-      return await peers.call(call, { timeoutMs, signal }).catch((second: unknown) => {
+      return await peers.call(call, { timeoutMs: leftMs(), signal }).catch((second: unknown) => {
         throw error.outcome === "unknown" ? error : second;
       });
     }
   }
 
-  async #shardOf(key: string, signal: AbortSignal): Promise<ShardId> {
+  async #shardOf(key: string, endMs: number, signal: AbortSignal): Promise<ShardId> {
     const { env, peers, shardId } = this.#replica;
-    for (const endMs = env.now() + TIMEOUT_MS; ; await pause(env.timers, KEYSPACE_POLL_MS, signal)) {
+    for (; ; await pause(env.timers, KEYSPACE_POLL_MS, signal)) {
       if (signal.aborted) throw new OpError("DL_ERR_CANCELED", "the effect was aborted", { outcome: "rejected" });
       const target = peers.shardOf(shardId, key);
       if (target !== undefined) return target;

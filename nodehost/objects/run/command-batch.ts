@@ -79,6 +79,11 @@ export class CommandBatch implements Subject {
     return this.#bytes + (this.#stateChange === StateChange.Whole ? this.#size : 0);
   }
 
+  /** The incarnation on which the next command runs; 0 if the log has not given the object one. */
+  get incarnation(): number {
+    return this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
+  }
+
   /** True if an earlier command of this outcome has made the task stale: replaced it, or removed its object. */
   cancels(task: Task): boolean {
     switch (task.kind) {
@@ -100,10 +105,9 @@ export class CommandBatch implements Subject {
   }
 
   startBlockReason(effect: Effect, bytes: number, isTask: boolean): string | undefined {
-    const incarnation = this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
     const { effectBudget } = this.machine.tasks;
     return effectBudget.blockReason(
-      incarnation,
+      this.incarnation,
       effectNameOf(effect),
       this.#startedBytes + bytes,
       isTask ? TASK_FACTOR : 1,

@@ -12,6 +12,7 @@ import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../sha
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
+import type { Message, Origin } from "../../../shared/objects/message.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall, Recipient } from "../../../shared/objects/port.js";
 import { shardSupports } from "../../../shared/types/features.js";
@@ -45,9 +46,20 @@ const TIMEOUT_MS = 10_000;
 const IDLE_QUEUES = 1024;
 /** The result of a task, which nobody reads. */
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
+/** Stands for `removedError` while the outcome that proves the removal is proposed. */
+const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
+
+/** A call of a command or query. That of an effect to its own object has an origin. */
+export type MethodCall = ObjectCall & { readonly origin?: Origin | undefined };
+
+/** The answer to an effect that calls its own object after that was removed. */
+export function removedError({ type, key }: Pick<Message, "type" | "key">): OpError {
+  const what = `${type} ${JSON.stringify(key)} was removed or has expired`;
+  return new OpError("DL_ERR_REJECTED", `${what}, so the effects that it has started cannot call it`);
+}
 
 interface Command {
-  readonly call: ObjectCall;
+  readonly call: MethodCall;
   readonly id: CallId;
   readonly method: Method;
   readonly binding: Binding;
@@ -130,7 +142,7 @@ export class Executor {
   }
 
   /** Rejects with an OpError. */
-  command(call: ObjectCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
+  command(call: MethodCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
     return new Promise((resolve, reject) => {
       const recipient: Recipient = { answer: (_, answer) => resolve(answer), fail: (_, error) => reject(error) };
       this.add(call, method, this.arrival(recipient, options), 0);
@@ -144,7 +156,7 @@ export class Executor {
   }
 
   /** Throws an OpError if the command is not accepted. Otherwise the recipient gets its end. */
-  add(call: ObjectCall, method: Method, arrival: Arrival, position: number): void {
+  add(call: MethodCall, method: Method, arrival: Arrival, position: number): void {
     const { id, shardId } = call;
     if (id === undefined)
       throw invalidBecause(
@@ -352,6 +364,8 @@ export class Executor {
   }
 
   #runCommand({ call, id, method, binding }: Command, batch: CommandBatch): Answer {
+    // It is not stored, so that a later object can use the same idempotency key.
+    if (call.origin !== undefined && call.origin.incarnation !== batch.incarnation) return REMOVED;
     const answer = batch.keep(this.#application.run(method, call, batch, this.#sendBlockReason));
     // The caller may correct the request and keep its idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
@@ -399,6 +413,10 @@ export class Executor {
   #answer(pending: Pending, index: number, nowMs: number): void {
     const { work, answer } = pending;
     if (answer === undefined) return;
+    if (answer === REMOVED && "call" in work) {
+      this.#settle(pending, removedError(work.call));
+      return;
+    }
     this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
     const tookMs = nowMs - pending.arrival.arrivedMs;
     if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, tookMs);
