@@ -1,0 +1,186 @@
+/**
+ * Describes what an application has thrown: its message, `code` and `status`, and the same of its causes.
+ *
+ * Invariants: nothing here throws, whatever getters and proxies do, and every result is bounded. Only the properties
+ * named here are followed, because the error of an HTTP client may hold the whole request, with its keys.
+ */
+import { isError } from "../kinds.js";
+
+/** Errors in one description: the thrown one, its causes, and the members of an AggregateError. */
+export const LINKS_MAX = 8;
+/** Members of one AggregateError, so that its cause has room, too. */
+const MEMBERS_MAX = 3;
+/** Causes that are visited in search of the last one. */
+const DEPTH_MAX = 100;
+const CODE_CHARS_MAX = 60;
+const LOGGED = { lineChars: 1_000, textChars: 10_000, stackChars: 20_000, properties: 20, propertyChars: 200 };
+/** Where clients of databases and of HTTP put the reason when they throw a plain object. */
+const REASONS = ["message", "reason", "detail", "description", "error_description", "title", "statusText"];
+const UNREADABLE = "a value that cannot be converted to a string";
+
+/** One error of a description. Only its message is ever shortened. */
+interface Link {
+  readonly before: string;
+  readonly message: string;
+  readonly after: string;
+}
+
+/** Shortens a text, and marks the cut. */
+export function cut(text: string, charsMax: number): string {
+  return (text.length <= charsMax ? text : `${text.slice(0, charsMax - 1)}…`).toWellFormed();
+}
+
+/**
+ * One line, such as "TypeError: fetch failed; caused by Error: connect ECONNREFUSED (code ECONNREFUSED)". The longest
+ * messages are shortened first, so that a long one hides no cause.
+ */
+export function describeThrown(thrown: unknown, charsMax: number): string {
+  const links: Link[] = [];
+  addLinks(links, thrown, "", new Set());
+  let room = charsMax - links.reduce((sum, { before, after }) => sum + before.length + after.length, 0);
+  const lengths = links.map(({ message }) => message.length).sort((a, b) => a - b);
+  let share = charsMax;
+  for (const [at, length] of lengths.entries()) {
+    share = Math.max(1, Math.floor(room / (lengths.length - at)));
+    if (length > share) break;
+    room -= length;
+  }
+  return cut(links.map(({ before, message, after }) => before + cut(message, share) + after).join(""), charsMax);
+}
+
+/** The stack trace as the engine wrote it; empty if there is none. */
+export function stackOf(thrown: unknown): string {
+  const stack = read(thrown, "stack");
+  return typeof stack === "string" ? stack : "";
+}
+
+/** The fields of a log line about an exception. */
+export function logFieldsOf(thrown: unknown): { readonly err: Error; readonly text: string } {
+  return { err: loggableError(thrown), text: describeThrown(thrown, LOGGED.lineChars) };
+}
+
+/** A copy that a logger can serialize: with stack, causes and short primitive properties, and no other objects. */
+function loggableError(thrown: unknown, seen = new Set<unknown>()): Error {
+  seen.add(thrown);
+  const message = isErrorSafely(thrown) ? read(thrown, "message") : undefined;
+  const copy = new Error(cut(typeof message === "string" ? message : messageOf(thrown), LOGGED.textChars));
+  const name = read(thrown, "name");
+  const hide = (key: string, value: unknown): unknown =>
+    Object.defineProperty(copy, key, { value, writable: true, configurable: true, enumerable: false });
+  if (typeof name === "string") {
+    // Loggers take the type of an error from its constructor.
+    hide("constructor", Object.defineProperty(class extends Error {}, "name", { value: classOf(thrown) ?? name }));
+    hide("name", cut(name, CODE_CHARS_MAX));
+  }
+  hide("stack", cut(stackOf(thrown), LOGGED.stackChars));
+  const properties = isErrorSafely(thrown) ? keysOf(thrown).slice(0, LOGGED.properties) : [];
+  for (const [key, value] of [...properties.map((key) => [key, read(thrown, key)] as const), ...codesOf(thrown)]) {
+    if (key in copy) continue;
+    if (typeof value === "string") Reflect.set(copy, key, cut(value, LOGGED.propertyChars));
+    else if (typeof value === "number" || typeof value === "boolean") Reflect.set(copy, key, value);
+  }
+  const copyOf = (inner: unknown): Error[] =>
+    inner === undefined || seen.has(inner) || seen.size >= LINKS_MAX ? [] : [loggableError(inner, seen)];
+  const [cause] = copyOf(causeOf(thrown));
+  if (cause !== undefined) hide("cause", cause);
+  const errors = membersOf(thrown).first.flatMap(copyOf);
+  if (errors.length > 0) hide("errors", errors);
+  return copy;
+}
+
+function addLinks(links: Link[], thrown: unknown, before: string, seen: Set<unknown>): void {
+  if (isObject(thrown)) seen.add(thrown);
+  const { first, count } = membersOf(thrown);
+  const facts = codesOf(thrown).map(([name, value]) => `${name} ${cut(String(value), CODE_CHARS_MAX)}`);
+  if (count > first.length) facts.push(`${count} errors`);
+  links.push({ before, message: messageOf(thrown), after: facts.length === 0 ? "" : ` (${facts.join(", ")})` });
+  for (const [at, member] of first.entries()) {
+    if (links.length < LINKS_MAX - 1 && !seen.has(member)) addLinks(links, member, `; error ${at + 1}: `, seen);
+  }
+  let cause = causeOf(thrown);
+  if (cause === undefined || seen.has(cause) || links.length >= LINKS_MAX) return;
+  let skipped = 0;
+  // The last place goes to the root cause.
+  while (links.length === LINKS_MAX - 1 && skipped < DEPTH_MAX) {
+    const next = causeOf(cause);
+    if (next === undefined || seen.add(cause).has(next)) break;
+    cause = next;
+    skipped += 1;
+  }
+  addLinks(links, cause, skipped === 0 ? "; caused by " : `; ${skipped} more; caused by `, seen);
+}
+
+function messageOf(thrown: unknown): string {
+  const own = safely(() => (Array.isArray(thrown) ? "a list" : String(thrown)));
+  if (!isObject(thrown)) return own ?? UNREADABLE;
+  if (own !== undefined && !own.includes("[object ") && typeof thrown !== "function") return own;
+  const [name, message] = [read(thrown, "name"), read(thrown, "message")];
+  // An error that was made from an object, or whose `message` is one.
+  if (isErrorSafely(thrown) && own !== undefined && typeof message === "string") return own;
+  const reason = [thrown, message]
+    .flatMap((holder) => REASONS.map((key) => read(holder, key)))
+    .find((value) => typeof value === "string" && value !== "");
+  if (typeof reason === "string") return typeof name === "string" ? `${name}: ${reason}` : reason;
+  const keys = keysOf(thrown).slice(0, LOGGED.properties);
+  if (keys.length === 0 && own === undefined) return UNREADABLE;
+  const what = `a thrown ${classOf(thrown) ?? "Object"} without a message`;
+  return keys.length === 0 ? what : `${what}, with the properties ${keys.join(", ")}`;
+}
+
+/** `code` and `status`, as far as it has them. */
+function codesOf(thrown: unknown): (readonly [string, string | number])[] {
+  const isShown = (value: unknown): value is string | number =>
+    typeof value === "number" || (typeof value === "string" && value !== "");
+  const code = read(thrown, "code");
+  const status = [thrown, read(thrown, "response")]
+    .flatMap((holder) => [read(holder, "status"), read(holder, "statusCode")])
+    .find(isShown);
+  return [
+    ...(isShown(code) ? [["code", code] as const] : []),
+    ...(status === undefined ? [] : [["status", status] as const]),
+  ];
+}
+
+/** The body of an HTTP error is often thrown as it is, with the reason under `error`. */
+function causeOf(thrown: unknown): unknown {
+  return read(thrown, "cause") ?? (isErrorSafely(thrown) ? undefined : read(thrown, "error")) ?? undefined;
+}
+
+function membersOf(thrown: unknown): { readonly first: readonly unknown[]; readonly count: number } {
+  const members = safely(() => {
+    const list = Array.isArray(thrown) ? thrown : read(thrown, "errors");
+    if (!Array.isArray(list)) return undefined;
+    const count = Number(list.length);
+    return { first: Array.from({ length: Math.min(count, MEMBERS_MAX) }, (_, at): unknown => list[at]), count };
+  });
+  return members ?? { first: [], count: 0 };
+}
+
+function classOf(thrown: unknown): string | undefined {
+  const name = read(read(thrown, "constructor"), "name");
+  return typeof name === "string" && name !== "" ? cut(name, CODE_CHARS_MAX) : undefined;
+}
+
+function keysOf(thrown: unknown): string[] {
+  return safely(() => Object.keys(Object(thrown))) ?? [];
+}
+
+function isObject(value: unknown): value is object {
+  return (typeof value === "object" && value !== null) || typeof value === "function";
+}
+
+function isErrorSafely(value: unknown): boolean {
+  return safely(() => isError(value)) === true;
+}
+
+function read(holder: unknown, key: string): unknown {
+  return isObject(holder) ? safely(() => Reflect.get(holder, key)) : undefined;
+}
+
+function safely<T>(get: () => T): T | undefined {
+  try {
+    return get();
+  } catch {
+    return undefined;
+  }
+}

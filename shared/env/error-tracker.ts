@@ -1,0 +1,81 @@
+/** The application's `onError`, and the one way in which it is called. */
+import { AsyncLocalStorage } from "node:async_hooks";
+import { describeThrown } from "../codec/thrown.js";
+import { inEmptyContext } from "./empty-context.js";
+import type { Logger } from "./env.js";
+import { LineBudget } from "./line-budget.js";
+
+const PERIOD_MS = 10_000;
+const TEXT_CHARS_MAX = 1_000;
+/** Costs nothing until the first error. */
+const IN_HANDLER = new AsyncLocalStorage<true>();
+
+/** Where an error has happened. */
+export interface ErrorSource {
+  /**
+   * - "call": a command or query of a caller, or its `authorize`
+   * - "task": an alarm, message, timer or reply, or the `done` or `failed` of an effect
+   * - "effect": an attempt of an effect
+   * - "index": an index function or `migrate`, while an index is filled or an object is imported
+   * - "stray": a rejection or exception that nobody has handled
+   */
+  readonly kind: "call" | "task" | "effect" | "index" | "stray";
+  /** Name of the object's type. A stray error has `type`, `key` and `name` only while the attempt of an effect runs. */
+  readonly type?: string;
+  /** Key of the object. */
+  readonly key?: string;
+  /** Name of the command or query, "alarm", or a function of an effect such as "charge.run". */
+  readonly name?: string;
+  /** The id of an effect. */
+  readonly id?: string;
+  /** Number of the effect's attempt, or of the task's run. It counts from 1. */
+  readonly attempt?: number;
+  /** Set if an effect gets no further attempt. */
+  readonly isFinal?: true;
+  /**
+   * Of a stray error: the effect in whose async context it was thrown, such as "order.charge.run". The effect may only
+   * have opened the connection on which other code has failed.
+   */
+  readonly contextOf?: string;
+}
+
+/**
+ * Gets the errors of the application's objects, for an error tracker. `error` is the value that was thrown, or an Error
+ * of Drumline if nothing was, as after a timeout. Nothing waits for it, and what it throws or rejects with is logged.
+ *
+ * @example
+ * ```ts
+ * import type { ErrorHandler } from "drumline/objects";
+ *
+ * export const onError: ErrorHandler = (error, { kind, type, name }) => console.error(kind, type, name, error);
+ * ```
+ */
+export type ErrorHandler = (error: unknown, source: ErrorSource) => unknown;
+
+/** True in the timers and promises that `onError` has made. */
+export function isInHandler(): boolean {
+  return IN_HANDLER.getStore() === true;
+}
+
+/**
+ * Returns a function that never throws. It calls `onError` in a microtask, so never in the middle of the host's work, and
+ * outside of the async context of effects and callers.
+ */
+export function guardedHandler(
+  onError: ErrorHandler,
+  env: { readonly logger: Logger; now(): number },
+): (error: unknown, source: ErrorSource) => void {
+  const budget = new LineBudget(PERIOD_MS);
+  const complain = (error: unknown): void => {
+    const leftOut = budget.take("", env.now());
+    if (leftOut === undefined) return;
+    const fields = { text: describeThrown(error, TEXT_CHARS_MAX), ...(leftOut > 0 && { leftOut }) };
+    env.logger.error(fields, "onError has failed");
+  };
+  return (error, source) =>
+    inEmptyContext(() => {
+      Promise.resolve()
+        .then(() => IN_HANDLER.run(true, onError, error, source))
+        .catch(complain);
+    });
+}

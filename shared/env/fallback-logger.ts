@@ -1,0 +1,51 @@
+/**
+ * Stands in for the logger of an application that has given none. It prints on stderr what nobody else would see: errors,
+ * and the warnings about one object or method. Everything else stays silent.
+ */
+import { performance } from "node:perf_hooks";
+import { stackOf } from "../codec/thrown.js";
+import { type Logger, silentLogger } from "./env.js";
+import { LineBudget } from "./line-budget.js";
+
+const PERIOD_MS = 60_000;
+const FALLBACK = Symbol("fallback");
+
+/** True unless the application reads this log. */
+export function isUnread(logger: Logger): boolean {
+  return logger === silentLogger || FALLBACK in logger;
+}
+
+/** `console` ignores a stderr that is closed. */
+export function createFallbackLogger(
+  // biome-ignore lint/suspicious/noConsole: the application has given no logger
+  write = (text: string): void => console.error("%s", text),
+  now = (): number => performance.now(),
+): Logger {
+  const budget = new LineBudget(PERIOD_MS);
+  const print = ({ err, text, stack = stackOf(err), ...facts }: Record<string, unknown>, message: string): void => {
+    const frames = String(stack).match(/(?<=^ *)at .*/gm) ?? [];
+    const leftOut = budget.take(`${message} ${facts["method"] ?? facts["command"]} ${frames[0]}`, now());
+    if (leftOut === undefined) return;
+    if (leftOut > 0) facts["leftOut"] = leftOut + Number(facts["leftOut"] ?? 0);
+    const shown = Object.entries(facts).flatMap(([name, value]) =>
+      value === undefined ? [] : `${name}=${typeof value === "bigint" ? value : JSON.stringify(value)}`,
+    );
+    const head = `drumline: ${message}${shown.length === 0 ? "" : ` (${shown.join(", ")})`}`;
+    write([head, ...(text ? [`  ${text}`] : []), ...frames.map((frame) => `    ${frame}`)].map(printable).join("\n"));
+  };
+  const withFields = (common: object): Logger & { readonly [FALLBACK]: true } => ({
+    ...silentLogger,
+    [FALLBACK]: true,
+    warn(fields, message) {
+      if ("method" in fields || "key" in fields) print({ ...common, ...fields }, message);
+    },
+    error: (fields, message) => print({ ...common, ...fields }, message),
+    child: (fields) => withFields({ ...common, ...fields }),
+  });
+  return withFields({});
+}
+
+/** Callers choose keys, and may choose the text of an error, so neither may control the terminal. */
+function printable(line: string): string {
+  return line.replace(/\p{Cc}/gu, (char) => `\\x${char.charCodeAt(0).toString(16).padStart(2, "0")}`);
+}
