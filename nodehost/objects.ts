@@ -6,6 +6,7 @@
 export { type ConnectOptions, connect, type ObjectClient } from "../shared/client/objects/index.js";
 export type { ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
+export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
 export type { Attachment, WebServer } from "../shared/gateway/attach.js";
 export type { PageStats } from "../shared/gateway/monitor.js";
 export type { AttachOptions, Login, PageLimits } from "../shared/gateway/options.js";

@@ -1,6 +1,8 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
 import { objectApp } from "../../nodehost/objects.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
+import { inEmptyContext } from "../../shared/env/empty-context.js";
+import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { MAIN } from "./names.js";
 import { checkOptions, type OpenDeploymentOptions } from "./open-options.js";
 import { securityOf } from "./settings.js";
@@ -43,14 +45,26 @@ export interface OpenDeployment extends ObjectClient {
  * ```
  */
 export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment> {
+  // The deployment outlives its caller, which may be the first request of a web server.
+  return await inEmptyContext(() => openDeployment(options));
+}
+
+async function openDeployment(options: OpenDeploymentOptions): Promise<OpenDeployment> {
   const settings = await checkOptions(options);
-  const { shards, logger, commandLimitMs, timeoutMs, onFatal = throwUncaught } = options;
+  const {
+    shards,
+    logger = createFallbackLogger(),
+    commandLimitMs,
+    timeoutMs,
+    onError,
+    onFatal = throwUncaught,
+  } = options;
   const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
   const single = await startSingle({
     settings,
     apps: [objectApp(MAIN, [...new Set(options.objects)])],
-    calls: { showErrors, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
+    calls: { showErrors, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
     storage: options.storage,

@@ -5,6 +5,7 @@ import type { Names } from "../../shared/codec/option-names.js";
 import { unknownFields } from "../../shared/codec/option-names.js";
 import { tlsFilesIn } from "../../shared/config/tls-directory.js";
 import type { Logger } from "../../shared/env/env.js";
+import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { OpError } from "../../shared/errors.js";
 import { isObjectDefinition, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
@@ -68,8 +69,10 @@ export interface OpenDeploymentOptions extends OpenSettings {
   readonly showErrors?: boolean | undefined;
   /** Time limit of each call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number | undefined;
-  /** Gets the log of master and host; a pino logger fits. Default: nothing is logged. */
+  /** Gets the log of master and host; a pino logger fits. Default: errors that no caller gets are printed on stderr. */
   readonly logger?: Logger | undefined;
+  /** Gets the errors of commands, queries, tasks and effects, and those that effects leave unhandled. */
+  readonly onError?: ErrorHandler | undefined;
   /**
    * Called when the data cannot be written any more; all calls fail from then on. Default: the error is thrown as an
    * uncaught exception, which ends the process.
@@ -101,7 +104,7 @@ const OPTIONS: Names<OpenDeploymentOptions> = {
     showErrors: true,
     timeoutMs: true,
   },
-  ...{ logger: true, onFatal: true },
+  ...{ logger: true, onError: true, onFatal: true },
 };
 const TIMER_MS_MAX = 2 ** 31 - 1;
 
@@ -152,6 +155,7 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
   integer("commandLimitMs", 0, TIMER_MS_MAX);
   integer("timeoutMs", 1, TIMER_MS_MAX);
   expect("showErrors", "true or false", (value) => typeof value === "boolean");
+  expect("onError", "a function", (value) => typeof value === "function");
   expect("onFatal", "a function", (value) => typeof value === "function");
   const methods = ["debug", "info", "warn", "error", "child"];
   expect("logger", `an object with the methods ${methods.join(", ")}`, (logger) =>

@@ -3,8 +3,11 @@
 import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
 import { join } from "node:path";
-import { invalid } from "../../shared/codec/arguments.js";
+import { invalid, mismatch } from "../../shared/codec/arguments.js";
+import { detachedTimers, emptyContext } from "../../shared/env/empty-context.js";
 import type { Env, MetricFamily } from "../../shared/env/env.js";
+import { type ErrorHandler, guardedHandler } from "../../shared/env/error-tracker.js";
+import { createFallbackLogger, isUnread } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
 import { LIMITS } from "../../shared/limits.js";
@@ -57,6 +60,8 @@ export interface ObjectAppOptions {
 export interface ObjectCallsOptions {
   /** Tells callers the text of the application's exceptions. For development. Default false. */
   readonly showErrors?: boolean;
+  /** Gets the errors of commands, queries, tasks and effects, and those that effects leave unhandled. */
+  readonly onError?: ErrorHandler | undefined;
   /**
    * If a command or query runs longer, the process ends and its last line on stderr names the command. Milliseconds, 0
    * turns this off. Default 10,000, and 0 if the process was started with a debugger.
@@ -131,6 +136,17 @@ function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachM
   throw invalid(`${name} is ${String(bound)}, expected a whole number from 1`);
 }
 
+/** The same, with a logger that somebody reads. */
+function withReadLogger(env: Env): Env {
+  return isUnread(env.logger) ? { ...env, logger: createFallbackLogger() } : env;
+}
+
+function handlerOf({ onError }: ObjectCallsOptions, env: Env): ErrorHandler | undefined {
+  if (onError === undefined) return undefined;
+  if (typeof onError === "function") return guardedHandler(onError, env);
+  throw invalid(mismatch("onError", onError, "a function"));
+}
+
 class HostObjects implements ObjectCalls {
   readonly #host: ObjectHost;
   readonly #env: Env;
@@ -144,6 +160,8 @@ class HostObjects implements ObjectCalls {
   readonly #rollout: Rollout;
   readonly #operated: OperatedHost;
   readonly #finishMs: number;
+  /** For batches of calls, whose stream has the context of the caller that opened it. */
+  readonly #context = emptyContext();
   #isClosed = false;
 
   constructor(host: ObjectHost, options: ObjectCallsOptions) {
@@ -153,7 +171,11 @@ class HostObjects implements ObjectCalls {
     this.#finishMs = countOf(options.effectsFinishMs ?? LIMITS.objectEffectsFinishMs, "effectsFinishMs", 2 ** 31 - 1);
     const showsKeys = options.showKeys === true;
     const { dataDir } = host.options;
-    this.#env = envOf(host);
+    const env = envOf(host);
+    // Commands, tasks and effects run from these timers, and one turn serves many callers.
+    this.#env = { ...env, timers: detachedTimers(env.timers) };
+    const loud = withReadLogger(this.#env);
+    const onError = handlerOf(options, loud);
     const marker = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
     const watchdog = marker && new Watchdog(commandLimitMs, marker.fd);
     const peers = new HostPeers(host);
@@ -165,7 +187,8 @@ class HostObjects implements ObjectCalls {
       watchdog,
       hostId: host.hostId,
       countsKeys: showsKeys,
-      effects: { ...bounds, scopes: new EffectScopes(this.#env, watchdog) },
+      effects: { ...bounds, scopes: new EffectScopes(loud, watchdog, onError) },
+      onError,
     });
     this.#operated = { application: this.#application, methodsOf: (app) => this.#methodsOf(app) };
     this.#meter = new KeyspaceMeter({
@@ -206,6 +229,10 @@ class HostObjects implements ObjectCalls {
   }
 
   callAll(batch: CallBatch): void {
+    this.#context.runInAsyncScope(this.#callAll, this, batch);
+  }
+
+  #callAll(batch: CallBatch): void {
     this.#replica(batch.shardId).callAll(batch, (position, error) => {
       this.#refuseUnknown(batch.shardId, error).catch((explained: unknown) => batch.fail(position, explained));
     });

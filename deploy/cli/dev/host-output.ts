@@ -35,6 +35,8 @@ function fieldsOf(text: string): Fields {
 
 /** Callers choose keys and may choose the text of an error, so all of it is escaped. */
 function linesOfEvent({ level, time: _, msg, err, ...fields }: Fields): string[] {
+  // The trace begins with the same text, unless there are codes or causes.
+  if (String(Object(err).stack).startsWith(`${fields["text"]}\n`)) Reflect.deleteProperty(fields, "text");
   const isOfObject = "method" in fields || "key" in fields;
   if (level !== "error" && !(level === "warn" && isOfObject)) return [];
   const facts = Object.entries(fields).map(([key, value]) => `${key}=${JSON.stringify(value)}`);

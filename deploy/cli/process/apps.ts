@@ -11,6 +11,7 @@ import { errorText, OpError } from "../../../shared/errors.js";
 import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
 import { CREATE_ON_DISK } from "../../../shared/types/storage.js";
 import { AS_MAIN, MAIN } from "../../server/names.js";
+import { withOnError } from "./module-errors.js";
 import { isTypeScript } from "./project-files.js";
 import { isOwnFrame } from "./stray-errors.js";
 
@@ -57,7 +58,8 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
   const naming = "app" in namespace || Object.values(namespace).some(isObjectDefinition) ? namespace : exported;
   const named = "app" in naming && typeof naming.app === "string" ? naming.app : undefined;
   const objects = "app" in namespace && named === undefined ? undefined : objectAppOf(exported, path, name ?? named);
-  return objects ?? withOwnObjects(appFromModule(exported, word), Reflect.get(exported, "app"));
+  const app = objects ?? withOwnObjects(appFromModule(exported, word), Reflect.get(exported, "app"));
+  return isObjectApp(app) ? withOnError(app, exported) : app;
 }
 
 /**

@@ -11,6 +11,7 @@ import { startHttp } from "../../server/http-server.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "./apps.js";
 import { joinMasters } from "./join-masters.js";
+import { onErrorOf } from "./module-errors.js";
 import type { ProcessLife } from "./process-life.js";
 import { listenOption, processEnv } from "./process-setup.js";
 import { surviveStrayErrors } from "./stray-errors.js";
@@ -77,6 +78,7 @@ export async function openNodeHost({
     options: { ...networkOptions(values), dataDir: values.data, apps, env, deploymentId, onFatal: life.fatal },
     master: { nats: bus, controlSignatures: values.controlSignatures },
     calls: {
+      onError: onErrorOf(apps),
       showErrors: process.env["NODE_ENV"] === "development",
       effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
     },
@@ -85,7 +87,7 @@ export async function openNodeHost({
       const readiness = opened.watchReadiness();
       late.readiness = readiness;
       void readiness.whenReady.then(onCaughtUp);
-      if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env));
+      if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(env, onErrorOf(apps)));
       const timeoutMs = Math.max(1, values.shutdownTimeout * HANDOVER_SHARE);
       life.defer(() => closeHost(opened, env, { rttMs: values.rttMs, timeoutMs }));
     },

@@ -3,7 +3,9 @@
  * Node would end the process, and with it the replicas of all shards. An error of Drumline's own code still ends it.
  */
 import { fileURLToPath } from "node:url";
+import { logFieldsOf, stackOf } from "../../../shared/codec/thrown.js";
 import type { Env } from "../../../shared/env/env.js";
+import { type ErrorHandler, guardedHandler, isInHandler } from "../../../shared/env/error-tracker.js";
 
 /** The package's compiled code, and its sources, which stack traces name when source maps are on. */
 const OWN = ["", "../shared/", "../nodehost/", "../master/", "../deploy/"]
@@ -16,16 +18,20 @@ export function isOwnFrame(frame: string): boolean {
 }
 
 /** Returns the function that removes the handler. */
-export function surviveStrayErrors({ logger, metrics }: Pick<Env, "logger" | "metrics">): () => void {
+export function surviveStrayErrors(env: Pick<Env, "logger" | "metrics" | "now">, tracker?: ErrorHandler): () => void {
+  const { logger, metrics } = env;
+  const track = tracker && guardedHandler(tracker, env);
   const count = metrics.counter(
     "drumline_object_stray_errors_total",
     "Rejected promises and exceptions that the application left unhandled",
   );
   const stop = (): void => void process.off("uncaughtException", onError);
   const onError = (error: unknown, origin: NodeJS.UncaughtExceptionOrigin): void => {
-    if (isOfApplication(String(Object(error).stack), origin)) {
+    if (isOfApplication(stackOf(error), origin)) {
       count.add();
-      logger.error({ err: error, origin }, "the application left an error unhandled; the host goes on");
+      logger.error({ ...logFieldsOf(error), origin }, "the application left an error unhandled; the host goes on");
+      // What `onError` itself leaves unhandled must not come back to it for ever.
+      if (!isInHandler()) track?.(error, { kind: "stray" });
       return;
     }
     stop();

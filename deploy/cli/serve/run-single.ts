@@ -10,6 +10,7 @@ import { shellWord } from "../common/escape.js";
 import type { Output } from "../common/output.js";
 import { loadApps } from "../process/apps.js";
 import { loggerOf } from "../process/logger.js";
+import { onErrorOf } from "../process/module-errors.js";
 import { hiddenLoopback, loopbackText } from "../process/own-name.js";
 import { ProcessLife } from "../process/process-life.js";
 import { surviveStrayErrors } from "../process/stray-errors.js";
@@ -41,6 +42,7 @@ export async function runSingle(serving: Serving): Promise<never> {
     const isNamed = values.host !== SINGLE_DEFAULTS.host;
     if (isNamed && (await readServeFile(values.data)) === undefined) logger.warn({}, foundingText(values));
     const calls = {
+      onError: onErrorOf(apps),
       showErrors: process.env["NODE_ENV"] === "development",
       effectsFinishMs: Math.floor(values.shutdownTimeout / 2),
     };
@@ -49,7 +51,7 @@ export async function runSingle(serving: Serving): Promise<never> {
     // A signal may come while it starts.
     life.defer(async () => await (await starting.catch(() => undefined))?.close());
     const single = await starting;
-    if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(single.env));
+    if (apps.some(isObjectApp)) life.defer(surviveStrayErrors(single.env, calls.onError));
     life.becomeReady();
     tell(serving, single, hasMain);
   });

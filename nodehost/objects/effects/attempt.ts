@@ -176,7 +176,7 @@ export class Attempt implements Scope {
         return failure(`${this.what} did not catch the refusal "${error.code}" of an object that it called`);
       }
       const { application, machine } = this.#parts;
-      return refusalAnswer(error, machine.level) ?? application.failed(error, this.what, this.key, false);
+      return refusalAnswer(error, machine.level) ?? application.failed(error, this.what, this.key, { logs: false });
     } catch {
       return failure(`${this.what} has thrown a value that cannot be read`);
     }

@@ -8,6 +8,7 @@
  */
 import { types } from "node:util";
 import { invalid } from "../../../shared/codec/arguments.js";
+import { cut } from "../../../shared/codec/thrown.js";
 import type { OpError } from "../../../shared/errors.js";
 import { isBytes, isError } from "../../../shared/kinds.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -23,7 +24,7 @@ import {
   placeOf,
 } from "../../../shared/objects/value-kinds.js";
 import { within } from "../run/context.js";
-import { cut, ERROR_CHARS_MAX, reasonOf, textOf } from "../run/failures.js";
+import { ERROR_CHARS_MAX, reasonOf, textOf } from "../run/failures.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 
 /** Methods of Node's streams and sockets, of web streams, and of the streams of generated API clients. */

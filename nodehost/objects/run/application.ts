@@ -4,7 +4,10 @@
  */
 
 import { MalformedError } from "../../../shared/codec/bytes.js";
+import { logFieldsOf } from "../../../shared/codec/thrown.js";
 import type { Env } from "../../../shared/env/env.js";
+import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
+import { isUnread } from "../../../shared/env/fallback-logger.js";
 import { isOpError, OpError } from "../../../shared/errors.js";
 import { isError } from "../../../shared/kinds.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
@@ -52,6 +55,8 @@ export interface ApplicationOptions {
   /** Replicas count the runs of single objects. Default false. */
   readonly countsKeys?: boolean;
   readonly effects?: EffectHostOptions;
+  /** It must not throw. */
+  readonly onError?: ErrorHandler | undefined;
 }
 
 /** `authorize` has thrown. The answer is a private field, so that nothing passes its details on to the caller. */
@@ -85,7 +90,7 @@ export class Application {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
-    this.failures = new Failures(options.hostId ?? "");
+    this.failures = new Failures(options.hostId ?? "", options.onError);
     this.effects = new EffectHost(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
   }
@@ -107,7 +112,7 @@ export class Application {
     try {
       if (atOnce(definition.authorize(caller, key, name), what) === true) return;
     } catch (error) {
-      if (!isRefusal(error)) throw new AuthorizeFailure(this.failed(error, what, key));
+      if (!isRefusal(error)) throw new AuthorizeFailure(this.failed(error, what, key, { logs: this.#logsCalls }));
     } finally {
       this.#options.watchdog?.end();
     }
@@ -170,7 +175,7 @@ export class Application {
       running?.draft.close();
       if (running !== undefined) running.hasEnded = true;
       restorePrototype(inherited);
-      return answered(isRefusal(error) ? this.#refused(error, what, key, level) : this.failed(error, what, key));
+      return answered(this.failed(error, what, key, { logs: invocation.kind !== undefined || this.#logsCalls, level }));
     } finally {
       this.#options.watchdog?.end();
     }
@@ -183,7 +188,9 @@ export class Application {
     try {
       return indexedOf(definition, state());
     } catch (error) {
-      return this.failed(error, what, key).code || what;
+      const answer = this.failed(error, what, key);
+      this.failures.track(answer, { kind: "index", type: definition.name, key });
+      return answer.code || what;
     } finally {
       this.#options.watchdog?.end();
     }
@@ -202,15 +209,34 @@ export class Application {
   }
 
   /** The answer for something that the application has thrown. An exception is logged, unless the caller does that. */
-  failed(error: unknown, what: string, key: string, logs = true): Answer {
-    if (isRefusal(error)) return this.#refused(error, what, key, FEATURE_LEVEL);
+  failed(error: unknown, what: string, key: string, { logs = true, level = FEATURE_LEVEL } = {}): Answer {
+    try {
+      return {
+        error,
+        ...(isRefusal(error) ? this.#refused(error, what, key, level) : this.#threw(error, what, key, logs)),
+      };
+    } catch {
+      // A getter or a proxy has thrown.
+      return { ...failure(`${what}, ${this.#logged(error, what, key, logs)}`), thrown: detailsOf(error), error };
+    }
+  }
+
+  /** Without a logger, nothing is printed that the caller is told. */
+  get #logsCalls(): boolean {
+    return this.#options.showErrors !== true || !isUnread(this.#env.logger);
+  }
+
+  #threw(error: unknown, what: string, key: string, logs: boolean): Answer {
     if (error instanceof WrongArguments) {
-      const text = "cause" in error ? `${error.message}, ${this.#logged(error.cause, what, key)}` : error.message;
+      const text = "cause" in error ? `${error.message}, ${this.#logged(error.cause, what, key, logs)}` : error.message;
       return {
         ...failure(text, AnswerKind.WrongArguments),
-        ...("cause" in error && { thrown: detailsOf(error.cause) }),
+        ...("cause" in error && { thrown: detailsOf(error.cause), error: error.cause }),
       };
     }
+    // A call that an effect has made, for example. Its code and cause are the reason.
+    if (isOpError(error) && error.code !== "DL_ERR_INVALID_ARGUMENT")
+      return { ...failure(reasonOf(error)), thrown: detailsOf(error) };
     if (error instanceof Mistake || error instanceof MalformedError || isOpError(error))
       return failure(reasonOf(error));
     const isClone = isError(error) && error.name === "DataCloneError";
@@ -230,7 +256,8 @@ export class Application {
   /** Logs an exception of the application, and returns what its caller may know of it. */
   #logged(error: unknown, what: string, key: string, logs = true): string {
     const errorId = this.#env.random.hex(4);
-    if (logs) this.#env.logger.error({ errorId, method: what, key, err: error }, "a command or query failed");
+    if (logs)
+      this.#env.logger.error({ errorId, method: what, key, ...logFieldsOf(error) }, "a command or query failed");
     return this.#options.showErrors === true ? `${errorId}: ${textOf(error)}` : errorId;
   }
 }

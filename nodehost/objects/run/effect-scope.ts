@@ -1,70 +1,54 @@
 /**
  * Knows which effect the process is running, also in the timers and promises that the effect has made. So an error that
- * an effect leaves unhandled does not end the process, and an effect that blocks or exits is named in the marker of its
- * host (crash-guard.ts).
- *
- * A listener for uncaught errors would change what happens to all other errors, and could not keep the application's
- * own listeners from ending the process. So `process.emit` is wrapped, once per process and only when the first effect
- * runs. Outside an effect, it passes everything on.
+ * an effect leaves unhandled does not end the process (process-guard.ts), and an effect that blocks or exits is named in
+ * the marker of its host (crash-guard.ts).
  */
-import { AsyncLocalStorage } from "node:async_hooks";
+import { inEmptyContext } from "../../../shared/env/empty-context.js";
 import type { Env, TimerHandle } from "../../../shared/env/env.js";
+import type { ErrorHandler } from "../../../shared/env/error-tracker.js";
+import { LineBudget } from "../../../shared/env/line-budget.js";
+import type { Effect } from "../state/task.js";
 import { detailsOf } from "./failures.js";
-import { EFFECT_STORAGE, type Watchdog } from "./watchdog.js";
+import { guardProcess, type Storage, storageOfProcess } from "./process-guard.js";
+import type { Watchdog } from "./watchdog.js";
+
+const STRAY_PERIOD_MS = 10_000;
 
 /** One attempt of an effect. */
 export interface Scope {
   /** Type and name, for messages. */
   readonly what: string;
-  readonly key: string;
+  readonly task: Pick<Effect, "type" | "key" | "name" | "label">;
+  readonly number: number;
+  readonly state: "claimed" | "running" | "ended";
   /** Writes the marker that names the effect, until the next turn of the event loop. */
   mark(): void;
-  /** Says whether the effect may write a line to the log. */
-  mayLog(nowMs: number): boolean;
-}
-
-interface Store {
-  readonly scope: Scope;
-  readonly scopes: Pick<EffectScopes, "blame" | "onStray">;
-}
-
-function storageOfProcess(): AsyncLocalStorage<Store | undefined> {
-  const known = Reflect.get(process, Symbol.for(EFFECT_STORAGE));
-  if (known !== undefined) return known;
-  const storage = new AsyncLocalStorage<Store | undefined>();
-  Object.defineProperty(process, Symbol.for(EFFECT_STORAGE), { value: storage });
-  const { emit } = process;
-  process.emit = function (this: unknown, ...args: unknown[]): unknown {
-    const [event, error] = args;
-    const store = storage.getStore();
-    if (store !== undefined && (event === "uncaughtException" || event === "unhandledRejection")) {
-      storage.run(undefined, () => store.scopes.onStray(store.scope, error, event));
-      return true;
-    }
-    if (event === "exit") store?.scope.mark();
-    return Reflect.apply(emit, this, args);
-  } as typeof process.emit;
-  return storage;
 }
 
 /** The scopes of one host's effects. */
 export class EffectScopes {
   readonly #env: Pick<Env, "logger" | "metrics" | "timers" | "now">;
   readonly #watchdog: Watchdog | undefined;
-  #storage: AsyncLocalStorage<Store | undefined> | undefined;
+  readonly #onError: ErrorHandler | undefined;
+  readonly #lines = new LineBudget(STRAY_PERIOD_MS);
+  #storage: Storage<Scope> | undefined;
   #beats: TimerHandle | undefined;
 
-  constructor(env: Pick<Env, "logger" | "metrics" | "timers" | "now">, watchdog: Watchdog | undefined) {
+  /** Somebody must read the logger, because a stray error may be seen nowhere else. `onError` must not throw. */
+  constructor(env: Pick<Env, "logger" | "metrics" | "timers" | "now">, watchdog?: Watchdog, onError?: ErrorHandler) {
+    this.#onError = onError;
     this.#env = env;
     this.#watchdog = watchdog;
   }
 
-  /** Runs code of the effect. */
+  /** Runs code of the effect, in the async context of nobody else. */
   enter<T>(scope: Scope, run: () => T): T {
     this.#storage ??= storageOfProcess();
+    const storage = this.#storage;
+    guardProcess(storage);
     this.blame(scope);
     try {
-      return this.#storage.run({ scope, scopes: this }, run);
+      return inEmptyContext(() => storage.run({ scope, scopes: this }, run));
     } finally {
       this.#watchdog?.end();
     }
@@ -96,12 +80,26 @@ export class EffectScopes {
     });
   }
 
-  onStray(scope: Scope, error: unknown, origin: string): void {
+  /**
+   * The context of an attempt lives on in the connections and timers that it has made. Once the attempt has ended, an
+   * error there is as likely the application's own, so it names no object.
+   */
+  onStray({ what, task, number, state }: Scope, error: unknown, origin: string): void {
     const { logger, metrics } = this.#env;
     const help = "Rejected promises and exceptions that the application left unhandled";
     metrics.counter("drumline_object_stray_errors_total", help).add();
-    if (!scope.mayLog(this.#env.now())) return;
-    const fields = { origin, method: scope.what, key: scope.key, ...detailsOf(error) };
-    logger.error(fields, "an effect left an error unhandled; the host goes on");
+    const { type, key, name, label: id } = task;
+    const hasEnded = state === "ended";
+    const attempt = hasEnded ? {} : { type, key, name, id, attempt: number };
+    this.#onError?.(error, { kind: "stray", ...attempt, contextOf: what });
+    const details = detailsOf(error);
+    // By the place of the error, so that a frequent one hides no other.
+    const leftOut = this.#lines.take(`${what} ${details.stack.split("\n", 1)[0]}`, this.#env.now());
+    if (leftOut === undefined) return;
+    const fields = { origin, ...details, ...(leftOut > 0 && { leftOut }) };
+    if (hasEnded) {
+      const message = "an error was left unhandled, on a connection or timer that an earlier effect made";
+      logger.error({ ...fields, contextOf: what }, `${message}; the host goes on`);
+    } else logger.error({ ...fields, method: what, key }, "an effect left an error unhandled; the host goes on");
   }
 }

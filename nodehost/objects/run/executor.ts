@@ -443,6 +443,7 @@ export class Executor {
     }
     // The asker gets the refusal of an ask.
     if ("call" in work || (work.kind === TaskKind.Ask && !hasFailed(answer))) return;
+    if (hasFailed(answer)) this.#application.failures.trackTask(work, answer);
     const what =
       answer.kind === AnswerKind.Refused ? "was refused, and is not retried" : "failed, and runs again later";
     const fields = { type: work.type, key: work.key, command: shownName(work.name), reason: answer.code };

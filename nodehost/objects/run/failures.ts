@@ -8,13 +8,15 @@
  * on, because a host of version 0.2 shows the whole text of a task to role operate.
  */
 
+import { cut, describeThrown, stackOf } from "../../../shared/codec/thrown.js";
+import type { ErrorHandler, ErrorSource } from "../../../shared/env/error-tracker.js";
 import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
-import { isError } from "../../../shared/kinds.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Answer } from "../state/outcome.js";
 import { ALARM, shownName } from "../state/task.js";
+import type { Task } from "../state/task-store.js";
 
 /** JSON never holds this character, so the last one in a text begins the details. */
 const SEPARATOR = "\0";
@@ -37,19 +39,37 @@ export interface FailedRun extends Message {
 export class Failures {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
+  readonly #onError: ErrorHandler | undefined;
 
-  constructor(hostId: string) {
+  /** `onError` must not throw. */
+  constructor(hostId: string, onError?: ErrorHandler) {
     this.#hostId = hostId;
+    this.#onError = onError;
+  }
+
+  /** Gives the error of a failed run to the application's tracker. */
+  track(answer: Answer, source: ErrorSource): void {
+    this.#onError?.("error" in answer ? answer.error : new Error(answer.code), source);
+  }
+
+  /** For a task whose failure is committed. */
+  trackTask({ type, key, name, failures }: Task, answer: Answer): void {
+    this.track(answer, { kind: "task", type, key, name: shownName(name), attempt: failures + 1 });
   }
 
   /** The text to store with a task that has failed with this answer. */
-  textOfTask({ code, thrown }: Answer, timeMs: number): string {
+  textOfTask({ code, thrown, error }: Answer, timeMs: number): string {
     const [frame = ""] = thrown?.stack.split("\n") ?? [];
-    const details = [timeMs, this.#hostId, cut(thrown?.text ?? "", TASK_TEXT_CHARS), cut(frame, TASK_STACK_CHARS)];
+    const whole = thrown?.text ?? "";
+    // A cut at the end would lose the causes.
+    const text = whole.length <= TASK_TEXT_CHARS ? whole : describeThrown(error ?? whole, TASK_TEXT_CHARS);
+    const details = [timeMs, this.#hostId, text, cut(frame, TASK_STACK_CHARS)];
     return `${code}${SEPARATOR}${JSON.stringify(details)}`;
   }
 
-  remember(shardId: ShardId, run: FailedRun, { code, thrown }: Answer, timeMs: number): void {
+  /** Also tracks the error of a call. */
+  remember(shardId: ShardId, run: FailedRun, answer: Answer, timeMs: number): void {
+    const { code, thrown } = answer;
     const { type, key, name, caller } = run;
     // A copy, because the arguments may be a view of a large network buffer.
     const args = run.args.length <= CALL_ARGUMENTS_BYTES ? new Uint8Array(run.args) : undefined;
@@ -57,6 +77,7 @@ export class Failures {
     const details = { timeMs, hostId: this.#hostId, text: thrown?.text ?? "", stack: thrown?.stack ?? "" };
     this.#recent.push({ kind, shardId, type, key, name: shownName(name), args, caller, error: code, ...details });
     if (this.#recent.length > FAILED_CALLS_KEPT) this.#recent.shift();
+    if (kind === "call") this.track(answer, { kind, type, key, name });
   }
 
   /** The remembered failures of these shards, oldest first. */
@@ -89,11 +110,6 @@ function listOf(json: string): readonly unknown[] {
   }
 }
 
-/** Shortens a text, and marks the cut. */
-export function cut(text: string, charsMax: number): string {
-  return (text.length <= charsMax ? text : `${text.slice(0, charsMax - 1)}…`).toWellFormed();
-}
-
 /**
  * The message of one of our own errors. A value that cannot be stored is reported as a wrong argument, which it is not.
  */
@@ -101,26 +117,17 @@ export function reasonOf(error: unknown): string {
   return (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && detailOf(error)) || errorText(error);
 }
 
-/** `String` throws for some values that an application may throw, such as objects without a prototype. */
+/** What was thrown, with its codes and causes. Never throws. */
 export function textOf(thrown: unknown): string {
-  try {
-    return String(thrown);
-  } catch {
-    return "a value that cannot be converted to a string";
-  }
+  return describeThrown(thrown, ERROR_CHARS_MAX);
 }
 
 /** The text of an exception and the application's frames of its stack, both cut. */
 export function detailsOf(thrown: unknown): NonNullable<Answer["thrown"]> {
-  const text = cut(textOf(thrown), ERROR_CHARS_MAX);
-  try {
-    const frames = (isError(thrown) ? String(thrown.stack) : "").match(/(?<=^ +)at .*/gm) ?? [];
-    // The frames from here on are those of the host.
-    const own = frames.findIndex(
-      (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
-    );
-    return { text, stack: cut(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX) };
-  } catch {
-    return { text, stack: "" };
-  }
+  const frames = stackOf(thrown).match(/(?<=^ +)at .*/gm) ?? [];
+  // The frames from here on are those of the host.
+  const own = frames.findIndex(
+    (frame) => frame.includes(ATTEMPT_URL) || (frame.includes(RUN_URL) && frame.startsWith("at Application.")),
+  );
+  return { text: textOf(thrown), stack: cut(frames.slice(0, own < 0 ? undefined : own).join("\n"), STACK_CHARS_MAX) };
 }

@@ -37,6 +37,8 @@ export interface Answer {
   readonly value: Uint8Array;
   /** The exception of the application, for operators. It is not part of an entry. */
   readonly thrown?: { readonly text: string; readonly stack: string };
+  /** The thrown value itself, for `onError`. It is not part of an entry either. */
+  readonly error?: unknown;
 }
 
 /** A command that has run. */

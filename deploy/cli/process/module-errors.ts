@@ -1,0 +1,32 @@
+/** A module of objects may export `onError`, which then gets what the option of `open` gets. */
+import type { App } from "../../../nodehost/index.js";
+import { type ErrorHandler, isObjectDefinition } from "../../../nodehost/objects.js";
+
+const TRACKER = Symbol("tracker");
+
+interface Tracker {
+  readonly onError: ErrorHandler;
+  /** Undefined if the module exports a whole app, whose types are not known. */
+  readonly types: ReadonlySet<string> | undefined;
+}
+
+/** Returns the app with the `onError` among the exports of its module, if there is one. */
+export function withOnError(app: App, exported: object): App {
+  const onError: unknown = Reflect.get(exported, "onError");
+  if (typeof onError !== "function") return app;
+  const names = Object.values(exported).flatMap((value) => (isObjectDefinition(value) ? value.name : []));
+  const tracker: Tracker = { onError: onError as ErrorHandler, types: names.length > 0 ? new Set(names) : undefined };
+  return Object.assign({ [TRACKER]: tracker }, app);
+}
+
+/** Each module gets the errors of its own types, and all get those that name no type. */
+export function onErrorOf(apps: readonly App[]): ErrorHandler | undefined {
+  const trackers = apps.flatMap((app): Tracker[] => Reflect.get(app, TRACKER) ?? []);
+  if (trackers.length === 0) return undefined;
+  return (error, source) => {
+    const { type } = source;
+    const owners = trackers.filter(({ types }) => type === undefined || (types?.has(type) ?? true));
+    const handlers = new Set(owners.map(({ onError }) => onError));
+    return Promise.all(Array.from(handlers, async (onError) => await onError(error, source)));
+  };
+}

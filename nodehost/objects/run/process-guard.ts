@@ -1,0 +1,96 @@
+/**
+ * Keeps the errors in the async context of an effect from the process.
+ *
+ * A listener for uncaught errors would change what happens to all other errors, and could not keep the application's
+ * own listeners from ending the process. So `process.emit` is wrapped, from the first effect of a process on. Outside an
+ * effect, the wrapper passes everything on.
+ *
+ * Libraries such as signal-exit assign to `process.emit` at any time, and put back what they saw at their import. So the
+ * property is an accessor, which wraps whatever is assigned. Each function gets a wrapper of its own: a library calls
+ * the value that it has replaced, and one wrapper for all would call that library again.
+ *
+ * All copies of the package in a process share one storage, so the form of `Store` must not change.
+ */
+import { AsyncLocalStorage } from "node:async_hooks";
+import { EFFECT_STORAGE } from "./watchdog.js";
+
+/** `Scope` is an attempt of an effect. The thread of the watchdog calls `blame`. */
+export interface Store<Scope> {
+  readonly scope: Scope & { mark(): void };
+  readonly scopes: { blame(scope: Scope): void; onStray(scope: Scope, error: unknown, origin: string): void };
+}
+
+export type Storage<Scope> = AsyncLocalStorage<Store<Scope> | undefined>;
+type Callable = (...args: never[]) => unknown;
+
+/** A wrapper has itself under this key. A library may copy the properties of a function to its own wrapper. */
+const WRAPPER = Symbol.for("drumline.wrapper");
+/** Before version 24, Node has left the context of a microtask when it reports its exception. */
+const LOSES_MICROTASKS = Number.parseInt(process.versions.node, 10) < 24;
+
+export function storageOfProcess<Scope>(): Storage<Scope> {
+  const key = Symbol.for(EFFECT_STORAGE);
+  if (!(key in process)) Object.defineProperty(process, key, { value: new AsyncLocalStorage() });
+  return Reflect.get(process, key);
+}
+
+/** Call it before each attempt: `Object.defineProperty` and fake timers may have removed a wrapper. */
+export function guardProcess<Scope>(storage: Storage<Scope>): void {
+  if (!isWrapper(Object.getOwnPropertyDescriptor(process, "emit")?.get)) guardEmit(storage);
+  if (LOSES_MICROTASKS && !isWrapper(globalThis.queueMicrotask)) guardMicrotasks(storage);
+}
+
+function guardEmit<Scope>(storage: Storage<Scope>): void {
+  let current = guardedEmit(storage, process.emit);
+  Reflect.defineProperty(process, "emit", {
+    configurable: true,
+    enumerable: true,
+    get: asWrapper(() => current),
+    set(this: object, emit: Callable) {
+      // Test runners make objects that inherit from the process.
+      if (this === process) current = guardedEmit(storage, emit);
+      else Object.defineProperty(this, "emit", { value: emit, writable: true, configurable: true, enumerable: true });
+    },
+  });
+}
+
+function guardedEmit<Scope>(storage: Storage<Scope>, emit: Callable): Callable {
+  if (isWrapper(emit)) return emit;
+  return asWrapper(function (this: unknown, ...args: unknown[]): unknown {
+    const [event, error] = args;
+    const store = storage.getStore();
+    if (store !== undefined && (event === "uncaughtException" || event === "unhandledRejection")) {
+      storage.run(undefined, () => store.scopes.onStray(store.scope, error, event));
+      return true;
+    }
+    if (event === "exit") store?.scope.mark();
+    return Reflect.apply(emit, this, args);
+  });
+}
+
+function guardMicrotasks<Scope>(storage: Storage<Scope>): void {
+  const queue = globalThis.queueMicrotask;
+  const queueMicrotask = (call: () => void): void => {
+    const store = storage.getStore();
+    if (store === undefined || typeof call !== "function") {
+      queue(call);
+      return;
+    }
+    queue(() => {
+      try {
+        call();
+      } catch (error) {
+        storage.run(undefined, () => store.scopes.onStray(store.scope, error, "uncaughtException"));
+      }
+    });
+  };
+  Reflect.set(globalThis, "queueMicrotask", asWrapper(queueMicrotask));
+}
+
+function asWrapper<Wrapper extends Callable>(wrapper: Wrapper): Wrapper {
+  return Object.defineProperty(wrapper, WRAPPER, { value: wrapper });
+}
+
+function isWrapper(value: unknown): boolean {
+  return typeof value === "function" && Reflect.get(value, WRAPPER) === value;
+}
