@@ -130,6 +130,8 @@ export const LIMITS = {
   /** Default and highest `timeoutMs` of an effect. */
   objectEffectMs: 300_000,
   objectEffectMsMax: 86_400_000,
+  /** Highest `retry.minMs` and `retry.maxMs` of an effect: 30 days. */
+  objectEffectPauseMsMax: 2_592_000_000,
   /** Size of the result of an effect. */
   objectResultBytesMax: 1024 * 1024,
   /** Size of the unfinished effects of one object, and of a shard. Above the latter, the largest users are refused. */
