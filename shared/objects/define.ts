@@ -55,6 +55,7 @@ const NAMED_PARTS = {
   indexes: { max: LIMITS.objectIndexesMax, example: "{ byName: (state) => state.name }" },
   effects: { max: LIMITS.objectEffectNamesMax, example: "{ charge: { run() {} } }" },
 };
+const EFFECT_PARTS = ["run", "done", "failed", "args", "timeoutMs", "attempts", "retry", "concurrency"];
 const HOOKS = ["alarm", "migrate", "authorize"] as const;
 const PARTS: readonly string[] = [
   "initial",
@@ -233,20 +234,30 @@ function checkWork(name: string, parts: { effects?: unknown; internal?: unknown 
 }
 
 function checkEffect(what: string, effect: unknown): void {
-  const parts = optionsOf(effect, what, ["run", "done", "failed", "args", "timeoutMs", "attempts"]);
+  const parts = optionsOf(effect, what, EFFECT_PARTS);
   if (typeof parts["run"] !== "function") throw invalid(`${what}.run must be a function`);
   const { args = [] } = parts;
   if (!Array.isArray(args) || !args.every(isArgumentSchema)) {
     throw invalid(`${what}.args must be ${SCHEMAS}`);
   }
-  const highest = { timeoutMs: LIMITS.objectEffectMsMax, attempts: Number.MAX_SAFE_INTEGER };
-  for (const [name, max] of Object.entries(highest)) {
-    const { [name]: value = 1 } = parts;
-    if (typeof value === "number" && Number.isInteger(value) && value >= 1 && value <= max) continue;
-    const expected = `a whole number from 1${name === "attempts" ? "" : ` to ${max}`}`;
-    throw invalid(`${what}.${name} is ${shown(value)}, expected ${expected}`);
-  }
+  checkCount(`${what}.timeoutMs`, parts["timeoutMs"], LIMITS.objectEffectMsMax);
+  checkCount(`${what}.attempts`, parts["attempts"]);
+  checkCount(`${what}.concurrency`, parts["concurrency"]);
+  if (parts["retry"] !== undefined) checkRetry(`${what}.retry`, parts["retry"]);
   for (const hook of ["done", "failed"]) if (parts[hook] !== undefined) checkFunction(`${what}.${hook}`, parts[hook]);
+}
+
+function checkRetry(what: string, retry: unknown): void {
+  const { minMs, maxMs } = optionsOf(retry, what, ["minMs", "maxMs"]);
+  checkCount(`${what}.minMs`, minMs, LIMITS.objectEffectPauseMsMax);
+  checkCount(`${what}.maxMs`, maxMs, LIMITS.objectEffectPauseMsMax);
+  if (Number(minMs) > Number(maxMs))
+    throw invalid(`${what}.minMs is ${minMs}, expected at most maxMs, which is ${maxMs}`);
+}
+
+function checkCount(what: string, value: unknown = 1, max?: number): void {
+  if (Number.isSafeInteger(value) && Number(value) >= 1 && (max === undefined || Number(value) <= max)) return;
+  throw invalid(`${what} is ${shown(value)}, expected a whole number from 1${max === undefined ? "" : ` to ${max}`}`);
 }
 
 function namedParts(type: string, kind: keyof typeof NAMED_PARTS, parts: unknown): [string, unknown][] {

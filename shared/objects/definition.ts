@@ -139,6 +139,38 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
    */
   start(effect: string, ...args: unknown[]): void;
   /**
+   * Cancels this object's unfinished effects of this name, also those that this command has started before. Their
+   * signals abort, and `failed` runs once for each, with the outcome "unknown" and the code "canceled". An effect whose
+   * result is stored already gets its `done`.
+   *
+   * @example
+   * ```ts
+   * import { defineObject } from "drumline/objects";
+   *
+   * export const Search = defineObject("search", {
+   *   initial: () => ({ hits: "" }),
+   *   commands: {
+   *     type({ start, cancel }, words: string) {
+   *       cancel("lookUp");
+   *       start("lookUp", words);
+   *     },
+   *   },
+   *   effects: {
+   *     lookUp: {
+   *       async run({ signal }, words: string) {
+   *         const response = await fetch(`https://search.example/?${new URLSearchParams({ words })}`, { signal });
+   *         return await response.text();
+   *       },
+   *       done({ state }, hits) {
+   *         state.hits = hits;
+   *       },
+   *     },
+   *   },
+   * });
+   * ```
+   */
+  cancel(effect: string): void;
+  /**
    * Sets a durable timer: runs a command of this object once, at a time in milliseconds since 1970. It replaces an
    * earlier timer of the same name.
    *
@@ -243,7 +275,8 @@ export interface ObjectDefinition<
   readonly indexes?: Indexes & IndexFunctions<never>;
   /**
    * Asynchronous work for `start`, by name. Each has `run`, which gets an {@link EffectContext}, and optionally `done`,
-   * `failed`, `args`, `timeoutMs` (of one attempt, default 300,000) and `attempts` (default: no limit).
+   * `failed`, `args`, `timeoutMs` (of one attempt, default 300,000), `attempts` (default: no limit),
+   * `retry: { minMs, maxMs }` (the backoff, default 1,000 to 300,000) and `concurrency` (attempts at a time on one host).
    */
   readonly effects?: Effects & Readonly<Record<string, EffectDefinition>>;
   /** Commands that only messages, replies, timers and effects may run. */
@@ -329,9 +362,9 @@ export interface EffectContext {
   readonly id: string;
   /** Key of the object that started the effect. */
   readonly key: string;
-  /** Number of this attempt, from 1, counted over all hosts. */
+  /** Number of this attempt, from 1, counted over all hosts. It may exceed `attempts` after planned stops. */
   readonly attempt: number;
-  /** Aborts at the timeout, when the object is removed, and when the host stops or another one takes over. */
+  /** Aborts at the timeout, at `cancel`, when the object is removed, and when the host stops or another takes over. */
   readonly signal: AbortSignal;
   /** Returns the handle of an object of the same keyspace. Its calls skip `authorize`, and end with `signal`. */
   object<Definition extends ObjectDefinition>(type: Definition | string, key: string): InsideHandle<Definition>;
@@ -346,7 +379,7 @@ export interface EffectError extends Error {
   readonly outcome: "rejected" | "unknown";
   /**
    * The code of the refusal. For an unknown outcome: "attempts" if they are used up, "result" if the result cannot be
-   * stored, "dropped" if an operator gave the effect up.
+   * stored, "gave-up" if `run` threw `GiveUp`, "canceled" after `cancel`, "dropped" if an operator gave the effect up.
    */
   readonly code: string;
   /** The data of the refusal; otherwise empty. */
@@ -359,8 +392,18 @@ export interface EffectOptions {
   readonly args?: readonly ArgumentSchema[] | undefined;
   /** Time limit of one attempt in milliseconds, at most a day. Default 300,000. */
   readonly timeoutMs?: number | undefined;
-  /** After this many attempts the effect fails with an unknown outcome. Default: no limit. */
+  /**
+   * After this many attempts the effect fails with an unknown outcome. One that a planned stop aborts does not count,
+   * unless this is 1: then `run` begins at most once, and possibly never. Default: no limit.
+   */
   readonly attempts?: number | undefined;
+  /**
+   * Bounds of the pause between attempts, in milliseconds. It begins at `minMs` and doubles up to `maxMs`, with jitter.
+   * Default 1,000 and 300,000.
+   */
+  readonly retry?: { readonly minMs?: number | undefined; readonly maxMs?: number | undefined } | undefined;
+  /** Number of attempts of this effect that run at a time on one host, over all objects. Default: the host's limit. */
+  readonly concurrency?: number | undefined;
 }
 
 /** An effect of any object. */

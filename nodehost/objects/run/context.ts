@@ -19,8 +19,11 @@ import { bytesOf } from "../state/task-store.js";
 import { textOf } from "./failures.js";
 import type { Invocation, Method, RunResult, Subject } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
+import type { Warnings } from "./warnings.js";
 
 const NOTHING = new Uint8Array(0);
+/** A time before 1973 is a delay, or in seconds. A test whose clock begins before 2001 may mean it. */
+const DELAY = { belowMs: 1e11, fromNowMs: 1e12 };
 /** The changes of a state within its limit are smaller than this. Encoding stops here, before it costs much memory. */
 export const WRITTEN_BYTES_MAX = 8 * LIMITS.objectStateBytesMax;
 
@@ -34,6 +37,7 @@ export interface Running {
   readonly rows: RowDraft | undefined;
   readonly result: RunResult;
   readonly random: Pick<Random, "uuid">;
+  readonly warnings?: Pick<Warnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
@@ -61,6 +65,7 @@ function commandContext(running: Running, collections: object): { state: unknown
     send: (...given: unknown[]) => send(running, messageOf(running, "send", given)),
     ask: (reply: unknown, ...given: unknown[]) => ask(running, reply, given),
     start: (effect: unknown, ...args: unknown[]) => start(running, effect, args),
+    cancel: running.method.definition.effects === undefined ? cancelNothing : cancelOf(running),
     schedule: (...given: unknown[]) => schedule(running, given),
     unschedule: (name: unknown) => cancel(running, "unschedule", timerName(name)),
     expireAt: (timeMs: unknown) => expireAt(running, timeMs),
@@ -97,13 +102,26 @@ function remove(running: Running): void {
   draft.remove();
 }
 
-function wakeAt({ method, draft, result }: Running, timeMs: unknown): void {
+function wakeAt(running: Running, timeMs: unknown): void {
+  const { method, draft, result } = running;
   draft.checkOpen();
   const alarmMs = alarmOf(timeMs, method.definition);
   if (result.removed && alarmMs !== null) {
     throw new Mistake(`${method.what} calls wakeAt after remove(), but a removed object has no alarm`);
   }
+  if (alarmMs !== null) warnOfDelay(running, "wakeAt", alarmMs);
   result.alarmMs = alarmMs;
+}
+
+/** The time 0 is a way to say "at once". */
+function warnOfDelay({ method, subject, warnings }: Running, what: string, timeMs: number): void {
+  if (timeMs === 0 || timeMs >= DELAY.belowMs || subject.now < DELAY.fromNowMs) return;
+  const problem = `${method.what} gives ${what} the time ${timeMs}, which is decades ago and so is due at once`;
+  warnings?.once(
+    method.what,
+    what,
+    `${problem}: times are milliseconds since 1970, so for a delay write now + ${timeMs}`,
+  );
 }
 
 /** Checks the time of an alarm. Throws DL_ERR_INVALID_ARGUMENT. */
@@ -143,16 +161,12 @@ function ask(running: Running, reply: unknown, given: readonly unknown[]): void 
   result.isAwaited = true;
 }
 
-function start(running: Running, effect: unknown, args: readonly unknown[]): void {
+function start(running: Running, given: unknown, args: readonly unknown[]): void {
   const { method, invocation, subject, result } = running;
   const { type, definition } = method;
   checkAwaits(running, "start");
   const { effects = {} } = definition;
-  if (typeof effect !== "string" || !Object.hasOwn(effects, effect)) {
-    const names = Object.keys(effects).join(", ");
-    const expected = names === "" ? "add it to effects" : `expected one of ${names}`;
-    throw new Mistake(`start: "${type}" has no effect "${textOf(effect)}", ${expected}`);
-  }
+  const effect = ownEffect(definition, given, "start");
   const label = running.random.uuid();
   const schemas = effects[effect]?.args;
   const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
@@ -166,6 +180,29 @@ function start(running: Running, effect: unknown, args: readonly unknown[]): voi
   result.startedBytes = startedBytes;
 }
 
+function cancelOf(running: Running): (effect: unknown) => void {
+  return (effect) => {
+    const { method, subject, draft } = running;
+    draft.checkOpen();
+    const name = `${ownEffect(method.definition, effect, "cancel")}.run`;
+    if (!shardSupports(subject.machine.level, "cancelEffects"))
+      throw new Mistake(levelNeeded("cancel", "cancelEffects"));
+    addTaskChange(running, { kind: TaskKind.Effect, label: "", name, args: NOTHING }, null);
+  };
+}
+
+/** Types without effects share this function, so that their commands pay for no closure. */
+function cancelNothing(effect: unknown): never {
+  throw new Mistake(`cancel: this type has no effect "${textOf(effect)}", add it to effects`);
+}
+
+function ownEffect({ name: type, effects = {} }: ObjectDefinition, name: unknown, what: string): string {
+  if (typeof name === "string" && Object.hasOwn(effects, name)) return name;
+  const names = Object.keys(effects).join(", ");
+  const expected = names === "" ? "add it to effects" : `expected one of ${names}`;
+  throw new Mistake(`${what}: "${type}" has no effect "${textOf(name)}", ${expected}`);
+}
+
 function schedule(running: Running, [timer, timeMs, command, ...args]: readonly unknown[]): void {
   const { definition } = running.method;
   checkAwaits(running, "schedule");
@@ -173,6 +210,7 @@ function schedule(running: Running, [timer, timeMs, command, ...args]: readonly 
   const dueMs = timeOf(timeMs, "schedule");
   const name = commandOf(definition, command, "schedule");
   const bytes = checkedArguments(definition, name, args, "schedule of");
+  warnOfDelay(running, "schedule", dueMs);
   addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes }, dueMs);
 }
 
@@ -182,11 +220,9 @@ function expireAt(running: Running, timeMs: unknown): void {
     return;
   }
   checkAwaits(running, "expireAt");
-  addTaskChange(
-    running,
-    { kind: TaskKind.Expiry, label: EXPIRY_LABEL, name: EXPIRY, args: NOTHING },
-    timeOf(timeMs, "expireAt", ", or undefined"),
-  );
+  const dueMs = timeOf(timeMs, "expireAt", ", or undefined");
+  warnOfDelay(running, "expireAt", dueMs);
+  addTaskChange(running, { kind: TaskKind.Expiry, label: EXPIRY_LABEL, name: EXPIRY, args: NOTHING }, dueMs);
 }
 
 /** Below feature level 3 there is no timer to cancel. */

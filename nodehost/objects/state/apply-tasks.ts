@@ -11,6 +11,7 @@ import { encodeValue } from "../../../shared/objects/value.js";
 import type { Outbox, SentMessage } from "./outbox.js";
 import type { ShardData } from "./shard-data.js";
 import {
+  CANCELED,
   type Completion,
   CompletionKind,
   DROPPED,
@@ -21,7 +22,7 @@ import {
   TaskKind,
   unknownOutcome,
 } from "./task.js";
-import type { AttemptBatch, Claim, Report, TaskChange } from "./task-changes.js";
+import type { AttemptBatch, Claim, Report, Stall, TaskChange } from "./task-changes.js";
 import { bytesOf, type TaskResult, type TaskStore } from "./task-store.js";
 
 /** These numbers decide what an entry does, so they must not change. */
@@ -29,6 +30,7 @@ const FIRED = { timers: 512, bytes: 1024 * 1024 };
 
 const DROPPED_ASK: Completion = { kind: CompletionKind.Refused, code: DROPPED, value: encodeValue({}, "data") };
 const DROPPED_EFFECT = unknownOutcome(DROPPED, "an operator has dropped the effect");
+const CANCELED_EFFECT = unknownOutcome(CANCELED, "a command has canceled the effect");
 
 type Named = Pick<Message, "type" | "key">;
 
@@ -39,7 +41,9 @@ export interface TaskState {
   readonly outbox: Outbox;
   /** The committed time of the shard. */
   readonly timeMs: number;
-  readonly listener: { onSent(message: SentMessage): void; onTimer(dueMs: number): void } | undefined;
+  readonly listener:
+    | { onSent(message: SentMessage): void; onTimer(dueMs: number): void; onStall?(stall: Stall): void }
+    | undefined;
 }
 
 function incarnationOf({ data }: TaskState, { type, key }: Named): number | undefined {
@@ -51,14 +55,15 @@ export function needsIncarnation(taskChanges: readonly TaskChange[], sent: reado
   return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ kind }) => kind === TaskKind.Ask);
 }
 
-/** Sets and cancels the timers of an outcome, and starts its effects. */
+/** Sets and cancels the timers of an outcome, and starts and cancels its effects, in the order of the commands. */
 export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskChanges: readonly TaskChange[]): void {
   const { data, tasks } = parts;
   const incarnation = incarnationOf(parts, { type, key }) ?? 0;
   if (incarnation === 0) return;
   for (const { kind, label, dueMs, name, args } of taskChanges) {
     if (kind === TaskKind.Effect) {
-      tasks.add({ kind, type, key, name, args, incarnation, label, attempts: 0, runner: 0 }, dueMs ?? 0);
+      if (dueMs === null) cancelEffects(parts, incarnation, name);
+      else tasks.add({ kind, type, key, name, args, incarnation, label, attempts: 0, runner: 0 }, dueMs);
       continue;
     }
     tasks.remove(tasks.timerOf(incarnation, label)?.id ?? 0);
@@ -67,6 +72,15 @@ export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskCha
       data.timers.set({ type, key, name, args, incarnation, label, dueMs });
       parts.listener?.onTimer(dueMs);
     }
+  }
+}
+
+function cancelEffects({ tasks, timeMs }: TaskState, incarnation: number, name: string): void {
+  // By id, because each result gets the next one, and all replicas must give the same.
+  for (const task of tasks.ownedBy(incarnation).sort((a, b) => a.id - b.id)) {
+    if (task.kind !== TaskKind.Effect || task.name !== name) continue;
+    tasks.remove(task.id);
+    tasks.add(resultOfEffect(task, CANCELED_EFFECT), timeMs);
   }
 }
 
@@ -125,7 +139,8 @@ export function applyRepair(parts: TaskState, changed: readonly TaskResult[], re
 }
 
 /** Every claim and report may be repeated, or come from a replica that has lost its attempt. */
-export function applyAttemptBatch(parts: TaskState, { replicaId, claims, reports }: AttemptBatch): void {
+export function applyAttemptBatch(parts: TaskState, { replicaId, claims, reports, stall }: AttemptBatch): void {
+  if (stall !== undefined) parts.listener?.onStall?.(stall);
   for (const report of reports) applyReport(parts, report);
   for (const claim of claims) applyClaim(parts, claim, replicaId);
 }

@@ -2,9 +2,11 @@
  * Timers and effects in the log: the changes of tasks in an outcome (outcome.ts), and two kinds of entries.
  *
  *   changes  varint count, each a u8 kind (task.ts), text label, varint time (0: cancels the timer, otherwise
- *            its time + 1), text name of the task, bytes of the arguments
+ *            its time + 1), text name of the task, bytes of the arguments. From feature level 4 on, kind 8 cancels
+ *            the effects whose task has this name
  *   fire     varint time. The first timers that are due then become tasks
- *   effects  varint replica; varint count, claims; varint count, reports
+ *   effects  varint replica; varint count, claims; varint count, reports; from feature level 4 on possibly a stall
+ *   stall    varint milliseconds, varint time until which the lease makes room for it
  *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
  *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion
  *            (task.ts) · u8 2: varint time of the next attempt, text of the failure · from feature level 4 on u8 3:
@@ -16,7 +18,10 @@ import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js"
 import { beginEntry, EntryKind } from "./entry.js";
 import { ALARM, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
 
-/** A timer that is set or canceled, or an effect that is started. */
+/** The stored kind of a change that cancels effects. It follows the numbers of `TaskKind`. */
+const CANCEL_EFFECTS = 8;
+
+/** A timer that is set or canceled, an effect that is started, or the effects of one name that are canceled. */
 export interface TaskChange {
   readonly kind: typeof TaskKind.Timer | typeof TaskKind.Expiry | typeof TaskKind.Effect;
   /** The name of the timer, or the id of the effect. */
@@ -41,36 +46,46 @@ export interface Report extends Claim {
   readonly handedBackBy?: number | undefined;
 }
 
+/** The event loop of a host has stood still while it ran attempts. */
+export interface Stall {
+  readonly ms: number;
+  readonly untilMs: number;
+}
+
 /** One entry of effects: the attempts that a replica claims, and the results of those that have ended. */
 export interface AttemptBatch {
   readonly replicaId: number;
   readonly claims: readonly Claim[];
   readonly reports: readonly Report[];
+  readonly stall?: Stall | undefined;
 }
 
 export function writeTaskChanges(w: ValueWriter, taskChanges: readonly TaskChange[] = []): void {
   w.varint(taskChanges.length);
   for (const { kind, label, dueMs, name, args } of taskChanges) {
-    w.u8(kind).text(label);
+    w.u8(kind === TaskKind.Effect && dueMs === null ? CANCEL_EFFECTS : kind).text(label);
     w.varint(dueMs === null ? 0 : dueMs + 1);
     w.text(name).blob(args);
   }
 }
 
 export function readTaskChange(r: ValueReader): TaskChange {
-  const [kind, label, time, name] = [r.u8(), r.text(), r.varint(), r.text()];
+  const [stored, label, time, name] = [r.u8(), r.text(), r.varint(), r.text()];
+  const kind = stored === CANCEL_EFFECTS && time === 0 ? TaskKind.Effect : stored;
   const isKnown = kind === TaskKind.Timer || kind === TaskKind.Expiry || kind === TaskKind.Effect;
   if (!isKnown || name === ALARM || time > TIME_MAX_MS + 1) {
     throw new MalformedError(`invalid change of a task: kind ${kind}, time ${time}`);
   }
-  return { kind, label, dueMs: time === 0 ? null : time - 1, name, args: new Uint8Array(r.blob()) };
+  // The stored kind of an effect always starts one.
+  const dueMs = time > 0 ? time - 1 : stored === TaskKind.Effect ? 0 : null;
+  return { kind, label, dueMs, name, args: new Uint8Array(r.blob()) };
 }
 
 export function fireEntry(timeMs: number): Uint8Array {
   return beginEntry(EntryKind.Fire).varint(timeMs).finish();
 }
 
-export function effectsEntry({ replicaId, claims, reports }: AttemptBatch): Uint8Array {
+export function effectsEntry({ replicaId, claims, reports, stall }: AttemptBatch): Uint8Array {
   const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
   for (const { id, attempt } of claims) w.varint(id).varint(attempt);
   w.varint(reports.length);
@@ -81,13 +96,15 @@ export function effectsEntry({ replicaId, claims, reports }: AttemptBatch): Uint
     else if (handedBackBy !== undefined) w.u8(3).varint(handedBackBy);
     else w.u8(0);
   }
+  if (stall !== undefined) w.varint(stall.ms).varint(stall.untilMs);
   return w.finish();
 }
 
 export function readAttemptBatch(r: ValueReader): AttemptBatch {
   const replicaId = r.varint();
   const claims = r.items(() => ({ id: r.varint(), attempt: r.varint() }));
-  return { replicaId, claims, reports: r.items(readReport) };
+  const reports = r.items(readReport);
+  return { replicaId, claims, reports, stall: r.isAtEnd ? undefined : { ms: r.varint(), untilMs: r.varint() } };
 }
 
 function readReport(r: ValueReader): Report {

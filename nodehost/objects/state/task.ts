@@ -27,6 +27,8 @@ export const EXPIRY = "expireAt";
 export const EXPIRY_LABEL = "";
 /** The code with which an operator's drop reaches the application. */
 export const DROPPED = "dropped";
+/** The code of an effect that a command has canceled. */
+export const CANCELED = "canceled";
 
 /** The first two have the values of `AnswerKind`. */
 export const CompletionKind = { Returned: 0, Refused: 1, Unknown: 2 } as const;

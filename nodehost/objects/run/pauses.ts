@@ -1,0 +1,43 @@
+/**
+ * The pause before a task or an effect runs again. It has jitter, so that work that has failed together does not return
+ * together. A random number of 0 gives the pause without jitter, on which `TestObjects` relies.
+ */
+import { backoffMs } from "../../../shared/codec/backoff.js";
+import type { Random } from "../../../shared/env/env.js";
+import type { EffectOptions } from "../../../shared/objects/definition.js";
+import { NEVER_MS } from "../state/task-store.js";
+
+type Dice = Pick<Random, "int">;
+
+export interface Backoff {
+  readonly minMs: number;
+  readonly maxMs: number;
+}
+
+export const TASK_BACKOFF: Backoff = { minMs: 1_000, maxMs: 3_600_000 };
+const EFFECT_BACKOFF: Backoff = { minMs: 1_000, maxMs: 300_000 };
+/** The longest pause of one step of backoff is this many times its shortest. */
+const SPREAD = 1.5;
+/** A pause that a provider has named is longer by up to this share, and by no more than a minute. */
+const NAMED_JITTER = { share: 0.1, maxMs: 60_000 };
+
+/** A default gives way to the bound that the effect has set. */
+export function backoffOf({ retry = {} }: EffectOptions = {}): Backoff {
+  const { minMs = Math.min(EFFECT_BACKOFF.minMs, retry.maxMs ?? Number.POSITIVE_INFINITY) } = retry;
+  return { minMs, maxMs: retry.maxMs ?? Math.max(EFFECT_BACKOFF.maxMs, minMs) };
+}
+
+/** Doubles with each earlier failure, and never leaves the bounds: at `maxMs` the jitter shortens it. */
+export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: Dice): number {
+  const exactMs = backoffMs(minMs, maxMs, failures);
+  const longestMs = Math.min(Math.floor(exactMs * SPREAD), maxMs);
+  const shortestMs = Math.max(minMs, Math.min(exactMs, Math.ceil(longestMs / SPREAD)));
+  const choices = longestMs - shortestMs + 1;
+  return shortestMs + ((exactMs - shortestMs + random.int(choices)) % choices);
+}
+
+/** The time of the attempt after a `RetryAfter`. It stays before `NEVER_MS`, which marks a stopped task. */
+export function namedRetryAt(now: number, ms: number, random: Dice): number {
+  const jitterMs = random.int(Math.floor(Math.min(ms * NAMED_JITTER.share, NAMED_JITTER.maxMs)) + 1);
+  return Math.min(now + Math.ceil(ms) + jitterMs, NEVER_MS - 1);
+}

@@ -1,0 +1,75 @@
+/** `RetryAfter` and `GiveUp`: the errors with which an effect decides about its next attempt. */
+import { isError } from "../kinds.js";
+import { shown } from "./order.js";
+
+/** These mark the errors of all copies of this package. */
+const RETRY_AFTER = Symbol.for("drumline.retryAfter");
+const GIVE_UP = Symbol.for("drumline.giveUp");
+
+/**
+ * Thrown by the `run` of an effect when the other side has named the pause before the next attempt. The attempt counts
+ * as failed. The next one begins no sooner than `ms` from now, whatever `retry` says.
+ *
+ * @example
+ * ```ts
+ * import { RetryAfter } from "drumline/objects";
+ *
+ * const response = await fetch("https://mail.example/send", { method: "POST" });
+ * if (response.status === 429) throw new RetryAfter(1000 * Number(response.headers.get("retry-after")));
+ * ```
+ */
+export class RetryAfter extends Error {
+  override readonly name = "RetryAfter";
+  /** The pause in milliseconds. With 0 or less, the usual backoff applies. */
+  readonly ms: number;
+
+  /** Throws a TypeError unless `ms` is a finite number. */
+  constructor(ms: number, options?: { readonly cause?: unknown }) {
+    if (!Number.isFinite(ms))
+      throw new TypeError(`the pause of RetryAfter is ${shown(ms)}, expected a number of milliseconds`, options);
+    super(`retry after ${ms} ms`, options);
+    this.ms = ms;
+  }
+}
+
+/**
+ * Thrown by the `run` of an effect when no further attempt can help. `failed` runs at once, with the outcome "unknown",
+ * the code "gave-up" and the reason as its message. If nothing can have happened, throw a `Refusal` instead.
+ *
+ * @example
+ * ```ts
+ * import { GiveUp } from "drumline/objects";
+ *
+ * const response = await fetch("https://mail.example/send", { method: "POST" });
+ * if (response.status === 401) throw new GiveUp("the provider does not accept the key");
+ * ```
+ */
+export class GiveUp extends Error {
+  override readonly name = "GiveUp";
+
+  /** `reason` becomes the message. */
+  constructor(reason: string, options?: { readonly cause?: unknown }) {
+    super(reason, options);
+  }
+}
+
+export function isRetryAfter(error: unknown): error is RetryAfter {
+  return isError(error) && RETRY_AFTER in error && Number.isFinite(Reflect.get(error, "ms"));
+}
+
+export function isGiveUp(error: unknown): error is GiveUp {
+  return isError(error) && GIVE_UP in error;
+}
+
+/** Makes `instanceof` hold for other copies too. Subclasses inherit the function, and keep the usual check. */
+function mark(kind: { readonly prototype: Error }, symbol: symbol, isOfKind: (error: unknown) => boolean): void {
+  Object.defineProperty(kind.prototype, symbol, { value: true });
+  Object.defineProperty(kind, Symbol.hasInstance, {
+    value(this: unknown, error: unknown): boolean {
+      return (this === kind && isOfKind(error)) || Function.prototype[Symbol.hasInstance].call(this, error);
+    },
+  });
+}
+
+mark(RetryAfter, RETRY_AFTER, isRetryAfter);
+mark(GiveUp, GIVE_UP, isGiveUp);
