@@ -35,6 +35,7 @@ import {
   type Subject,
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
+import { Warnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -75,6 +76,8 @@ export class Application {
   readonly failures: Failures;
   readonly countsKeys: boolean;
   readonly effects: EffectHost;
+  readonly random: Env["random"];
+  readonly #warnings: Warnings;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
   readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
@@ -85,6 +88,8 @@ export class Application {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
+    this.random = env.random;
+    this.#warnings = new Warnings(env.logger);
     this.failures = new Failures(options.hostId ?? "");
     this.effects = new EffectHost(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
@@ -143,6 +148,7 @@ export class Application {
         rows,
         result,
         random,
+        warnings: this.#warnings,
         sendBlockReason,
         atRemoval: undefined,
         hasEnded: false,

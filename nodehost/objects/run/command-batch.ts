@@ -2,6 +2,7 @@
  * Collects consecutive commands and tasks of one object into one outcome. Each runs on the state that the one before it
  * left.
  */
+import type { Random } from "../../../shared/env/env.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -25,17 +26,17 @@ import {
   TaskKind,
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import { bytesOf, effectNameOf, methodOf, retryAt, type Task, type TaskResult } from "../state/task-store.js";
+import { bytesOf, effectNameOf, methodOf, type Task, type TaskResult } from "../state/task-store.js";
 import { type Application, answered, failure, NO_ANSWER, stateOf, tooNew, tooOld, writesState } from "./application.js";
 import { type Backpressure, Sender, senderOf } from "./backpressure.js";
 import { outcomeTooLarge } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
 import type { RunResult, Subject } from "./method.js";
+import { pauseMs, TASK_BACKOFF } from "./pauses.js";
 import { RowDraft } from "./row-draft.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
 const CALL_BYTES = 100;
-const RETRY_MAX_MS = 3_600_000;
 const NO_STATE: Tree = [];
 
 export class CommandBatch implements Subject {
@@ -159,9 +160,9 @@ export class CommandBatch implements Subject {
   }
 
   /** A task is done if it returned or refused. Otherwise it keeps `error`. */
-  addTask({ id, failures }: Task, answer: Answer, error: string): void {
-    const retryMs = retryAt(this.now, failures, RETRY_MAX_MS);
-    this.#tasks = pushed(this.#tasks, hasFailed(answer) ? { id, retryMs, error } : { id, retryMs: 0, error: "" });
+  addTask({ id, failures }: Task, answer: Answer, error: string, random: Random): void {
+    const retryMs = hasFailed(answer) ? this.now + pauseMs(TASK_BACKOFF, failures, random) : 0;
+    this.#tasks = pushed(this.#tasks, { id, retryMs, error: retryMs > 0 ? error : "" });
     this.#bytes += CALL_BYTES + error.length;
   }
 
@@ -266,7 +267,12 @@ export function runTask(task: Task, batch: CommandBatch, parts: TaskParts): Answ
   if (blocked !== undefined) return () => blockReason(blocked);
   const answer = batch.keep(result);
   const keepsDetails = hasFailed(answer) && shardSupports(batch.machine.level, "failureDetails");
-  batch.addTask(task, answer, keepsDetails ? application.failures.textOfTask(answer, batch.now) : answer.code);
+  batch.addTask(
+    task,
+    answer,
+    keepsDetails ? application.failures.textOfTask(answer, batch.now) : answer.code,
+    application.random,
+  );
   return answer;
 }
 
