@@ -9,6 +9,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import { isObjectDefinition, isRefusal } from "../../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../../shared/objects/definition.js";
 import { handleOf } from "../../../shared/objects/handle.js";
+import { isGiveUp, isRetryAfter } from "../../../shared/objects/retry.js";
 import { decodeValue, ValueWriter } from "../../../shared/objects/value.js";
 import { type Application, failure, NO_ANSWER } from "../run/application.js";
 import { within } from "../run/context.js";
@@ -19,12 +20,18 @@ import { type Completion, unknownOutcome } from "../state/task.js";
 import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import type { InsideCalls } from "./inside-calls.js";
 
+/** A call of `run` that takes this long to return its promise is a cause of the stall around it. */
+const BLOCKS_MS = 1_000;
+
 /** The parts of a replica that an attempt uses. */
 export interface AttemptParts {
   readonly application: Application;
   readonly inside: Pick<InsideCalls, "call">;
   readonly timers: Pick<Timers, "after">;
+  now(): number;
   mark(task: EffectTask): void;
+  /** The attempt blocks the event loop, or has just done so. */
+  onBlocks(attempt: Attempt): void;
   /** With a completion, the effect is over whatever the answer says. */
   onEnded(attempt: Attempt, answer: Answer, completion?: Completion): void;
 }
@@ -36,8 +43,11 @@ export class Attempt implements Scope {
   readonly number: number;
   readonly claimedMs: number;
   state: "claimed" | "running" | "ended" = "claimed";
+  /** The pause that `run` has asked for with `RetryAfter`; 0 if it has not. */
+  retryAfterMs = 0;
   readonly #parts: AttemptParts;
   #timer: TimerHandle | undefined;
+  #isInCall = false;
   /** Made when it is first needed, because it costs more than the rest of an attempt. */
   #controller: AbortController | undefined;
   #reason: Error | undefined;
@@ -62,6 +72,8 @@ export class Attempt implements Scope {
 
   mark(): void {
     this.#parts.mark(this.task);
+    // After an `await`, it is the watchdog that asks for the marker, when the event loop has stopped turning.
+    if (!this.#isInCall) this.#parts.onBlocks(this);
   }
 
   mayLog(nowMs: number): boolean {
@@ -96,7 +108,14 @@ export class Attempt implements Scope {
 
   #inScope<T>(run: () => T): T {
     const { scopes } = this.#parts.application.effects.options;
-    return scopes === undefined ? run() : scopes.enter(this, run);
+    const startMs = this.#parts.now();
+    this.#isInCall = true;
+    try {
+      return scopes === undefined ? run() : scopes.enter(this, run);
+    } finally {
+      this.#isInCall = false;
+      if (this.#parts.now() - startMs >= BLOCKS_MS) this.#parts.onBlocks(this);
+    }
   }
 
   #signal(): AbortSignal {
@@ -166,7 +185,18 @@ export class Attempt implements Scope {
   #threw(error: unknown): void {
     if (this.state !== "running") return;
     const answer = this.#answerTo(error);
-    this.#end(answer, answer.kind === AnswerKind.Refused ? answer : undefined);
+    this.#end(answer, answer.kind === AnswerKind.Refused ? answer : this.#obey(error));
+  }
+
+  /** Notes the pause of a `RetryAfter`, and returns the completion of a `GiveUp`. */
+  #obey(error: unknown): Completion | undefined {
+    try {
+      if (isRetryAfter(error)) this.retryAfterMs = error.ms;
+      return isGiveUp(error) ? unknownOutcome("gave-up", failure(String(error.message)).code) : undefined;
+    } catch {
+      // A value that cannot be read is an ordinary failure.
+      return undefined;
+    }
   }
 
   #answerTo(error: unknown): Answer {

@@ -3,9 +3,9 @@
  * is applied, and reports how they ended. One entry is under way at a time, with all claims and reports since the last.
  *
  * When another replica begins to run the commands, the attempts go on where they are. Their replica repeats its claims
- * as a heartbeat, and still reports. The new runner gives up an attempt of which it has not heard for `LEASE_MS`, and a
- * replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock: an effect may run twice
- * at once, and apply-tasks.ts takes only one result.
+ * as a heartbeat, and still reports. The new runner gives up an attempt of which it has not heard for a lease
+ * (effect-lease.ts), and a replica that cannot repeat its claims for as long aborts them. Safety rests on neither clock:
+ * an effect may run twice at once, and apply-tasks.ts takes only one result.
  *
  * A replica that is stopped on purpose hands its attempts back. One that was removed from the shard cannot write to its
  * log any more, so the runner does that for it.
@@ -17,21 +17,22 @@ import { failure } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import type { EffectHost } from "../run/effect-host.js";
+import { LEASE_MS } from "../run/effect-lease.js";
 import { readTaskError } from "../run/failures.js";
 import type { MethodCounters } from "../run/method-counters.js";
+import { backoffOf, namedRetryAt, pauseMs } from "../run/pauses.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
 import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
-import { type EffectTask, effectNameOf, methodOf, retryAt } from "../state/task-store.js";
+import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import { Attempt, type AttemptParts } from "./attempt.js";
 import { EffectQueue, type Turns } from "./queue.js";
+import { StallWatch } from "./stalls.js";
 
-const LEASE_MS = 3_000;
 const BEAT_MS = 500;
-const RETRY_MAX_MS = 300_000;
 /** The host's time may be corrected while the runner waits. */
 const SLEEP_MAX_MS = 1_000;
 /** The reports of an entry end at this size. Each counts `REPORT_BYTES` besides its completion or error. */
@@ -58,6 +59,7 @@ export interface EffectParts extends Pick<AttemptParts, "application" | "inside"
 
 export class EffectRunner {
   readonly job: BackgroundJob;
+  readonly stalls: StallWatch;
   readonly #replica: ReplicaPort;
   readonly #parts: EffectParts;
   readonly #host: EffectHost;
@@ -72,8 +74,10 @@ export class EffectRunner {
   /** Only the runner has these two: the effects that wait, and when it has last heard of those that run elsewhere. */
   #queue: EffectQueue | undefined;
   readonly #heardMs = new Map<number, number>();
-  /** Until this time no other replica has given up the attempts of this one. */
-  #leaseEndMs = 0;
+  /** For one lease from this time, no other replica gives up the attempts of this one. */
+  #renewedMs = Number.NEGATIVE_INFINITY;
+  /** The `concurrency` of the effects that have one, by type and name. */
+  readonly #concurrency = new Map<string, number>();
   #marked: TimerHandle | undefined;
   /** Set by `handBack`, and resolves its promise. */
   #onHandedBack: (() => void) | undefined;
@@ -84,7 +88,19 @@ export class EffectRunner {
     this.#replica = replica;
     this.#parts = parts;
     this.#host = parts.application.effects;
-    this.#attemptParts = { ...parts, timers: replica.env.timers, mark: this.#mark, onEnded: this.#onEnded };
+    this.stalls = new StallWatch(replica, parts.application, this.#holding, () => this.job.wake());
+    this.#attemptParts = {
+      ...parts,
+      timers: replica.env.timers,
+      now: () => replica.env.now(),
+      mark: this.#mark,
+      onBlocks: (attempt) => this.stalls.blame(attempt),
+      onEnded: this.#onEnded,
+    };
+    for (const [type, { effects = {} }] of replica.machine.definitions) {
+      for (const [name, { concurrency }] of Object.entries(effects))
+        if (concurrency !== undefined) this.#concurrency.set(`${type} ${name}`, concurrency);
+    }
     this.job = new BackgroundJob(replica, "effects of objects cannot begin, or their results wait", () => this.#step());
   }
 
@@ -140,6 +156,7 @@ export class EffectRunner {
 
   close(): void {
     this.job.stop();
+    this.stalls.stop();
     this.#onHandedBack?.();
     this.#resign();
     for (const attempt of this.#attempts.values()) this.#drop(attempt, STOPS);
@@ -154,24 +171,27 @@ export class EffectRunner {
   async #step(): Promise<number | undefined> {
     const { env, machine } = this.#replica;
     const { isRunner } = this.#parts.election;
+    this.stalls.look();
     const startMs = env.now();
     let sleepMs: number | undefined;
     if (isRunner) {
-      this.#leaseEndMs = startMs + LEASE_MS;
+      this.#renewedMs = startMs;
       sleepMs = this.#serve();
     } else {
       this.#resign();
-      const lost = startMs > this.#leaseEndMs ? [...this.#holding] : [];
+      const lost = this.#isSilent(this.#renewedMs) ? [...this.#holding] : [];
       for (const attempt of lost) this.#drop(attempt, "this host has lost contact with the shard");
     }
-    const beats = !isRunner && startMs >= this.#leaseEndMs - LEASE_MS + BEAT_MS;
+    const beats = !isRunner && startMs >= this.#renewedMs + BEAT_MS;
     const claimed = beats ? [...this.#holding] : this.#unclaimed.filter((attempt) => this.#holding.has(attempt));
     const reports = this.#nextReports();
-    if (claimed.length + reports.length === 0)
+    const stall = shardSupports(machine.level, "stallReports") ? this.stalls.unannounced : undefined;
+    if (claimed.length + reports.length === 0 && stall === undefined)
       return this.#holding.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
     const claims = claimed.map(({ task, number }): Claim => ({ id: task.id, attempt: number }));
-    await commit(this.#replica, effectsEntry({ replicaId: machine.replicaId, claims, reports }));
-    if (beats) this.#leaseEndMs = startMs + LEASE_MS;
+    await commit(this.#replica, effectsEntry({ replicaId: machine.replicaId, claims, reports, stall }));
+    if (beats) this.#renewedMs = startMs;
+    if (this.stalls.unannounced === stall) this.stalls.unannounced = undefined;
     this.#reports.splice(0, reports.length);
     if (this.#reports.length === 0) this.#onHandedBack?.();
     for (const attempt of this.#unclaimed.splice(0)) {
@@ -198,8 +218,15 @@ export class EffectRunner {
     return this.#heardMs.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;
   }
 
+  /** True if the lease that began at this time has ended. */
+  #isSilent(heardMs: number): boolean {
+    const { env } = this.#replica;
+    const extraMs = this.#host.lease.extraMs(env.now());
+    return !(env.now() < heardMs + LEASE_MS + extraMs || env.now() < this.stalls.graceEndMs);
+  }
+
   #endSilentAttempts(): void {
-    const { env, machine } = this.#replica;
+    const { machine } = this.#replica;
     const isStopping = this.#isStopping || this.#host.isFinishing;
     const removed = new Map<number, boolean>();
     for (const [id, heardMs] of this.#heardMs) {
@@ -209,7 +236,7 @@ export class EffectRunner {
       // The masters replace the replica of a dead host only long after its lease, so this one was moved on purpose.
       const wasRemoved = removed.get(task.runner) ?? this.#replica.wasRemoved(task.runner);
       removed.set(task.runner, wasRemoved);
-      if (!wasRemoved && env.now() < heardMs + LEASE_MS) continue;
+      if (!wasRemoved && !this.#isSilent(heardMs)) continue;
       this.#heardMs.delete(id);
       const text = `the host of attempt ${task.attempts} of ${methodOf(task)} has stopped or lost contact`;
       if (wasRemoved) this.#stopped(task, { attempt: task.attempts, runner: task.runner, hasBegun: true });
@@ -266,7 +293,7 @@ export class EffectRunner {
     hasRoom: (effect) =>
       !this.#isStopping &&
       this.#reports.length < REPORTS_MAX &&
-      this.#host.hasSlot(effect) &&
+      this.#host.hasSlot(effect, this.#concurrency.get(effect)) &&
       !this.#replica.machine.tasks.effectBudget.isCongested(effect),
     objectHasRoom: (effect, incarnation) =>
       (this.#slots.get(`${incarnation} ${effect}`) ?? 0) < this.#host.objectMax &&
@@ -299,7 +326,8 @@ export class EffectRunner {
     this.#holding.add(attempt);
     this.#unclaimed.push(attempt);
     this.#countSlot(task, 1);
-    this.#host.take(effectNameOf(task), this.job);
+    this.#host.take(effectNameOf(task), this.job, effect.concurrency);
+    this.stalls.start();
   }
 
   #effectOf(task: EffectTask): EffectDefinition | undefined {
@@ -315,6 +343,7 @@ export class EffectRunner {
   }
 
   #release(attempt: Attempt): void {
+    this.stalls.look();
     if (!this.#holding.delete(attempt)) return;
     this.#countSlot(attempt.task, -1);
     this.#host.release(effectNameOf(attempt.task));
@@ -327,7 +356,8 @@ export class EffectRunner {
     const task = this.#stored(attempt.task.id);
     const isClaimed = task?.attempts === attempt.number && task.runner === machine.replicaId;
     const isFree = attempt.state === "claimed" && task?.attempts === attempt.number - 1 && task.runner === 0;
-    if (task === undefined) this.#drop(attempt, "the object was removed, or the effect has ended otherwise");
+    if (task === undefined)
+      this.#drop(attempt, "the effect was canceled or has ended otherwise, or its object was removed");
     else if (!isClaimed && !isFree) this.#drop(attempt, "another host has taken the effect over");
   }
 
@@ -344,13 +374,14 @@ export class EffectRunner {
     const { task, number, claimedMs } = attempt;
     const kind = answer.kind === AnswerKind.WrongArguments ? AnswerKind.Failed : answer.kind;
     this.#parts.counters.count(task, task.key, kind, this.#replica.env.now() - claimedMs);
-    if (completion === undefined) this.#failed(task, number, answer);
+    if (completion === undefined) this.#failed(task, number, answer, attempt.retryAfterMs);
     else this.#conclude(task, number, completion, answer);
     this.#release(attempt);
   };
 
-  #failed(task: EffectTask, attempt: number, answer: Answer): void {
-    const { attempts = Number.POSITIVE_INFINITY } = this.#effectOf(task) ?? {};
+  #failed(task: EffectTask, attempt: number, answer: Answer, retryAfterMs = 0): void {
+    const effect = this.#effectOf(task);
+    const { attempts = Number.POSITIVE_INFINITY } = effect ?? {};
     const counted = attempt - (task.uncounted ?? 0);
     if (counted >= attempts) {
       const text = `attempt ${counted} of ${attempts} has failed: ${answer.thrown?.text ?? answer.code}`;
@@ -359,7 +390,12 @@ export class EffectRunner {
     }
     const now = shardTime(this.#replica);
     const error = this.#parts.application.failures.textOfTask(answer, now);
-    this.#reports.push({ id: task.id, attempt, retry: { dueMs: retryAt(now, task.failures, RETRY_MAX_MS), error } });
+    const { random } = this.#parts.application;
+    const dueMs =
+      retryAfterMs > 0
+        ? namedRetryAt(now, retryAfterMs, random)
+        : now + pauseMs(backoffOf(effect), task.failures, random);
+    this.#reports.push({ id: task.id, attempt, retry: { dueMs, error } });
     this.#warn(task, answer, "an effect failed, and runs again later");
   }
 

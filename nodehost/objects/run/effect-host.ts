@@ -6,6 +6,7 @@ import type { Timers } from "../../../shared/env/env.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { BackgroundJob } from "./background-job.js";
+import { EffectLease } from "./effect-lease.js";
 import type { EffectScopes } from "./effect-scope.js";
 
 /** One object gets this part of the slots of an effect, so that its hanging effects leave room for other objects. */
@@ -31,12 +32,16 @@ export class EffectHost {
   readonly options: EffectHostOptions;
   /** Number of attempts of one effect that one object may have. */
   readonly objectMax: number;
+  readonly lease = new EffectLease();
   readonly #max: number;
   readonly #eachMax: number;
   /** Slots in use, by type and name. */
   readonly #slots = new Map<string, number>();
   /** The shard that got a slot last is the last one here. */
   readonly #waiters = new Set<Waiter>();
+  /** For each effect with a `concurrency`: the number of the turn at which each shard got a slot of it last. */
+  readonly #turns = new Map<string, WeakMap<Waiter, number>>();
+  #turn = 0;
   /** The present period of each effect's log lines. */
   readonly #logged = new Map<string, { endMs: number; lines: number; leftOut: number }>();
   #running = 0;
@@ -57,12 +62,17 @@ export class EffectHost {
     return this.#isFinishing;
   }
 
-  hasSlot(effect: string): boolean {
-    return !this.#isFinishing && this.#running < this.#max && (this.#slots.get(effect) ?? 0) < this.#eachMax;
+  hasSlot(effect: string, concurrency = this.#eachMax): boolean {
+    const eachMax = Math.min(concurrency, this.#eachMax);
+    return !this.#isFinishing && this.#running < this.#max && (this.#slots.get(effect) ?? 0) < eachMax;
   }
 
   /** `release` and `close` must follow, once each. */
-  take(effect: string, taker: Waiter): void {
+  take(effect: string, taker: Waiter, concurrency?: number): void {
+    if (concurrency !== undefined) {
+      this.#turn += 1;
+      this.#turns.set(effect, (this.#turns.get(effect) ?? new WeakMap<Waiter, number>()).set(taker, this.#turn));
+    }
     this.#slots.set(effect, (this.#slots.get(effect) ?? 0) + 1);
     this.#running += 1;
     this.#open += 1;
@@ -73,7 +83,12 @@ export class EffectHost {
   release(effect: string): void {
     this.#slots.set(effect, (this.#slots.get(effect) ?? 0) - 1);
     this.#running -= 1;
-    for (const waiter of this.#waiters) waiter.wake();
+    // A shard that keeps getting slots of other effects is always last among the waiters, and would never get this one.
+    const turns = this.#turns.get(effect);
+    const waiters = turns
+      ? [...this.#waiters].sort((a, b) => (turns.get(a) ?? 0) - (turns.get(b) ?? 0))
+      : this.#waiters;
+    for (const waiter of waiters) waiter.wake();
   }
 
   /** The end of an attempt is committed, or never will be. */

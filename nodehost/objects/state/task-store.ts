@@ -7,7 +7,6 @@
  */
 
 import { assertNever } from "../../../shared/assert.js";
-import { backoffMs } from "../../../shared/codec/backoff.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { EffectBudget } from "./effect-budget.js";
@@ -56,7 +55,6 @@ export const NEVER_MS = 8.64e15;
 const NOTHING = new Uint8Array(0);
 /** Memory of a message besides its key and arguments. */
 const MESSAGE_BYTES = 300;
-const RETRY_MS = 1_000;
 
 /** Observes the tasks of the local replica. */
 export interface TaskListener {
@@ -300,11 +298,6 @@ function isOwned(task: Task): task is Exclude<Extract<Task, { incarnation: numbe
 /** Type and name of the effect to which a task belongs. */
 export function effectNameOf(task: Pick<Message, "type" | "name">): string {
   return `${task.type} ${effectOf(task)}`;
-}
-
-/** The time at which a task runs again. The pause doubles with each earlier failure. */
-export function retryAt(now: number, failures: number, pauseMaxMs: number): number {
-  return now + backoffMs(RETRY_MS, pauseMaxMs, failures);
 }
 
 export function isStopped({ dueMs, failures }: Task): boolean {

@@ -1,0 +1,106 @@
+/**
+ * Notices that the event loop has stood still while attempts of one shard ran, names the effect that has blocked it, and
+ * lets the lease grow (effect-lease.ts). An effect is known to block if the call of its `run` takes long, or if the
+ * watchdog interrupts it. Without such a suspect the process may only have been paused, so the lease grows only when
+ * that hits an attempt which is a repetition already.
+ */
+import type { TimerHandle } from "../../../shared/env/env.js";
+import { LIMITS } from "../../../shared/limits.js";
+import { type Application, failure } from "../run/application.js";
+import { LEASE_MS } from "../run/effect-lease.js";
+import { backoffOf } from "../run/pauses.js";
+import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import type { Stall } from "../state/task-changes.js";
+import type { Attempt } from "./attempt.js";
+
+const LOOK_MS = 250;
+/** A shorter stall costs no lease, even with the interval of heartbeats added. */
+const STALL_MS = 2_000;
+const REMEDY = "move the computation to a worker thread";
+
+export class StallWatch {
+  /** The longest stall that the log does not have yet. */
+  unannounced: Stall | undefined;
+  /** A host that has stood still has neither sent nor heard heartbeats. It ends no attempt before this time. */
+  graceEndMs = Number.NEGATIVE_INFINITY;
+  readonly #replica: ReplicaPort;
+  readonly #application: Application;
+  readonly #attempts: ReadonlySet<Attempt>;
+  readonly #onStall: () => void;
+  /** The attempts that have blocked since the last look. */
+  readonly #blockers = new Set<Attempt>();
+  #timer: TimerHandle | undefined;
+  #lookedMs = 0;
+
+  /** `attempts` are those that run at any time. */
+  constructor(replica: ReplicaPort, application: Application, attempts: ReadonlySet<Attempt>, onStall: () => void) {
+    this.#replica = replica;
+    this.#application = application;
+    this.#attempts = attempts;
+    this.#onStall = onStall;
+  }
+
+  /** Watches until no attempt runs. */
+  start(): void {
+    // The clock of a test jumps.
+    if (this.#timer !== undefined || this.#application.effects.options.timers !== undefined) return;
+    const { env } = this.#replica;
+    this.#lookedMs = env.now();
+    this.#timer = env.timers.every(LOOK_MS, () => {
+      this.look();
+      if (this.#attempts.size === 0) this.stop();
+    });
+  }
+
+  stop(): void {
+    this.#timer?.cancel();
+    this.#timer = undefined;
+  }
+
+  blame(attempt: Attempt): void {
+    if (this.#timer === undefined) return;
+    this.#blockers.add(attempt);
+    this.#application.effects.lease.blockedAtMs = this.#replica.env.now();
+  }
+
+  /** Call it before an attempt is ended or judged, because that may come before the timer after a stall. */
+  look(): void {
+    if (this.#timer === undefined) return;
+    const nowMs = this.#replica.env.now();
+    const ms = Math.ceil(nowMs - this.#lookedMs);
+    this.#lookedMs = nowMs;
+    if (ms >= STALL_MS) this.#noticed(ms, nowMs);
+    if (this.#blockers.size > 0) this.#blockers.clear();
+  }
+
+  /** A replica has announced a stall. The entry may be an old one that is applied again. */
+  onAnnounced({ ms, untilMs }: Stall): void {
+    this.#application.effects.lease.grow(ms, untilMs - shardTime(this.#replica), this.#replica.env.now());
+  }
+
+  #noticed(ms: number, nowMs: number): void {
+    const attempts = [...this.#blockers, ...this.#attempts];
+    const hasSuspect = this.#application.effects.lease.blockedAtMs > nowMs - ms;
+    const isRepeated = attempts.some(({ number }) => number > 1);
+    this.graceEndMs = nowMs + LEASE_MS;
+    for (const attempt of this.#blockers)
+      this.#name(attempt, `${attempt.what} blocked the event loop, which stood still for ${ms} ms: ${REMEDY}`);
+    if (!hasSuspect && !isRepeated) return;
+    for (const attempt of hasSuspect ? [] : new Map(attempts.map((one) => [one.what, one])).values())
+      this.#name(attempt, `the event loop stood still for ${ms} ms while ${attempt.what} ran: if it blocks, ${REMEDY}`);
+    // The next attempt begins within the longest pause, and may block at any time before its timeout.
+    const spans = attempts.map(({ effect }) => backoffOf(effect).maxMs + (effect.timeoutMs ?? LIMITS.objectEffectMs));
+    const untilMs = shardTime(this.#replica) + spans.reduce((a, b) => Math.max(a, b), 0);
+    const earlier = this.unannounced ?? { ms, untilMs };
+    this.unannounced = { ms: Math.max(ms, earlier.ms), untilMs: Math.max(untilMs, earlier.untilMs) };
+    this.onAnnounced(this.unannounced);
+    this.#onStall();
+  }
+
+  #name({ task, what, key }: Attempt, text: string): void {
+    const { env, shardId } = this.#replica;
+    this.#application.failures.remember(shardId, task, failure(text), shardTime(this.#replica));
+    if (this.#application.effects.takeLogLine(`stall of ${what}`, env.now()) !== undefined)
+      env.logger.warn({ method: what, key, id: task.label }, text);
+  }
+}
