@@ -153,6 +153,7 @@ export class ObjectReplica {
     replica.machine.listener = {
       onTask: (task) => (isEffect(task) ? this.#effects.onTask(task) : this.#scheduler.onTask(task)),
       onEffectGone: (task) => this.#effects.onGone(task),
+      onStall: (stall) => this.#effects.stalls.onAnnounced(stall),
       onTimer: (dueMs) => this.#scheduler.onTimer(dueMs),
       onSent: (message) => this.#courier.onSent(message),
       // An entry makes the machine fail, so that an idle shard is repaired, too.

@@ -48,7 +48,7 @@ import {
   writeSnapshot,
 } from "./snapshot.js";
 import { readObject, type Stored } from "./stored-object.js";
-import { readAttemptBatch } from "./task-changes.js";
+import { readAttemptBatch, type Stall } from "./task-changes.js";
 import { readTaskResult, type TaskListener, TaskStore, writeTask } from "./task-store.js";
 
 /** `Result.value` is the number of outcomes that did not fit; `Result.data` has their positions. */
@@ -61,6 +61,7 @@ const MALFORMED: Result = { value: OUTCOMES_MAX + 1 };
 export interface MachineListener extends TaskListener {
   onTimer(dueMs: number): void;
   onSent(message: SentMessage): void;
+  onStall(stall: Stall): void;
   /** Called when `announced`, `written` or `level` has changed. */
   onVersions(): void;
   /** Called when there are indexes to fill, or rows to remove. */
