@@ -37,7 +37,7 @@ export interface Running {
   readonly rows: RowDraft | undefined;
   readonly result: RunResult;
   readonly random: Pick<Random, "uuid">;
-  readonly warnings?: Pick<Warnings, "once">;
+  readonly warnings: Pick<Warnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
@@ -117,7 +117,7 @@ function wakeAt(running: Running, timeMs: unknown): void {
 function warnOfDelay({ method, subject, warnings }: Running, what: string, timeMs: number): void {
   if (timeMs === 0 || timeMs >= DELAY.belowMs || subject.now < DELAY.fromNowMs) return;
   const problem = `${method.what} gives ${what} the time ${timeMs}, which is decades ago and so is due at once`;
-  warnings?.once(
+  warnings.once(
     method.what,
     what,
     `${problem}: times are milliseconds since 1970, so for a delay write now + ${timeMs}`,

@@ -42,7 +42,7 @@ export interface TaskState {
   /** The committed time of the shard. */
   readonly timeMs: number;
   readonly listener:
-    | { onSent(message: SentMessage): void; onTimer(dueMs: number): void; onStall?(stall: Stall): void }
+    | { onSent(message: SentMessage): void; onTimer(dueMs: number): void; onStall(stall: Stall): void }
     | undefined;
 }
 
@@ -140,7 +140,7 @@ export function applyRepair(parts: TaskState, changed: readonly TaskResult[], re
 
 /** Every claim and report may be repeated, or come from a replica that has lost its attempt. */
 export function applyAttemptBatch(parts: TaskState, { replicaId, claims, reports, stall }: AttemptBatch): void {
-  if (stall !== undefined) parts.listener?.onStall?.(stall);
+  if (stall !== undefined) parts.listener?.onStall(stall);
   for (const report of reports) applyReport(parts, report);
   for (const claim of claims) applyClaim(parts, claim, replicaId);
 }
