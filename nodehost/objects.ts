@@ -57,6 +57,7 @@ export type {
   ObjectListing,
   ObjectWatchOptions,
 } from "../shared/objects/port.js";
+export { GiveUp, RetryAfter } from "../shared/objects/retry.js";
 export type { ArgumentSchema } from "../shared/objects/schemas.js";
 export { copyValue, decodeValue, encodeValue } from "../shared/objects/value.js";
 export type { ObjectStorage } from "../shared/types/storage.js";

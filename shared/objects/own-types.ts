@@ -4,9 +4,9 @@
  * TypeScript settles a type parameter of `defineObject` as soon as the type of a function's parameter mentions it. The
  * context of the first command would so settle the commands and effects before they are inferred. But the constraint of
  * a type parameter is only looked at when it is needed. So each command here is a generic function, whose `start`,
- * `schedule` and `ask` are type parameters. They are needed when the body is checked, after the inference.
+ * `cancel`, `schedule` and `ask` are type parameters. They are needed when the body is checked, after the inference.
  *
- * A `return` expression is checked during the inference. If it calls one of the three, `Own` becomes `unknown`, and only
+ * A `return` expression is checked during the inference. If it calls one of the four, `Own` becomes `unknown`, and only
  * names are checked. Likewise `ForDone`, if a `done` destructures or returns its result, which then needs an annotation.
  * This is why `defineObject` infers the same parts several times: the types that callers see never suffer.
  */
@@ -58,6 +58,8 @@ type Start<Names, Effects, EffectArgs> = <Name extends Names>(
     : Declared<RunOf<Effects, Name>>
 ) => void;
 
+type Cancel<Names> = (effect: Names) => void;
+
 type Schedule<Names, Commands, Args> = <Name extends Names>(
   name: string,
   timeMs: number,
@@ -89,10 +91,11 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
 
 /**
  * Fits a helper that takes a `CommandContext`, so that passing the context on needs none of the type parameters. Its own
- * three functions accept no call.
+ * four functions accept no call.
  */
 interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
   start(effect: never): void;
+  cancel(effect: never): void;
   schedule(name: never): void;
   ask<Target extends ObjectDefinition, Name extends keyof Target["commands"] & string>(
     reply: never,
@@ -115,9 +118,11 @@ export type SchemaTuples<Flag extends number> = ({ readonly 1: never } & Readonl
 type WithTuples = { readonly effects: Readonly<Record<string, { readonly args: readonly [] }>> };
 
 /** `Known` has all that is settled before the first command, at once: settling a part later would settle `Own` too. */
-type OwnContext<Known extends unknown[], S, T, A> = HelperContext<Known[0], Known[1]> & {
+type OwnContext<Known extends unknown[], S, T, A, C> = HelperContext<Known[0], Known[1]> & {
   /** Begins one of the definition's `effects` once this command is committed. */
   readonly start: S;
+  /** Aborts the unfinished effects of this name. Their `failed` gets the code "canceled". */
+  readonly cancel: C;
   /** Runs a command of this object at a time in milliseconds since 1970, once. Replaces the timer of this name. */
   readonly schedule: T;
   /** Like `send`, and the answer comes back once, to this object's command `reply(context, answer, { key, args })`. */
@@ -146,8 +151,9 @@ export interface OwnParts<
       S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
       T extends Schedule<CommandName, At<Own, "commands">, Args>,
       A extends Ask<CommandName, At<Own, "commands">>,
+      C extends Cancel<EffectName>,
     >(
-      context: OwnContext<[State, Collections, Args], S, T, A>,
+      context: OwnContext<[State, Collections, Args], S, T, A, C>,
       ...args: Name extends WithSchemas<Args> ? ArgumentsOf<At<Args, Name>, "output"> : never[]
     ) => Answering<At<Commands, Name>>;
   };
@@ -156,7 +162,8 @@ export interface OwnParts<
     S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
     T extends Schedule<CommandName, At<Own, "commands">, Args>,
     A extends Ask<CommandName, At<Own, "commands">>,
-  >(context: OwnContext<[State, Collections, Args], S, T, A>): void;
+    C extends Cancel<EffectName>,
+  >(context: OwnContext<[State, Collections, Args], S, T, A, C>): void;
   /** Asynchronous work outside the object, such as a payment, by the names that `start` takes. */
   readonly effects?: {
     readonly [Name in EffectName]: EffectOptions & {
@@ -167,13 +174,14 @@ export interface OwnParts<
         S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
         T extends Schedule<CommandName, At<Own, "commands">, Args>,
         A extends Ask<CommandName, At<Own, "commands">>,
+        C extends Cancel<EffectName>,
         Result extends ResultOf<RunOf<ForDone, Name>>,
         A1 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[0],
         A2 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[1],
         A3 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[2],
         A4 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[3],
       >(
-        context: OwnContext<[State, Collections, Args], S, T, A> & WithId,
+        context: OwnContext<[State, Collections, Args], S, T, A, C> & WithId,
         result: Result,
         ...args: [A1, A2, A3, A4, ...never[]]
       ): unknown;
@@ -182,12 +190,13 @@ export interface OwnParts<
         S extends Start<EffectName, At<Own, "effects">, EffectArgs>,
         T extends Schedule<CommandName, At<Own, "commands">, Args>,
         A extends Ask<CommandName, At<Own, "commands">>,
+        C extends Cancel<EffectName>,
         A1 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[0],
         A2 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[1],
         A3 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[2],
         A4 extends Described<At<EffectArgs, Name>, "output", Given<RunOf<ForDone, Name>>>[3],
       >(
-        context: OwnContext<[State, Collections, Args], S, T, A> & WithId,
+        context: OwnContext<[State, Collections, Args], S, T, A, C> & WithId,
         error: EffectError,
         ...args: [A1, A2, A3, A4, ...never[]]
       ): unknown;
