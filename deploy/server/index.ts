@@ -9,6 +9,9 @@ import { type SingleAddresses, startSingle } from "./single.js";
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
 export type { SingleAddresses } from "./single.js";
 
+/** With the rest of `close`, this ends well before Docker kills a container, 10 s after SIGTERM. */
+const EFFECTS_FINISH_MS = 5_000;
+
 /** The client of a deployment that runs in this process. Made by `open`. */
 export interface OpenDeployment extends ObjectClient {
   /** Where other clients reach the deployment. */
@@ -44,13 +47,20 @@ export interface OpenDeployment extends ObjectClient {
  */
 export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment> {
   const settings = await checkOptions(options);
-  const { shards, logger, commandLimitMs, timeoutMs, onFatal = throwUncaught } = options;
+  const {
+    shards,
+    logger,
+    commandLimitMs,
+    timeoutMs,
+    effectsFinishMs = EFFECTS_FINISH_MS,
+    onFatal = throwUncaught,
+  } = options;
   const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
   const single = await startSingle({
     settings,
     apps: [objectApp(MAIN, [...new Set(options.objects)])],
-    calls: { showErrors, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
+    calls: { showErrors, effectsFinishMs, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
     storage: options.storage,

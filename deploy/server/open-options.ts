@@ -66,6 +66,11 @@ export interface OpenDeploymentOptions extends OpenSettings {
    * "development".
    */
   readonly showErrors?: boolean | undefined;
+  /**
+   * Time in milliseconds for which `close` lets running effects finish. Then their signals abort, and they run again
+   * after the next `open`. Default 5,000.
+   */
+  readonly effectsFinishMs?: number | undefined;
   /** Time limit of each call, in milliseconds. Default 10,000. */
   readonly timeoutMs?: number | undefined;
   /** Gets the log of master and host; a pino logger fits. Default: nothing is logged. */
@@ -98,6 +103,7 @@ const OPTIONS: Names<OpenDeploymentOptions> = {
     shards: true,
     storage: true,
     commandLimitMs: true,
+    effectsFinishMs: true,
     showErrors: true,
     timeoutMs: true,
   },
@@ -150,6 +156,7 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
   integer("shards", 1, SHARDS_MAX);
   expect("storage", '"disk" or "memory"', (kind) => kind === "disk" || kind === "memory");
   integer("commandLimitMs", 0, TIMER_MS_MAX);
+  integer("effectsFinishMs", 0, TIMER_MS_MAX);
   integer("timeoutMs", 1, TIMER_MS_MAX);
   expect("showErrors", "true or false", (value) => typeof value === "boolean");
   expect("onFatal", "a function", (value) => typeof value === "function");
