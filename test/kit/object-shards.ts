@@ -3,9 +3,11 @@
  * within their budgets. A key that begins with a digit belongs to that shard, every other key to shard 1.
  */
 
+import type { CallOptions } from "../../nodehost/api/call-options.js";
 import { ObjectReplica } from "../../nodehost/objects/object-replica.js";
 import { Application } from "../../nodehost/objects/run/application.js";
 import type { CrashMarker } from "../../nodehost/objects/run/crash-marker.js";
+import { FIXED_BUDGETS, type HeapBudgets } from "../../nodehost/objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../../nodehost/objects/run/replica-port.js";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
 import { silentLogger } from "../../shared/env/env.js";
@@ -32,11 +34,18 @@ export class ObjectShards {
   readonly deliveries: number[] = [];
   /** The feature level that the hosts support. */
   level = 3;
+  levelOf = (_shardId: number): number => this.level;
   aheadMs = 0;
+  /** Time from a proposal until it is applied. */
+  commitMs = 1;
   definitions: readonly ObjectDefinition[];
-  readonly #env = this.world.hostEnv(silentLogger).env;
+  /** Set it before the first call. */
+  heapBudgets: HeapBudgets | undefined;
+  readonly env = this.world.hostEnv(silentLogger).env;
   readonly #shards = new Map<number, Shard>();
   #number = 0;
+  #confirmed = 0;
+  #open = 0;
 
   constructor(definitions: readonly ObjectDefinition[]) {
     this.definitions = definitions;
@@ -56,11 +65,20 @@ export class ObjectShards {
 
   /** Calls an object of the first type, as a client that confirms its answers, unless `fields` has another id. */
   call(key: string, name: string, args: unknown[] = [], fields: Partial<ObjectCall> = {}) {
+    return this.world.until(this.send(key, name, args, fields));
+  }
+
+  /** Like `call`, but the time does not advance, so that several calls can be under way. */
+  send(key: string, name: string, args: unknown[] = [], fields: Partial<ObjectCall> = {}) {
     const type = this.definitions[0]?.name ?? "";
+    if (this.#open === 0) this.#confirmed = this.#number;
+    this.#open += 1;
     this.#number += 1;
-    const id = { client: "c", number: this.#number, latestMs: this.now + 40_000, confirmed: this.#number - 1 };
+    const id = { client: "c", number: this.#number, latestMs: this.now + 40_000, confirmed: this.#confirmed };
     const call = { shardId: shardOf(key), type, key, name, args: encodeValue(args, "arguments"), id, ...fields };
-    return this.world.until(this.#send(call).then(returnedBy));
+    return this.#send(call)
+      .finally(() => void this.#open--)
+      .then(returnedBy);
   }
 
   async operate<Name extends keyof Operations>(
@@ -96,8 +114,8 @@ export class ObjectShards {
     this.#start(shardId, machine, from.note);
   }
 
-  async #send(call: ObjectCall): Promise<ObjectAnswer> {
-    return await this.#shard(call.shardId).replica.call(call, {});
+  async #send(call: ObjectCall, options: CallOptions = {}): Promise<ObjectAnswer> {
+    return await this.#shard(call.shardId).replica.call(call, options);
   }
 
   #shard(shardId: number): Shard {
@@ -109,25 +127,26 @@ export class ObjectShards {
   }
 
   #start(shardId: number, machine: ObjectMachine, note?: CrashMarker): Shard {
-    const application = new Application(this.#env, { showErrors: true });
+    const application = new Application(this.env, { showErrors: true });
     const shard = { machine, replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note) };
     this.#shards.set(shardId, shard);
     return shard;
   }
 
   #port(shardId: number, machine: ObjectMachine): ReplicaPort {
-    const deliver = async (call: ObjectCall): Promise<ObjectAnswer> => {
+    const deliver = async (call: ObjectCall, options: CallOptions): Promise<ObjectAnswer> => {
       if (this.away.has(call.shardId)) throw new OpError("DL_ERR_UNREACHABLE", `shard ${call.shardId}`);
       this.deliveries.push(call.args.length);
-      return await this.#send(call);
+      return await this.#send(call, options);
     };
     return {
-      env: this.#env,
+      env: this.env,
+      budgets: this.heapBudgets?.add(machine) ?? FIXED_BUDGETS,
       shardId,
       machine,
       peers: { shardOf: (_, key) => shardOf(key), call: deliver },
       time: () => this.now,
-      level: () => this.level,
+      level: () => this.levelOf(shardId),
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},
@@ -135,7 +154,7 @@ export class ObjectShards {
       wasRemoved: () => false,
       readPoint: async () => {},
       propose: (cmd, _, settled) =>
-        this.#env.timers.after(1, () => {
+        this.env.timers.after(this.commitMs, () => {
           if (this.#shards.get(shardId)?.machine !== machine) return;
           const index = machine.index + 1;
           const [result] = machine.update([{ index, cmd }]);

@@ -91,6 +91,7 @@ export class EffectRunner {
     this.stalls = new StallWatch(replica, parts.application, this.#holding, () => this.job.wake());
     this.#attemptParts = {
       ...parts,
+      machine: replica.machine,
       timers: replica.env.timers,
       now: () => replica.env.now(),
       mark: this.#mark,

@@ -12,6 +12,7 @@ import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../sha
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
+import type { Message, Origin } from "../../../shared/objects/message.js";
 import { OUTCOMES_MAX } from "../../../shared/objects/operations.js";
 import type { CallId, ObjectAnswer, ObjectCall, Recipient } from "../../../shared/objects/port.js";
 import { shardSupports } from "../../../shared/types/features.js";
@@ -24,6 +25,7 @@ import type { Task } from "../state/task-store.js";
 import { type Application, tooNew, tooOld } from "./application.js";
 import { type Backpressure, Sender } from "./backpressure.js";
 import { CommandBatch, hasFailed, runTask, type TaskParts } from "./command-batch.js";
+import { heapHint } from "./heap-budgets.js";
 import type { Method } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
@@ -45,9 +47,20 @@ const TIMEOUT_MS = 10_000;
 const IDLE_QUEUES = 1024;
 /** The result of a task, which nobody reads. */
 const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
+/** Stands for `removedError` while the outcome that proves the removal is proposed. */
+const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
+
+/** A call of a command or query. That of an effect to its own object has an origin. */
+export type MethodCall = ObjectCall & { readonly origin?: Origin | undefined };
+
+/** The answer to an effect that calls its own object after that was removed. */
+export function removedError({ type, key }: Pick<Message, "type" | "key">): OpError {
+  const what = `${type} ${JSON.stringify(key)} was removed or has expired`;
+  return new OpError("DL_ERR_REJECTED", `${what}, so the effects that it has started cannot call it`);
+}
 
 interface Command {
-  readonly call: ObjectCall;
+  readonly call: MethodCall;
   readonly id: CallId;
   readonly method: Method;
   readonly binding: Binding;
@@ -97,6 +110,7 @@ interface Group {
   readonly outcome: Outcome;
   readonly calls: readonly Pending[];
   readonly bytes: number;
+  readonly startedBytes: number;
 }
 
 export class Executor {
@@ -130,7 +144,7 @@ export class Executor {
   }
 
   /** Rejects with an OpError. */
-  command(call: ObjectCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
+  command(call: MethodCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
     return new Promise((resolve, reject) => {
       const recipient: Recipient = { answer: (_, answer) => resolve(answer), fail: (_, error) => reject(error) };
       this.add(call, method, this.arrival(recipient, options), 0);
@@ -144,7 +158,7 @@ export class Executor {
   }
 
   /** Throws an OpError if the command is not accepted. Otherwise the recipient gets its end. */
-  add(call: ObjectCall, method: Method, arrival: Arrival, position: number): void {
+  add(call: MethodCall, method: Method, arrival: Arrival, position: number): void {
     const { id, shardId } = call;
     if (id === undefined)
       throw invalidBecause(
@@ -266,6 +280,7 @@ export class Executor {
         continue;
       }
       groups.push(group);
+      this.#replica.budgets.propose(group.startedBytes);
       bytes += group.bytes;
       if (bytes < ENTRY_BYTES && groups.length < OUTCOMES_MAX) continue;
       this.#propose(groups, now);
@@ -297,8 +312,8 @@ export class Executor {
 
   /** Runs commands of one object until their outcomes fill an entry, or `endMs`. Undefined if none had to run. */
   #runQueue(queue: Queue, now: number, endMs: number): Group | undefined {
-    const { machine, env } = this.#replica;
-    const batch = new CommandBatch(machine, queue, now);
+    const { machine, env, budgets } = this.#replica;
+    const batch = new CommandBatch(machine, queue, now, budgets);
     let calls: readonly Pending[] = NONE;
     let taken = 0;
     for (const pending of queue.waiting) {
@@ -318,7 +333,8 @@ export class Executor {
       else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#blocked.get(work));
     }
     queue.waiting = taken === queue.waiting.length ? NONE : queue.waiting.slice(taken);
-    return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes: batch.bytes };
+    const { bytes, startedBytes } = batch;
+    return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
   }
 
   /** The result of a call that has run already, or must not run. */
@@ -343,15 +359,19 @@ export class Executor {
   }
 
   #shortage({ call, id, binding }: Command, now: number): OpError | undefined {
-    const { answers, level } = this.#replica.machine;
-    const shortage = answers.shortage(call, id, shardSupports(level, "boundAnswers") ? binding : undefined);
+    const { machine, budgets } = this.#replica;
+    const { answers, level } = machine;
+    const bound = shardSupports(level, "boundAnswers") ? binding : undefined;
+    const shortage = answers.shortage(call, id, bound, budgets.bytesMax("answers"));
     if (shortage === undefined) return undefined;
     // Stored answers expire only when an entry advances the shard's time, and all commands may be refused.
     if (this.#proposed.length === 0 && now - answers.timeMs > ANSWERS_SWEEP_MS / 10) this.#propose([], now);
-    return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage} (shard ${call.shardId})`);
+    return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage}${heapHint(budgets, "answers")} (shard ${call.shardId})`);
   }
 
   #runCommand({ call, id, method, binding }: Command, batch: CommandBatch): Answer {
+    // It is not stored, so that a later object can use the same idempotency key.
+    if (call.origin !== undefined && call.origin.incarnation !== batch.incarnation) return REMOVED;
     const answer = batch.keep(this.#application.run(method, call, batch, this.#sendBlockReason));
     // The caller may correct the request and keep its idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
@@ -379,7 +399,8 @@ export class Executor {
     this.#replica.propose(encodeEntry(timeMs, outcomes), endMs - nowMs, (result) => {
       this.#proposed.splice(this.#proposed.indexOf(groups), 1);
       this.#applied(groups, result);
-      for (const { queue } of groups) {
+      for (const { queue, startedBytes } of groups) {
+        this.#replica.budgets.propose(-startedBytes);
         if (queue.waiting.length === 0) queue.busy = false;
         else this.#runSoon(queue);
       }
@@ -399,6 +420,10 @@ export class Executor {
   #answer(pending: Pending, index: number, nowMs: number): void {
     const { work, answer } = pending;
     if (answer === undefined) return;
+    if (answer === REMOVED && "call" in work) {
+      this.#settle(pending, removedError(work.call));
+      return;
+    }
     this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
     const tookMs = nowMs - pending.arrival.arrivedMs;
     if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, tookMs);
