@@ -11,6 +11,9 @@ import { type SingleAddresses, startSingle } from "./single.js";
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
 export type { SingleAddresses } from "./single.js";
 
+/** With the rest of `close`, this ends well before Docker kills a container, 10 s after SIGTERM. */
+const EFFECTS_FINISH_MS = 5_000;
+
 /** The client of a deployment that runs in this process. Made by `open`. */
 export interface OpenDeployment extends ObjectClient {
   /** Where other clients reach the deployment. */
@@ -56,6 +59,7 @@ async function openDeployment(options: OpenDeploymentOptions): Promise<OpenDeplo
     logger = createFallbackLogger(),
     commandLimitMs,
     timeoutMs,
+    effectsFinishMs = EFFECTS_FINISH_MS,
     onError,
     onFatal = throwUncaught,
   } = options;
@@ -64,7 +68,7 @@ async function openDeployment(options: OpenDeploymentOptions): Promise<OpenDeplo
   const single = await startSingle({
     settings,
     apps: [objectApp(MAIN, [...new Set(options.objects)])],
-    calls: { showErrors, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
+    calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
     storage: options.storage,
