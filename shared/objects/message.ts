@@ -32,8 +32,8 @@ export function writeInsideMessage(w: ValueWriter, message: InsideMessage): Valu
 }
 
 export function readInsideMessage(r: ValueReader): InsideMessage {
-  const { type, key, name, args } = readMessage(r);
-  return { type, key, name, args, origin: r.isAtEnd ? undefined : { incarnation: r.varint(), taskId: r.varint() } };
+  const message = readMessage(r);
+  return r.isAtEnd ? message : { ...message, origin: { incarnation: r.varint(), taskId: r.varint() } };
 }
 
 export function writeMessage(w: ValueWriter, { type, key, name, args }: Message): ValueWriter {
