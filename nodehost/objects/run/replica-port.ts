@@ -11,6 +11,7 @@ import type { RequestResult } from "../../engine/index.js";
 import type { Result } from "../../rsm/state-machine.js";
 import { LEVEL_3, LEVEL_4, levelEntry } from "../state/entry.js";
 import type { ShardMachine } from "../state/machine.js";
+import type { Budgets } from "./heap-budgets.js";
 
 /** Time limit of the requests that a replica makes by itself, and repeats. */
 export const OWN_REQUEST: { readonly timeoutMs: number } = { timeoutMs: 2_000 };
@@ -29,6 +30,7 @@ export interface ReplicaPort {
   readonly shardId: ShardId;
   readonly machine: ShardMachine;
   readonly peers: ObjectPeers;
+  readonly budgets: Budgets;
   /** Whole milliseconds since 1970. */
   time(): number;
   /** The feature level that all replicas of the shard are known to support. */
@@ -80,13 +82,13 @@ export function reachableLevel(replica: ReplicaPort): number {
   return Math.min(replica.level(), LEVEL_4);
 }
 
-/** Raises the shard as far as its host may, unless it has `level`. Throws DL_ERR_VERSION if that is out of reach. */
+/** Raises the shard as far as its host may. Throws DL_ERR_VERSION if that is below `level`. */
 export async function demandLevel(
   replica: ReplicaPort,
   { timeoutMs }: CallOptions = {},
   level = LEVEL_3,
 ): Promise<void> {
-  if (replica.machine.level >= level) return;
+  if (replica.machine.level >= Math.max(level, reachableLevel(replica))) return;
   if (replica.level() < level) {
     const what = `shard ${replica.shardId} is below feature level ${level}`;
     throw new OpError("DL_ERR_VERSION", `${what}: all hosts and masters need version ${versionOfLevel(level)}`);
