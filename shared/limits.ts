@@ -140,6 +140,8 @@ export const LIMITS = {
   objectRunningEffectsEach: 256,
   /** Time for which a host that stops lets its running effects finish. */
   objectEffectsFinishMs: 10_000,
+  /** The overdue timers of an expired object go ahead of a backlog if it has at most this many timers. */
+  objectHurriedTimersMax: 10_000,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */

@@ -32,6 +32,7 @@ import {
 import { readFill, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import { EntryKind, FIRST_LEVEL, LEVEL_3, LEVEL_4, readKind, readLevel, readVersions, type Versions } from "./entry.js";
+import { fireNamed } from "./expiry.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
@@ -176,6 +177,7 @@ export abstract class ShardMachine {
       const r = new ValueReader(cmd);
       const kind = readKind(r);
       if (kind > EntryKind.Level && this.#level < LEVEL_3) return MALFORMED;
+      if (kind > EntryKind.Effects && this.#level < LEVEL_4) return MALFORMED;
       if (OUTCOME_KINDS.includes(kind)) return this.#applyOutcomes(new EntryReader(r, index, kind, this.#shared));
       if (kind === EntryKind.Messages) return this.#receive(r.varint(), r.items(readSent));
       if (kind === EntryKind.Envelopes) return this.#receive(r.varint(), r.items(readSentEnvelope));
@@ -188,6 +190,7 @@ export abstract class ShardMachine {
       else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
       else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
       else if (kind === EntryKind.Fire) fire(this.#taskState(), r.varint());
+      else if (kind === EntryKind.FireNamed) fireNamed(this.#taskState(), r);
       else if (kind === EntryKind.Effects) applyAttemptBatch(this.#taskState(), readAttemptBatch(r));
       else if (kind === EntryKind.Fill) this.#data.fill(readFill(r));
       else if (kind === EntryKind.Stage) this.#data.stage(readStage(r));

@@ -24,6 +24,9 @@ export interface Timer extends Message {
 export class TimerRows {
   readonly #rows: Table<string>;
   readonly #writer = new ValueWriter();
+  /** No timer is due before this time. If it is exact, one is due at it. */
+  #earliestMs = 0;
+  #isExact = false;
 
   constructor(rows: Table<string>) {
     this.#rows = rows;
@@ -36,8 +39,25 @@ export class TimerRows {
 
   /** Time of the next timer; infinite if there is none. */
   get firstDueMs(): number {
+    if (this.#isExact) return this.#earliestMs;
     const [first] = this.#rows.keys("due", {}, 1);
-    return first === undefined ? Number.POSITIVE_INFINITY : decodeNumber(first, 0);
+    this.#earliestMs = first === undefined ? Number.POSITIVE_INFINITY : decodeNumber(first, 0);
+    this.#isExact = true;
+    return this.#earliestMs;
+  }
+
+  /** Reads the table only when the time of the first timer has come, and that timer is gone. */
+  hasDue(now: number): boolean {
+    return this.#earliestMs <= now && this.firstDueMs <= now;
+  }
+
+  get(incarnation: number, label: string): Timer | undefined {
+    return this.#read(encodeNumber(incarnation) + label);
+  }
+
+  /** False only if there is no timer. It does not read the table. */
+  get mayHaveAny(): boolean {
+    return this.#earliestMs !== Number.POSITIVE_INFINITY;
   }
 
   /** The timers of one object in the order of their names, after the one named `after`. */
@@ -55,6 +75,7 @@ export class TimerRows {
       latin1Of(writeMessage(this.#writer.begin("a timer").varint(timer.dueMs), timer).since(0)),
     );
     this.#rows.set("due", encodeNumber(timer.dueMs) + key, "");
+    this.#earliestMs = Math.min(this.#earliestMs, timer.dueMs);
   }
 
   delete(incarnation: number, label: string): void {
@@ -65,6 +86,7 @@ export class TimerRows {
   deleteRow(key: string): Timer | undefined {
     const timer = this.#read(key);
     if (timer === undefined) return undefined;
+    if (timer.dueMs <= this.#earliestMs) this.#isExact = false;
     this.#rows.delete(TIMERS, key);
     this.#rows.delete("due", encodeNumber(timer.dueMs) + key);
     return timer;

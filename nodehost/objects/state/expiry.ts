@@ -1,0 +1,69 @@
+/**
+ * Finds the objects whose expiry is due, and fires their timers ahead of a backlog.
+ *
+ *   fireNamed  varint time; varint count, each a varint incarnation and the text name of a timer. Those that are due at
+ *              that time become tasks
+ */
+import type { Message } from "../../../shared/objects/message.js";
+import type { ValueReader } from "../../../shared/objects/value.js";
+import type { TaskState } from "./apply-tasks.js";
+import { beginEntry, EntryKind } from "./entry.js";
+import { isPaused } from "./pause.js";
+import type { ShardData } from "./shard-data.js";
+import type { Stored } from "./stored-object.js";
+import { EXPIRY_LABEL, TaskKind } from "./task.js";
+import type { TaskStore } from "./task-store.js";
+import type { Timer } from "./timer-rows.js";
+
+export type ObjectName = Pick<Message, "type" | "key">;
+export type TimerName = Pick<Timer, "incarnation" | "label">;
+
+/** The parts of a machine that tell whether an object has expired. */
+interface Expiries {
+  readonly data: Pick<ShardData, "timers">;
+  readonly tasks: Pick<TaskStore, "timers" | "timerOf">;
+  readonly received: ReadonlyMap<number, number>;
+}
+
+/** The expiry of an object. It has an id once it is a task. */
+export type Expiry = Timer & { readonly id?: number };
+
+export function expiryOf({ data, tasks }: Expiries, incarnation: number): Expiry | undefined {
+  const task = tasks.timerOf(incarnation, EXPIRY_LABEL);
+  return task?.kind === TaskKind.Expiry ? task : data.timers.get(incarnation, EXPIRY_LABEL);
+}
+
+/** False if no object can have expired. It allocates nothing while no timer is due. */
+export function hasDueTimers({ data, tasks }: Expiries, now: number): boolean {
+  return tasks.timers > 0 || data.timers.hasDue(now);
+}
+
+/** Undefined unless the object has expired. Nothing expires in a paused copy, which is there to be read. */
+export function dueExpiryOf(machine: Expiries, stored: Stored | undefined, now: number): Expiry | undefined {
+  const incarnation = stored?.refs?.incarnation ?? 0;
+  if (incarnation === 0 || !hasDueTimers(machine, now)) return undefined;
+  const expiry = expiryOf(machine, incarnation);
+  return expiry === undefined || expiry.dueMs > now || isPaused(machine) ? undefined : expiry;
+}
+
+export function fireNamedEntry(timeMs: number, timers: readonly TimerName[]): Uint8Array {
+  const w = beginEntry(EntryKind.FireNamed).varint(timeMs).varint(timers.length);
+  for (const { incarnation, label } of timers) w.varint(incarnation).text(label);
+  return w.finish();
+}
+
+/** Applies the entry. Throws MalformedError before it changes anything. */
+export function fireNamed({ data, tasks }: TaskState, r: ValueReader): void {
+  const timeMs = r.varint();
+  const names = r.items(() => ({ incarnation: r.varint(), label: r.text() }));
+  r.end();
+  for (const { incarnation, label } of names) {
+    const timer = data.timers.get(incarnation, label);
+    if (timer === undefined || timer.dueMs > timeMs) continue;
+    const { type, key, name, args, dueMs } = timer;
+    if (data.tables.objects.get(type, key)?.refs?.incarnation !== incarnation) continue;
+    data.timers.delete(incarnation, label);
+    const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
+    tasks.add({ kind, type, key, name, args, incarnation, label }, dueMs);
+  }
+}
