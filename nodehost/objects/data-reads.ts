@@ -1,13 +1,14 @@
-/** One shard's part of `find` and `follow`: pages of an index, and of the appended rows of a collection. */
+/** One shard's part of `keys`, `find` and `follow`: pages of keys, of an index, and of the rows of a collection. */
 
 import { invalid } from "../../shared/codec/arguments.js";
 import { PHRASES } from "../../shared/codec/older-peers.js";
+import { firstOf } from "../../shared/codec/sorted-keys.js";
 import { detailOf, invalidBecause, isOpError, OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { FindRequest, FoundPage, FoundPlace } from "../../shared/objects/find.js";
 import type { Followed, FollowedPage, Tail } from "../../shared/objects/follow.js";
 import { PAGE } from "../../shared/objects/operations.js";
-import { decodeIndexValue, decodeRowKey, encodeRowKey } from "../../shared/objects/order.js";
+import { decodeIndexValue, decodeRowKey, encodeRowKey, justAfter } from "../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../shared/objects/port.js";
 import { shardSupports } from "../../shared/types/features.js";
 import type { ShardMachine } from "./state/machine.js";
@@ -15,6 +16,8 @@ import type { IndexState } from "./state/shard-data.js";
 import { bytesOfRow, collectionOf } from "./state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
+/** Objects that one read looks at while some may have expired. No page of `find` is larger. */
+const SCANNED = 1_000;
 
 /** Throws DL_ERR_INVALID_ARGUMENT unless clients may follow this collection. */
 export function checkFollowed({ name: type, collections = {} }: ObjectDefinition, name: string): void {
@@ -60,15 +63,42 @@ export function followedPage(machine: ShardMachine, followed: Followed & { reado
   return { ...tail, rows, upTo: tail.last };
 }
 
-/** `answerOf` runs the query of the request on one object. */
+/** Tells by its key whether an object has expired, and so is left out. Undefined if none has. */
+export type HasExpired = ((key: string) => boolean) | undefined;
+
+/** Up to `limit` keys after `after`. With `next`, objects were left out, and the keys after that one must fill the page. */
+export function keyPage(
+  machine: ShardMachine,
+  { type, after, limit }: { readonly type: string; readonly after: string | undefined; readonly limit: number },
+  hasExpired: HasExpired,
+): { readonly keys: readonly string[]; readonly next?: string | undefined } {
+  if (hasExpired === undefined || limit <= 0) return { keys: machine.keys(type, after, limit) };
+  const stored = machine.keys(type, after, Math.max(limit, SCANNED));
+  const keys = firstOf(stored, limit, (key) => !hasExpired(key));
+  return { keys, next: keys.length < limit && stored.length >= SCANNED ? stored.at(-1) : undefined };
+}
+
+/**
+ * `answerOf` runs the query of the request on one object. Returns a request instead of a page if it has seen only objects
+ * that have expired, because clients take an empty page for the last.
+ */
 export function foundPage(
   machine: ShardMachine,
   definition: ObjectDefinition,
   request: FindRequest,
-  answerOf: ((key: string) => ObjectAnswer) | undefined,
-): FoundPage {
+  { answerOf, hasExpired }: { answerOf: ((key: string) => ObjectAnswer) | undefined; hasExpired: HasExpired },
+): FoundPage | { readonly next: FindRequest } {
   const state = filledIndex(machine, definition, request.index);
-  const places = state === undefined ? [] : machine.data.places(state, request.index, request, request.limit);
+  const count = hasExpired === undefined || request.limit === 0 ? request.limit : SCANNED;
+  const stored = state === undefined ? [] : machine.data.places(state, request.index, request, count);
+  const places =
+    hasExpired === undefined
+      ? stored
+      : firstOf(stored, request.limit, (place) => !hasExpired(decodeIndexValue(place).rest));
+  const last = stored.at(-1);
+  if (places.length === 0 && last !== undefined && stored.length === count) {
+    return { next: request.reverse === true ? { ...request, to: last } : { ...request, from: justAfter(last) } };
+  }
   const found: FoundPlace[] = [];
   let bytes = 0;
   for (const place of places) {
@@ -78,7 +108,7 @@ export function foundPage(
     found.push(hit);
     if (hit.error !== undefined) break;
   }
-  return { found, isLast: found.length === places.length && places.length < request.limit };
+  return { found, isLast: found.length === places.length && places.length < request.limit && stored.length < count };
 }
 
 function answered(place: string, answerOf: (key: string) => ObjectAnswer): FoundPlace {

@@ -28,7 +28,15 @@ import type { ShardId } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type Operated, runOperation } from "./admin/shard-operations.js";
-import { checkFollowed, followedPage, foundPage, tailOf, unknownMember } from "./data-reads.js";
+import {
+  checkFollowed,
+  followedPage,
+  foundPage,
+  type HasExpired,
+  keyPage,
+  tailOf,
+  unknownMember,
+} from "./data-reads.js";
 import { InsideCalls } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
 import { type ShardFigures, ShardGauge } from "./metrics/shard-figures.js";
@@ -38,16 +46,20 @@ import { WaitList } from "./run/backpressure.js";
 import { CrashGuard } from "./run/crash-guard.js";
 import type { CrashMarker } from "./run/crash-marker.js";
 import { Executor, type MethodCall, removedError } from "./run/executor.js";
+import { expiredText } from "./run/expiry-gate.js";
 import { type Method, publicNames } from "./run/method.js";
 import { MethodCounters, type TakenRuns } from "./run/method-counters.js";
 import { commit, type ReplicaPort, shardTime } from "./run/replica-port.js";
 import { RowDraft } from "./run/row-draft.js";
 import { RunnerElection } from "./run/runner-election.js";
+import type { ObjectName } from "./state/expiry.js";
 import type { ShardMachine } from "./state/machine.js";
 import { AnswerKind, encodeEntry, resultOf } from "./state/outcome.js";
 import { isEffect } from "./state/task.js";
 import { isMessage } from "./state/task-store.js";
 import { Courier } from "./tasks/courier.js";
+import { Expirer } from "./tasks/expirer.js";
+import { ExpiryWaits } from "./tasks/expiry-waits.js";
 import { Inbox } from "./tasks/inbox.js";
 import { Maintenance } from "./tasks/maintenance.js";
 import { Scheduler } from "./tasks/scheduler.js";
@@ -56,6 +68,7 @@ import { ShardClock } from "./tasks/shard-clock.js";
 const NO_ARGUMENTS = encodeValue([], "arguments");
 
 type Call = Omit<MethodCall, "shardId">;
+type Called = Pick<Call, "type" | "key" | "origin">;
 
 /** The calls of a batch that may run, by their positions. */
 interface Admitted {
@@ -88,6 +101,8 @@ export class ObjectReplica {
   readonly #clock: ShardClock;
   readonly #executor: Executor;
   readonly #scheduler: Scheduler;
+  readonly #expirer: Expirer;
+  readonly #expiryWaits: ExpiryWaits;
   readonly #courier: Courier;
   readonly #crashGuard: CrashGuard;
   readonly #maintenance: Maintenance;
@@ -119,22 +134,36 @@ export class ObjectReplica {
     });
     this.#crashGuard = crashGuard;
     this.#courier = new Courier(replica, election, inbox);
+    const expirer = new Expirer(running, {
+      effects: application.effects,
+      onWork: () => this.#scheduler.job.wake(),
+      onEnded: (object, tasks) => {
+        this.#scheduler.onExpiryEnded(tasks);
+        this.#expiryWaits.release(object);
+      },
+    });
+    this.#expirer = expirer;
+    this.#expiryWaits = new ExpiryWaits(replica, election, expirer);
     this.#executor = new Executor(running, {
       election,
       application,
       courier: this.#courier,
       crashGuard,
       counters: this.#counters,
+      expiry: this.#expiryWaits,
     });
-    this.#scheduler = new Scheduler(running, {
-      election,
-      executor: this.#executor,
-      crashGuard,
-      waiting: this.#waiting,
-    });
+    const waiting = this.#waiting;
+    this.#scheduler = new Scheduler(running, { election, executor: this.#executor, crashGuard, waiting, expirer });
     this.#maintenance = new Maintenance(replica, election, application);
     const inside = new InsideCalls(running, (call, options) => this.call(call, options));
-    this.#effects = new EffectRunner(running, { election, application, crashGuard, inside, counters: this.#counters });
+    this.#effects = new EffectRunner(running, {
+      election,
+      application,
+      crashGuard,
+      inside,
+      counters: this.#counters,
+      called: () => expirer.calledEffects(),
+    });
     this.#gauge = new ShardGauge(replica, {
       scheduler: this.#scheduler,
       courier: this.#courier,
@@ -146,13 +175,27 @@ export class ObjectReplica {
       inbox,
       application,
       delays: () => this.#delays(),
+      expire: (object, options) => this.#expire(object, options),
       find: (request, call, options) => this.#find(request, call, options),
       follow: (request, call, options) => this.#follow(request, call, options),
       callInside: (message, { shardId, id }, options) => this.#callObject({ shardId, id, ...message }, options, true),
     };
+    this.#listen(onClosed);
+    this.review();
+  }
+
+  #listen(onClosed: () => void): void {
+    const replica = this.#replica;
     replica.machine.listener = {
-      onTask: (task) => (isEffect(task) ? this.#effects.onTask(task) : this.#scheduler.onTask(task)),
-      onEffectGone: (task) => this.#effects.onGone(task),
+      onTask: (task) => {
+        if (!isEffect(task)) return this.#scheduler.onTask(task);
+        this.#effects.onTask(task);
+        this.#expirer.onEffect(task);
+      },
+      onEffectGone: (task) => {
+        this.#effects.onGone(task);
+        this.#expirer.onEffectGone(task);
+      },
       onTimer: (dueMs) => this.#scheduler.onTimer(dueMs),
       onSent: (message) => this.#courier.onSent(message),
       // An entry makes the machine fail, so that an idle shard is repaired, too.
@@ -170,7 +213,6 @@ export class ObjectReplica {
         onClosed();
       },
     };
-    this.review();
   }
 
   /** Decides again whether this replica runs the commands. Call it after each change of the leader. */
@@ -218,7 +260,7 @@ export class ObjectReplica {
 
   #runAll(admitted: Admitted): void {
     const { batch, options, commands, queries } = admitted;
-    if (queries.length > 0) this.#queryAll(admitted).catch((error: unknown) => failAll(batch, queries, error));
+    if (queries.length > 0) void this.#queryAll(admitted);
     if (commands.length === 0) return;
     const refuse = (error: unknown): void => failAll(batch, commands, error);
     try {
@@ -240,12 +282,33 @@ export class ObjectReplica {
     }
   }
 
+  /** Never rejects. */
   async #queryAll({ batch, options, methods, queries }: Admitted): Promise<void> {
     const arrivedMs = this.#replica.env.now();
-    await this.#replica.readPoint(options);
-    await batch.lookUp(queries, (position) =>
-      this.#readNow((machine) => this.#query(machine, at(batch.calls, position), at(methods, position), arrivedMs)),
-    );
+    let held: ReadonlySet<number> | undefined;
+    try {
+      await this.#replica.readPoint(options);
+      if (this.#expiryWaits.isNeeded) held = this.#heldAmong(queries, batch.calls);
+    } catch (error) {
+      failAll(batch, queries, error);
+      return;
+    }
+    const answer = (position: number): ObjectAnswer =>
+      this.#readNow((machine) => this.#query(machine, at(batch.calls, position), at(methods, position), arrivedMs));
+    if (held === undefined) return await batch.lookUp(queries, answer);
+    for (const position of held) {
+      this.#expiryWaits.wait(at(batch.calls, position), options).then(
+        () => batch.lookUp([position], answer),
+        (error: unknown) => batch.fail(position, error),
+      );
+    }
+    const others = queries.filter((position) => !held.has(position));
+    if (others.length > 0) await batch.lookUp(others, answer);
+  }
+
+  #heldAmong(positions: readonly number[], calls: readonly Called[]): Set<number> {
+    this.#replica.checkReadable();
+    return new Set(positions.filter((position) => this.#expiryWaits.holdsRead(at(calls, position))));
   }
 
   #callObject(call: MethodCall, options: CallOptions, isInside: boolean): Promise<ObjectAnswer> {
@@ -258,7 +321,7 @@ export class ObjectReplica {
   #run(call: MethodCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
     if (method.kind === "query") {
       const arrivedMs = this.#replica.env.now();
-      return this.#read(options, (machine) => this.#query(machine, call, method, arrivedMs));
+      return this.#read(options, (machine) => this.#query(machine, call, method, arrivedMs), call);
     }
     if (this.#election.check()) return this.#executor.command(call, method, options);
     return this.#election.catchUp(options).then(() => this.#executor.command(call, method, options));
@@ -266,7 +329,24 @@ export class ObjectReplica {
 
   list({ type, after, limit, caller }: ObjectListing, options: CallOptions): Promise<readonly string[]> {
     this.#application.authorize(this.#definition(type), caller, "", "keys");
-    return this.#read(options, (machine) => machine.keys(type, after, Math.min(limit, LIMITS.objectListMax)));
+    return this.#keys(type, after, Math.min(limit, LIMITS.objectListMax), options);
+  }
+
+  /** Clients take a page that is not full for the last. */
+  async #keys(type: string, first: string | undefined, count: number, options: CallOptions): Promise<string[]> {
+    const all: string[] = [];
+    for (let after = first; ; ) {
+      const range = { type, after, limit: count - all.length };
+      const { keys, next } = await this.#read(options, (machine) => keyPage(machine, range, this.hasExpired(type)));
+      all.push(...keys);
+      if (next === undefined) return all;
+      after = next;
+    }
+  }
+
+  /** The test for the objects of a type that listings leave out. */
+  hasExpired(type: string): HasExpired {
+    return this.#expiryWaits.isNeeded ? (key) => this.#expiryWaits.holdsRead({ type, key }) : undefined;
   }
 
   /** The query runs again only when its own object has changed. */
@@ -293,10 +373,16 @@ export class ObjectReplica {
     options: ObjectWatchOptions,
     answer: (machine: ShardMachine) => ObjectAnswer,
   ): AsyncIterable<WatchedValue<unknown>> {
+    const object = { type, key };
     let seen: number | undefined;
     return this.#replica.watch((machine) => {
       const revision = machine.find(type, key)?.revision ?? 0;
       if (revision === seen) return UNCHANGED;
+      // The end of its expiry is a change of the state, after which this runs again.
+      if (this.#expiryWaits.holdsRead(object)) {
+        this.#expiryWaits.hurry(object);
+        return UNCHANGED;
+      }
       seen = revision;
       return encodeWatchAnswer(answer(machine));
     }, options);
@@ -337,31 +423,45 @@ export class ObjectReplica {
     this.#courier.job.stop();
     this.#courier.reset();
     this.#effects.close();
+    this.#expirer.reset();
+    this.#expiryWaits.close(code);
     this.#executor.close(code);
   }
 
-  #find(request: FindRequest, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
-    const { type, query: name } = request;
+  /** For a replica at which calls wait for an object that has expired. */
+  async #expire(object: ObjectName, options: CallOptions): Promise<undefined> {
+    if (!this.#election.check()) await this.#election.catchUp(options);
+    if (this.#expiryWaits.holdsRead(object)) await this.#expiryWaits.wait(object, options);
+  }
+
+  async #find(first: FindRequest, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
+    const { type, query: name } = first;
     const definition = this.#definition(type);
     this.#application.authorize(definition, caller, "", "keys");
     if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
       throw unknownMember(type, "query", name, definition.queries);
     }
-    return this.#read(options, (machine) => {
-      const answerOf = (key: string): ObjectAnswer => {
-        const call = { type, key, name: name ?? "", args: NO_ARGUMENTS, caller };
-        return this.#query(machine, call, this.#admit(call), this.#replica.env.now());
-      };
-      const page = foundPage(machine, definition, request, name === undefined ? undefined : answerOf);
-      return { value: encodeValue(page, "find"), index: machine.index };
-    });
+    const query = (key: string): ObjectAnswer => {
+      const call = { type, key, name: name ?? "", args: NO_ARGUMENTS, caller };
+      return this.#query(this.#replica.machine, call, this.#admit(call), this.#replica.env.now());
+    };
+    const answerOf = name === undefined ? undefined : query;
+    for (let request = first; ; ) {
+      const answer = await this.#read(options, (machine) => {
+        const page = foundPage(machine, definition, request, { answerOf, hasExpired: this.hasExpired(type) });
+        return "next" in page ? page : { value: encodeValue(page, "find"), index: machine.index };
+      });
+      if (!("next" in answer)) return answer;
+      request = answer.next;
+    }
   }
 
   #follow(followed: Followed & { readonly after: number }, call: Call, options: CallOptions): Promise<ObjectAnswer> {
     this.#admitReader(followed, call);
-    return this.#read(options, (machine) => {
+    const page = (machine: ShardMachine): ObjectAnswer => {
       return { value: encodeValue(followedPage(machine, followed), "follow"), index: machine.index };
-    });
+    };
+    return this.#read(options, page, { type: followed.type, key: followed.key });
   }
 
   /** Throws unless the caller may follow the collection. */
@@ -377,7 +477,9 @@ export class ObjectReplica {
     for (const { tasks, backpressure } of this.#waiting.objects) {
       const what = `for ${tasks[0]?.type} ${JSON.stringify(tasks[0]?.key)}`;
       const messages = tasks.filter(isMessage).length;
-      yield { what, messages, reason: `it cannot send: ${backpressure() ?? "there was no room"}` };
+      const [first] = tasks;
+      if (first !== undefined && this.#expirer.has(first)) yield { what, messages, reason: expiredText(first) };
+      else yield { what, messages, reason: `it cannot send: ${backpressure() ?? "there was no room"}` };
     }
   }
 
@@ -434,8 +536,13 @@ export class ObjectReplica {
     }
   }
 
-  async #read<T>(options: ObjectCallOptions, read: (machine: ShardMachine) => T): Promise<T> {
+  /** With `object`, it waits if that has expired. */
+  async #read<T>(options: ObjectCallOptions, read: (machine: ShardMachine) => T, object?: Called): Promise<T> {
     await this.#replica.readPoint(options);
+    if (object !== undefined && this.#expiryWaits.isNeeded) {
+      this.#replica.checkReadable();
+      if (this.#expiryWaits.holdsRead(object)) await this.#expiryWaits.wait(object, options);
+    }
     return options.lookUp === undefined ? this.#readNow(read) : options.lookUp(() => this.#readNow(read));
   }
 

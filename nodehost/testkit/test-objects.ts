@@ -214,7 +214,8 @@ export class TestObjects {
 
   /** Keys of all existing objects of a type, sorted. */
   keys(definition: ObjectDefinition): readonly string[] {
-    return this.#machine.keys(definition.name, undefined, Number.MAX_SAFE_INTEGER);
+    const hasExpired = this.#replica.hasExpired(definition.name);
+    return this.#machine.keys(definition.name, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
   }
 
   /** Yields objects by their values in an index, as a client's `find` does for `options.caller`. */

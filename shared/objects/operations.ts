@@ -424,6 +424,8 @@ export const OPERATIONS = {
     parse: parseInside,
     encode: (message) => writeInsideMessage(new ValueWriter(), message).finish(),
   }),
+  /** Has the runner take an object first if it has expired, and resolves when that is done. Hosts before 0.4 lack it. */
+  expire: operation<ObjectName, undefined>({ role: "admin", parse: fields(objectNameOf) }),
   /** An entry with messages of another shard. */
   deliver: operation<Uint8Array, Receipt | undefined>({ role: "admin", parse: parseDelivery }),
 

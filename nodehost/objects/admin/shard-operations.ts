@@ -62,6 +62,7 @@ export interface Operated {
   readonly inbox: Inbox;
   readonly application: Application;
   delays(): Iterable<Delay>;
+  expire(object: Operations["expire"][0], options: CallOptions): Promise<undefined>;
   /** The next three run code of the application, as calls of objects do. */
   find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
   follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
@@ -101,6 +102,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   find: { answer: (request, { find, call, options }) => find(request, call, options) },
   follow: { answer: (request, { follow, call, options }) => follow(request, call, options) },
   inside: { answer: (message, { callInside, call, options }) => callInside(message, call, options) },
+  expire: { run: (object, { expire, options }) => expire(object, options) },
   deliver: { answer: async (entry, request) => answerOf(await request.inbox.deliver(entry), request) },
   status: {
     run(_, { replica, delays }) {

@@ -54,6 +54,8 @@ export interface EffectParts extends Pick<AttemptParts, "application" | "inside"
   readonly election: Pick<RunnerElection, "isRunner">;
   readonly crashGuard: CrashGuard;
   readonly counters: Pick<MethodCounters, "count">;
+  /** Effects that are due and go before all others, because calls wait for them. */
+  called(): Iterable<EffectTask>;
 }
 
 export class EffectRunner {
@@ -198,7 +200,14 @@ export class EffectRunner {
     this.#endSilentAttempts();
     const now = shardTime(this.#replica);
     // Results count as piled up only once they are in the log.
-    if (this.#nextReports().length === this.#reports.length) queue.serve(now, this.#turns);
+    if (this.#nextReports().length === this.#reports.length) {
+      const turns = this.#turns;
+      for (const task of this.#parts.called()) {
+        const effect = effectNameOf(task);
+        if (turns.hasRoom(effect) && turns.objectHasRoom(effect, task.incarnation)) turns.begin(task);
+      }
+      queue.serve(now, turns);
+    }
     this.#host.setWaiting(this.job, queue.isWaiting);
     const sleepMs = queue.nextDueMs === undefined ? undefined : Math.min(queue.nextDueMs - now, SLEEP_MAX_MS);
     return this.#heardMs.size > 0 ? Math.min(sleepMs ?? BEAT_MS, BEAT_MS) : sleepMs;

@@ -5,6 +5,8 @@
  * outcomes are proposed as one log entry. While an object has outcomes that are not applied yet, its next commands
  * wait. So no answer leaves before everything it rests on is committed: answers, refusals and failures alike are part
  * of the entry. If an outcome does not fit any more, because another leader was faster, its commands run again.
+ *
+ * The commands of an object that has expired are set aside until it is gone, or its overdue work has moved the expiry.
  */
 
 import { PHRASES } from "../../../shared/codec/older-peers.js";
@@ -21,10 +23,11 @@ import type { RequestResult } from "../../engine/index.js";
 import { SWEEP_MS as ANSWERS_SWEEP_MS, bindingOf, checkId, storedResult } from "../state/answers.js";
 import { type Answer, AnswerKind, type Binding, encodeEntry, type Outcome, resultOf } from "../state/outcome.js";
 import { type Envelope, shownName, TaskKind } from "../state/task.js";
-import type { Task } from "../state/task-store.js";
+import { isMessage, objectOf, type Task } from "../state/task-store.js";
 import { type Application, tooNew, tooOld } from "./application.js";
 import { type Backpressure, Sender } from "./backpressure.js";
 import { CommandBatch, hasFailed, runTask, type TaskParts } from "./command-batch.js";
+import { type ExpiryGate, expiredText } from "./expiry-gate.js";
 import { heapHint } from "./heap-budgets.js";
 import type { Method } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
@@ -79,6 +82,7 @@ export interface Arrival {
 export interface ExecutorParts extends TaskParts {
   readonly election: RunnerElection;
   readonly counters: Pick<MethodCounters, "count">;
+  readonly expiry: ExpiryGate;
 }
 
 /** A command or task that waits, or whose outcome is proposed. */
@@ -130,6 +134,8 @@ export class Executor {
   #ready: Queue[] = [];
   /** The entries under way. Not a Set, whose outgrown tables would keep their calls alive until a full collection. */
   readonly #proposed: (readonly Group[])[] = [];
+  /** The commands that wait for the end of their expired object, by its type and key. */
+  readonly #held = new Map<string, Set<Pending>>();
   #openCount = 0;
   #sweeping = false;
 
@@ -327,6 +333,11 @@ export class Executor {
         this.#settle(pending, known);
         continue;
       }
+      if (batch.incarnation !== 0 && this.#hasExpiredFor(work, batch)) {
+        if ("call" in work) this.#hold(queue, pending);
+        else this.#defer(queue.waiting.slice(taken - 1), undefined);
+        continue;
+      }
       pending.runs += 1;
       pending.answer = "call" in work ? this.#runCommand(work, batch) : this.#runTask(work, batch);
       if (pending.answer !== undefined) calls = pushed(calls, pending);
@@ -335,6 +346,24 @@ export class Executor {
     queue.waiting = taken === queue.waiting.length ? NONE : queue.waiting.slice(taken);
     const { bytes, startedBytes } = batch;
     return calls.length === 0 ? undefined : { queue, outcome: batch.outcome(), calls, bytes, startedBytes };
+  }
+
+  /** The scheduler has decided on all tasks, but an object may expire between that and the turn of its message. */
+  #hasExpiredFor(work: Command | Task, { stored, now }: CommandBatch): boolean {
+    const { expiry } = this.#parts;
+    return "call" in work ? expiry.holds(stored, now, work.call.origin) : isMessage(work) && expiry.holds(stored, now);
+  }
+
+  #hold(object: Queue, pending: Pending): void {
+    const name = objectOf(object);
+    const held = this.#held.get(name) ?? new Set();
+    this.#held.set(name, held.add(pending));
+    this.#parts.expiry.hurry(object, () => {
+      this.#held.delete(name);
+      const queue = this.#queueOf(object);
+      queue.waiting = [...held, ...queue.waiting];
+      if (!queue.busy) this.#runSoon(queue);
+    });
   }
 
   /** The result of a call that has run already, or must not run. */
@@ -425,6 +454,7 @@ export class Executor {
       return;
     }
     this.#settle(pending, "call" in work ? resultOf(answer, index) : DONE);
+    if ("call" in work && work.call.origin !== undefined) this.#parts.expiry.onChanged(work.call);
     const tookMs = nowMs - pending.arrival.arrivedMs;
     if ("call" in work) this.#counters.count(work.method, work.call.key, answer.kind, tookMs);
     // Nobody can correct the arguments of a message, so wrong ones are a failure like any other.
@@ -481,13 +511,17 @@ export class Executor {
   #giveUp(pending: Pending, code: ErrorCode): void {
     const { work, answer, open } = pending;
     const outcome = answer === undefined ? "rejected" : "unknown";
-    if (open) this.#settle(pending, new OpError(code, "call" in work ? work.method.what : work.type, { outcome }));
+    if (!open) return;
+    const isHeld = "call" in work && this.#held.get(objectOf(work.call))?.has(pending) === true;
+    const what = "call" in work ? (isHeld ? expiredText(work.call) : work.method.what) : work.type;
+    this.#settle(pending, new OpError(code, what, { outcome }));
   }
 
   /** Commands and tasks that are queued or proposed. Some may be settled already. */
   *#open(): Iterable<Pending> {
     for (const { waiting } of this.#ready) yield* waiting;
     for (const groups of this.#proposed) for (const { calls, queue } of groups) yield* [...calls, ...queue.waiting];
+    for (const held of this.#held.values()) yield* held;
   }
 
   #sweepLater(): void {
@@ -497,6 +531,7 @@ export class Executor {
       const nowMs = this.#replica.env.now();
       for (const pending of this.#open())
         if (pending.arrival.deadlineMs <= nowMs) this.#giveUp(pending, "DL_ERR_TIMEOUT");
+      for (const held of this.#held.values()) for (const pending of held) if (!pending.open) held.delete(pending);
       if (this.#openCount > 0) this.#sweepLater();
     });
   }

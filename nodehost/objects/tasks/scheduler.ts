@@ -1,19 +1,25 @@
 /**
  * Hands due alarms, messages, timers and results of effects to the executor, on the replica that runs commands. One
  * slice is applied before the next begins, so messages keep their order and callers get their turn.
+ *
+ * Timers and alarms share each slice with messages, replies and results, so that a backlog of one kind does not hold up
+ * the other. The tasks of an object that has expired go to the expirer, and its messages wait.
  */
 
 import { BackgroundJob } from "../run/background-job.js";
 import type { WaitList } from "../run/backpressure.js";
 import type { CrashGuard } from "../run/crash-guard.js";
 import type { Executor } from "../run/executor.js";
+import { expiredText } from "../run/expiry-gate.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
+import { hasDueTimers } from "../state/expiry.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
-import { TaskKind } from "../state/task.js";
+import { isEffect, TaskKind } from "../state/task.js";
 import { fireEntry } from "../state/task-changes.js";
-import type { Task } from "../state/task-store.js";
-import { TaskHeap } from "./task-heap.js";
+import { isMessage, type Task } from "../state/task-store.js";
+import type { Expirer } from "./expirer.js";
+import { compareTasks, TaskHeap } from "./task-heap.js";
 
 const SLICE_TASKS = 512;
 /** The host's time may be corrected while the scheduler waits. */
@@ -32,14 +38,23 @@ export interface SchedulerParts {
   readonly executor: Executor;
   readonly crashGuard: CrashGuard;
   readonly waiting: WaitList;
+  readonly expirer: Expirer;
+}
+
+/** The tasks that wait for their time or turn. Both heaps may hold tasks that are gone. */
+interface Heaps {
+  /** Timers, alarms and expiries. */
+  readonly timed: TaskHeap;
+  /** Messages, replies and results. */
+  readonly arrived: TaskHeap;
 }
 
 export class Scheduler {
   readonly #replica: ReplicaPort;
   readonly #parts: SchedulerParts;
   readonly job: BackgroundJob;
-  /** Only the runner has one. It may hold tasks that are gone. */
-  #heap: TaskHeap | undefined;
+  /** Only the runner has them. */
+  #heaps: Heaps | undefined;
   /** No timer in the table is due before this time. */
   #timerMs = 0;
   #pausedUntilMs = 0;
@@ -54,73 +69,100 @@ export class Scheduler {
     this.job = new BackgroundJob(replica, "alarms and messages of objects cannot run", () => this.#step());
   }
 
-  /** Time of the task that runs next. Undefined if there is none, or if another replica runs the tasks. */
+  /** Time of the task that has waited longest, or is due next. Undefined if there is none, or on another replica. */
   get nextDueMs(): number | undefined {
-    if (this.#heap === undefined) return undefined;
-    const dueMs = Math.min(this.#heap.first?.dueMs ?? Number.POSITIVE_INFINITY, this.#timerMs);
+    if (this.#heaps === undefined) return undefined;
+    const dueMs = Math.min(firstDueMs(this.#heaps.timed), firstDueMs(this.#heaps.arrived), this.#timerMs);
     return Number.isFinite(dueMs) ? dueMs : undefined;
   }
 
   onTimer(dueMs: number): void {
     if (dueMs >= this.#timerMs) return;
     this.#timerMs = dueMs;
-    if (this.#heap !== undefined) this.job.wake();
+    if (this.#heaps !== undefined) this.job.wake();
   }
 
   onTask(task: Task): void {
-    if (this.#heap === undefined) return;
-    this.#heap.push(this.#parts.crashGuard.scheduled(task));
-    if (this.#heap.first?.id === task.id) this.job.wake();
+    if (this.#heaps === undefined) return;
+    const heap = heapOf(this.#heaps, task);
+    heap.push(this.#parts.crashGuard.scheduled(task));
+    if (heap.first?.id === task.id) this.job.wake();
+    // The expirer takes the results of its objects ahead of their turn.
+    if (task.kind === TaskKind.Result) this.#parts.expirer.onChanged(task);
+  }
+
+  /** Takes back the tasks of an object that is gone, or has a later expiry. Its messages can run now. */
+  onExpiryEnded(tasks: readonly Task[]): void {
+    if (this.#heaps !== undefined) this.#putBack(tasks, this.#heaps);
+    this.#nextPollMs = 0;
+    this.job.wake();
   }
 
   /** Reads all tasks from the machine again at the next step. */
   reset(): void {
-    this.#heap = undefined;
+    this.#heaps = undefined;
     this.#parts.waiting.clear();
+    this.#parts.expirer.reset();
   }
 
   async #step(): Promise<number | undefined> {
-    const { election, crashGuard, waiting } = this.#parts;
+    const { election, crashGuard, waiting, expirer } = this.#parts;
     if (!election.isRunner) return void this.reset();
     if (crashGuard.isReporting) return undefined;
     this.#replica.checkReadable();
     const { machine, env } = this.#replica;
     if (isPaused(machine)) return PAUSE_POLL_MS;
     const now = shardTime(this.#replica);
-    const heap = this.#currentHeap(now);
+    const heaps = this.#currentHeaps(now);
     this.#noticeSuspects();
     if (env.now() < this.#pausedUntilMs) return this.#pausedUntilMs - env.now();
+    const firing = this.#fire(heaps, now);
+    if (firing !== undefined) {
+      await firing;
+      if (heaps !== this.#heaps) return 0;
+      this.#replica.checkReadable();
+      this.#timerMs = machine.data.timers.firstDueMs;
+    }
     if (!waiting.isEmpty && env.now() >= this.#nextPollMs) {
-      for (const task of waiting.takeReady(machine.tasks.all)) heap.push(task);
+      this.#putBack(waiting.takeReady(machine.tasks.all), heaps);
       this.#nextPollMs = env.now() + ROOM_POLL_MS;
     }
-    // Timers become tasks only when it is their turn, so those that are due together never fill the memory.
-    if (this.#timerMs <= now && this.#timerMs < (heap.first?.dueMs ?? Number.POSITIVE_INFINITY)) {
-      if (machine.data.timers.firstDueMs <= now) await commit(this.#replica, fireEntry(now));
-      this.#timerMs = machine.data.timers.firstDueMs;
+    const count = this.#singleRuns > 0 ? 1 : SLICE_TASKS;
+    const ofExpired = expirer.take({ now, timerMs: this.#timerMs }, count);
+    const due = count === 1 && ofExpired.length > 0 ? [] : this.#takeDue(heaps, now, count);
+    this.#singleRuns = Math.max(0, this.#singleRuns - due.length - ofExpired.length);
+    if (due.length + ofExpired.length > 0) {
+      await this.#run({ due, ofExpired, now }, heaps);
       return 0;
     }
-    const due = this.#takeDue(heap, Math.min(now, this.#timerMs));
-    if (due.length > 0) {
-      await this.#run(due, heap);
-      return 0;
-    }
+    if (expirer.backlog > 0) return 0;
     const { nextDueMs } = this;
     const sleepMs = nextDueMs === undefined ? undefined : Math.max(0, Math.min(nextDueMs - now, SLEEP_MAX_MS));
-    return waiting.isEmpty ? sleepMs : Math.min(sleepMs ?? ROOM_POLL_MS, ROOM_POLL_MS);
+    return waiting.isEmpty && !expirer.isPolling ? sleepMs : Math.min(sleepMs ?? ROOM_POLL_MS, ROOM_POLL_MS);
   }
 
-  #currentHeap(now: number): TaskHeap {
-    const { all } = this.#replica.machine.tasks;
-    if (this.#heap !== undefined && this.#heap.size <= 2 * all.size + SLICE_TASKS) return this.#heap;
-    const takesOver = this.#heap === undefined;
-    this.reset();
-    const own = [...all.values()].filter(({ kind }) => kind !== TaskKind.Effect);
-    const heap = new TaskHeap(own.map((task) => this.#parts.crashGuard.scheduled(task)));
-    this.#timerMs = this.#replica.machine.data.timers.firstDueMs;
-    if (takesOver && (heap.first?.dueMs ?? now) < now - OVERDUE_MS) this.#pause();
-    this.#heap = heap;
-    return heap;
+  /** Timers become tasks only when it is their turn, so those that are due together never fill the memory. */
+  #fire({ timed }: Heaps, now: number): Promise<unknown> | undefined {
+    const named = this.#parts.expirer.fire(now);
+    if (this.#timerMs > now || this.#timerMs >= firstDueMs(timed)) return named;
+    const isDue = this.#replica.machine.data.timers.hasDue(now);
+    return Promise.all([named, isDue && commit(this.#replica, fireEntry(now))]);
+  }
+
+  #currentHeaps(now: number): Heaps {
+    const { crashGuard, waiting, expirer } = this.#parts;
+    const { tasks, data } = this.#replica.machine;
+    const old = this.#heaps;
+    if (old !== undefined && old.timed.size + old.arrived.size <= 2 * tasks.all.size + SLICE_TASKS) return old;
+    waiting.clear();
+    expirer.dropParked();
+    const heaps = { timed: new TaskHeap([]), arrived: new TaskHeap([]) };
+    for (const task of tasks.all.values()) if (!isEffect(task)) heapOf(heaps, task).push(crashGuard.scheduled(task));
+    this.#timerMs = data.timers.firstDueMs;
+    const oldestMs = Math.min(firstDueMs(heaps.timed), firstDueMs(heaps.arrived));
+    if (old === undefined && oldestMs < now - OVERDUE_MS) this.#pause();
+    this.#heaps = heaps;
+    return heaps;
   }
 
   /** A process may end some time after the task that caused it. Run one by one, the right task is noted. */
@@ -136,34 +178,85 @@ export class Scheduler {
     this.#pausedUntilMs = this.#replica.env.now() + REPORT_MS;
   }
 
-  #takeDue(heap: TaskHeap, now: number): Task[] {
+  /** Takes tasks in the order of their times, but leaves half of the slice to each heap that can use it. */
+  #takeDue({ timed, arrived }: Heaps, now: number, count: number): Task[] {
     const { all } = this.#replica.machine.tasks;
-    const count = this.#singleRuns > 0 ? 1 : SLICE_TASKS;
+    // The expirer gets new objects only as fast as it works them off.
+    const timedMs = this.#parts.expirer.backlog > SLICE_TASKS ? -1 : Math.min(now, this.#timerMs);
     const due: Task[] = [];
-    for (let task = heap.first; task !== undefined && task.dueMs <= now && due.length < count; task = heap.first) {
-      heap.pop();
-      if (all.has(task.id) && !this.#parts.waiting.joins(task)) due.push(task);
+    for (let ofTimed = 0, ofArrived = 0; ofTimed + ofArrived < count; ) {
+      const timer = firstDueMs(timed) <= timedMs ? timed.first : undefined;
+      const other = firstDueMs(arrived) <= now ? arrived.first : undefined;
+      const isTimersTurn =
+        timer !== undefined &&
+        (other === undefined || (2 * ofTimed < count && (2 * ofArrived >= count || compareTasks(timer, other) < 0)));
+      const task = isTimersTurn ? timer : other;
+      if (task === undefined) break;
+      (isTimersTurn ? timed : arrived).pop();
+      if (!all.has(task.id)) continue;
+      if (isTimersTurn) ofTimed += 1;
+      else ofArrived += 1;
+      if (!this.#setAside(task, now)) due.push(task);
     }
-    this.#singleRuns = Math.max(0, this.#singleRuns - due.length);
     return due;
   }
 
-  async #run(due: readonly Task[], heap: TaskHeap): Promise<void> {
-    const { executor, crashGuard, waiting } = this.#parts;
-    const { all } = this.#replica.machine.tasks;
+  /** True if the task does not run now, because its object has expired or waits for room. */
+  #setAside(task: Task, now: number): boolean {
+    const { expirer, waiting } = this.#parts;
+    const { machine } = this.#replica;
+    const hasExpired =
+      expirer.has(task) || (hasDueTimers(machine, now) && expirer.holds(machine.find(task.type, task.key), now));
+    if (!hasExpired) return waiting.joins(task);
+    if (isMessage(task)) {
+      expirer.hurry(task);
+      waiting.add(task, () => (expirer.has(task) ? expiredText(task) : undefined));
+    } else expirer.park(task);
+    return true;
+  }
+
+  async #run({ due, ofExpired, now }: Slice, heaps: Heaps): Promise<void> {
+    const { executor, crashGuard, waiting, expirer } = this.#parts;
+    const tasks = [...ofExpired, ...due];
     try {
-      const blocked = await executor.runTasks(due);
-      if (heap !== this.#heap) return;
+      expirer.beginSlice(tasks, now);
+      const blocked = await executor.runTasks(tasks);
+      if (heaps !== this.#heaps) return;
+      for (const [task, backpressure] of blocked) {
+        if (ofExpired.includes(task)) expirer.pause(task, () => backpressure() !== undefined);
+      }
       for (const task of due) {
         const backpressure = blocked.get(task);
         if (backpressure !== undefined) waiting.add(task, backpressure);
-        else if (all.has(task.id)) heap.push(task);
+        else if (this.#replica.machine.tasks.all.has(task.id)) heapOf(heaps, task).push(task);
       }
     } catch (error) {
-      for (const task of due) if (all.has(task.id)) heap.push(task);
+      this.#putBack(due, heaps);
       throw error;
     } finally {
+      expirer.endSlice();
       crashGuard.end();
     }
   }
+
+  #putBack(tasks: Iterable<Task>, heaps: Heaps): void {
+    const { all } = this.#replica.machine.tasks;
+    for (const task of tasks) if (all.has(task.id)) heapOf(heaps, task).push(task);
+  }
+}
+
+interface Slice {
+  /** Taken from the heaps. */
+  readonly due: readonly Task[];
+  /** Chosen by the expirer. They are still in a heap, or parked. */
+  readonly ofExpired: readonly Task[];
+  readonly now: number;
+}
+
+function heapOf({ timed, arrived }: Heaps, task: Task): TaskHeap {
+  return isMessage(task) || task.kind === TaskKind.Result ? arrived : timed;
+}
+
+function firstDueMs({ first }: TaskHeap): number {
+  return first?.dueMs ?? Number.POSITIVE_INFINITY;
 }

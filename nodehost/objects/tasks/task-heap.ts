@@ -46,6 +46,10 @@ export class TaskHeap<Item extends Task = Task> {
   }
 }
 
+export function compareTasks(a: Task, b: Task): number {
+  return a.dueMs - b.dueMs || a.id - b.id;
+}
+
 function isBefore(a: Task, b: Task): boolean {
-  return a.dueMs === b.dueMs ? a.id < b.id : a.dueMs < b.dueMs;
+  return compareTasks(a, b) < 0;
 }

@@ -1,0 +1,316 @@
+/**
+ * Ends the objects whose expiry is due, for the scheduler. It takes over all their tasks, and decides on their order:
+ *
+ * 1. The expiry and the object's earlier timers become tasks, ahead of any backlog.
+ * 2. These timers and the alarm run. The effects that they start get ids above the expiry's, by which the next runner
+ *    knows them, too.
+ * 3. The expiry waits for these effects (overdue-effects.ts), and then runs.
+ *
+ * It decides from the state of the machine each time, so a timer or effect may move the expiry, and a runner may change.
+ * Below feature level 4 there is no step 1, and the timers become tasks when the backlog has got to them.
+ *
+ * Invariant: while an object is here, the scheduler runs none of its tasks by itself, so none is in a slice twice.
+ */
+import type { TimerHandle } from "../../../shared/env/env.js";
+import { LIMITS } from "../../../shared/limits.js";
+import type { Origin } from "../../../shared/objects/message.js";
+import { shardSupports } from "../../../shared/types/features.js";
+import type { EffectHost } from "../run/effect-host.js";
+import { commit, type ReplicaPort } from "../run/replica-port.js";
+import {
+  dueExpiryOf,
+  type Expiry,
+  expiryOf,
+  fireNamedEntry,
+  type ObjectName,
+  type TimerName,
+} from "../state/expiry.js";
+import type { Stored } from "../state/stored-object.js";
+import { isEffect, isOfEffect, TaskKind } from "../state/task.js";
+import { bytesOf, type EffectTask, methodOf, objectOf, type Task } from "../state/task-store.js";
+import { OverdueEffects } from "./overdue-effects.js";
+import { compareTasks } from "./task-heap.js";
+
+/** A task that runs this long after its time is overdue. A shorter delay is the usual wait for its turn. */
+const OVERDUE_MS = 1_000;
+/** The timers of one object that become tasks ahead of their turn have at most this size. */
+const FIRED_BYTES_MAX = 16 * 1024 * 1024;
+/** With the longest names, this many timers make an entry of 0.8 MiB. */
+const ENTRY_TIMERS = 512;
+const NO_TASKS: readonly Task[] = [];
+
+export interface ExpirerParts {
+  readonly effects: Pick<EffectHost, "options" | "takeLogLine">;
+  /** Called when there is something for `take`. */
+  onWork(): void;
+  /** Called when the object is gone or has a later expiry, with the tasks that the scheduler has handed over. */
+  onEnded(object: ObjectName, tasks: readonly Task[]): void;
+}
+
+interface Expiring extends ObjectName {
+  /** 0 until the first look at it. */
+  incarnation: number;
+  parked: Task[];
+  /** It has too many timers to fire them ahead of the backlog. */
+  isLarge: boolean;
+  deadline: TimerHandle | undefined;
+}
+
+/** The scheduler's step. */
+interface Step {
+  readonly now: number;
+  /** No timer in the table is due before this time. */
+  readonly timerMs: number;
+}
+
+export class Expirer {
+  readonly #replica: ReplicaPort;
+  readonly #parts: ExpirerParts;
+  readonly #effects: OverdueEffects;
+  readonly #objects = new Map<string, Expiring>();
+  /** The objects for which calls wait. */
+  readonly #called = new Set<Expiring>();
+  /** The objects that need another look: first those that are called, then the others. */
+  readonly #changed = [new Set<Expiring>(), new Set<Expiring>()] as const;
+  /** The objects that wait for something which has no event, with the test whether they still must. */
+  readonly #polled = new Map<Expiring, (step: Step) => boolean>();
+  #unfired: TimerName[] = [];
+
+  constructor(replica: ReplicaPort, parts: ExpirerParts) {
+    this.#replica = replica;
+    this.#parts = parts;
+    this.#effects = new OverdueEffects(replica);
+  }
+
+  /** Number of objects that `take` has yet to look at. */
+  get backlog(): number {
+    return this.#changed[0].size + this.#changed[1].size;
+  }
+
+  get isPolling(): boolean {
+    return this.#polled.size > 0;
+  }
+
+  has(object: ObjectName): boolean {
+    return this.#objects.size > 0 && this.#objects.has(objectOf(object));
+  }
+
+  /** True if the object has expired, so that a call with this origin must wait. Works on every replica. */
+  holds(stored: Stored | undefined, now: number, origin?: Origin): boolean {
+    const expiry = dueExpiryOf(this.#replica.machine, stored, now);
+    return expiry !== undefined && (origin === undefined || !this.#effects.includes(expiry, origin));
+  }
+
+  /** Lets the overdue work of the object go before that of others. */
+  hurry(name: ObjectName): void {
+    const object = this.#enter(name);
+    if (this.#called.has(object)) return;
+    this.#called.add(object);
+    this.#changed[1].delete(object);
+    this.onChanged(object);
+  }
+
+  /** Takes over a due task other than a message. */
+  park(task: Task): void {
+    const object = this.#enter(task);
+    object.parked.push(task);
+    this.#mark(object);
+  }
+
+  /** Call it when the scheduler reads all tasks from the machine again. */
+  dropParked(): void {
+    for (const object of this.#objects.values()) object.parked = [];
+  }
+
+  /** Call it when the replica stops being the runner, or its state was replaced. */
+  reset(): void {
+    for (const { deadline } of this.#objects.values()) deadline?.cancel();
+    for (const all of [this.#objects, this.#called, this.#polled, ...this.#changed]) all.clear();
+    this.#unfired = [];
+    this.#effects.prune();
+  }
+
+  /** Call it when something else than `take` may have changed the object's tasks or its expiry. */
+  onChanged(name: ObjectName): void {
+    const object = this.#objects.size === 0 ? undefined : this.#objects.get(objectOf(name));
+    if (object === undefined) return;
+    this.#mark(object);
+    this.#parts.onWork();
+  }
+
+  onEffect(task: EffectTask): void {
+    this.#effects.onTask(task);
+    this.onChanged(task);
+  }
+
+  onEffectGone(task: Task): void {
+    if (isOfEffect(task)) this.#effects.onGone(task, this.has(task));
+    this.onChanged(task);
+  }
+
+  /** The effects that calls wait for, and that have not begun. */
+  *calledEffects(): Iterable<EffectTask> {
+    for (const { incarnation } of this.#called) {
+      for (const id of this.#effects.idsOf(incarnation)) {
+        const task = this.#replica.machine.tasks.all.get(id);
+        if (task !== undefined && isEffect(task) && task.attempts + task.failures === 0) yield task;
+      }
+    }
+  }
+
+  /** Makes tasks of the timers that the last `take` has missed. Undefined if there are none. */
+  fire(now: number): Promise<unknown> | undefined {
+    const timers = this.#unfired.splice(0);
+    const entries: Promise<unknown>[] = [];
+    for (let at = 0; at < timers.length; at += ENTRY_TIMERS)
+      entries.push(commit(this.#replica, fireNamedEntry(now, timers.slice(at, at + ENTRY_TIMERS))));
+    return entries.length === 0 ? undefined : Promise.all(entries);
+  }
+
+  /** Up to `count` tasks that must run now, those of each object in their order. */
+  take(step: Step, count: number): Task[] {
+    for (const [object, waits] of this.#polled) if (!waits(step)) this.#mark(object);
+    const tasks: Task[] = [];
+    const busy: Expiring[] = [];
+    for (const changed of this.#changed) {
+      for (const object of changed) {
+        if (tasks.length + this.#unfired.length >= count) break;
+        const next = this.#nextOf(object, step);
+        changed.delete(object);
+        if (next === undefined) continue;
+        tasks.push(...next.slice(0, count - tasks.length));
+        busy.push(object);
+      }
+    }
+    for (const object of busy) this.#mark(object);
+    return tasks;
+  }
+
+  /** The object of this task goes on when `waits` returns false. */
+  pause(task: Task, waits: () => boolean): void {
+    const object = this.#objects.get(objectOf(task));
+    if (object === undefined) return;
+    for (const changed of this.#changed) changed.delete(object);
+    this.#polled.set(object, waits);
+  }
+
+  /** Call it before a slice runs, and `endSlice` after it. */
+  beginSlice(tasks: readonly Task[], now: number): void {
+    const { machine } = this.#replica;
+    for (const task of tasks) {
+      if (task.kind !== TaskKind.Timer && task.kind !== TaskKind.Alarm) continue;
+      if (now - task.dueMs < OVERDUE_MS && !this.has(task)) continue;
+      const incarnation = machine.find(task.type, task.key)?.refs?.incarnation ?? 0;
+      if (incarnation !== 0 && expiryOf(machine, incarnation) !== undefined) this.#effects.starting.add(incarnation);
+    }
+  }
+
+  endSlice(): void {
+    this.#effects.starting.clear();
+  }
+
+  #enter({ type, key }: ObjectName): Expiring {
+    const name = objectOf({ type, key });
+    const known = this.#objects.get(name);
+    if (known !== undefined) return known;
+    const object = { type, key, incarnation: 0, parked: [], isLarge: false, deadline: undefined };
+    this.#objects.set(name, object);
+    return object;
+  }
+
+  #mark(object: Expiring): void {
+    this.#polled.delete(object);
+    this.#changed[this.#called.has(object) ? 0 : 1].add(object);
+  }
+
+  /** The tasks that run next. Empty if timers must be fired first, and undefined if the object waits or has ended. */
+  #nextOf(object: Expiring, step: Step): readonly Task[] | undefined {
+    const { machine } = this.#replica;
+    const expiry = dueExpiryOf(machine, machine.find(object.type, object.key), step.now);
+    object.deadline?.cancel();
+    if (expiry === undefined) return void this.#end(object);
+    if (expiry.incarnation !== object.incarnation) this.#effects.forget(object.incarnation);
+    object.incarnation = expiry.incarnation;
+    const canFire = shardSupports(machine.level, "fireNamed");
+    if (canFire && this.#findUnfired(object, expiry, step)) return NO_TASKS;
+    // All its timers up to this time are tasks.
+    const firedMs = canFire && !object.isLarge ? expiry.dueMs : Math.min(expiry.dueMs, step.timerMs);
+    const owned = machine.tasks.ownedBy(expiry.incarnation);
+    const timers = owned.filter(({ kind, dueMs }) => kind === TaskKind.Timer && dueMs < expiry.dueMs);
+    const alarm = machine.tasks.alarmOf(object.type, object.key);
+    const due = [...timers, ...(alarm === undefined ? [] : [alarm])].filter(({ dueMs }) => dueMs <= firedMs);
+    const results = owned.filter(({ kind, dueMs }) => kind === TaskKind.Result && dueMs <= step.now);
+    if (due.length > 0) return [...due, ...results].sort(compareTasks);
+    const last = owned.find(({ kind }) => kind === TaskKind.Expiry);
+    if (last !== undefined && firedMs === expiry.dueMs)
+      return this.#finish(object, { expiry, last, owned, results }, step);
+    // An expiry that is a row comes back through `park`.
+    if (last !== undefined) this.#polled.set(object, ({ timerMs }) => timerMs < expiry.dueMs);
+    else if (!canFire) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
+    return results.length > 0 ? results : undefined;
+  }
+
+  /** True if the expiry, or timers before it, are still rows. They are noted for `fire`. */
+  #findUnfired(object: Expiring, expiry: Expiry, { timerMs }: Step): boolean {
+    const { incarnation } = expiry;
+    const found: TimerName[] = [];
+    if (timerMs < expiry.dueMs && !object.isLarge) {
+      let [count, bytes] = [0, 0];
+      for (const timer of this.#replica.machine.data.timers.of(incarnation, LIMITS.objectHurriedTimersMax + 2)) {
+        if (timer.label === expiry.label) continue;
+        count += 1;
+        bytes += bytesOf(timer);
+        object.isLarge = count > LIMITS.objectHurriedTimersMax || bytes > FIRED_BYTES_MAX;
+        if (object.isLarge) break;
+        if (timer.dueMs < expiry.dueMs) found.push({ incarnation, label: timer.label });
+      }
+    }
+    const before = this.#unfired.length;
+    if (expiry.id === undefined) this.#unfired.push({ incarnation, label: expiry.label });
+    if (!object.isLarge) for (const name of found) this.#unfired.push(name);
+    return this.#unfired.length > before;
+  }
+
+  /** The timers have run. */
+  #finish(object: Expiring, { expiry, last, owned, results }: Rest, { now }: Step): readonly Task[] | undefined {
+    const unfinished = this.#effects.unfinished(expiry, owned);
+    const leftMs = this.#effects.leftMs(expiry.incarnation);
+    const hasTime = leftMs === undefined ? now - expiry.dueMs >= OVERDUE_MS : leftMs > 0;
+    const waits = unfinished.some((task) => hasTime || this.#effects.isInFirstAttempt(task));
+    // An expiry that is on time, or has waited long enough, is in the outcome of the results. So what they start is lost.
+    if (results.length > 0 && (waits || hasTime)) return results;
+    if (!waits) {
+      for (const task of unfinished) if (!results.includes(task)) this.#warn(task);
+      return [...results, last];
+    }
+    const timers = this.#parts.effects.options.timers ?? this.#replica.env.timers;
+    if (leftMs !== undefined && leftMs > 0) object.deadline = timers.after(leftMs, () => this.onChanged(object));
+    return undefined;
+  }
+
+  #warn(task: Task): void {
+    const { env } = this.#replica;
+    const leftOut = this.#parts.effects.takeLogLine(methodOf(task), env.now());
+    if (leftOut === undefined) return;
+    const id = isOfEffect(task) ? task.label : undefined;
+    const fields = { method: methodOf(task), key: task.key, id, ...(leftOut > 0 && { leftOut }) };
+    env.logger.warn(fields, "an effect has not ended within its timeoutMs, and is removed with its expired object");
+  }
+
+  #end(object: Expiring): void {
+    this.#objects.delete(objectOf(object));
+    this.#called.delete(object);
+    this.#effects.forget(object.incarnation);
+    this.#parts.onEnded(object, object.parked);
+  }
+}
+
+/** The tasks of an object whose timers have run. */
+interface Rest {
+  readonly expiry: Expiry;
+  /** The task of the expiry. */
+  readonly last: Task;
+  readonly owned: readonly Task[];
+  /** The `done` and `failed` that are due. */
+  readonly results: readonly Task[];
+}

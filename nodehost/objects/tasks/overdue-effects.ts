@@ -1,0 +1,113 @@
+/**
+ * Knows the effects that an expiry waits for, and for how long: those of the object's overdue timers and alarm.
+ *
+ * Each gets its first attempt, however long it waits for a slot. Retries, and the effects that `done` and `failed` start
+ * in turn, have until `timeoutMs` after the beginning of that attempt.
+ *
+ * The log tells them to every runner, because their ids are above that of the expiry's task (expirer.ts). Only the
+ * runner that ran the timer knows an effect that was started before the expiry became a task. Each replica counts the
+ * time by itself, from when it first sees the effect as the runner, so the downtime of the last runner does not count.
+ */
+import { LIMITS } from "../../../shared/limits.js";
+import type { Origin } from "../../../shared/objects/message.js";
+import type { ReplicaPort } from "../run/replica-port.js";
+import type { Expiry } from "../state/expiry.js";
+import { effectOf, isEffect, isOfEffect } from "../state/task.js";
+import type { EffectTask, Task } from "../state/task-store.js";
+
+interface Wait {
+  /** The unfinished effects of the timers, and whether they have begun. */
+  readonly effects: Map<number, boolean>;
+  /** On the monotonic clock. */
+  endMs: number;
+}
+
+export class OverdueEffects {
+  readonly #replica: Pick<ReplicaPort, "env" | "machine">;
+  /** By incarnation. */
+  readonly #waits = new Map<number, Wait>();
+  /** The incarnations whose overdue timers run at the moment. */
+  readonly starting = new Set<number>();
+
+  constructor(replica: Pick<ReplicaPort, "env" | "machine">) {
+    this.#replica = replica;
+  }
+
+  onTask(task: EffectTask): void {
+    const wait = this.#waits.get(task.incarnation);
+    if (wait?.effects.has(task.id) === true) this.#note(task, wait);
+    else if (this.starting.has(task.incarnation) && !hasBegun(task)) this.#note(task, this.#waitOf(task));
+  }
+
+  /** The time of an object that has expired goes on counting for the effects that follow. */
+  onGone({ id, incarnation }: Pick<EffectTask, "id" | "incarnation">, hasExpired: boolean): void {
+    const effects = this.#waits.get(incarnation)?.effects;
+    if (effects?.delete(id) === true && effects.size === 0 && !hasExpired) this.#waits.delete(incarnation);
+  }
+
+  forget(incarnation: number): void {
+    this.#waits.delete(incarnation);
+  }
+
+  /** Call it when the replica stops being the runner, or its state was replaced. */
+  prune(): void {
+    const { all } = this.#replica.machine.tasks;
+    for (const [incarnation, { effects }] of this.#waits) {
+      for (const id of effects.keys()) if (!all.has(id)) effects.delete(id);
+      if (effects.size === 0) this.#waits.delete(incarnation);
+    }
+  }
+
+  /** True if the effect may still call its object. */
+  includes(expiry: Expiry, { taskId, incarnation }: Origin): boolean {
+    const isLater = taskId > (expiry.id ?? Number.POSITIVE_INFINITY);
+    return (
+      incarnation === expiry.incarnation && (isLater || this.#waits.get(incarnation)?.effects.has(taskId) === true)
+    );
+  }
+
+  /** The ids of the effects that the object's timers have started. */
+  idsOf(incarnation: number): Iterable<number> {
+    return this.#waits.get(incarnation)?.effects.keys() ?? [];
+  }
+
+  /** The time left for retries and for the effects that follow. Undefined if the expiry has not waited yet. */
+  leftMs(incarnation: number): number | undefined {
+    const wait = this.#waits.get(incarnation);
+    return wait && Math.max(0, wait.endMs - this.#replica.env.now());
+  }
+
+  /** Those of the object's tasks that the expiry waits for while there is time. */
+  unfinished(expiry: Expiry, owned: readonly Task[]): Task[] {
+    const { incarnation } = expiry;
+    const found = owned.filter((task) => isOfEffect(task) && this.includes(expiry, { taskId: task.id, incarnation }));
+    if (!this.#waits.has(incarnation)) {
+      for (const task of found) if (isEffect(task)) this.#note(task, this.#waitOf(task));
+    }
+    return this.#waits.has(incarnation) ? found : [];
+  }
+
+  /** True if the expiry waits for this task even when the time is over. */
+  isInFirstAttempt(task: Task): boolean {
+    return isEffect(task) && task.failures === 0 && this.#waits.get(task.incarnation)?.effects.has(task.id) === true;
+  }
+
+  #waitOf({ incarnation }: EffectTask): Wait {
+    const wait = this.#waits.get(incarnation) ?? { effects: new Map(), endMs: Number.NEGATIVE_INFINITY };
+    this.#waits.set(incarnation, wait);
+    return wait;
+  }
+
+  #note(task: EffectTask, wait: Wait): void {
+    if (wait.effects.get(task.id) === true) return;
+    wait.effects.set(task.id, hasBegun(task));
+    if (!hasBegun(task)) return;
+    const { machine, env } = this.#replica;
+    const timeoutMs = machine.definitions.get(task.type)?.effects?.[effectOf(task)]?.timeoutMs ?? LIMITS.objectEffectMs;
+    wait.endMs = Math.max(wait.endMs, env.now() + timeoutMs);
+  }
+}
+
+function hasBegun({ attempts, failures }: EffectTask): boolean {
+  return attempts + failures > 0;
+}
