@@ -9,6 +9,7 @@ import { EXACT, encodeWith, type Tree } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { DataChanges, Indexed } from "../state/data-changes.js";
 import { applyChanges } from "../state/draft.js";
+import { dueExpiryOf } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
@@ -104,6 +105,11 @@ export class CommandBatch implements Subject {
   /** The incarnation on which the next command runs; 0 if the log has not given the object one. */
   get incarnation(): number {
     return this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
+  }
+
+  /** The time at which the object has expired; undefined if it has not. */
+  get expiredMs(): number | undefined {
+    return this.#wasRemoved ? undefined : dueExpiryOf(this.machine, this.stored, this.now)?.dueMs;
   }
 
   /** True if an earlier command of this outcome has made the task stale: replaced it, or removed its object. */

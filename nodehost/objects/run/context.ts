@@ -205,10 +205,19 @@ function addTaskChange(
   const { invocation, subject, result } = running;
   charge(running, bytesOf({ key: invocation.key, args, label }));
   // A time in the past counts as now, or an object that keeps setting such timers would go before all others.
-  const dueMs = timeMs === null ? null : Math.max(timeMs, subject.now);
+  const dueMs =
+    timeMs === null || (kind === TaskKind.Timer && isBeforeExpiry(running, timeMs))
+      ? timeMs
+      : Math.max(timeMs, subject.now);
   result.taskChanges ??= [];
   result.taskChanges.push({ kind, label, dueMs, name, args });
   if (dueMs !== null) result.isAwaited = true;
+}
+
+/** True if an overdue timer sets the next one, which would have run before the expiry but for the delay. */
+function isBeforeExpiry({ invocation, subject }: Running, timeMs: number): boolean {
+  const isTimer = invocation.kind === TaskKind.Timer || invocation.kind === TaskKind.Alarm;
+  return isTimer && invocation.dueMs < timeMs && timeMs < subject.now && timeMs < (subject.expiredMs ?? 0);
 }
 
 function charge({ method, result }: Running, bytes: number): void {

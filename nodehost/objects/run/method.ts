@@ -36,6 +36,8 @@ export type Invocation =
 export interface Subject {
   readonly machine: Pick<ShardMachine, "definitions" | "level">;
   readonly now: number;
+  /** The time at which the object has expired, while its overdue timers run. */
+  readonly expiredMs?: number | undefined;
   /** May throw, because `initial` and `migrate` are the application's. */
   state(definition: ObjectDefinition): Tree;
   /** Its rows, without tentative changes. */
