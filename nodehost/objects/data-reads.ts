@@ -89,14 +89,14 @@ export function foundPage(
   { answerOf, hasExpired }: { answerOf: ((key: string) => ObjectAnswer) | undefined; hasExpired: HasExpired },
 ): FoundPage | { readonly next: FindRequest } {
   const state = filledIndex(machine, definition, request.index);
-  const count = hasExpired === undefined || request.limit === 0 ? request.limit : SCANNED;
-  const stored = state === undefined ? [] : machine.data.places(state, request.index, request, count);
-  const places =
-    hasExpired === undefined
-      ? stored
-      : firstOf(stored, request.limit, (place) => !hasExpired(decodeIndexValue(place).rest));
-  const last = stored.at(-1);
-  if (places.length === 0 && last !== undefined && stored.length === count) {
+  const scan = (count: number) => {
+    const stored = state === undefined ? [] : machine.data.places(state, request.index, request, count);
+    const isLive = (place: string): boolean => hasExpired?.(decodeIndexValue(place).rest) !== true;
+    return { places: firstOf(stored, request.limit, isLive), last: stored.at(-1), hasMore: stored.length === count };
+  };
+  const first = scan(request.limit);
+  const { places, last, hasMore } = first.places.length === 0 && first.last !== undefined ? scan(SCANNED) : first;
+  if (places.length === 0 && last !== undefined && hasMore) {
     return { next: request.reverse === true ? { ...request, to: last } : { ...request, from: justAfter(last) } };
   }
   const found: FoundPlace[] = [];
@@ -108,7 +108,7 @@ export function foundPage(
     found.push(hit);
     if (hit.error !== undefined) break;
   }
-  return { found, isLast: found.length === places.length && places.length < request.limit && stored.length < count };
+  return { found, isLast: found.length === places.length && places.length < request.limit && !hasMore };
 }
 
 function answered(place: string, answerOf: (key: string) => ObjectAnswer): FoundPlace {

@@ -45,6 +45,10 @@ function trialOf(log: string[], run: (context: EffectContext, what: string) => u
         wakeAt(now + HOUR);
       },
       tick() {},
+      series({ schedule, start }, [timeMs, ...later]: number[]) {
+        start("mail", `${later.length}`);
+        if (timeMs !== undefined) schedule("timer", timeMs, "series", later);
+      },
       mail({ start }, what = "mail") {
         start("mail", String(what));
       },
@@ -120,6 +124,18 @@ for (const level of [3, 4]) {
     assert.deepEqual([log.length, log.includes("a: alarm done")], [601, true]);
     assert.deepEqual([shards.machine().counts().size, shards.machine().tasks.all.size], [0, 0]);
     assert.equal(shards.machine().level, level);
+  });
+
+  test(`at level ${level}, an overdue timer sets the next one, which runs if its time is before the expiry`, async () => {
+    const { shards, log, down, exists } = shardsOf();
+    shards.level = level;
+    const { now } = shards;
+    await shards.call("a", "begin", ["series", [1.2, 1.5, 2.5, 2.6].map((hours) => now + hours * HOUR)]);
+    await shards.call("loop", "begin", ["series", [1.2, 1.2, 1.2].map((hours) => now + hours * HOUR)]);
+    await down();
+    await shards.world.run(5_000);
+    assert.deepEqual(log.sort(), ["a: 1 done", "a: 2 done", "a: 3 done", "loop: 1 done", "loop: 2 done"]);
+    assert.deepEqual([exists("a"), exists("loop")], [false, false]);
   });
 
   test(`at level ${level}, no call finds an object whose expiry waits in a backlog`, async () => {

@@ -244,9 +244,9 @@ export class Expirer {
     const last = owned.find(({ kind }) => kind === TaskKind.Expiry);
     if (last !== undefined && firedMs === expiry.dueMs)
       return this.#finish(object, { expiry, last, owned, results }, step);
-    // An expiry that is a row comes back through `park`.
+    // An expiry that is still a row comes back through `park`, unless the level rises first.
     if (last !== undefined) this.#polled.set(object, ({ timerMs }) => timerMs < expiry.dueMs);
-    else if (!canFire) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
+    else if (this.#called.has(object)) this.#polled.set(object, () => !shardSupports(machine.level, "fireNamed"));
     return results.length > 0 ? results : undefined;
   }
 

@@ -12,7 +12,7 @@ import { LIMITS } from "../../../shared/limits.js";
 import type { Origin } from "../../../shared/objects/message.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import type { Expiry } from "../state/expiry.js";
-import { effectOf, isEffect, isOfEffect } from "../state/task.js";
+import { EXPIRY_LABEL, effectOf, isEffect, isOfEffect } from "../state/task.js";
 import type { EffectTask, Task } from "../state/task-store.js";
 
 interface Wait {
@@ -20,6 +20,8 @@ interface Wait {
   readonly effects: Map<number, boolean>;
   /** On the monotonic clock. */
   endMs: number;
+  /** Whether it has the effects that earlier runners have started. Later ones only follow from these. */
+  isComplete: boolean;
 }
 
 export class OverdueEffects {
@@ -42,7 +44,7 @@ export class OverdueEffects {
   /** The time of an object that has expired goes on counting for the effects that follow. */
   onGone({ id, incarnation }: Pick<EffectTask, "id" | "incarnation">, hasExpired: boolean): void {
     const effects = this.#waits.get(incarnation)?.effects;
-    if (effects?.delete(id) === true && effects.size === 0 && !hasExpired) this.#waits.delete(incarnation);
+    if (effects?.delete(id) === true && !hasExpired) this.#forgetIfIdle(incarnation);
   }
 
   forget(incarnation: number): void {
@@ -54,7 +56,7 @@ export class OverdueEffects {
     const { all } = this.#replica.machine.tasks;
     for (const [incarnation, { effects }] of this.#waits) {
       for (const id of effects.keys()) if (!all.has(id)) effects.delete(id);
-      if (effects.size === 0) this.#waits.delete(incarnation);
+      this.#forgetIfIdle(incarnation);
     }
   }
 
@@ -81,10 +83,13 @@ export class OverdueEffects {
   unfinished(expiry: Expiry, owned: readonly Task[]): Task[] {
     const { incarnation } = expiry;
     const found = owned.filter((task) => isOfEffect(task) && this.includes(expiry, { taskId: task.id, incarnation }));
-    if (!this.#waits.has(incarnation)) {
+    if (this.#waits.get(incarnation)?.isComplete !== true) {
       for (const task of found) if (isEffect(task)) this.#note(task, this.#waitOf(task));
     }
-    return this.#waits.has(incarnation) ? found : [];
+    const wait = this.#waits.get(incarnation);
+    if (wait === undefined) return [];
+    wait.isComplete = true;
+    return found;
   }
 
   /** True if the expiry waits for this task even when the time is over. */
@@ -92,8 +97,17 @@ export class OverdueEffects {
     return isEffect(task) && task.failures === 0 && this.#waits.get(task.incarnation)?.effects.has(task.id) === true;
   }
 
+  #forgetIfIdle(incarnation: number): void {
+    const isExpiring = this.#replica.machine.tasks.timerOf(incarnation, EXPIRY_LABEL) !== undefined;
+    if (this.#waits.get(incarnation)?.effects.size === 0 && !isExpiring) this.#waits.delete(incarnation);
+  }
+
   #waitOf({ incarnation }: EffectTask): Wait {
-    const wait = this.#waits.get(incarnation) ?? { effects: new Map(), endMs: Number.NEGATIVE_INFINITY };
+    const wait = this.#waits.get(incarnation) ?? {
+      effects: new Map(),
+      endMs: Number.NEGATIVE_INFINITY,
+      isComplete: false,
+    };
     this.#waits.set(incarnation, wait);
     return wait;
   }

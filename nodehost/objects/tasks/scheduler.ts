@@ -157,10 +157,12 @@ export class Scheduler {
     waiting.clear();
     expirer.dropParked();
     const heaps = { timed: new TaskHeap([]), arrived: new TaskHeap([]) };
-    for (const task of tasks.all.values()) if (!isEffect(task)) heapOf(heaps, task).push(crashGuard.scheduled(task));
+    const own = [...tasks.all.values()].filter((task) => !isEffect(task)).map((task) => crashGuard.scheduled(task));
+    for (const task of own) heapOf(heaps, task).push(task);
     this.#timerMs = data.timers.firstDueMs;
-    const oldestMs = Math.min(firstDueMs(heaps.timed), firstDueMs(heaps.arrived));
-    if (old === undefined && oldestMs < now - OVERDUE_MS) this.#pause();
+    // An expiry may have waited for effects, and runs no code that could end a host.
+    const isOverdue = ({ kind, dueMs }: Task): boolean => kind !== TaskKind.Expiry && dueMs < now - OVERDUE_MS;
+    if (old === undefined && own.some(isOverdue)) this.#pause();
     this.#heaps = heaps;
     return heaps;
   }
