@@ -110,10 +110,12 @@ test("the client and the request behind an instance are left out, and data of th
   const links = {
     _client: { apiKey: "sk-secret" },
     client: instance({ apiKey: "sk-secret" }),
-    api: instance({ key: "sk-secret" }, { request() {} }),
+    api: instance({ token: "sk-secret" }, { request() {} }),
   };
   const page = instance({ data: [1], response, options, ...links }, { [Symbol.asyncIterator]() {} });
   assert.deepEqual(await endOf(() => page), { data: [1], response: {} });
+  const own = instance({ issued: instance({ token: "new" }), record: instance({ id: 1 }, { fetch() {} }) });
+  assert.deepEqual(await endOf(() => own), { issued: { token: "new" }, record: { id: 1 } });
   const failure = Object.assign(new Error(), { toJSON: () => ({ status: 401, config: { ...options, url: "/" } }) });
   assert.deepEqual(await endOf(() => [{ reason: failure }]), [{ reason: { status: 401 } }]);
   const data = {
@@ -139,6 +141,7 @@ test("a result with a socket, stream, promise or cycle fails once, and names the
     [new Response("unread"), /\.x is a stream \(Response\)/],
     [instance({}, { [Symbol.asyncIterator]() {} }), /\.x is a stream/],
     [[].values(), /\.x is an iterator/],
+    [instance({ apiKey: "sk-secret" }, { fetch() {} }), /\.x is a client with credentials/],
     [Promise.resolve(1), /\.x is a promise that was not awaited/],
     [cycle, /\.x\.list\[0\] refers to a value that contains it/],
     [instance({}, { toJSON: () => assert.fail("broken") }), /\.x has a toJSON that throws .*broken/],

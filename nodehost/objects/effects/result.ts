@@ -104,6 +104,7 @@ class DataCopier {
   #instance(value: object): unknown {
     const kind = liveKindOf(value);
     if (kind !== undefined) throw this.#refusal(`is ${kind} (${value.constructor?.name ?? "without a class"})`);
+    if (isClient("", value)) throw this.#refusal(`is a client with credentials (${value.constructor?.name})`);
     if (types.isAnyArrayBuffer(value)) return new Uint8Array(value);
     if (types.isDataView(value)) return new Uint8Array(value.buffer, value.byteOffset, value.byteLength);
     if (types.isTypedArray(value)) return this.#items(value, true);
@@ -180,12 +181,17 @@ function liveKindOf(value: object): string | undefined {
   return isUnread || tag === "Request" || tag === "Blob" || tag === "File" ? "a stream" : undefined;
 }
 
-/** True for the link from an instance to the client that has made it. The client of an invoice is data. */
+/**
+ * True for the client of a service, found under this key. One sign is not enough: the client of an invoice is data, and
+ * so are a record that can fetch itself and a token that was just issued.
+ */
 function isClient(key: string, value: unknown): boolean {
   if (typeof value !== "object" || value === null) return false;
-  if (!isPlain(value) && !has(value, "toJSON") && (has(value, "request") || has(value, "fetch"))) return true;
-  const isLink = /client$/i.test(key) && (key.startsWith("_") || !isPlain(value));
-  return isLink && Object.keys(value).some((name) => CREDENTIAL.test(name));
+  if (/^_\w*client$/i.test(key)) return true;
+  if (isPlain(value) || has(value, "toJSON") || has(value, Symbol.iterator)) return false;
+  const hasCredentials = Object.keys(value).some((name) => CREDENTIAL.test(name));
+  const signs = [/client$/i.test(key), has(value, "request") || has(value, "fetch"), hasCredentials];
+  return signs.filter(Boolean).length >= 2;
 }
 
 /** True for the request that a page of OpenAI or an error of axios keeps, with its headers. */
