@@ -14,7 +14,7 @@ import {
   type TimerPage,
 } from "../../objects/operations.js";
 import { shown } from "../../objects/order.js";
-import { decodeValue, encodeValue } from "../../objects/value.js";
+import { decodeValue, encodeValue, holdsDate } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 
 type Named = Pick<ObjectRecord, "type" | "key">;
@@ -77,9 +77,12 @@ export class TimerImport {
     let bytes = Number.POSITIVE_INFINITY;
     for (const timer of timers) {
       if (names.size === names.add(timer.name).size) throw invalid(`timer "${timer.name}" of ${what} occurs twice`);
-      // A host of version 0.2 would ignore the timers in a record, but refuses this call.
-      const kind = `${shardId} ${record.type} ${timer.command}`;
-      if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", { type: record.type, timers: [timer] });
+      // A host of version 0.2 would ignore the timers in a record, but refuses this call. One of 0.3 would store a Date
+      // in the bytes of the arguments unread, but refuses it in a field of the call.
+      const dated = holdsDate(timer.args) ? { decoded: decodeValue(timer.args) } : undefined;
+      const kind = `${shardId} ${record.type} ${dated !== undefined} ${timer.command}`;
+      const check = { type: record.type, timers: [timer], ...dated };
+      if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", check);
       this.#accepted.add(kind);
       if (bytes >= PAGE.bytes) {
         pages.push([]);
