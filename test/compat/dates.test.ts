@@ -1,0 +1,166 @@
+/** A Date passes every way into and out of a deployment. Release 0.3 gets an error for it, and never a wrong value. */
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { readFileSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { type TestContext, test } from "node:test";
+import { fileURLToPath } from "node:url";
+import { promisify } from "node:util";
+import * as server from "../../deploy/server/index.js";
+import { connect, type ObjectClient, valueToJson } from "../../nodehost/objects.js";
+import * as browser from "../../shared/browser/index.js";
+import { Calendar, TIMES } from "../kit/calendar.js";
+import { all } from "../kit/data-model.js";
+import { socketsOf, userOf, webServer } from "../kit/pages.js";
+import { tempDir } from "../kit/temp.js";
+import { HANG_MS } from "../kit/wait.js";
+import { oldBuild } from "./old-build.js";
+
+type Reader = Pick<browser.BrowserClient, "object" | "follow"> | ObjectClient;
+
+const AT = new Date("2030-01-31T12:00:00.123Z");
+const AS_JSON = '{"$object":"2030-01-31T12:00:00.123Z"}';
+const PATIENT = { timeoutMs: HANG_MS };
+const MAIN = fileURLToPath(new URL("../../deploy/cli/main.js", import.meta.url));
+const UNREADABLE = /tag 18 of a value is unknown/;
+
+async function opened(t: TestContext, { open }: typeof server, options: Partial<server.OpenDeploymentOptions>) {
+  const data = options.data ?? (await tempDir());
+  const drumline = await open({ objects: [Calendar], shards: 2, objectsPort: 0, ...PATIENT, ...options, data });
+  t.after(() => drumline.close());
+  return drumline;
+}
+
+/** Connects a page of `client` to a web server that `drumline` serves. It counts its connections. */
+async function pageOf(t: TestContext, client: Pick<typeof browser, "connect">, drumline: ObjectClient) {
+  const web = await webServer(t);
+  drumline.attach(web.server, { path: "/objects", types: [Calendar], authenticate: userOf, heartbeatMs: HANG_MS });
+  const sockets: unknown[] = [];
+  const WebSocket = socketsOf(
+    () => "ann",
+    (socket) => sockets.push(socket),
+  );
+  const page = client.connect(web.url, { WebSocket, timeoutMs: 240_000 });
+  t.after(() => page.close());
+  return { page, sockets };
+}
+
+async function http({ addresses }: server.OpenDeployment, path: string, body?: string): Promise<string> {
+  const post = body === undefined ? {} : { method: "POST", headers: { "content-type": "application/json" }, body };
+  const response = await fetch(`http://${addresses.objects}/main/calendar/${path}`, post);
+  return `${response.status} ${(await response.text()).trim()}`;
+}
+
+async function firstOf<T>(values: AsyncIterable<T>): Promise<T | undefined> {
+  for await (const value of values) return value;
+  return undefined;
+}
+
+function daysOf(reader: Reader, key: string): AsyncIterable<unknown> {
+  return (reader as ObjectClient).follow(Calendar, key, "days");
+}
+
+async function passesDates(reader: Reader, key: string): Promise<void> {
+  const one = (reader as ObjectClient).object(Calendar, key);
+  const dates = TIMES.map((timeMs) => new Date(timeMs));
+  assert.deepEqual(await one.echo(dates), dates);
+  await Promise.all([one.set(AT), one.log(AT)]);
+  assert.deepEqual([await firstOf(one.watch("due")), await firstOf(one.watch("isAfter", new Date(0)))], [AT, true]);
+  assert.deepEqual(await firstOf(daysOf(reader, key)), { key: 1, value: { at: AT } });
+  await assert.rejects(one.refuse(AT), { code: "closed", data: { until: AT } });
+  await assert.rejects(one.set(new Date(Number.NaN)), /is an invalid Date/);
+}
+
+async function refusesDates(reader: Reader): Promise<void> {
+  const one = (reader as ObjectClient).object(Calendar, "node");
+  const [before, , after] = await Promise.all([one.echo(1), assert.rejects(one.due(), UNREADABLE), one.echo(2)]);
+  await assert.rejects(firstOf(one.watch("due")), UNREADABLE);
+  await assert.rejects(firstOf(daysOf(reader, "node")), UNREADABLE);
+  assert.deepEqual([before, after, await one.echo(3)], [1, 2, 3]);
+}
+
+test("a Date passes Node, pages, HTTP and the command line, and stays on disk", async (t) => {
+  const options = { data: await tempDir(), storage: "disk" } as const;
+  const first = await opened(t, server, options);
+  await passesDates(first, "node");
+  await first.close();
+  const drumline = await opened(t, server, options);
+  assert.deepEqual(await drumline.object(Calendar, "node").due(), AT);
+  await passesDates((await pageOf(t, browser, drumline)).page, "page");
+
+  assert.equal(await http(drumline, "http/set", `[${AS_JSON}]`), "200 null");
+  assert.equal(await http(drumline, "http/due"), `200 ${AS_JSON}`);
+  assert.equal(
+    await http(drumline, "http/refuse", `[${AS_JSON}]`),
+    `409 {"refusal":"closed","data":{"until":${AS_JSON}}}`,
+  );
+  assert.match(await http(drumline, "http/set", '[{"$object":"tomorrow"}]'), /^400 /);
+  const hit = { key: "http", value: AT.getTime() };
+  const conditions = encodeURIComponent(`[{"equals":${AS_JSON},"limit":1}]`);
+  assert.equal(await http(drumline, `indexes/due/find?args=${conditions}`), `200 ${JSON.stringify([hit])}`);
+  assert.deepEqual(await all(drumline.find(Calendar, "due", { from: AT, limit: 1, query: "due" })), [
+    { ...hit, answer: AT },
+  ]);
+
+  const cli = async (...args: string[]): Promise<string> =>
+    (await promisify(execFile)(process.execPath, [MAIN, "object", ...args, "--master", drumline.addresses.admin]))
+      .stdout;
+  const file = join(await tempDir(), "objects.jsonl");
+  const lines = await cli("export", "main");
+  writeFileSync(file, lines.replace('"key":"node"', '"key":"copy"'));
+  await cli("import", "main", file);
+  assert.deepEqual(await firstOf(daysOf(drumline, "copy")), { key: 1, value: { at: AT } });
+  assert.equal(await cli("call", "main", "calendar", "copy", "echo", `[${AS_JSON}]`), `${AS_JSON}\n`);
+  assert.ok((await cli("get", "main", "calendar", "copy")).includes(`"due":${AS_JSON}`));
+});
+
+test("the clients of 0.3 get an error for a Date, and their other calls go on", async (t) => {
+  const old = await oldBuild("ef507d80");
+  const oldObjects = await old.objects();
+  const drumline = await opened(t, server, {});
+  await passesDates(drumline, "node");
+  const client = await oldObjects.connect(drumline.addresses.api, PATIENT);
+  t.after(() => client.close());
+  await refusesDates(client);
+  await assert.rejects(all(client.export()), UNREADABLE);
+  const [record] = await all(drumline.export());
+  assert.throws(() => oldObjects.valueFromJson(valueToJson(record), "line"), /\$object at .* has a wrong value/);
+
+  const script = readFileSync(join(old.home, "dist", "browser.min.mjs"), "utf8");
+  const oldPage = await pageOf(t, await import(`data:text/javascript,${encodeURIComponent(script)}`), drumline);
+  await refusesDates(oldPage.page);
+
+  const newPage = await pageOf(t, browser, client);
+  const one = newPage.page.object(Calendar, "node");
+  const tooOld = {
+    code: "DL_ERR_INVALID_ARGUMENT",
+    outcome: "rejected",
+    message: /needs version 0\.4 on the web server/,
+  };
+  await assert.rejects(one.set(AT), tooOld);
+  await assert.rejects(firstOf(one.watch("isAfter", AT)), tooOld);
+  assert.deepEqual([await one.due(), oldPage.sockets.length, newPage.sockets.length], [AT, 1, 1]);
+});
+
+test("a host of 0.3 refuses a Date and changes nothing, and takes it after its upgrade", async (t) => {
+  const data = await tempDir();
+  const before = await opened(t, await (await oldBuild("ef507d80")).server(), { data });
+  const client = await connect(before.addresses.api, PATIENT);
+  t.after(() => client.close());
+  const one = client.object(Calendar, "a");
+  await assert.rejects(one.set(AT), { code: "DL_ERR_COMMAND_FAILED", message: UNREADABLE });
+  await assert.rejects(one.isAfter(AT), UNREADABLE);
+  assert.match(await http(before, "a/set", `[${AS_JSON}]`), /^400 /);
+  const record = { type: "calendar", key: "a", state: { due: null } };
+  const timers = [{ name: "t", time: 1, command: "set", args: [AT] }];
+  for (const parts of [
+    { state: { due: AT } },
+    { collections: { days: { rows: [{ key: 1, value: AT }] } } },
+    { timers },
+  ])
+    await assert.rejects(client.import([{ ...record, ...parts }]), /nothing was imported/);
+  assert.deepEqual([await one.echo(1), await all(client.export())], [1, []]);
+  client.close();
+  await before.close();
+  await passesDates(await opened(t, server, { data }), "a");
+});
