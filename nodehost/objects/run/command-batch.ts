@@ -101,6 +101,11 @@ export class CommandBatch implements Subject {
     return this.#startedBytes;
   }
 
+  /** The incarnation on which the next command runs; 0 if the log has not given the object one. */
+  get incarnation(): number {
+    return this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
+  }
+
   /** True if an earlier command of this outcome has made the task stale: replaced it, or removed its object. */
   cancels(task: Task): boolean {
     switch (task.kind) {
@@ -122,10 +127,9 @@ export class CommandBatch implements Subject {
   }
 
   startBlockReason(effect: Effect, bytes: number, isTask: boolean): string | undefined {
-    const incarnation = this.#wasRemoved ? 0 : (this.stored?.refs?.incarnation ?? 0);
     const { effectBudget } = this.machine.tasks;
     const room = { bytesMax: this.#budgets.bytesMax("effects"), proposedBytes: this.#budgets.proposedBytes, isTask };
-    const reason = effectBudget.blockReason(incarnation, effectNameOf(effect), this.#startedBytes + bytes, room);
+    const reason = effectBudget.blockReason(this.incarnation, effectNameOf(effect), this.#startedBytes + bytes, room);
     return reason && reason + heapHint(this.#budgets, "effects");
   }
 
