@@ -6,6 +6,7 @@
 export { type ConnectOptions, connect, type ObjectClient } from "../shared/client/objects/index.js";
 export type { ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
+export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
 export type { Attachment, WebServer } from "../shared/gateway/attach.js";
 export type { PageStats } from "../shared/gateway/monitor.js";
 export type { AttachOptions, Login, PageLimits } from "../shared/gateway/options.js";
@@ -57,6 +58,7 @@ export type {
   ObjectListing,
   ObjectWatchOptions,
 } from "../shared/objects/port.js";
+export { GiveUp, RetryAfter } from "../shared/objects/retry.js";
 export type { ArgumentSchema } from "../shared/objects/schemas.js";
 export { copyValue, decodeValue, encodeValue } from "../shared/objects/value.js";
 export type { ObjectStorage } from "../shared/types/storage.js";

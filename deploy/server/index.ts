@@ -1,6 +1,8 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
 import { objectApp } from "../../nodehost/objects.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
+import { inEmptyContext } from "../../shared/env/empty-context.js";
+import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { MAIN } from "./names.js";
 import { checkOptions, type OpenDeploymentOptions } from "./open-options.js";
 import { securityOf } from "./settings.js";
@@ -8,6 +10,9 @@ import { type SingleAddresses, startSingle } from "./single.js";
 
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
 export type { SingleAddresses } from "./single.js";
+
+/** With the rest of `close`, this ends well before Docker kills a container, 10 s after SIGTERM. */
+const EFFECTS_FINISH_MS = 5_000;
 
 /** The client of a deployment that runs in this process. Made by `open`. */
 export interface OpenDeployment extends ObjectClient {
@@ -43,14 +48,27 @@ export interface OpenDeployment extends ObjectClient {
  * ```
  */
 export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment> {
+  // The deployment outlives its caller, which may be the first request of a web server.
+  return await inEmptyContext(() => openDeployment(options));
+}
+
+async function openDeployment(options: OpenDeploymentOptions): Promise<OpenDeployment> {
   const settings = await checkOptions(options);
-  const { shards, logger, commandLimitMs, timeoutMs, onFatal = throwUncaught } = options;
+  const {
+    shards,
+    logger = createFallbackLogger(),
+    commandLimitMs,
+    timeoutMs,
+    effectsFinishMs = EFFECTS_FINISH_MS,
+    onError,
+    onFatal = throwUncaught,
+  } = options;
   const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
   const single = await startSingle({
     settings,
     apps: [objectApp(MAIN, [...new Set(options.objects)])],
-    calls: { showErrors, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
+    calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
     storage: options.storage,
