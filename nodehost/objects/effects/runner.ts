@@ -21,8 +21,9 @@ import { LEASE_MS } from "../run/effect-lease.js";
 import { readTaskError } from "../run/failures.js";
 import type { MethodCounters } from "../run/method-counters.js";
 import { backoffOf, namedRetryAt, pauseMs } from "../run/pauses.js";
-import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
+import type { HandBack, UnsentHandBacks } from "../run/unsent-hand-backs.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
 import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
@@ -83,6 +84,7 @@ export class EffectRunner {
   #onHandedBack: (() => void) | undefined;
   #handingBack: Promise<void> | undefined;
   #isStopping = false;
+  #hasSentEarlier = false;
 
   constructor(replica: ReplicaPort, parts: EffectParts) {
     this.#replica = replica;
@@ -146,9 +148,11 @@ export class EffectRunner {
     for (const attempt of [...this.#holding]) this.#stop(attempt);
     if (this.#reports.length === 0) return undefined;
     this.#handingBack ??= new Promise((resolve) => {
-      const timer = this.#replica.env.timers.after(Math.min(timeoutMs, HAND_BACK_MS), resolve);
+      const timer = this.#replica.env.timers.after(Math.min(timeoutMs, HAND_BACK_MS), () => this.#onHandedBack?.());
       this.#onHandedBack = () => {
+        this.#onHandedBack = undefined;
         timer.cancel();
+        this.#keepUnsent();
         resolve();
       };
     });
@@ -163,6 +167,35 @@ export class EffectRunner {
     for (const attempt of this.#attempts.values()) this.#drop(attempt, STOPS);
   }
 
+  /** A result is too large to keep, so its attempt is handed back, too. A failure counts either way. */
+  #keepUnsent(): void {
+    const { shardId, machine } = this.#replica;
+    const items = this.#reports.flatMap(({ id, attempt, retry, completion, handedBackBy }): HandBack[] => {
+      const task = this.#stored(id);
+      if (task === undefined || retry !== undefined || (completion?.kind ?? 0) !== CompletionKind.Returned) return [];
+      const mayRepeat = handedBackBy !== undefined || this.#effectOf(task)?.attempts !== 1;
+      return mayRepeat ? [[shardId, handedBackBy ?? machine.replicaId, id, attempt, task.label]] : [];
+    });
+    if (shardSupports(machine.level, "handBack")) this.#host.options.unsent?.add(items);
+  }
+
+  /** Reports what an earlier stop could not, before this replica takes these attempts for dead. */
+  async #sendEarlier(unsent: UnsentHandBacks): Promise<void> {
+    const { shardId, machine } = this.#replica;
+    const items = await unsent.of(shardId);
+    if (items.length > 0) {
+      await this.#replica.readPoint(OWN_REQUEST);
+      // A shard that was restored from a backup may have given the id of the task to another effect.
+      const reports = items
+        .filter(([, , id, , label]) => this.#stored(id)?.label === label)
+        .map(([, handedBackBy, id, attempt]) => ({ id, attempt, handedBackBy }));
+      if (reports.length > 0 && shardSupports(machine.level, "handBack"))
+        await commit(this.#replica, effectsEntry({ replicaId: machine.replicaId, claims: [], reports }));
+      unsent.forget(items);
+    }
+    this.#hasSentEarlier = true;
+  }
+
   #resign(): void {
     this.#queue = undefined;
     this.#heardMs.clear();
@@ -171,6 +204,8 @@ export class EffectRunner {
 
   async #step(): Promise<number | undefined> {
     const { env, machine } = this.#replica;
+    const { unsent } = this.#host.options;
+    if (unsent !== undefined && !this.#hasSentEarlier) return await this.#sendEarlier(unsent).then(() => 0);
     const { isRunner } = this.#parts.election;
     this.stalls.look();
     const startMs = env.now();
@@ -181,7 +216,11 @@ export class EffectRunner {
     } else {
       this.#resign();
       const lost = this.#isSilent(this.#renewedMs) ? [...this.#holding] : [];
-      for (const attempt of lost) this.#drop(attempt, "this host has lost contact with the shard");
+      for (const attempt of lost) {
+        // The other hosts may have been stopped together with this one.
+        if (this.#host.isFinishing) this.#stop(attempt);
+        else this.#drop(attempt, "this host has lost contact with the shard");
+      }
     }
     const beats = !isRunner && startMs >= this.#renewedMs + BEAT_MS;
     const claimed = beats ? [...this.#holding] : this.#unclaimed.filter((attempt) => this.#holding.has(attempt));

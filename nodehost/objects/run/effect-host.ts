@@ -8,6 +8,7 @@ import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import type { BackgroundJob } from "./background-job.js";
 import { EffectLease } from "./effect-lease.js";
 import type { EffectScopes } from "./effect-scope.js";
+import type { UnsentHandBacks } from "./unsent-hand-backs.js";
 
 /** One object gets this part of the slots of an effect, so that its hanging effects leave room for other objects. */
 const OBJECT_SHARE = 1 / 8;
@@ -20,6 +21,7 @@ export interface EffectHostOptions {
   readonly eachMax?: number | undefined;
   /** Without it, what an effect leaves unhandled reaches the process, as a test wants it. */
   readonly scopes?: EffectScopes;
+  readonly unsent?: UnsentHandBacks;
   /** For the timeouts of attempts. Default: those of the replica. */
   readonly timers?: Pick<Timers, "after">;
   /** Functions that run instead of the definitions', by type and name. */

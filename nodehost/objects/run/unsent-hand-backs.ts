@@ -1,0 +1,86 @@
+/**
+ * Keeps the attempts that a host has handed back while their shard had no quorum, as when all hosts are stopped at once.
+ * The next start reports them. The file is only a hint: without it they count like those of a host that has died, and an
+ * item changes nothing unless the shard still has exactly this attempt.
+ *
+ *   file  JSON: an array of [shard, replica, task, number of the attempt, id of the effect]
+ */
+import { join } from "node:path";
+import type { Logger } from "../../../shared/env/env.js";
+import { errorText } from "../../../shared/errors.js";
+import { type Files, readWhole } from "../../../shared/files/port.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+
+const FILE = "handed-back.json";
+const FILE_BYTES_MAX = 16 * 1024 * 1024;
+
+export type HandBack = readonly [shardId: ShardId, replicaId: number, taskId: number, attempt: number, label: string];
+
+export class UnsentHandBacks {
+  readonly #files: Files;
+  readonly #path: string;
+  readonly #logger: Logger;
+  readonly #loaded: Promise<void>;
+  #items: readonly HandBack[] = [];
+
+  constructor(files: Files, directory: string, logger: Logger) {
+    this.#files = files;
+    this.#path = join(directory, FILE);
+    this.#logger = logger;
+    this.#loaded = this.#load().catch(this.#warn);
+  }
+
+  async of(shardId: ShardId): Promise<readonly HandBack[]> {
+    await this.#loaded;
+    return this.#items.filter(([id]) => id === shardId);
+  }
+
+  add(items: readonly HandBack[]): void {
+    this.#items = this.#items.concat(items);
+  }
+
+  forget(items: readonly HandBack[]): void {
+    const sent = new Set(items);
+    this.#items = this.#items.filter((item) => !sent.has(item));
+  }
+
+  /** Never rejects. */
+  async save(): Promise<void> {
+    await this.#loaded;
+    if (this.#items.length > 0) await this.#write().catch(this.#warn);
+  }
+
+  async #write(): Promise<void> {
+    await this.#files.remove(this.#path);
+    const handle = await this.#files.open(this.#path, { create: true });
+    try {
+      await handle.write(Buffer.from(JSON.stringify(this.#items)), 0);
+    } finally {
+      await handle.close();
+    }
+  }
+
+  async #load(): Promise<void> {
+    if (!(await this.#files.exists(this.#path))) return;
+    const bytes = await readWhole(this.#files, this.#path);
+    await this.#files.remove(this.#path);
+    this.add(readHandBacks(bytes));
+  }
+
+  readonly #warn = (error: unknown): void => {
+    const text = "attempts of effects that a stop has handed back cannot be kept on disk, so they count as failed";
+    this.#logger.warn({ file: this.#path, error: errorText(error) }, text);
+  };
+}
+
+/** Throws a SyntaxError unless the bytes are such a file. */
+export function readHandBacks(bytes: Uint8Array): readonly HandBack[] {
+  const items: unknown = bytes.length > FILE_BYTES_MAX ? undefined : JSON.parse(Buffer.from(bytes).toString());
+  if (Array.isArray(items) && items.every(isHandBack)) return items;
+  throw new SyntaxError("the file is not a list of attempts");
+}
+
+function isHandBack(item: unknown): item is HandBack {
+  if (!Array.isArray(item) || item.length !== 5 || typeof item[4] !== "string") return false;
+  return item.slice(0, 4).every((number) => Number.isSafeInteger(number) && number > 0);
+}
