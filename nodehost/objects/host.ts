@@ -7,6 +7,7 @@ import { invalid } from "../../shared/codec/arguments.js";
 import type { Env, MetricFamily } from "../../shared/env/env.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import { countOf } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -39,6 +40,7 @@ import { EffectScopes } from "./run/effect-scope.js";
 import { FIXED_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_MS } from "./run/runner-election.js";
+import { UnsentHandBacks } from "./run/unsent-hand-backs.js";
 import { Watchdog } from "./run/watchdog.js";
 import { ObjectMachine, ShardMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
@@ -157,6 +159,7 @@ class HostObjects implements ObjectCalls {
     const marker = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
     const watchdog = marker && new Watchdog(commandLimitMs, marker.fd);
     const peers = new HostPeers(host);
+    const unsent = new UnsentHandBacks(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
@@ -165,7 +168,7 @@ class HostObjects implements ObjectCalls {
       watchdog,
       hostId: host.hostId,
       countsKeys: showsKeys,
-      effects: { ...bounds, scopes: new EffectScopes(this.#env, watchdog) },
+      effects: { ...bounds, unsent, scopes: new EffectScopes(this.#env, watchdog) },
     });
     this.#operated = { application: this.#application, methodsOf: (app) => this.#methodsOf(app) };
     this.#meter = new KeyspaceMeter({
@@ -232,6 +235,7 @@ class HostObjects implements ObjectCalls {
     const finished = this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
     const handBack = async (): Promise<void> => {
       await Promise.all([...this.#replicas.values()].map((replica) => replica.handBack(timeoutMs)));
+      await this.#application.effects.options.unsent?.save();
     };
     return finished?.then(handBack);
   }
