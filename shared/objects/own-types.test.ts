@@ -28,7 +28,10 @@ const Stock = defineObject("stock", {
       // @ts-expect-error an argument that does not fit its schema
       schedule("more", 1, "add", "1");
     },
-    order({ start }) {
+    order({ start, cancel }) {
+      cancel("order");
+      // @ts-expect-error no such effect
+      cancel("odrer");
       start("order", "pens", 1);
       // @ts-expect-error an argument that does not fit its schema
       start("order", 1, 1);

@@ -5,6 +5,7 @@ import type { EffectTask } from "../../nodehost/objects/state/task-store.js";
 import { defineObject, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { EffectContext, EffectOptions } from "../../shared/objects/definition.js";
 import { returnedBy } from "../../shared/objects/handle.js";
+import type { ObjectStorage } from "../../shared/types/storage.js";
 import type { SimCluster } from "../hosts/sim-cluster.js";
 import { SimObjects, shardOf } from "../hosts/sim-objects.js";
 import type { VirtualWorld } from "../hosts/virtual-world.js";
@@ -35,6 +36,9 @@ export class HeldJobs {
         go({ start }) {
           start("work");
         },
+        stop({ cancel }) {
+          cancel("work");
+        },
       },
       queries: { log: ({ state }) => state.log },
       effects: {
@@ -53,9 +57,9 @@ export class HeldJobs {
     return { definition, runs };
   }
 
-  static async open(options: EffectOptions): Promise<HeldJobs> {
+  static async open(options: EffectOptions, storage: ObjectStorage = "memory"): Promise<HeldJobs> {
     const { definition, runs } = HeldJobs.define(options);
-    const objects = await SimObjects.open(1, definition);
+    const objects = await SimObjects.open(1, definition, { storage });
     await objects.cluster.world.when("level 4", () => objects.machines().every(({ level }) => level >= 4));
     return new HeldJobs(objects, runs);
   }
@@ -89,10 +93,7 @@ export class HeldJobs {
 
   /** Stops a host as its process does on SIGTERM. */
   async stop(number: number): Promise<void> {
-    const host = this.cluster.host(number);
-    await this.world.until(host.drain().then(() => host.close()));
-    this.cluster.machine(number).kill();
-    this.cluster.machine(number).host = undefined;
+    await this.world.until(this.objects.stop(number));
   }
 
   async reopen(number: number): Promise<void> {

@@ -3,12 +3,14 @@ import assert from "node:assert/strict";
 import { test } from "node:test";
 import { HeldJobs } from "../../../test/kit/held-jobs.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
+import { readHandBacks } from "../run/unsent-hand-backs.js";
 
 /** Less than a lease, and less than the first backoff. */
 const AT_ONCE_MS = 950;
 
 test("stops of hosts use up no attempt, the number still rises, and a death counts", async () => {
-  const jobs = await HeldJobs.open({ attempts: 2 });
+  const jobs = await HeldJobs.open({ attempts: 2 }, "disk");
   await jobs.go("a");
   for (let stops = 1; stops <= 4; stops++) {
     const host = jobs.hostOf("a");
@@ -33,6 +35,34 @@ test("with attempts: 1, an attempt that has begun fails at a stop, and does not 
   await jobs.reopen(host);
   assert.match(await jobs.end("a"), /^unknown attempts: attempt 1 of 1 has failed: the host .* was stopped/);
   assert.deepEqual(jobs.numbers("a"), [1]);
+});
+
+test("an attempt that is handed back without a quorum is reported after the next start", async () => {
+  const jobs = await HeldJobs.open({ attempts: 2 });
+  await jobs.go("a");
+  for (let stops = 1; stops <= 2; stops++) {
+    const host = jobs.hostOf("a");
+    for (const other of [1, 2]) await jobs.stop((host + other) % 3);
+    await jobs.stop(host);
+    await jobs.world.until(Promise.all([0, 1, 2].map((number) => jobs.objects.reopen(number))));
+    await jobs.begun(stops + 1);
+    assert.deepEqual([jobs.effectOf("a").uncounted, jobs.effectOf("a").failures], [stops, 0]);
+  }
+});
+
+test("a damaged file of attempts is refused, or read as attempts", () => {
+  const random = seededRandom(1);
+  const good = Buffer.from(JSON.stringify([[1, 2, 3, 4, "id"]]));
+  assert.deepEqual(readHandBacks(good), [[1, 2, 3, 4, "id"]]);
+  for (let i = 0; i < 2_000; i++) {
+    const bytes = Buffer.from(good);
+    bytes[random.int(bytes.length)] = 32 + random.int(96);
+    try {
+      for (const item of readHandBacks(bytes)) assert.match(JSON.stringify(item), /^\[([1-9]\d*,){4}".*"\]$/);
+    } catch (error) {
+      if (!(error instanceof SyntaxError)) throw error;
+    }
+  }
 });
 
 test("a replica that is stopped hands its attempt back, and a stop of another replica id does nothing", async () => {
