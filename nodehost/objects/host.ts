@@ -10,6 +10,7 @@ import { type ErrorHandler, guardedHandler } from "../../shared/env/error-tracke
 import { createFallbackLogger, isUnread } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import { countOf } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -42,6 +43,7 @@ import { EffectScopes } from "./run/effect-scope.js";
 import { FIXED_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_MS } from "./run/runner-election.js";
+import { UnsentHandBacks } from "./run/unsent-hand-backs.js";
 import { Watchdog } from "./run/watchdog.js";
 import { ObjectMachine, ShardMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
@@ -179,6 +181,7 @@ class HostObjects implements ObjectCalls {
     const marker = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
     const watchdog = marker && new Watchdog(commandLimitMs, marker.fd);
     const peers = new HostPeers(host);
+    const unsent = new UnsentHandBacks(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
@@ -187,7 +190,7 @@ class HostObjects implements ObjectCalls {
       watchdog,
       hostId: host.hostId,
       countsKeys: showsKeys,
-      effects: { ...bounds, scopes: new EffectScopes(loud, watchdog, onError) },
+      effects: { ...bounds, unsent, scopes: new EffectScopes(loud, watchdog, onError) },
       onError,
     });
     this.#operated = { application: this.#application, methodsOf: (app) => this.#methodsOf(app) };
@@ -259,6 +262,7 @@ class HostObjects implements ObjectCalls {
     const finished = this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
     const handBack = async (): Promise<void> => {
       await Promise.all([...this.#replicas.values()].map((replica) => replica.handBack(timeoutMs)));
+      await this.#application.effects.options.unsent?.save();
     };
     return finished?.then(handBack);
   }
