@@ -142,6 +142,13 @@ export const LIMITS = {
   objectRunningEffectsEach: 256,
   /** Time for which a host that stops lets its running effects finish. */
   objectEffectsFinishMs: 10_000,
+  /**
+   * Effects that were given up without `failed`: how long a shard lists them, and their number and size. These decide what
+   * an entry does, so they must not change.
+   */
+  objectGivenUpMs: 7 * 86_400_000,
+  shardGivenUpMax: 1000,
+  shardGivenUpBytesMax: 2 * 1024 * 1024,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */
