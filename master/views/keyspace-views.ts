@@ -121,6 +121,11 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<strin
     const what = failing === 1 ? "1 task is failing" : `${failing} tasks are failing`;
     yield `${what}: ${namesOf(failingMethods)}${stopped === 0 ? "" : `; ${stopped} stopped after ending hosts`}`;
   }
+  const givenUp = givenUpOf(figures.reports);
+  if (givenUp.length > 0) {
+    const count = sumOf(givenUp, (row) => row.count);
+    yield `${count === 1 ? "1 effect was" : `${count} effects were`} given up: ${namesOf(givenUp)}`;
+  }
   const thrown = methods
     .map(({ type, method, outcomes }) => ({ type, method, count: outcomes[FAILED] ?? 0 }))
     .filter((row) => row.count > 0 && !failingMethods.some((one) => one.type === row.type && one.method === row.method))
@@ -133,6 +138,15 @@ function* problemsOf(figures: Omit<KeyspaceFigures, "problems">): Iterable<strin
   if (fullest !== undefined && fullest.budgetPercent >= NOTABLE_PERCENT) {
     yield `shard ${fullest.budgetShardId} has used ${fullest.budgetPercent} % of its room for ${budgetText(fullest)}`;
   }
+}
+
+/** The sums of all hosts, the highest first. */
+function givenUpOf(reports: readonly KeyspaceReport[]): (MethodName & { readonly count: number })[] {
+  const sums = new Map<string, MethodName & { readonly count: number }>();
+  for (const { type, method, count } of reports.flatMap(({ givenUp = [] }) => givenUp)) {
+    sums.set(`${type} ${method}`, { type, method, count: count + (sums.get(`${type} ${method}`)?.count ?? 0) });
+  }
+  return [...sums.values()].sort((a, b) => b.count - a.count);
 }
 
 /** For example "order.pay (2), order.alarm (1)". */

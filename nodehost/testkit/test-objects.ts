@@ -118,9 +118,13 @@ export class TestObjects {
     return this.#nowMs;
   }
 
-  /** Alarms, messages, timers and effects that have thrown. They run again when time passes. */
+  /**
+   * Alarms, messages, timers and effects that have thrown. They run again when time passes. After them come
+   * the effects that have failed for good and have no `failed`, which are marked with `givenUp`.
+   */
   get failing(): readonly FailingTask[] {
-    return statusOf({ shardId: SHARD, machine: this.#machine }).failing;
+    const { failing, givenUp = [] } = statusOf({ shardId: SHARD, machine: this.#machine, time: () => this.#nowMs });
+    return [...failing, ...givenUp];
   }
 
   /** Lets time pass. Each alarm, timer, retry and timeout that becomes due runs at its own time. */

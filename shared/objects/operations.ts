@@ -125,6 +125,11 @@ export interface FailingTask {
   readonly dueMs: number;
   /** Set if it has ended a host, and runs again only after `retry` or with other code. */
   readonly isStopped?: true;
+  /**
+   * Set for an effect that has failed for good and has no `failed`, so it never runs again: "refused", or the code that
+   * `failed` would have got, such as "attempts".
+   */
+  readonly givenUp?: string;
 }
 
 /** Messages that wait for something other than their turn. */
@@ -179,6 +184,10 @@ export interface ObjectShardStatus {
   readonly failingCount: number;
   /** The first 100 failing tasks, the stopped ones first. */
   readonly failing: readonly FailingTask[];
+  /** Up to 100 of the effects that have failed for good without `failed`, newest first. Absent if there are none. */
+  readonly givenUp?: readonly FailingTask[];
+  /** Number of all such effects that the shard lists. Absent if there are none. */
+  readonly givenUpCount?: number;
   /** The first 100 delays that the answering replica knows. Hosts of version 0.2 leave it out. */
   readonly delays?: readonly Delay[];
   /** How far the shard's time is ahead of the hosts, in milliseconds. Absent unless that is more than 10 seconds. */
@@ -219,6 +228,11 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   readonly dueMs?: number;
   /** Set if it has ended a host, and runs again only after `retry` or with other code. */
   readonly isStopped?: true;
+  /**
+   * Set for an effect that has failed for good and has no `failed`, so it never runs again: "refused", or the code that
+   * `failed` would have got, such as "attempts".
+   */
+  readonly givenUp?: string;
 }
 
 /** A failure on its way from a host. */
@@ -231,14 +245,21 @@ export type EncodedFailure = Omit<ObjectFailure, "args" | "caller"> & {
 export interface FailingPage {
   readonly count: number;
   readonly failing: readonly EncodedFailure[];
+  /** Apart from the others, because clients before version 0.4 would show them as stopped. */
+  readonly givenUp?: readonly EncodedFailure[];
+  readonly givenUpCount?: number;
 }
 
-/** The failures in a keyspace. Both lists begin with the oldest. */
+/** The failures in a keyspace. All lists begin with the oldest. */
 export interface FailureReport {
   /** Tasks whose last run has thrown, up to 100 of each shard. */
   readonly failing: readonly ObjectFailure[];
   /** Number of all failing tasks. */
   readonly failingCount: number;
+  /** Effects that have failed for good without `failed`, up to 100 of each shard. Absent if there are none. */
+  readonly givenUp?: readonly ObjectFailure[];
+  /** Number of all such effects that are still listed. Absent if there are none. */
+  readonly givenUpCount?: number;
   /** Calls that have failed. Each host remembers its last 100, until it stops. */
   readonly calls: readonly ObjectFailure[];
   /** The shards and hosts that did not answer, each with the reason. */
@@ -298,13 +319,18 @@ export interface ObjectInspection {
   readonly failing: readonly ObjectFailure[];
   /** Number of all such tasks. */
   readonly failingCount: number;
+  /** Its last 100 effects that have failed for good without `failed`, newest first. Absent if there are none. */
+  readonly givenUp?: readonly ObjectFailure[];
+  /** Number of all such effects that are still listed. Absent if there are none. */
+  readonly givenUpCount?: number;
 }
 
 /** An inspection on its way from a host. */
 export type EncodedInspection = Omit<
   ObjectInspection,
-  "type" | "key" | "exists" | "state" | "waiting" | "failing" | "timers" | "expireAt" | "effects"
+  "type" | "key" | "exists" | "state" | "waiting" | "failing" | "timers" | "expireAt" | "effects" | "givenUp"
 > & {
+  readonly givenUp?: readonly EncodedFailure[];
   readonly timers?: readonly EncodedTimer[];
   readonly effects?: readonly (Omit<OpenEffect, "args"> & { readonly args: Uint8Array })[];
   readonly state?: Uint8Array;
@@ -326,8 +352,11 @@ export interface TaskSelection {
 }
 
 export interface TaskRepair extends TaskSelection {
-  /** `drop` takes failing tasks, `dropAll` also unfinished messages and effects, `remove` objects with their tasks. */
-  readonly action: "retry" | "drop" | "dropAll" | "remove";
+  /**
+   * `drop` takes failing tasks, `dropAll` also unfinished messages and effects, `dropGivenUp` only effects that were given
+   * up, `remove` objects with their tasks.
+   */
+  readonly action: "retry" | "drop" | "dropAll" | "dropGivenUp" | "remove";
   readonly dryRun: boolean;
   /** `next` of the previous page. */
   readonly from?: Cursor | undefined;
@@ -437,7 +466,11 @@ export const OPERATIONS = {
       prefix: nameOf(prefix),
     })),
   }),
-  inspect: operation<ObjectName, EncodedInspection>({ role: "admin", parse: fields(objectNameOf) }),
+  /** Clients before version 0.4 would pass effects that were given up on with their arguments as bytes. */
+  inspect: operation<ObjectName & { readonly withGivenUp?: boolean }, EncodedInspection>({
+    role: "admin",
+    parse: fields((given) => ({ ...objectNameOf(given), withGivenUp: given["withGivenUp"] === true })),
+  }),
   failing: operation<TaskSelection, FailingPage>({ role: "admin", parse: fields((given) => given) }),
   amend: operation<TaskRepair, RepairedPage>({ role: "admin", level: 3, parse: fields(repairOf) }),
 
@@ -571,7 +604,7 @@ function importPageOf({ records: given, replace }: Plain): ImportPage {
 
 function repairOf(given: Plain): TaskRepair {
   const { action, type, key, name } = given;
-  const isAction = action === "retry" || action === "drop" || action === "dropAll" || action === "remove";
+  const isAction = ["retry", "drop", "dropAll", "dropGivenUp", "remove"].some((known) => known === action);
   const isNamed = [type, key, name].every((part) => part === undefined || typeof part === "string");
   if (isAction && isNamed && (action === "retry" || type !== undefined)) return given as Plain & TaskRepair;
   throw invalid("drop and remove need a type of objects, and type, key and name must be strings");

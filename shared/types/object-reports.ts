@@ -69,6 +69,8 @@ export interface KeyspaceReport {
   /** Effects that have not finished. */
   readonly effects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
+  /** Listed effects that have failed for good without `failed`. Absent if there are none. */
+  readonly givenUp?: readonly (MethodName & { readonly count: number })[];
   /** The longest time for which an alarm or message has been overdue, and its shard. Both are 0 if none is. */
   readonly waitingMs: number;
   readonly waitingShardId: ShardId;

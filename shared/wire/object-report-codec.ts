@@ -22,6 +22,7 @@ export function keyspaceReportToWire(report: KeyspaceReport): OnWire {
     ...report,
     objects: report.objects.map(({ type, count }) => ({ type: short(type), count })),
     failing: report.failing.map(named),
+    givenUp: (report.givenUp ?? []).map(named),
     runs: report.runs.map(named),
     hotKeys: report.hotKeys.map(({ type, key, runs }) => ({ type: short(type), key: short(key), runs })),
   };
@@ -32,6 +33,11 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
   const rows = <Row>(given: Maybe<Row[]>, what: string): readonly Row[] => list(given, LIMITS.wireListMax, what);
   const counts = (given: Maybe<number[]>, what: string): number[] =>
     list(given, COUNTS_MAX, what).map((n) => uint(n, what));
+  const givenUp = rows(m.givenUp, "effects that were given up").map((row) => ({
+    type: optionalName(row.type, "type"),
+    method: optionalName(row.method, "method"),
+    count: uint(row.count, "count"),
+  }));
   return {
     keyspace: name(m.keyspace, "keyspace"),
     shards: uint(m.shards, "shards"),
@@ -49,6 +55,7 @@ export function keyspaceReportFromWire(m: OnWire): KeyspaceReport {
       count: uint(row.count, "count"),
       stopped: uint(row.stopped, "stopped"),
     })),
+    ...(givenUp.length > 0 && { givenUp }),
     waitingMs: uint(m.waitingMs, "waitingMs"),
     waitingShardId: uint(m.waitingShardId, "waitingShardId"),
     budget: optionalName(m.budget, "budget"),

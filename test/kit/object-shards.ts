@@ -24,6 +24,7 @@ export const EPOCH_MS = Date.UTC(2030, 0, 1);
 interface Shard {
   readonly machine: ObjectMachine;
   readonly replica: ObjectReplica;
+  readonly application: Application;
 }
 
 export class ObjectShards {
@@ -61,6 +62,10 @@ export class ObjectShards {
 
   replica(shardId = 1): ObjectReplica {
     return this.#shard(shardId).replica;
+  }
+
+  application(shardId = 1): Application {
+    return this.#shard(shardId).application;
   }
 
   /** Calls an object of the first type, as a client that confirms its answers, unless `fields` has another id. */
@@ -128,7 +133,11 @@ export class ObjectShards {
 
   #start(shardId: number, machine: ObjectMachine, note?: CrashMarker): Shard {
     const application = new Application(this.env, { showErrors: true });
-    const shard = { machine, replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note) };
+    const shard = {
+      machine,
+      application,
+      replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note),
+    };
     this.#shards.set(shardId, shard);
     return shard;
   }

@@ -1,5 +1,5 @@
 /** `object status`. The verbs of `object` get the hosts from the masters and call them directly. */
-import { connect, type ObjectClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
+import { connect, type FailingTask, type ObjectClient, type ObjectShardStatus } from "../../../nodehost/objects.js";
 import { credentialsOf } from "./access.js";
 import type { Call } from "./call.js";
 import { escaped } from "./escape.js";
@@ -52,19 +52,18 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
       delays.map(({ shardId, what, messages, reason }) => [shardId, what, messages, reason]),
     );
   }
-  const failing = shards.flatMap((shard) => shard.failing);
+  const failing = shards.flatMap((shard) => [...shard.failing, ...(shard.givenUp ?? [])]);
   if (failing.length === 0) return;
   output.line("");
   output.table(
     ["FAILING", "KEY", "FAILURES", "NEXT RUN", "WHY"],
-    failing.map((task) => [
-      `${task.type}.${task.name}`,
-      task.key,
-      task.failures,
-      task.isStopped === true ? "stopped" : new Date(task.dueMs).toISOString(),
-      task.error,
-    ]),
+    failing.map((task) => [`${task.type}.${task.name}`, task.key, task.failures, nextRunOf(task), task.error]),
   );
+}
+
+function nextRunOf({ givenUp, isStopped, dueMs }: FailingTask): string {
+  if (givenUp !== undefined) return `given up (${givenUp})`;
+  return isStopped === true ? "stopped" : new Date(dueMs).toISOString();
 }
 
 /** The rows of collections, timers, effects, and the indexes of each type over all shards. */
@@ -75,6 +74,8 @@ export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
   const timers = sum(shards.map((shard) => shard.timers ?? 0));
   const effects = sum(shards.map((shard) => shard.effects ?? 0));
   if (timers + effects > 0) lines.push(`timers: ${timers}; unfinished effects: ${effects}`);
+  const givenUp = sum(shards.map((shard) => shard.givenUpCount ?? 0));
+  if (givenUp > 0) lines.push(`effects given up: ${givenUp}`);
   for (const type of new Set(shards.flatMap(({ indexes = [] }) => indexes.map((index) => index.type)))) {
     const parts = shards.map(({ objects, indexes }) => {
       const index = indexes?.find((one) => one.type === type);

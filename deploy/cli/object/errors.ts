@@ -30,15 +30,19 @@ export function showErrors(call: Call, { keyspace, type, key }: Named, flags: Er
   return withKeyspace(call, keyspace, async (client) => {
     const ask = (): Promise<FailureReport> => client.errors({ type, key, name: flags.command });
     const report = await ask();
-    const { failing, failingCount, calls, unanswered } = report;
-    if (type !== undefined && failingCount + calls.length + unanswered.length === 0) await checkType(client, type);
+    const { failing, failingCount, givenUp = [], givenUpCount = 0, calls, unanswered } = report;
+    if (type !== undefined && failingCount + givenUpCount + calls.length + unanswered.length === 0)
+      await checkType(client, type);
     const named = await hostNames(call.admin);
     if (flags.follow === true) return await follow(call, { report, ask, named }, flags.signal);
     if (output.json) output.line(valueToJson({ keyspace, ...report }));
     else {
-      for (const failure of [...calls, ...failing]) output.line(`${failureLines(failure, named).join("\n")}\n`);
-      const shown = failingCount > failing.length ? ` (${failing.length} shown: name a type and a key for others)` : "";
-      output.line(`failing tasks: ${failingCount}${shown}; recent failed calls: ${calls.length}`);
+      for (const failure of [...calls, ...givenUp, ...failing])
+        output.line(`${failureLines(failure, named).join("\n")}\n`);
+      const count = (all: number, { length }: readonly unknown[]): string =>
+        all > length ? `${all} (${length} shown: name a type and a key for others)` : `${all}`;
+      const lost = givenUpCount === 0 ? "" : `; effects given up: ${count(givenUpCount, givenUp)}`;
+      output.line(`failing tasks: ${count(failingCount, failing)}${lost}; recent failed calls: ${calls.length}`);
       for (const reason of unanswered) output.note(escaped(`no answer from ${reason}`));
     }
     return unanswered.length === 0 ? EXIT.ok : EXIT.failed;
@@ -56,8 +60,8 @@ async function follow({ output }: Call, first: Following, signal: AbortSignal | 
   let seen = new Set<string>();
   let silent: readonly string[] = [];
   for (let { report } = first; signal?.aborted !== true; report = await first.ask().catch(noAnswer)) {
-    const { failing, calls, unanswered } = report;
-    const all = [...calls, ...failing];
+    const { failing, givenUp = [], calls, unanswered } = report;
+    const all = [...calls, ...givenUp, ...failing];
     const fresh = all.filter((failure) => !seen.has(idOf(failure))).sort((a, b) => (a.timeMs ?? 0) - (b.timeMs ?? 0));
     if (report !== first.report && mayHaveMissed(report, fresh)) {
       output.note("more has failed than can be shown here: the logs of the hosts have all of it");
@@ -90,7 +94,12 @@ function idOf({ dueMs: _, ...failure }: ObjectFailure): string {
   return valueToJson([shardId, type, key, name, id, timeMs, hostId, failures, error, args]);
 }
 
-function mayHaveMissed({ failing, failingCount }: FailureReport, fresh: readonly ObjectFailure[]): boolean {
+function mayHaveMissed(report: FailureReport, fresh: readonly ObjectFailure[]): boolean {
+  const { failing, failingCount, givenUp = [], givenUpCount = 0 } = report;
+  // The newest are shown, so one is missed only if all that its shard shows are new.
+  const isNew = ({ shardId }: ObjectFailure): boolean =>
+    givenUp.every((other) => other.shardId !== shardId || fresh.includes(other));
+  if (givenUpCount > givenUp.length && givenUp.some(isNew)) return true;
   const calls = fresh.filter(({ kind }) => kind === "call");
   const isFull = ({ hostId }: ObjectFailure): boolean =>
     calls.filter((other) => other.hostId === hostId).length === FAILED_CALLS_KEPT;
@@ -106,7 +115,8 @@ export function failureLines(failure: ObjectFailure, named: HostNames): string[]
     hostId && `host ${named(hostId)}`,
     caller && `caller ${caller}`,
   ];
-  const next = dueMs === undefined ? "stopped" : `next run ${timeText(dueMs)}`;
+  const end = failure.givenUp === undefined ? "stopped" : `given up (${failure.givenUp})`;
+  const next = dueMs === undefined ? end : `next run ${timeText(dueMs)}`;
   const lines = [
     `${timeMs === undefined ? "" : `${timeText(timeMs)}  `}${kind}  ${type} ${JSON.stringify(key)}  ${callText(failure)}`,
     text && `  ${text}`,

@@ -20,7 +20,8 @@ interface NamedObject {
 /** Fails if there is neither an object nor a message for it. */
 export async function getObject(call: Call, { keyspace, type, key }: NamedObject): Promise<number> {
   const { output } = call;
-  const isThere = (found: ObjectInspection): boolean => found.exists || found.waitingCount + found.failingCount > 0;
+  const isThere = (found: ObjectInspection): boolean =>
+    found.exists || found.waitingCount + found.failingCount + (found.givenUpCount ?? 0) > 0;
   const object = await withKeyspace(call, keyspace, async (client) => {
     const found = await client.inspect(type, key);
     // Only now, because it needs all shards, and an object must be readable while another shard is down.
@@ -62,6 +63,9 @@ function printObject(output: Output, object: ObjectInspection, named: (hostId: s
   for (const message of waiting) output.line(`  ${escaped(callText(message))}`);
   line("failing", count(failingCount, failing.length));
   for (const text of failing.flatMap((task) => failureLines(task, named))) output.line(`  ${text}`);
+  const { givenUp = [], givenUpCount = 0 } = object;
+  if (givenUpCount > 0) line("given up", count(givenUpCount, givenUp.length));
+  for (const text of givenUp.flatMap((effect) => failureLines(effect, named))) output.line(`  ${text}`);
 }
 
 /** A refusal is an answer of the object, so it goes to stdout, but the exit code is 1. */

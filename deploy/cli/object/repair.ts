@@ -18,6 +18,7 @@ export interface Named {
 export interface RepairFlags {
   readonly command?: string;
   readonly waiting?: boolean;
+  readonly givenUp?: boolean;
   readonly all?: boolean;
   readonly dryRun?: boolean;
   readonly yes?: boolean;
@@ -41,11 +42,14 @@ export async function retryTasks(call: Call, named: Named, { command, dryRun = f
 }
 
 export async function dropTasks(call: Call, named: Named & { type: string }, flags: RepairFlags): Promise<number> {
-  const options = { waiting: flags.waiting === true, dryRun: isDryRun(flags) };
+  const options = { waiting: flags.waiting === true, givenUp: flags.givenUp === true, dryRun: isDryRun(flags) };
   const selection = { ...selectionOf(named, flags.command), type: named.type };
   const tasks = await withType(call, named, (client) => client.drop(selection, options));
   if (call.output.json) call.output.object({ ...named, dropped: tasks, dryRun: options.dryRun });
-  else call.output.line(`${options.dryRun ? "would drop" : "dropped"} ${tasks} tasks`);
+  else
+    call.output.line(
+      `${options.dryRun ? "would drop" : "dropped"} ${tasks} ${options.givenUp ? "given-up effects" : "tasks"}`,
+    );
   return finish(call, flags);
 }
 
@@ -82,7 +86,10 @@ function withType<T>(call: Call, { keyspace, type }: Named, use: (client: Object
 export async function checkType(client: ObjectClient, type: string): Promise<void> {
   const shards = await client.status();
   const known = [
-    ...new Set([...typesOf(shards), ...shards.flatMap(({ failing }) => failing.map((task) => task.type))]),
+    ...new Set([
+      ...typesOf(shards),
+      ...shards.flatMap(({ failing, givenUp = [] }) => [...failing, ...givenUp].map((task) => task.type)),
+    ]),
   ];
   const isComplete = shards.every(({ failing, failingCount }) => failing.length === failingCount);
   if (known.includes(type) || !isComplete) return;

@@ -90,6 +90,7 @@ function addRepairVerbs(object: Command, run: Run): void {
     .description("discard failing alarms, messages, timers and effects permanently")
     .option("--command <name>", 'only this command or effect, or "alarm"')
     .option("--waiting", "also discard messages that have arrived and not run yet, and effects that wait or run")
+    .option("--given-up", "instead, clear the list of effects that have failed for good")
     .option("--dry-run", "only count them (the default without --yes)")
     .option("--yes", "confirm the change")
     .action((keyspace: string, type: string, key: string | undefined, flags: RepairFlags) =>

@@ -11,6 +11,7 @@ import { decodeValue, EXACT, encodeWith, ValueReader, ValueWriter } from "../../
 import { pulled } from "../../../shared/pulled.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import { Answers } from "../state/answers.js";
+import { GivenUpEffects } from "../state/given-up.js";
 import { readSentFrame } from "../state/outbox.js";
 import { PAUSE_ROW } from "../state/pause.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
@@ -253,6 +254,7 @@ function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unkn
     client: (r, version) => new Answers().restore(r, version),
     task: (r) => new TaskStore().restore(r),
     sent: readSentFrame,
+    givenUp: (r) => new GivenUpEffects().restore(r),
     ...parts,
   });
 }

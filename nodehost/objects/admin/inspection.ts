@@ -3,18 +3,21 @@ import {
   type EncodedFailure,
   type EncodedInspection,
   type FailingPage,
+  type ObjectShardStatus,
+  type Operations,
   PAGE,
   type TaskSelection,
 } from "../../../shared/objects/operations.js";
 import { EXACT, encodeWith } from "../../../shared/objects/value.js";
-import { readTaskError } from "../run/failures.js";
+import { failureOfGivenUp, readTaskError } from "../run/failures.js";
 import type { ReplicaPort } from "../run/replica-port.js";
+import type { GivenUp } from "../state/given-up.js";
 import { effectOf, isOfEffect, TaskKind } from "../state/task.js";
-import { isMessage, isStopped, type Task } from "../state/task-store.js";
-import { hasName } from "./task-repair.js";
+import { isMessage, isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
+import { givenUpOf, hasName } from "./task-repair.js";
 import { timerPage } from "./timer-transfer.js";
 
-type Shard = Pick<ReplicaPort, "shardId" | "machine">;
+type Shard = Pick<ReplicaPort, "shardId" | "machine" | "time">;
 
 type OpenEffect = Extract<Task, { kind: typeof TaskKind.Effect | typeof TaskKind.Result }>;
 
@@ -22,7 +25,7 @@ type OpenEffect = Extract<Task, { kind: typeof TaskKind.Effect | typeof TaskKind
 const TASKS_MAX = 100;
 
 /** The stored state, not migrated, with its open work. */
-export function inspect(shard: Shard, type: string, key: string): EncodedInspection {
+export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["inspect"][0]): EncodedInspection {
   const { machine, shardId } = shard;
   const stored = machine.find(type, key);
   const alarm = machine.tasks.alarmOf(type, key);
@@ -54,6 +57,7 @@ export function inspect(shard: Shard, type: string, key: string): EncodedInspect
     waiting: pageOf(waiting).map(({ name, args }) => ({ name, args })),
     failingCount: failing.length,
     failing: pageOf(failing).map((task) => failureOf(shard, task)),
+    ...(withGivenUp === true && givenUpPage(shard, { type, key })),
   };
 }
 
@@ -74,7 +78,36 @@ export function failingPage(shard: Shard, { type, key, name }: TaskSelection): F
     count += key === undefined ? method.all.size : rank;
   }
   const tasks = ranked.sort((a, b) => a.rank - b.rank).map(({ task }) => task);
-  return { count, failing: pageOf(tasks).map((task) => failureOf(shard, task)) };
+  const failing = pageOf(tasks).map((task) => failureOf(shard, task));
+  return { count, failing, ...givenUpPage(shard, { type, key, name }) };
+}
+
+/** Has no details, because role operate may read it. */
+export function givenUpStatus(shard: Shard): Pick<ObjectShardStatus, "givenUp" | "givenUpCount"> {
+  const all = givenUpOf(shard, {});
+  const givenUp = inTurn(all)
+    .slice(0, TASKS_MAX)
+    .map(({ type, key, name, attempts: failures, error, reason }) => {
+      return { type, key, name, failures, error: readTaskError(error).error, dueMs: NEVER_MS, givenUp: reason };
+    });
+  return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
+}
+
+function givenUpPage(shard: Shard, selection: TaskSelection): Pick<FailingPage, "givenUp" | "givenUpCount"> {
+  const all = givenUpOf(shard, selection);
+  const givenUp = pageOf(inTurn(all)).map((effect) => failureOfGivenUp(shard.shardId, effect));
+  return all.length === 0 ? {} : { givenUp, givenUpCount: all.length };
+}
+
+/** The newest effect of each name, then the second newest, and so on. */
+function inTurn(effects: readonly GivenUp[]): GivenUp[] {
+  const counts = new Map<string, number>();
+  const ranked = effects.toReversed().map((effect) => {
+    const rank = counts.get(methodOf(effect)) ?? 0;
+    counts.set(methodOf(effect), rank + 1);
+    return { rank, effect };
+  });
+  return ranked.sort((a, b) => a.rank - b.rank).map(({ effect }) => effect);
 }
 
 function openEffectOf(task: OpenEffect): NonNullable<EncodedInspection["effects"]>[number] {
@@ -83,7 +116,7 @@ function openEffectOf(task: OpenEffect): NonNullable<EncodedInspection["effects"
   return { ...named, state: task.runner === 0 ? "waiting" : "running", attempts: task.attempts };
 }
 
-function pageOf<Item extends Task>(tasks: readonly Item[]): Item[] {
+function pageOf<Item extends Pick<Task, "args">>(tasks: readonly Item[]): Item[] {
   let bytes = 0;
   return tasks.slice(0, TASKS_MAX).filter(({ args }) => {
     const fits = bytes < PAGE.bytes;

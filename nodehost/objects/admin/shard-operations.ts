@@ -51,7 +51,7 @@ import type { Stored } from "../state/stored-object.js";
 import { isStopped, objectOf, type Task } from "../state/task-store.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
-import { failingPage, inspect } from "./inspection.js";
+import { failingPage, givenUpStatus, inspect } from "./inspection.js";
 import { exportedCollections, exportedRows, importedCollections, stageRows } from "./row-transfer.js";
 import { repairTasks } from "./task-repair.js";
 import { importedTimers, setTimers, timerPage } from "./timer-transfer.js";
@@ -110,7 +110,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
     },
   },
   keys: { run: ({ type, after, prefix = "" }, { machine }) => keysOf(machine, type, after, prefix) },
-  inspect: { run: ({ type, key }, { replica }) => inspect(replica, type, key) },
+  inspect: { run: (object, { replica }) => inspect(replica, object) },
   failing: { run: (selection, { replica }) => failingPage(replica, selection) },
   amend: { run: (repair, { replica, options }) => repairTasks(replica, repair, options.timeoutMs) },
   export: { run: (page, { machine }) => pageOf(machine, page) },
@@ -256,7 +256,8 @@ function dataStatusOf({ data }: ShardMachine): Pick<ObjectShardStatus, "rows" | 
   return { ...(rows > 0 && { rows }), ...(indexes.length > 0 && { indexes }) };
 }
 
-export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "machine">): ObjectShardStatus {
+export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time">): ObjectShardStatus {
+  const { shardId, machine } = shard;
   const { tasks, outbox, announced, written } = machine;
   const timers = machine.data.timers.count + tasks.timers;
   const failing = [
@@ -276,6 +277,7 @@ export function statusOf({ shardId, machine }: Pick<ReplicaPort, "shardId" | "ma
     versions: Object.fromEntries([...announced].map(([id, { versions }]) => [id, Object.fromEntries(versions)])),
     failingCount: failing.length,
     failing: failing.slice(0, FAILING_MAX).map(failingOf),
+    ...givenUpStatus(shard),
   };
 }
 

@@ -3,9 +3,10 @@
  * objects. They work for types that the module lacks, or whose `migrate` throws. Each call does one page.
  */
 
-import type { RepairedPage, TaskRepair } from "../../../shared/objects/operations.js";
+import type { RepairedPage, TaskRepair, TaskSelection } from "../../../shared/objects/operations.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { repairEntry } from "../state/entry.js";
+import { forgetEntry, type GivenUp } from "../state/given-up.js";
 import { effectOf, isEffect, isOfEffect, shownName } from "../state/task.js";
 import { isMessage, type Task } from "../state/task-store.js";
 
@@ -16,6 +17,8 @@ const ROUNDS_MAX = 20;
 
 export async function repairTasks(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<RepairedPage> {
   const { machine } = replica;
+  if (order.action === "dropGivenUp")
+    return { tasks: await forget(replica, order, timeoutMs), objects: 0, next: undefined };
   const { action, type = "", key, from = { afterId: 0, lastId: machine.tasks.lastId, afterKey: undefined } } = order;
   const tasks = pageOf(replica, order, ({ id }) => id > from.afterId && id <= from.lastId);
   let keys: readonly string[] = [];
@@ -26,12 +29,28 @@ export async function repairTasks(replica: ReplicaPort, order: TaskRepair, timeo
   const isLast = tasks.length < PAGE_TASKS && keys.length < PAGE_OBJECTS;
   if (isLast && !order.dryRun && action !== "retry")
     count += await dropRenumbered(replica, { ...order, from }, timeoutMs);
+  if (isLast && action === "remove") await forget(replica, order, timeoutMs);
   const next = {
     afterId: tasks.length === PAGE_TASKS ? (tasks.at(-1)?.id ?? 0) : from.lastId,
     lastId: from.lastId,
     afterKey: keys.at(-1) ?? from.afterKey,
   };
   return { tasks: count, objects: keys.length, next: isLast ? undefined : next };
+}
+
+/** The selected effects that were given up, oldest first. */
+export function givenUpOf(shard: Pick<ReplicaPort, "machine" | "time">, { type, key, name }: TaskSelection): GivenUp[] {
+  return shard.machine.givenUp.at(shard.time()).filter((effect) => {
+    const isNamed = name === undefined || name === effect.name || name === effectOf(effect);
+    return isNamed && (type ?? effect.type) === effect.type && (key ?? effect.key) === effect.key;
+  });
+}
+
+/** Takes effects that were given up off their list, and returns their number. All of a shard fit into one entry. */
+async function forget(replica: ReplicaPort, order: TaskRepair, timeoutMs?: number): Promise<number> {
+  const effects = givenUpOf(replica, order);
+  if (effects.length > 0 && !order.dryRun) await commit(replica, forgetEntry(effects), timeoutMs);
+  return effects.length;
 }
 
 /** A task gets a new id whenever it fails, so the pages miss those that have failed since the order began. */

@@ -77,10 +77,6 @@ export class Attempt implements Scope {
     if (!this.#isInCall) this.#parts.onBlocks(this);
   }
 
-  mayLog(nowMs: number): boolean {
-    return this.#parts.application.effects.takeLogLine(this.what, nowMs) !== undefined;
-  }
-
   begin(): void {
     const { timeoutMs = LIMITS.objectEffectMs } = this.effect;
     const { options } = this.#parts.application.effects;
@@ -185,7 +181,7 @@ export class Attempt implements Scope {
 
   #threw(error: unknown): void {
     if (this.state !== "running") return;
-    const answer = this.#answerTo(error);
+    const answer = { ...this.#answerTo(error), error };
     this.#end(answer, answer.kind === AnswerKind.Refused ? answer : this.#obey(error));
   }
 

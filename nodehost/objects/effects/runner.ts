@@ -29,6 +29,7 @@ import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } f
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
 import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import { Attempt, type AttemptParts } from "./attempt.js";
+import { giveUp, trackAttempt } from "./failed-attempts.js";
 import { EffectQueue, type Turns } from "./queue.js";
 import { StallWatch } from "./stalls.js";
 
@@ -397,13 +398,19 @@ export class EffectRunner {
         ? namedRetryAt(now, retryAfterMs, random)
         : now + pauseMs(backoffOf(effect), task.failures, random);
     this.#reports.push({ id: task.id, attempt, retry: { dueMs, error } });
+    trackAttempt(this.#parts.application.failures, { task, attempt, answer }, false);
     this.#warn(task, answer, "an effect failed, and runs again later");
   }
 
   #conclude(task: EffectTask, attempt: number, completion: Completion, answer: Answer): void {
     const hasReturned = completion.kind === CompletionKind.Returned;
     const isWanted = this.#effectOf(task)?.[hasReturned ? "done" : "failed"] !== undefined;
-    this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined });
+    const { failures } = this.#parts.application;
+    const failed = { task, attempt, answer };
+    const givenUp = hasReturned || isWanted ? undefined : giveUp(this.#replica, failures, failed, completion);
+    this.#reports.push({ id: task.id, attempt, completion: isWanted ? completion : undefined, givenUp });
+    // A refusal that `failed` takes is an answer, not an error.
+    if (completion.kind === CompletionKind.Unknown || !(hasReturned || isWanted)) trackAttempt(failures, failed, true);
     if (completion.kind === CompletionKind.Unknown)
       this.#warn(task, answer, "an effect is not retried, and may or may not have happened");
     else if (!hasReturned && !isWanted)
@@ -421,10 +428,12 @@ export class EffectRunner {
 
   #nextReports(): Report[] {
     let bytes = 0;
-    const end = this.#reports.findIndex(({ completion, retry }) => {
+    const end = this.#reports.findIndex(({ completion, retry, givenUp }) => {
       const isFull = bytes >= ENTRY_BYTES;
       bytes +=
-        REPORT_BYTES + (completion?.value.length ?? 0) + 3 * (retry?.error.length ?? completion?.code.length ?? 0);
+        REPORT_BYTES +
+        (completion?.value.length ?? 0) +
+        3 * ((retry ?? givenUp)?.error.length ?? completion?.code.length ?? 0);
       return isFull;
     });
     return this.#reports.slice(0, end < 0 ? undefined : end);

@@ -64,6 +64,7 @@ export interface Measurement {
   readonly keyspaces: ReadonlyMap<string, LedShards>;
   readonly objects: readonly Row<{ count: number }>[];
   readonly failing: readonly Row<FailingCounts>[];
+  readonly givenUp: readonly Row<{ count: number }>[];
   /** Since the start of the host, or since the keyspace came to it. */
   readonly runs: readonly Row<TimedRuns>[];
 }
@@ -98,6 +99,7 @@ export class KeyspaceMeter {
     const keyspaces = new Map<string, LedShards>();
     const objects = new Tables(() => ({ count: 0 }));
     const failing = new Tables<FailingCounts>(() => ({ count: 0, stopped: 0 }));
+    const givenUp = new Tables(() => ({ count: 0 }));
     const slice = this.#currentSlice();
     const hotKeys = [...slice.hotKeys];
     for (const replica of this.#options.replicas()) {
@@ -113,6 +115,7 @@ export class KeyspaceMeter {
       if (figures === undefined) continue;
       addShard(led, replica.shardId, figures);
       for (const [type, count] of figures.objects) objects.row(keyspace, type, "").count += count;
+      for (const { type, method } of figures.givenUp) givenUp.row(keyspace, type, method).count += 1;
       for (const { type, method, count, stopped } of figures.failing) {
         const row = failing.row(keyspace, type, method);
         row.count += count;
@@ -121,11 +124,11 @@ export class KeyspaceMeter {
     }
     slice.hotKeys = hottest(hotKeys);
     this.#totals.keepOnly(keyspaces);
-    return { keyspaces, objects: objects.rows, failing: failing.rows, runs: this.#totals.rows };
+    return { keyspaces, objects: objects.rows, failing: failing.rows, givenUp: givenUp.rows, runs: this.#totals.rows };
   }
 
   reports(): KeyspaceReport[] {
-    const { keyspaces, objects, failing } = this.measure();
+    const { keyspaces, objects, failing, givenUp } = this.measure();
     const recent = new Tables(noTimedRuns);
     for (const row of this.#slices.flatMap(({ runs }) => runs.rows)) {
       addRuns(recent.row(row.keyspace, row.type, row.method), row);
@@ -146,6 +149,9 @@ export class KeyspaceMeter {
         timers,
         effects,
         failing: failing.filter(isOwn).map(({ type, method, count, stopped }) => ({ type, method, count, stopped })),
+        ...(givenUp.some(isOwn) && {
+          givenUp: givenUp.filter(isOwn).map(({ type, method, count }) => ({ type, method, count })),
+        }),
         waitingMs: waitingMs.value,
         waitingShardId: waitingMs.shardId,
         budget,

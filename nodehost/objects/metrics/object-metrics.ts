@@ -23,7 +23,7 @@ const DATA_GAUGES = [
 ] as const;
 
 /** All metrics, also those without any series. */
-export function objectMetrics({ keyspaces, objects, failing, runs }: Measurement): MetricFamily[] {
+export function objectMetrics({ keyspaces, objects, failing, givenUp, runs }: Measurement): MetricFamily[] {
   const gauge = (name: string, help: string, samples: readonly MetricSample[]): MetricFamily => {
     return { name: `drumline_${name}`, help, kind: "gauge", samples };
   };
@@ -61,6 +61,11 @@ export function objectMetrics({ keyspaces, objects, failing, runs }: Measurement
       "object_stopped",
       "Failing tasks that have ended hosts and are not tried again, by keyspace, type and method",
       failing.map((row) => ({ labels: labelsOf(row), value: row.stopped })),
+    ),
+    gauge(
+      "object_given_up",
+      "Listed effects that have failed for good and have no failed, by keyspace, type and method",
+      givenUp.map((row) => ({ labels: labelsOf(row), value: row.count })),
     ),
     gauge(
       "object_waiting_seconds",

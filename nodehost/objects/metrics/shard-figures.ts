@@ -27,6 +27,8 @@ export interface ShardFigures {
   readonly effects: number;
   readonly runningEffects: number;
   readonly failing: readonly (MethodName & FailingCounts)[];
+  /** One item for each listed effect that was given up. */
+  readonly givenUp: readonly MethodName[];
   /** How long the oldest task has been overdue. Failing ones are not due until their next run. */
   readonly waitingMs: number;
   /** The used share of each budget. At 1 the shard begins to refuse work. */
@@ -82,6 +84,9 @@ export class ShardGauge {
       // Nothing runs in a paused copy, so what had failed before its backup raises no alert.
       failing: Array.from(isPaused(machine) ? [] : tasks.failing.values(), ({ type, name, all, stopped }) => {
         return { type, method: shownName(name), count: all.size, stopped };
+      }),
+      givenUp: (isPaused(machine) ? [] : machine.givenUp.at(this.#replica.time())).map(({ type, name }) => {
+        return { type, method: name };
       }),
       waitingMs: this.#waitingMs(),
       budgets: this.#budgets(),

@@ -14,6 +14,7 @@ import { detailOf, errorText, isOpError } from "../../../shared/errors.js";
 import type { Message } from "../../../shared/objects/message.js";
 import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
 import type { ShardId } from "../../../shared/types/ids.js";
+import type { GivenUp } from "../state/given-up.js";
 import type { Answer } from "../state/outcome.js";
 import { ALARM, shownName } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
@@ -39,6 +40,8 @@ export interface FailedRun extends Message {
 export class Failures {
   readonly #hostId: string;
   readonly #recent: EncodedFailure[] = [];
+  /** Effects of shards below feature level 4. */
+  readonly #givenUp: EncodedFailure[] = [];
   readonly #onError: ErrorHandler | undefined;
 
   /** `onError` must not throw. */
@@ -80,10 +83,21 @@ export class Failures {
     if (kind === "call") this.track(answer, { kind, type, key, name });
   }
 
-  /** The remembered failures of these shards, oldest first. */
-  recent(shardIds: readonly unknown[]): readonly EncodedFailure[] {
-    return this.#recent.filter(({ shardId }) => shardIds.includes(shardId));
+  rememberGivenUp(shardId: ShardId, effect: Omit<GivenUp, "number">): void {
+    const args = effect.args.length <= CALL_ARGUMENTS_BYTES ? effect.args : undefined;
+    this.#givenUp.push({ ...failureOfGivenUp(shardId, effect), args });
+    if (this.#givenUp.length > FAILED_CALLS_KEPT) this.#givenUp.shift();
   }
+
+  /** The remembered failures of these shards. Clients before version 0.4 skip the effects among them. */
+  recent(shardIds: readonly unknown[]): readonly EncodedFailure[] {
+    return [...this.#recent, ...this.#givenUp].filter(({ shardId }) => shardIds.includes(shardId));
+  }
+}
+
+export function failureOfGivenUp(shardId: ShardId, effect: Omit<GivenUp, "number">): EncodedFailure {
+  const { type, key, name, args, label: id, attempts: failures, reason, error } = effect;
+  return { kind: "effect", shardId, type, key, name, args, id, ...readTaskError(error), failures, givenUp: reason };
 }
 
 /** Splits the stored text of a task into what its caller would have been told, and the details if it has any. */

@@ -8,6 +8,7 @@
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
+import type { GivenUpEffects } from "./given-up.js";
 import type { Outbox, SentMessage } from "./outbox.js";
 import type { ShardData } from "./shard-data.js";
 import {
@@ -39,6 +40,7 @@ export interface TaskState {
   readonly data: ShardData;
   readonly tasks: TaskStore;
   readonly outbox: Outbox;
+  readonly givenUp: GivenUpEffects;
   /** The committed time of the shard. */
   readonly timeMs: number;
   readonly listener:
@@ -155,7 +157,8 @@ function applyClaim({ tasks, timeMs }: TaskState, { id, attempt }: Claim, runner
   }
 }
 
-function applyReport({ tasks, timeMs }: TaskState, { id, attempt, completion, retry, handedBackBy }: Report): void {
+function applyReport({ tasks, givenUp, timeMs }: TaskState, report: Report): void {
+  const { id, attempt, completion, retry, handedBackBy } = report;
   const task = tasks.all.get(id);
   if (task?.kind !== TaskKind.Effect) return;
   // The success of an earlier attempt is still true. Its failure says nothing about the later one.
@@ -165,6 +168,7 @@ function applyReport({ tasks, timeMs }: TaskState, { id, attempt, completion, re
   } else if (retry === undefined) {
     tasks.remove(id);
     if (completion !== undefined) tasks.add(resultOfEffect(task, completion), timeMs);
+    else if (report.givenUp !== undefined) givenUp.add(task, report.givenUp);
   } else if (task.runner !== 0 || retry.dueMs !== task.dueMs) {
     tasks.replace(task, { ...retry, runner: 0, failures: task.failures + 1 });
   }

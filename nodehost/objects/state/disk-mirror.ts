@@ -6,13 +6,14 @@ import { encodeNumber } from "../../../shared/objects/order.js";
 import { ValueWriter } from "../../../shared/objects/value.js";
 import type { Table } from "../table/port.js";
 import { type ClientView, writeClient } from "./answers.js";
+import { writeGivenUp } from "./given-up.js";
 import { writeSent } from "./outbox.js";
 import { type SmallParts, versionOf, writeHead } from "./snapshot.js";
 import { bytesOfRow, latin1Of } from "./stored-object.js";
 import { writeTask } from "./task-store.js";
 
 /** In the order of a snapshot. */
-const PREFIXES = ["head", "clients", "tasks", "sent"];
+const PREFIXES = ["head", "clients", "tasks", "sent", "givenUp"];
 const NONE = { objects: { length: 0 }, rows: { length: 0 } };
 
 export class DiskMirror {
@@ -41,11 +42,12 @@ export class DiskMirror {
   }
 
   update(parts: SmallParts): void {
-    const { tasks = [], sent = [] } = this.#copied ?? {};
+    const { tasks = [], sent = [], givenUp = [] } = this.#copied ?? {};
     this.#table.set("head", "", this.#frame(writeHead, { ...parts, ...NONE }));
     this.#updateClients(parts);
     this.#updateList("tasks", [tasks, parts.tasks], ({ id }) => id, writeTask);
     this.#updateList("sent", [sent, parts.sent], ({ number }) => number, writeSent);
+    this.#updateList("givenUp", [givenUp, parts.givenUp], ({ number }) => number, writeGivenUp);
     this.#copied = parts;
   }
 

@@ -21,6 +21,7 @@
  *   envelopes  (15) as messages, each a varint number and an envelope (task.ts)
  *   fire       (16) makes tasks of timers that are due: task-changes.ts, as is the next one
  *   effects    (17) attempts of effects that a replica claims, or that have ended
+ *   forget     (19) takes effects that were given up off their list: given-up.ts. It needs level 4
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -53,6 +54,7 @@ export const EntryKind = {
   Envelopes: 15,
   Fire: 16,
   Effects: 17,
+  Forget: 19,
 } as const;
 
 /** The feature level of a shard without an entry that raises it, and the later ones that this version knows. */

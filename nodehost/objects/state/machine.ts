@@ -32,6 +32,7 @@ import {
 import { readFill, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import { EntryKind, FIRST_LEVEL, LEVEL_3, LEVEL_4, readKind, readLevel, readVersions, type Versions } from "./entry.js";
+import { GivenUpEffects, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
@@ -94,6 +95,7 @@ export abstract class ShardMachine {
   #answers = new Answers();
   #tasks = this.#newTasks();
   #outbox = new Outbox();
+  #givenUp = new GivenUpEffects();
   #received = new Map<number, number>();
   #written = new Map<string, number>();
   #announced = new Map<number, Announcement>();
@@ -136,6 +138,10 @@ export abstract class ShardMachine {
 
   get outbox(): Pick<Outbox, "all" | "bytes" | "lastNumber"> {
     return this.#outbox;
+  }
+
+  get givenUp(): Pick<GivenUpEffects, "stored" | "at"> {
+    return this.#givenUp;
   }
 
   /** Number of the last accepted message, by sending shard. */
@@ -182,6 +188,7 @@ export abstract class ShardMachine {
       if (kind === EntryKind.Envelopes) return this.#receive(r.varint(), r.items(readSentEnvelope));
       if (kind === EntryKind.Repair)
         return { value: applyRepair(this.#taskState(), r.items(readTaskResult), r.items(readNamed)) };
+      if (kind === EntryKind.Forget) return this.#forget(r.items(() => r.varint()));
       if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
       else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
       else if (kind === EntryKind.Level) this.#raise(readLevel(r));
@@ -204,6 +211,7 @@ export abstract class ShardMachine {
   #applyOutcomes(entry: EntryReader): Result {
     const refused: number[] = [];
     this.#answers.advance(entry.timeMs);
+    this.#givenUp.expire(entry.timeMs);
     for (let position = 0; position < entry.count; position++) {
       if (!entry.next(this.#perform)) refused.push(position);
     }
@@ -221,9 +229,22 @@ export abstract class ShardMachine {
     return ALL_APPLIED;
   }
 
+  #forget(ids: readonly number[]): Result {
+    if (!shardSupports(this.#level, "givenUpEffects")) return MALFORMED;
+    for (const id of ids) this.#givenUp.remove(id);
+    return ALL_APPLIED;
+  }
+
   #taskState(): TaskState {
     const { timeMs } = this.#answers;
-    return { data: this.#data, tasks: this.#tasks, outbox: this.#outbox, timeMs, listener: this.listener };
+    return {
+      data: this.#data,
+      tasks: this.#tasks,
+      outbox: this.#outbox,
+      givenUp: this.#givenUp,
+      timeMs,
+      listener: this.listener,
+    };
   }
 
   #rewind(fromShardId: number, last: number, lower: number): void {
@@ -337,6 +358,7 @@ export abstract class ShardMachine {
       lastTaskId: this.#tasks.lastId,
       sent: [...this.#outbox.all.values()],
       lastNumber: this.#outbox.lastNumber,
+      givenUp: this.#givenUp.stored,
       received: new Map(this.#received),
       written: new Map(this.#written),
       announced: new Map(this.#announced),
@@ -371,6 +393,7 @@ export abstract class ShardMachine {
       client: (r, version) => this.#answers.restore(r, version),
       task: (r) => this.#tasks.restore(r),
       sent: (r) => this.#outbox.put(readSentFrame(r)),
+      givenUp: (r) => this.#givenUp.restore(r),
     });
     this.#restore(head, tables);
   }
@@ -396,6 +419,7 @@ export abstract class ShardMachine {
     this.#answers = new Answers();
     this.#tasks = this.#newTasks();
     this.#outbox = new Outbox();
+    this.#givenUp = new GivenUpEffects();
   }
 
   #newTasks(): TaskStore {
@@ -433,6 +457,7 @@ export abstract class ShardMachine {
     sum = (hashOf(writeHead, view) + tableHashes[0] + tableHashes[1]) | 0;
     await add(view.tasks, (task) => hashOf(writeTask, task));
     await add(view.sent, (message) => hashOf(writeSent, message));
+    await add(view.givenUp, (effect) => hashOf(writeGivenUp, effect));
     return `${view.objects.length}:${hex32(sum)}`;
   }
 }

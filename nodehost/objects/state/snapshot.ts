@@ -1,16 +1,17 @@
 /**
  * The snapshot of an object shard: frames of u32 length and content. The first frame is the head; each further one
- * holds one object (stored-object.ts), client (answers.ts), task (task-store.ts), sent message (outbox.ts) or row, in
- * this order.
+ * holds one object (stored-object.ts), client (answers.ts), task (task-store.ts), sent message (outbox.ts), row or
+ * effect that was given up (given-up.ts), in this order.
  *
- *   head    u8 version (1 to 3); varints: log index, time, last task id, last message number; varint count, each a
+ *   head    u8 version (1 to 4); varints: log index, time, last task id, last message number; varint count, each a
  *           varint sending shard and its last number; written versions (entry.ts); varint count, each a varint replica,
  *           varint log index and its versions; from version 2 varint feature level, varint count and holds (holds.ts),
- *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages
- *           and in version 3 of rows
+ *           varint count and suspects (entry.ts); varints: numbers of objects, clients, tasks and sent messages,
+ *           from version 3 of rows, and in version 4 of effects that were given up
  *   row     text prefix, text key, bytes of the value (shard-data.ts)
  *
- * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index.
+ * A shard writes version 2 from feature level 3 on, and version 3 once it has had a collection or an index. It
+ * writes version 4 while it lists effects that were given up.
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
@@ -18,6 +19,7 @@ import type { SnapshotSink, SnapshotSource } from "../../rsm/state-machine.js";
 import type { Entry, TableView } from "../table/port.js";
 import { type ClientView, writeClient } from "./answers.js";
 import { FIRST_LEVEL, LEVEL_3, readVersions, type Versions, writeVersions } from "./entry.js";
+import { type GivenUp, writeGivenUp } from "./given-up.js";
 import { type Holds, readHold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
 import { bytesOfRow, type Stored, writeObject } from "./stored-object.js";
@@ -57,6 +59,7 @@ export interface MachineView extends SnapshotHead {
   readonly answers: readonly ClientView[];
   readonly tasks: readonly Task[];
   readonly sent: readonly SentMessage[];
+  readonly givenUp: readonly GivenUp[];
 }
 
 /** Everything that is not in the tables. */
@@ -93,6 +96,7 @@ export async function writeSnapshot(
   await frames(view.tasks, writeTask);
   await frames(view.sent, writeSent);
   await frames(view.rows, (to, { prefix, key, value }) => to.text(prefix).text(key).blob(bytesOfRow(value)));
+  await frames(view.givenUp, writeGivenUp);
   await flush();
 }
 
@@ -100,7 +104,8 @@ export async function writeSnapshot(
 export type HeadView = SnapshotHead &
   Readonly<Record<Exclude<keyof MachineView, keyof SnapshotHead>, { readonly length: number }>>;
 
-export function versionOf({ level, rows }: HeadView): number {
+export function versionOf({ level, rows, givenUp }: HeadView): number {
+  if (givenUp.length > 0) return 4;
   return level < LEVEL_3 ? 1 : rows.length === 0 ? 2 : 3;
 }
 
@@ -119,13 +124,14 @@ export function writeHead(w: ValueWriter, view: HeadView): ValueWriter {
     for (const [taskId, processId] of view.suspects) w.varint(taskId).varint(processId);
   }
   for (const { length } of [view.objects, view.answers, view.tasks, view.sent]) w.varint(length);
-  return versionOf(view) > 2 ? w.varint(view.rows.length) : w;
+  if (versionOf(view) > 2) w.varint(view.rows.length);
+  return versionOf(view) > 3 ? w.varint(view.givenUp.length) : w;
 }
 
 /** Also reads the numbers of the other parts. */
 export function readHead(r: ValueReader): HeadView {
   const version = r.u8();
-  if (version < 1 || version > 3) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
+  if (version < 1 || version > 4) throw new MalformedError(`unknown version ${version} of a snapshot of objects`);
   return {
     index: r.varint(),
     timeMs: r.varint(),
@@ -142,6 +148,7 @@ export function readHead(r: ValueReader): HeadView {
     tasks: { length: r.varint() },
     sent: { length: r.varint() },
     rows: { length: version > 2 ? r.varint() : 0 },
+    givenUp: { length: version > 3 ? r.varint() : 0 },
   };
 }
 
@@ -150,22 +157,22 @@ export function readRow(r: ValueReader): Entry<string> {
 }
 
 export type SnapshotParts = Readonly<
-  Record<"object" | "client" | "task" | "sent" | "row", (reader: ValueReader, version: number) => void>
+  Record<"object" | "client" | "task" | "sent" | "row" | "givenUp", (reader: ValueReader, version: number) => void>
 >;
 
 /** Throws MalformedError if the stream is not a complete snapshot. */
 export async function readSnapshot(
   source: SnapshotSource,
   signal: AbortSignal,
-  { object, client, task, sent, row }: SnapshotParts,
+  { object, client, task, sent, row, givenUp }: SnapshotParts,
 ): Promise<SnapshotHead> {
   let head: HeadView | undefined;
-  const sections = [object, client, task, sent, row].map((read) => ({ read, left: 0 }));
+  const sections = [object, client, task, sent, row, givenUp].map((read) => ({ read, left: 0 }));
   await readFrames(source, (r) => {
     signal.throwIfAborted();
     if (head === undefined) {
       head = readHead(r);
-      const counts = [head.objects, head.answers, head.tasks, head.sent, head.rows];
+      const counts = [head.objects, head.answers, head.tasks, head.sent, head.rows, head.givenUp];
       for (const [at, section] of sections.entries()) section.left = counts[at]?.length ?? 0;
     } else {
       const section = sections.find(({ left }) => left > 0);

@@ -10,12 +10,13 @@
  *   claim    varint task, varint number of the attempt. Repeating it says that the attempt still runs
  *   report   as a claim, then u8 0: the effect has ended, and nothing takes its completion · u8 1: completion
  *            (task.ts) · u8 2: varint time of the next attempt, text of the failure · from feature level 4 on u8 3:
- *            varint replica, whose attempt is handed back
+ *            varint replica, whose attempt is handed back · u8 4: the effect is given up; failure (given-up.ts)
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { TIME_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
+import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
 import { ALARM, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
 
 /** The stored kind of a change that cancels effects. It follows the numbers of `TaskKind`. */
@@ -44,6 +45,8 @@ export interface Report extends Claim {
   readonly retry?: { readonly dueMs: number; readonly error: string } | undefined;
   /** The replica that was stopped on purpose. Its attempt does not count, and the next one is due at once. */
   readonly handedBackBy?: number | undefined;
+  /** The effect has failed for good, and has no `failed`. */
+  readonly givenUp?: FinalFailure | undefined;
 }
 
 /** The event loop of a host has stood still while it ran attempts. */
@@ -89,11 +92,12 @@ export function effectsEntry({ replicaId, claims, reports, stall }: AttemptBatch
   const w = beginEntry(EntryKind.Effects).varint(replicaId).varint(claims.length);
   for (const { id, attempt } of claims) w.varint(id).varint(attempt);
   w.varint(reports.length);
-  for (const { id, attempt, completion, retry, handedBackBy } of reports) {
+  for (const { id, attempt, completion, retry, handedBackBy, givenUp } of reports) {
     w.varint(id).varint(attempt);
     if (completion !== undefined) writeCompletion(w.u8(1), completion);
     else if (retry !== undefined) w.u8(2).varint(retry.dueMs).text(retry.error);
     else if (handedBackBy !== undefined) w.u8(3).varint(handedBackBy);
+    else if (givenUp !== undefined) writeFinalFailure(w.u8(4), givenUp);
     else w.u8(0);
   }
   if (stall !== undefined) w.varint(stall.ms).varint(stall.untilMs);
@@ -110,7 +114,8 @@ export function readAttemptBatch(r: ValueReader): AttemptBatch {
 function readReport(r: ValueReader): Report {
   const [id, attempt, form] = [r.varint(), r.varint(), r.u8()];
   if (form === 3) return { id, attempt, handedBackBy: r.varint() };
-  if (form > 3) throw new MalformedError(`unknown form ${form} of a report`);
+  if (form === 4) return { id, attempt, givenUp: readFinalFailure(r) };
+  if (form > 4) throw new MalformedError(`unknown form ${form} of a report`);
   const completion = form === 1 ? readCompletion(r) : undefined;
   return { id, attempt, completion, retry: form === 2 ? { dueMs: r.varint(), error: r.text() } : undefined };
 }

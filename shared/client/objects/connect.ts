@@ -403,12 +403,17 @@ export class ObjectClient {
 
   /**
    * Discards failing alarms and messages permanently, and resolves to their number. With `waiting` it also discards
-   * messages that have arrived and not run yet. Needs role admin.
+   * messages that have arrived and not run yet. With `givenUp` it only clears the list of effects that were given up.
+   * Needs role admin.
    */
   async drop(
     selection: TaskSelection & { readonly type: string },
-    options?: { readonly waiting?: boolean; readonly dryRun?: boolean },
+    options?: { readonly waiting?: boolean; readonly givenUp?: boolean; readonly dryRun?: boolean },
   ): Promise<number> {
+    if (options?.givenUp === true) {
+      if (options.waiting === true) throw invalid("drop takes either waiting or givenUp");
+      return (await this.#amend(selection, "dropGivenUp", options)).tasks;
+    }
     return (await this.#amend(selection, options?.waiting === true ? "dropAll" : "drop", options)).tasks;
   }
 

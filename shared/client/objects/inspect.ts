@@ -2,6 +2,7 @@
 import { errorText, hasReason, isOpError, OpError } from "../../errors.js";
 import {
   type EncodedFailure,
+  type FailingPage,
   type FailureReport,
   type ObjectFailure,
   type ObjectInspection,
@@ -47,7 +48,8 @@ export async function inspectObject(
   shardId: ShardId,
   object: { readonly type: string; readonly key: string },
 ): Promise<ObjectInspection> {
-  const { state, waiting, failing, timers, effects, ...rest } = await operate(shardId, "inspect", object);
+  const inspection = await operate(shardId, "inspect", { ...object, withGivenUp: true });
+  const { state, waiting, failing, timers, effects, givenUp, ...rest } = inspection;
   return {
     ...object,
     exists: state !== undefined,
@@ -57,6 +59,7 @@ export async function inspectObject(
     ...(effects && { effects: effects.map((effect) => ({ ...effect, args: argumentsOf(effect.args) })) }),
     waiting: waiting.map(({ name, args }) => ({ name, args: argumentsOf(args) })),
     failing: failing.map(decoded),
+    ...(givenUp && { givenUp: givenUp.map(decoded) }),
   };
 }
 
@@ -84,10 +87,15 @@ export async function findFailures(
       kind === task.kind && key === task.key && error === task.error;
     return task.hostId === undefined ? { ...recent.findLast(isSame), ...task } : task;
   });
+  // Below feature level 4, only the host that has given an effect up remembers it.
+  const remembered = recent.filter(({ givenUp }) => givenUp !== undefined);
+  const givenUp = [...valuesOf(pages).flatMap((page) => page.givenUp ?? []), ...remembered];
+  const givenUpCount = valuesOf(pages).reduce((sum, page) => sum + (page.givenUpCount ?? 0), remembered.length);
   const byTime = (a: ObjectFailure, b: ObjectFailure): number => (a.timeMs ?? 0) - (b.timeMs ?? 0);
   return {
     failing: completed.map(decoded).sort(byTime),
     failingCount: valuesOf(pages).reduce((sum, { count }) => sum + count, 0),
+    ...(givenUpCount > 0 && { givenUp: givenUp.map(decoded).sort(byTime), givenUpCount }),
     calls: recent
       .filter(({ kind }) => kind === "call")
       .map(decoded)
@@ -99,11 +107,7 @@ export async function findFailures(
   };
 }
 
-async function failingOf(
-  operate: Operate,
-  shardId: ShardId,
-  selection: TaskSelection,
-): Promise<{ readonly count: number; readonly failing: readonly EncodedFailure[] }> {
+async function failingOf(operate: Operate, shardId: ShardId, selection: TaskSelection): Promise<FailingPage> {
   try {
     return await operate(shardId, "failing", selection);
   } catch (error) {
@@ -136,7 +140,8 @@ async function recentOf(
 }
 
 function isSelected(run: Pick<ObjectFailure, "type" | "key" | "name">, { type, key, name }: TaskSelection): boolean {
-  return (type ?? run.type) === run.type && (key ?? run.key) === run.key && (name ?? run.name) === run.name;
+  const isNamed = (name ?? run.name) === run.name || `${name}.run` === run.name;
+  return (type ?? run.type) === run.type && (key ?? run.key) === run.key && isNamed;
 }
 
 function decoded({ args, caller, ...rest }: EncodedFailure): ObjectFailure {

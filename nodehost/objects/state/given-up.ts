@@ -1,0 +1,145 @@
+/**
+ * The effects of a shard that have failed for good, and whose definition has no `failed`. They never run again. They are
+ * kept for operators, also when their object is removed. Part of the shard's replicated state, from feature level 4 on.
+ *
+ *   frame    varint number, varint task, message (entry.ts), text id of the effect, varint attempts, failure
+ *   failure  varint time, text reason, text of the error as in a task
+ *   forget   varint count, tasks
+ */
+import { LIMITS } from "../../../shared/limits.js";
+import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
+import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { beginEntry, EntryKind } from "./entry.js";
+import { bytesOf, type EffectTask, effectNameOf } from "./task-store.js";
+
+/** Why and when an effect was given up. */
+export interface FinalFailure {
+  readonly timeMs: number;
+  /** "refused", or the code that `failed` would have got. */
+  readonly reason: string;
+  readonly error: string;
+}
+
+export interface GivenUp extends Message, FinalFailure {
+  /** Rises in the order in which they were added. */
+  readonly number: number;
+  /** The id that its task had. */
+  readonly id: number;
+  readonly label: string;
+  readonly attempts: number;
+}
+
+export class GivenUpEffects {
+  /** By task, oldest first. */
+  readonly #all = new Map<number, GivenUp>();
+  /** By type and name. */
+  readonly #groups = new Map<string, { readonly all: Set<GivenUp>; bytes: number }>();
+  #bytes = 0;
+  /** None expires before this time. */
+  #expiryMs = Number.POSITIVE_INFINITY;
+  #last: GivenUp | undefined;
+
+  /** Oldest first. A shard's time advances only with its commands, so these may include expired ones. */
+  get stored(): GivenUp[] {
+    return [...this.#all.values()];
+  }
+
+  /** Those that have not expired at this time, oldest first. */
+  at(nowMs: number): GivenUp[] {
+    return this.stored.filter((effect) => nowMs < expiryOf(effect));
+  }
+
+  add({ id, type, key, name, args, label, attempts }: EffectTask, failure: FinalFailure): void {
+    this.expire(failure.timeMs);
+    // The number must follow from the stored effects alone, because a snapshot has nothing else.
+    const number = ((this.#last ?? this.stored.at(-1))?.number ?? 0) + 1;
+    this.#put({ number, id, type, key, name, args, label, attempts, ...failure });
+    while (this.#all.size > LIMITS.shardGivenUpMax) this.#evict(({ all }) => all.size);
+    while (this.#bytes > LIMITS.shardGivenUpBytesMax) this.#evict(({ bytes }) => bytes);
+  }
+
+  /** Returns false if it is not there. */
+  remove(id: number): boolean {
+    const effect = this.#all.get(id);
+    const group = effect && this.#groups.get(effectNameOf(effect));
+    if (effect === undefined || group === undefined) return false;
+    this.#all.delete(id);
+    group.all.delete(effect);
+    group.bytes -= sizeOf(effect);
+    this.#bytes -= sizeOf(effect);
+    if (group.all.size === 0) this.#groups.delete(effectNameOf(effect));
+    if (this.#last === effect) this.#last = undefined;
+    return true;
+  }
+
+  expire(nowMs: number): void {
+    if (nowMs < this.#expiryMs) return;
+    this.#expiryMs = Number.POSITIVE_INFINITY;
+    for (const effect of this.#all.values()) {
+      if (nowMs >= expiryOf(effect)) this.remove(effect.id);
+      else this.#expiryMs = Math.min(this.#expiryMs, expiryOf(effect));
+    }
+  }
+
+  /** Adds one effect of a snapshot. */
+  restore(r: ValueReader): void {
+    const [number, id, message] = [r.varint(), r.varint(), readMessage(r)];
+    const effect = { number, id, ...message, label: r.text(), attempts: r.varint(), ...readFinalFailure(r) };
+    this.remove(id);
+    this.#put(effect);
+  }
+
+  #put(effect: GivenUp): void {
+    const group = this.#groups.get(effectNameOf(effect)) ?? { all: new Set(), bytes: 0 };
+    this.#groups.set(effectNameOf(effect), group);
+    this.#all.set(effect.id, effect);
+    group.all.add(effect);
+    group.bytes += sizeOf(effect);
+    this.#bytes += sizeOf(effect);
+    this.#expiryMs = Math.min(this.#expiryMs, expiryOf(effect));
+    this.#last = effect;
+  }
+
+  /**
+   * Removes the oldest effect of the heaviest name, so that a flood of one kind pushes out no other. The age breaks a
+   * tie, because the order of the groups is not the same after a snapshot.
+   */
+  #evict(weigh: (group: { readonly all: ReadonlySet<GivenUp>; readonly bytes: number }) => number): void {
+    let victim = { weight: 0, number: 0, id: 0 };
+    for (const group of this.#groups.values()) {
+      const [oldest] = group.all;
+      const weight = weigh(group);
+      if (oldest === undefined || weight < victim.weight) continue;
+      if (weight > victim.weight || oldest.number < victim.number)
+        victim = { weight, number: oldest.number, id: oldest.id };
+    }
+    this.remove(victim.id);
+  }
+}
+
+function expiryOf({ timeMs }: FinalFailure): number {
+  return timeMs + LIMITS.objectGivenUpMs;
+}
+
+function sizeOf(effect: GivenUp): number {
+  return bytesOf(effect) + 2 * effect.error.length;
+}
+
+export function writeFinalFailure(w: ValueWriter, { timeMs, reason, error }: FinalFailure): ValueWriter {
+  return w.varint(timeMs).text(reason).text(error);
+}
+
+export function readFinalFailure(r: ValueReader): FinalFailure {
+  return { timeMs: r.varint(), reason: r.text(), error: r.text() };
+}
+
+export function writeGivenUp(w: ValueWriter, effect: GivenUp): ValueWriter {
+  writeMessage(w.varint(effect.number).varint(effect.id), effect).text(effect.label).varint(effect.attempts);
+  return writeFinalFailure(w, effect);
+}
+
+export function forgetEntry(effects: readonly GivenUp[]): Uint8Array {
+  const w = beginEntry(EntryKind.Forget).varint(effects.length);
+  for (const { id } of effects) w.varint(id);
+  return w.finish();
+}

@@ -1,0 +1,40 @@
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { createFallbackLogger } from "./fallback-logger.js";
+import { LINES_PER_PERIOD, LineBudget } from "./line-budget.js";
+
+test("it prints errors and the warnings about objects, and no control characters", () => {
+  const lines: string[] = [];
+  const logger = createFallbackLogger((text) => lines.push(text)).child({ shardId: 1 });
+  logger.info({ method: "a.b" }, "normal");
+  logger.warn({ peer: "b" }, "corrected");
+  logger.warn({ method: "a.b", text: "Error: \x1b[2J", stack: "at run (a.js:1:1)" }, "failed");
+  logger.error({}, "fenced");
+  assert.deepEqual(lines, [
+    'drumline: failed (shardId=1, method="a.b")\n  Error: \\x1b[2J\n    at run (a.js:1:1)',
+    "drumline: fenced (shardId=1)",
+  ]);
+});
+
+test("a frequent error hides no other, and its next line says how many were left out", () => {
+  const lines: string[] = [];
+  let nowMs = 0;
+  const logger = createFallbackLogger(
+    (text) => lines.push(text),
+    () => nowMs,
+  );
+  for (let i = 0; i < LINES_PER_PERIOD + 5; i++) logger.error({ method: "a" }, "failed");
+  logger.error({ method: "b" }, "failed");
+  nowMs = 60_000;
+  logger.error({ method: "a" }, "failed");
+  assert.deepEqual(lines.slice(LINES_PER_PERIOD), [
+    'drumline: failed (method="b")',
+    'drumline: failed (method="a", leftOut=5)',
+  ]);
+});
+
+test("lines that are all of another kind are limited, too", () => {
+  const budget = new LineBudget(1_000);
+  const passed = Array.from({ length: 10_000 }, (_, at) => budget.take(`${at}`, 0)).filter((n) => n !== undefined);
+  assert.deepEqual([passed.length, budget.take("later", 1_000)], [200 + LINES_PER_PERIOD, 0]);
+});
