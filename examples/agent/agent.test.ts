@@ -73,3 +73,11 @@ test("a request that the model refuses is not repeated, and the conversation goe
     "assistant: Yes",
   ]);
 });
+
+test("the page is not shown the text of a provider's error", async (t) => {
+  const { objects, conversation, log } = openAgent(t);
+  objects.replaceEffect(Conversation, "answer", () => Promise.reject(new Error("Incorrect API key provided: sk-1")));
+  await conversation.ask("Hello?");
+  await objects.advance(60_000);
+  assert.deepEqual(await log(), ["user: Hello?", "error: the model did not answer"]);
+});
