@@ -142,6 +142,8 @@ export const LIMITS = {
   objectRunningEffectsEach: 256,
   /** Time for which a host that stops lets its running effects finish. */
   objectEffectsFinishMs: 10_000,
+  /** The overdue timers of an expired object go ahead of a backlog if it has at most this many timers. */
+  objectHurriedTimersMax: 10_000,
   /**
    * Effects that were given up without `failed`: how long a shard lists them, and their number and size. These decide what
    * an entry does, so they must not change.
