@@ -144,6 +144,13 @@ export const LIMITS = {
   objectEffectsFinishMs: 10_000,
   /** The overdue timers of an expired object go ahead of a backlog if it has at most this many timers. */
   objectHurriedTimersMax: 10_000,
+  /**
+   * Effects that were given up without `failed`: how long a shard lists them, and their number and size. These decide what
+   * an entry does, so they must not change.
+   */
+  objectGivenUpMs: 7 * 86_400_000,
+  shardGivenUpMax: 1000,
+  shardGivenUpBytesMax: 2 * 1024 * 1024,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */
