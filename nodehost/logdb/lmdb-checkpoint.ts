@@ -10,7 +10,7 @@ import { existsSync } from "node:fs";
 import { open, type RootDatabase } from "lmdb";
 import type { Crc32 } from "../../shared/codec/crc32.js";
 import { errorText, isOpError, OpError } from "../../shared/errors.js";
-import { commitLmdb, isSystemFailure, lmdbOptions, openLmdb, walkLmdb } from "../../shared/lmdb/index.js";
+import { isSystemFailure, LmdbWriter, lmdbOptions, openLmdb, walkLmdb } from "../../shared/lmdb/index.js";
 import type { CheckpointChange, CheckpointStore, CheckpointStoreFactory } from "./checkpoint-store.js";
 
 const CRC_BYTES = 4;
@@ -47,6 +47,7 @@ class LmdbCheckpoint implements CheckpointStore {
   readonly #db: RootDatabase<Uint8Array, string>;
   readonly #crc32: Crc32;
   readonly #directory: string;
+  readonly #writer: LmdbWriter;
   /** CRC of each row; undefined until the rows are loaded. */
   #sums: Map<string, number> | undefined;
   #bytes = 0;
@@ -55,6 +56,7 @@ class LmdbCheckpoint implements CheckpointStore {
     this.#db = db;
     this.#crc32 = crc32;
     this.#directory = directory;
+    this.#writer = new LmdbWriter(directory);
   }
 
   async load(): Promise<ReadonlyMap<string, Uint8Array>> {
@@ -106,7 +108,7 @@ class LmdbCheckpoint implements CheckpointStore {
       }
       this.#db.putSync(SUM_KEY, this.#row(SUM_KEY, sumOf(sums)));
     };
-    await commitLmdb(this.#directory, () => this.#db.transaction(change));
+    await this.#writer.commit(() => this.#db.transaction(change));
     this.#sums = sums;
     for (const { value } of changes) this.#bytes += value === undefined ? 0 : value.length;
   }

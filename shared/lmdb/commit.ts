@@ -18,6 +18,40 @@ import { isError } from "../kinds.js";
  */
 const PROBE_BYTES = 16 * 1024 * 1024;
 const PROBE_STEP_BYTES = 1024 * 1024;
+/** A commit that fails has taken all the room there was, so room for this much is new. */
+const NEW_ROOM_BYTES = 64 * 1024;
+
+/**
+ * The commits of one environment. lmdb prints each failed one on stderr, so after a full disk the next is tried only
+ * when there is new room. A few are tried without, at doubling distances, because a smaller one may fit into the file.
+ */
+export class LmdbWriter {
+  readonly #directory: string;
+  #full: unknown;
+  /** Commits that were asked for since the disk is full. */
+  #asked = 0;
+
+  constructor(directory: string) {
+    this.#directory = directory;
+  }
+
+  /** As `commitLmdb`. `begin` is called at once unless the last commit found the disk full. */
+  async commit(begin: () => Promise<unknown>): Promise<void> {
+    if (this.#full !== undefined) {
+      this.#asked += 1;
+      const isDue = this.#asked > 2 && Number.isInteger(Math.log2(this.#asked));
+      if (!isDue && (await isDiskFullAt(this.#directory, NEW_ROOM_BYTES))) throw this.#full;
+    }
+    try {
+      await commitLmdb(this.#directory, begin);
+      this.#full = undefined;
+      this.#asked = 0;
+    } catch (error) {
+      if (isDiskFull(error)) this.#full = error;
+      throw error;
+    }
+  }
+}
 
 /**
  * Resolves when the transaction started by `begin` is durable. Rejects with DL_ERR_DISK_FULL or the reason of the
@@ -28,7 +62,7 @@ export async function commitLmdb(directory: string, begin: () => Promise<unknown
     await begin();
   } catch (error) {
     const reason = await reasonOf(error);
-    const isFull = isDiskFull(reason) || (isShortWrite(reason) && (await isDiskFullAt(directory)));
+    const isFull = isDiskFull(reason) || (isShortWrite(reason) && (await isDiskFullAt(directory, PROBE_BYTES)));
     throw isFull ? fullDisk(directory, reason) : reason;
   }
 }
@@ -50,13 +84,13 @@ function isShortWrite(error: unknown): boolean {
 }
 
 /** Tests by writing, because statfs does not know quotas. */
-async function isDiskFullAt(directory: string): Promise<boolean> {
+async function isDiskFullAt(directory: string, bytes: number): Promise<boolean> {
   const path = join(directory, "room-probe");
   try {
     const file = await open(path, "w");
     try {
-      const zeros = new Uint8Array(PROBE_STEP_BYTES);
-      for (let at = 0; at < PROBE_BYTES; at += zeros.length) await file.writeFile(zeros);
+      const zeros = new Uint8Array(Math.min(bytes, PROBE_STEP_BYTES));
+      for (let at = 0; at < bytes; at += zeros.length) await file.writeFile(zeros);
       await file.sync();
     } finally {
       await file.close();

@@ -1,18 +1,24 @@
 /**
  * Opens the LMDB of a state machine, and verifies it first after a crash. The file `in-use` exists while it is open. If
  * it exists at the start, the last process ended abnormally, perhaps because damaged pages crashed it. Then a child
- * process reads all pages first (walk.ts), so that damage becomes an error instead of a restart loop.
+ * process reads all pages first (walk.ts), so that damage becomes an error instead of a restart loop. A file that
+ * is mostly free is rewritten (rewrite.ts).
  */
 import { existsSync } from "node:fs";
 import { open as openFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
+import { LmdbWriter } from "./commit.js";
 import { openLmdb } from "./open.js";
+import { isMostlyFree, type LmdbRewrite, removeCopy, rewriteLmdb } from "./rewrite.js";
 import { walkLmdb } from "./walk.js";
 
 export interface CheckedLmdb {
   readonly db: RootDatabase<Buffer, Buffer>;
   readonly directory: string;
+  readonly writer: LmdbWriter;
+  /** Undefined unless the file was mostly free. */
+  readonly rewrite: LmdbRewrite | undefined;
   /** File name for error messages. */
   readonly file: string;
   /** Size of the file when it was opened. */
@@ -23,22 +29,42 @@ export interface CheckedLmdb {
   close(isSuspect?: boolean): Promise<void>;
 }
 
+/** Runs the rewrites of files that share a disk. */
+export type RewriteQueue = (rewrite: () => Promise<LmdbRewrite>) => Promise<LmdbRewrite>;
+
 /** `read` checks the content before anything is written. Rejects with its error, or with one of `walkLmdb`. */
-export async function openCheckedLmdb<T>(directory: string, read: (opened: CheckedLmdb) => Promise<T>): Promise<T> {
+export async function openCheckedLmdb<T>(
+  directory: string,
+  read: (opened: CheckedLmdb) => Promise<T>,
+  inTurn: RewriteQueue = (rewrite) => rewrite(),
+): Promise<T> {
   const file = join(directory, "data.mdb");
   const mark = join(directory, "in-use");
   const isUnclean = existsSync(mark);
   const bytes = existsSync(file) ? (await stat(file)).size : 0;
+  await removeCopy(directory);
   if (isUnclean && bytes > 0) await walkLmdb(directory);
   // The first reads may already crash this process, and the next start must know.
   if (bytes > 0) await markInUse(directory, mark);
-  const db = await openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
+  const open = () => openLmdb<Buffer, Buffer>(directory, { keyEncoding: "binary" });
+  const found = await open();
+  const rewrite = isMostlyFree(found, bytes) ? await inTurn(() => rewriteLmdb(found, directory, bytes)) : undefined;
+  const db = rewrite === undefined ? found : await open();
   const close = async (isSuspect = false): Promise<void> => {
     await db.close();
     if (!isSuspect) await rm(mark, { force: true });
   };
   try {
-    const result = await read({ db, directory, file, bytes, isUnclean, close });
+    const result = await read({
+      db,
+      directory,
+      writer: new LmdbWriter(directory),
+      rewrite,
+      file,
+      bytes,
+      isUnclean,
+      close,
+    });
     if (bytes === 0) await markInUse(directory, mark);
     return result;
   } catch (error) {

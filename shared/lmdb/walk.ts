@@ -8,7 +8,7 @@
  * run has found nothing.
  */
 import { type ExecFileException, execFile } from "node:child_process";
-import { copyFile, mkdtemp, readdir, rm, stat } from "node:fs/promises";
+import { copyFile, mkdtemp, readdir, rm, stat, statfs } from "node:fs/promises";
 import { tmpdir } from "node:os";
 import { join } from "node:path";
 import { fileURLToPath } from "node:url";
@@ -19,6 +19,8 @@ import { WalkStep } from "./walk-steps.js";
 const PROGRAM = fileURLToPath(new URL("./walk-main.js", import.meta.url));
 const FILE = "data.mdb";
 const COPY = "drumline-walk-";
+/** A copy must leave this much of its disk to the other parts of a start. */
+const LEFT_BYTES = 16 * 1024 * 1024;
 /** Signals with which a process ends itself. All others come from outside, as from an operator or the OOM killer. */
 const CRASHES: readonly string[] = ["SIGSEGV", "SIGBUS", "SIGABRT", "SIGFPE", "SIGILL", "SIGTRAP"];
 
@@ -33,7 +35,7 @@ interface Walked {
 export async function walkLmdb(directory: string): Promise<void> {
   const file = join(directory, FILE);
   const { size } = await stat(file);
-  const copy = size > LIMITS.lmdbCopyBytesMax ? undefined : await copied(directory);
+  const copy = size > LIMITS.lmdbCopyBytesMax ? undefined : await copied(directory, size);
   const timeoutMs = Math.ceil(LIMITS.lmdbWalkMs + size / LIMITS.lmdbWalkBytesPerMs);
   let walked: Walked | undefined;
   try {
@@ -63,18 +65,20 @@ async function walk(args: readonly string[], timeoutMs: number): Promise<Walked>
 }
 
 /** Undefined if there is no space for a copy. Then the original is only read. */
-async function copied(directory: string): Promise<string | undefined> {
+async function copied(directory: string, size: number): Promise<string | undefined> {
   // Left over from a walk that was killed.
   for (const name of await readdir(directory)) {
     if (name.startsWith(COPY)) await rm(join(directory, name), { recursive: true, force: true }).catch(() => undefined);
   }
   // In a container, the root file system may be read-only, without a volume for temporary files.
-  return (await copiedTo(tmpdir(), directory)) ?? (await copiedTo(directory, directory));
+  return (await copiedTo(tmpdir(), directory, size)) ?? (await copiedTo(directory, directory, size));
 }
 
-async function copiedTo(place: string, directory: string): Promise<string | undefined> {
+async function copiedTo(place: string, directory: string, size: number): Promise<string | undefined> {
   let copy: string | undefined;
   try {
+    const { bavail, bsize } = await statfs(place);
+    if (bavail * bsize < size + LEFT_BYTES) return undefined;
     copy = await mkdtemp(join(place, COPY));
     await copyFile(join(directory, FILE), join(copy, FILE));
     return copy;

@@ -13,7 +13,6 @@
  */
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
-import { commitLmdb } from "../../../shared/lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
 import {
@@ -244,7 +243,7 @@ export class PairTable implements KvPairs {
 
   /** Writes atomically; durable when it resolves. Writes within a batch have no promises of their own, hence `void`. */
   #commit(change: () => void): Promise<void> {
-    return commitLmdb(this.#opened.directory, () => this.#db.batch(change));
+    return this.#opened.writer.commit(() => this.#db.batch(change));
   }
 }
 

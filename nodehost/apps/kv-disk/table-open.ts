@@ -6,7 +6,7 @@ import { setImmediate as nextTurn } from "node:timers/promises";
 import type { RootDatabase } from "lmdb";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
-import { commitLmdb, openCheckedLmdb } from "../../../shared/lmdb/index.js";
+import { commitLmdb, type LmdbWriter, openCheckedLmdb } from "../../../shared/lmdb/index.js";
 import { StateHash } from "../kv/kv-hash.js";
 import { decodePair, nameOf, PAIRS_FROM, PAIRS_TO, ROW_KEY, readRow, type Sums } from "./pair-codec.js";
 
@@ -18,6 +18,7 @@ export type PairDb = RootDatabase<Buffer, Buffer>;
 export interface OpenTable {
   readonly db: PairDb;
   readonly directory: string;
+  readonly writer: LmdbWriter;
   /** File name for error messages. */
   readonly file: string;
   readonly sums: Sums;

@@ -6,6 +6,7 @@
  * found damage, the machine answers nothing and fails at the next entry, so its replica is fenced and replaced.
  */
 import { isDiskFull } from "../../../shared/errors.js";
+import type { LmdbRewrite, RewriteQueue } from "../../../shared/lmdb/index.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSource } from "../../rsm/state-machine.js";
 import { DiskStore } from "../table/disk-store.js";
@@ -22,6 +23,7 @@ const WRITE_BYTES = 2 * 1024 * 1024;
 export interface DiskOptions extends MachineOptions {
   readonly directory: string;
   readonly cache: SlotCache;
+  readonly inTurn?: RewriteQueue;
 }
 
 interface Opened {
@@ -43,9 +45,19 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
     this.#options = options;
   }
 
+  /** What became of its file at the start, if that was mostly free. */
+  get rewrite(): LmdbRewrite | undefined {
+    return this.#disk?.rewrite;
+  }
+
+  /** True if its file takes more changes without growing. */
+  get hasFreePages(): boolean {
+    return this.#mirror !== undefined && this.#disk?.hasFreePages === true;
+  }
+
   async open(signal: AbortSignal): Promise<number> {
-    const { directory, cache } = this.#options;
-    this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged());
+    const { directory, cache, inTurn } = this.#options;
+    this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged(), inTurn);
     const { tables, mirror } = this.#openTables();
     await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal);
     mirror.adopt(this.smallParts());
@@ -129,10 +141,13 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
 
   async #writeOnce(): Promise<void> {
     const disk = this.#sound();
-    const { index } = this;
-    if (this.#mirror === undefined) throw new Error("the store of objects is not complete");
-    this.#mirror.update(this.smallParts());
-    await disk.write();
+    const mirror = this.#mirror;
+    if (mirror === undefined) throw new Error("the store of objects is not complete");
+    let index = 0;
+    await disk.write(true, () => {
+      index = this.index;
+      mirror.update(this.smallParts());
+    });
     this.#durableIndex = index;
   }
 }

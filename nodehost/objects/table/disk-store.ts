@@ -7,7 +7,13 @@
  */
 import { setImmediate as nextTurn } from "node:timers/promises";
 import { OpError } from "../../../shared/errors.js";
-import { type CheckedLmdb, commitLmdb, openCheckedLmdb } from "../../../shared/lmdb/index.js";
+import {
+  type CheckedLmdb,
+  type LmdbRewrite,
+  openCheckedLmdb,
+  pagesOf,
+  type RewriteQueue,
+} from "../../../shared/lmdb/index.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { DiskTable, type Totals } from "./disk-table.js";
 import type { ValueKind } from "./port.js";
@@ -18,6 +24,8 @@ const VERSION = 1;
 const SUMMARY = nameOf(0, "", "");
 /** Records that are checked between two turns of the event loop. */
 const CHECKED_RECORDS = 2_000;
+/** Free pages that only deletions may use, in bytes and as a share of the file. A commit copies each page it changes. */
+const KEPT_FREE = { bytes: 2 * 1024 * 1024, share: 1 / 8 };
 
 interface Summary {
   readonly version: number;
@@ -42,12 +50,23 @@ export class DiskStore {
   }
 
   /** Reads all records only after a crash. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
-  static open(directory: string, cache: SlotCache, onDamage: () => void): Promise<DiskStore> {
-    return openCheckedLmdb(directory, async (lmdb) => {
+  static open(directory: string, cache: SlotCache, onDamage: () => void, inTurn?: RewriteQueue): Promise<DiskStore> {
+    const read = async (lmdb: CheckedLmdb): Promise<DiskStore> => {
       const store = new DiskStore(lmdb, cache, onDamage);
       await store.#read();
       return store;
-    });
+    };
+    return openCheckedLmdb(directory, read, inTurn);
+  }
+
+  get rewrite(): LmdbRewrite | undefined {
+    return this.#lmdb.rewrite;
+  }
+
+  /** True if deletions have left so many free pages that the file takes more changes without growing. */
+  get hasFreePages(): boolean {
+    const { bytes, usedBytes } = pagesOf(this.#lmdb.db);
+    return bytes - usedBytes - this.changedBytes >= Math.max(KEPT_FREE.bytes, KEPT_FREE.share * bytes);
   }
 
   get damage(): OpError | undefined {
@@ -68,14 +87,20 @@ export class DiskStore {
   }
 
   /**
-   * Takes the changes at once, and resolves when they are durable. One runs at a time. It may be repeated if it fails.
+   * Takes the changes, and resolves when they are durable. It does so at once unless the disk was full, and calls
+   * `prepare` just before. One runs at a time. It may be repeated if it fails.
    */
-  async write(isComplete = true): Promise<void> {
-    const tables = this.#tables.map((table) => table.totals());
+  async write(isComplete = true, prepare?: () => void): Promise<void> {
     let finishes: (() => void)[] = [];
-    await this.#commit(() => {
+    let tables: readonly Totals[] = [];
+    const change = (): void => {
       this.#writeSummary({ version: VERSION, isComplete, sheets: tables });
       finishes = this.#tables.map((table) => table.write());
+    };
+    await this.#lmdb.writer.commit(() => {
+      prepare?.();
+      tables = this.#tables.map((table) => table.totals());
+      return this.#lmdb.db.batch(change);
     });
     for (const finish of finishes) finish();
   }
@@ -83,10 +108,12 @@ export class DiskStore {
   /** Drops all tables, and leaves the store incomplete. */
   async clear(): Promise<void> {
     this.#release();
-    await this.#commit(() => {
-      void this.#lmdb.db.clearAsync();
+    const { db, writer } = this.#lmdb;
+    const change = (): void => {
+      void db.clearAsync();
       this.#writeSummary({ version: VERSION, isComplete: false, sheets: [] });
-    });
+    };
+    await writer.commit(() => db.batch(change));
   }
 
   async close(): Promise<void> {
@@ -102,10 +129,6 @@ export class DiskStore {
 
   #writeSummary(summary: Summary): void {
     this.#records.write(SUMMARY, { hash: 0, body: encodeValue(summary, "the summary of a table") });
-  }
-
-  #commit(change: () => void): Promise<void> {
-    return commitLmdb(this.#lmdb.directory, () => this.#lmdb.db.batch(change));
   }
 
   async #read(): Promise<void> {

@@ -1,0 +1,123 @@
+/**
+ * Gives the free pages of an LMDB file back to the disk. LMDB reuses them but never shortens its file, so the records
+ * are copied to a new one, which then takes the place of the old.
+ *
+ * Invariant: the old file is only read, and is replaced in one rename when the copy is durable and has all records. So
+ * a crash at any step leaves one of the two, with the same content.
+ */
+import { open, rename, rm, statfs } from "node:fs/promises";
+import { join } from "node:path";
+import type { RootDatabase } from "lmdb";
+import { errorText } from "../errors.js";
+import { commitLmdb } from "./commit.js";
+import { openLmdb } from "./open.js";
+
+type Db = RootDatabase<Buffer, Buffer>;
+
+const FILE = "data.mdb";
+const COPY = "rewrite";
+const KEYS = { keyEncoding: "binary" } as const;
+/** A smaller gain is not worth the time of a start. */
+const GAIN_BYTES_MIN = 1024 * 1024;
+/** Room for the pages that the copy's own commits leave free. */
+const MARGIN_BYTES = 256 * 1024;
+/** A transaction ends at these. */
+const BATCH = { bytes: 4 * 1024 * 1024, records: 10_000 };
+
+/** What became of a file that was mostly free. */
+export interface LmdbRewrite {
+  readonly fileBytes: number;
+  readonly usedBytes: number;
+  /** Why the file stays as it is; undefined if it was rewritten. */
+  readonly problem?: string;
+}
+
+interface Stats {
+  readonly pageSize: number;
+  readonly lastPageNumber: number;
+  readonly treeBranchPageCount: number;
+  readonly treeLeafPageCount: number;
+  readonly overflowPages: number;
+  readonly entryCount: number;
+}
+
+/** The bytes of all pages, and of those that hold records. */
+export function pagesOf(db: Db): { readonly bytes: number; readonly usedBytes: number } {
+  const { pageSize, lastPageNumber, treeBranchPageCount, treeLeafPageCount, overflowPages } = db.getStats() as Stats;
+  const used = treeBranchPageCount + treeLeafPageCount + overflowPages;
+  return { bytes: pageSize * (lastPageNumber + 1), usedBytes: pageSize * used };
+}
+
+export function isMostlyFree(db: Db, fileBytes: number): boolean {
+  try {
+    const { usedBytes } = pagesOf(db);
+    return usedBytes < fileBytes / 2 && fileBytes - usedBytes >= GAIN_BYTES_MIN;
+  } catch {
+    // The file is damaged, which its first read reports.
+    return false;
+  }
+}
+
+/** Removes what an interrupted rewrite has left. */
+export function removeCopy(directory: string): Promise<void> {
+  return rm(join(directory, COPY), { recursive: true, force: true });
+}
+
+/** Closes `db`. Rejects only if the rename may not be durable. */
+export async function rewriteLmdb(db: Db, directory: string, fileBytes: number): Promise<LmdbRewrite> {
+  const { usedBytes } = pagesOf(db);
+  try {
+    try {
+      await copyRecords(db, directory, usedBytes).finally(() => db.close());
+    } catch (error) {
+      return { fileBytes, usedBytes, problem: errorText(error) };
+    }
+    await rename(join(directory, COPY, FILE), join(directory, FILE));
+    // Otherwise a power loss could bring the old file back, after commits to the new one.
+    const handle = await open(directory, "r");
+    await handle.sync().finally(() => handle.close());
+    return { fileBytes, usedBytes };
+  } finally {
+    await removeCopy(directory);
+  }
+}
+
+async function copyRecords(db: Db, directory: string, usedBytes: number): Promise<void> {
+  const { bavail, bsize } = await statfs(directory);
+  const [free, needed] = [bavail * bsize, usedBytes + MARGIN_BYTES];
+  if (free < needed) throw new Error(`a copy needs ${needed} bytes, and the disk has ${free}`);
+  const place = join(directory, COPY);
+  const copy = await openLmdb<Buffer, Buffer>(place, KEYS);
+  try {
+    for (const batch of batchesOf(db)) {
+      const append = (): void => {
+        // Appending fills each page, where inserting would leave it half empty.
+        for (const { key, value } of batch) copy.putSync(key, value, { append: true });
+      };
+      await commitLmdb(place, () => copy.transaction(append));
+    }
+    const [found, expected] = [countOf(copy), countOf(db)];
+    if (found !== expected) throw new Error(`the copy has ${found} records, expected ${expected}`);
+  } finally {
+    await copy.close();
+  }
+}
+
+function countOf(db: Db): number {
+  return (db.getStats() as Stats).entryCount;
+}
+
+function* batchesOf(db: Db): Generator<{ readonly key: Buffer; readonly value: Buffer }[]> {
+  let batch: { readonly key: Buffer; readonly value: Buffer }[] = [];
+  let bytes = 0;
+  // Damaged pages may form a cycle.
+  for (const { key, value } of db.getRange({ limit: countOf(db) + 1 })) {
+    batch.push({ key, value });
+    bytes += key.length + value.length;
+    if (bytes < BATCH.bytes && batch.length < BATCH.records) continue;
+    yield batch;
+    batch = [];
+    bytes = 0;
+  }
+  yield batch;
+}
