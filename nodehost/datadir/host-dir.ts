@@ -13,7 +13,7 @@ import { resolve } from "node:path";
 import { promisify } from "node:util";
 import { tryLock } from "fs-native-extensions";
 import type { Env } from "../../shared/env/env.js";
-import { OpError, systemCode, typedDiskError } from "../../shared/errors.js";
+import { isDiskFull, OpError, systemCode, typedDiskError } from "../../shared/errors.js";
 import { type Files, readWhole } from "../../shared/files/port.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { isError } from "../../shared/kinds.js";
@@ -79,8 +79,11 @@ export async function lockDirectory(dataDir: string): Promise<DirectoryLock> {
     // Only the process id, so that `kill $(cat LOCK)` works. The file's mtime shows when the lock was taken.
     await handle.appendFile(`${process.pid}\n`);
   } catch (error) {
-    await handle.close();
-    throw error;
+    // The lock holds without the id, and a host must start on a full disk.
+    if (!isDiskFull(error)) {
+      await handle.close();
+      throw error;
+    }
   }
   return { release: () => handle.close() };
 }

@@ -26,6 +26,16 @@ export interface LogUse {
   holders(): Iterable<LogHolder>;
 }
 
+export interface CanShrink {
+  /** New segments get at most this length, unless one append needs more. */
+  limitSegments?(bytes: number): void;
+  /**
+   * Leaves a segment that is longer than twice this for a short one, and removes the files that hold nothing live.
+   * DL_ERR_DISK_FULL.
+   */
+  shrink?(segmentBytes: number): Promise<void>;
+}
+
 export interface HasUse {
   use?(): LogUse;
 }

@@ -13,7 +13,7 @@ import type { EntryBlock } from "../../shared/raft/block.js";
 import type { Index, Term } from "../../shared/types/ids.js";
 import type { CheckpointStore } from "./checkpoint-store.js";
 import type { LogDb, LogDbMetrics, LogUpdate, RecoveredReplica, Recovery, ReplicaKey } from "./port.js";
-import type { LogRoom, LogUse } from "./types.js";
+import type { CanShrink, LogRoom, LogUse } from "./types.js";
 import { nameOf } from "./update-check.js";
 import { type Append, prepareBatch, type Replicas } from "./wal-batch.js";
 import { MovedError, readBlocks } from "./wal-reader.js";
@@ -27,7 +27,7 @@ export interface WalMetrics extends LogDbMetrics {
   readonly relocatedBytes: number;
 }
 
-export interface WalLogDb extends LogDb {
+export interface WalLogDb extends LogDb, Required<CanShrink> {
   room(): LogRoom;
   use(): LogUse;
   metrics(): WalMetrics;
@@ -57,6 +57,8 @@ interface Job {
   readonly resolve: (sequence: number) => void;
   readonly reject: (error: Error) => void;
   readonly sinceMs: number;
+  /** Set for a job that appends nothing, and continues the log in a segment of this length. */
+  readonly shortBytes: number | undefined;
 }
 
 export class WalLog implements WalLogDb {
@@ -119,11 +121,11 @@ export class WalLog implements WalLogDb {
     });
   }
 
-  #enqueue(make: () => Append | undefined): Promise<number> {
+  #enqueue(make: () => Append | undefined, shortBytes?: number): Promise<number> {
     if (this.#fatal !== undefined) return Promise.reject(this.#fatal);
     if (this.#closing !== undefined) return Promise.reject(closed());
     return new Promise((resolve, reject) => {
-      this.#queue.push({ make, resolve, reject, sinceMs: this.#env.now() });
+      this.#queue.push({ make, resolve, reject, sinceMs: this.#env.now(), shortBytes });
       if (!this.#busy) this.#pump();
     });
   }
@@ -196,14 +198,36 @@ export class WalLog implements WalLogDb {
     return keys;
   }
 
-  async returnDisk(): Promise<void> {
+  returnDisk(): Promise<void> {
+    return this.#onFiles(() => this.#start.segments.trim());
+  }
+
+  /** Any failure but a full disk ends the log. */
+  async #onFiles(work: () => Promise<void>): Promise<void> {
     if (this.#fatal !== undefined) throw this.#fatal;
+    if (this.#closing !== undefined) throw closed();
     try {
-      await this.#start.segments.trim();
+      await work();
     } catch (error) {
       if (!isOpError(error)) this.#fail(error);
       throw this.#fatal ?? error;
     }
+  }
+
+  limitSegments(bytes: number): void {
+    this.#start.segments.lengthMax = bytes;
+  }
+
+  async shrink(segmentBytes: number): Promise<void> {
+    const { segments } = this.#start;
+    await this.#onFiles(() => segments.trim());
+    await this.#enqueue(() => undefined, segmentBytes);
+    // A release that was under way may have left some.
+    await this.#onFiles(() => segments.idle());
+    await this.#onFiles(() => {
+      this.#retire();
+      return segments.trim();
+    });
   }
 
   close(): Promise<void> {
@@ -234,7 +258,8 @@ export class WalLog implements WalLogDb {
         this.#idle();
         return;
       }
-      this.#begin(job);
+      if (job.shortBytes === undefined) this.#begin(job);
+      else this.#shorten(job, job.shortBytes);
     }
   }
 
@@ -270,15 +295,30 @@ export class WalLog implements WalLogDb {
       () => {
         if (this.#fatal === undefined) this.#write(job, append);
       },
-      (error: unknown) => {
-        if (!isOpError(error) || this.#fatal !== undefined) {
-          this.#fail(error);
-          return;
-        }
-        this.#refuse(error);
+      (error: unknown) => this.#notRotated(error),
+    );
+  }
+
+  #shorten(job: Job, bytes: number): void {
+    this.#busy = true;
+    this.#writer.shorten(bytes).then(
+      () => {
+        this.#queue.shift();
+        this.#busy = false;
+        job.resolve(this.#writer.sequence);
         this.#pump();
       },
+      (error: unknown) => this.#notRotated(error),
     );
+  }
+
+  #notRotated(error: unknown): void {
+    if (!isOpError(error) || this.#fatal !== undefined) {
+      this.#fail(error);
+      return;
+    }
+    this.#refuse(error);
+    this.#pump();
   }
 
   /** Rejects the first job, of which nothing was written. */

@@ -80,6 +80,8 @@ export class SegmentSet {
   readonly #used: Segment[] = [];
   readonly #spares: SegmentRecord[] = [];
   #tail: Promise<unknown> = Promise.resolve();
+  /** Limit of the length of new segments, while the disk has little room. */
+  lengthMax = Number.POSITIVE_INFINITY;
 
   constructor(options: SegmentOptions) {
     this.#options = options;
@@ -141,7 +143,12 @@ export class SegmentSet {
    * segment: the new one is written fast enough to be ready before they are used up, if possible. DL_ERR_DISK_FULL.
    */
   prepare(minBytes: number, roomLeft: () => number = () => Number.MAX_SAFE_INTEGER): Promise<Segment> {
-    return this.#inOrder(() => this.#prepare(minBytes, roomLeft));
+    return this.#inOrder(() => this.#prepare(this.#nextLength(minBytes), minBytes, roomLeft));
+  }
+
+  /** Like `prepare`, for a segment of this length. */
+  prepareExactly(length: number): Promise<Segment> {
+    return this.#inOrder(() => this.#prepare(length, length, () => 0));
   }
 
   /**
@@ -180,11 +187,10 @@ export class SegmentSet {
     const { firstBytes, maxBytes } = this.#options.sizes;
     const newest = this.#used.at(-1);
     const regular = newest === undefined ? firstBytes : Math.max(firstBytes, Math.min(maxBytes, newest.length * 2));
-    return roundUp(Math.max(Math.min(regular, Math.max(maxBytes, firstBytes)), minBytes));
+    return roundUp(Math.max(Math.min(regular, Math.max(maxBytes, firstBytes), this.lengthMax), minBytes));
   }
 
-  async #prepare(minBytes: number, roomLeft: () => number): Promise<Segment> {
-    const length = this.#nextLength(minBytes);
+  async #prepare(length: number, minBytes: number, roomLeft: () => number): Promise<Segment> {
     const id = Math.max(0, ...this.#used.map((s) => s.id), ...this.#spares.map((s) => s.id)) + 1;
     const fit = this.#spares.findIndex((spare) => spare.length >= minBytes && spare.length >= length / 2);
     const spare = fit < 0 ? undefined : this.#spares[fit];

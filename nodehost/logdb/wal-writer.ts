@@ -153,6 +153,22 @@ export class WalWriter {
     this.#spare = undefined;
     const fits = spare !== undefined && usable(spare.length, true) >= Math.max(need, checkpoint.totalBytes * 2);
     const segment = fits ? spare : await this.#prepareNow(Math.max(need, checkpoint.totalBytes * 4));
+    await this.#continueIn(segment, checkpoint);
+  }
+
+  /** Continues in a new segment of about this length, if that saves room. On DL_ERR_DISK_FULL nothing has changed. */
+  async shorten(bytes: number): Promise<void> {
+    const checkpoint = measureCheckpoint(this.#table);
+    const length = Math.max(bytes, checkpoint.totalBytes * 8);
+    const spare = await this.#spare;
+    if (Math.max(this.#segment?.length ?? 0, spare?.length ?? 0) <= 2 * length) return;
+    const segment = await this.#segments.prepareExactly(length);
+    // The one that was ready stays empty, and is released with those before it.
+    if (spare !== undefined) this.#spare = undefined;
+    await this.#continueIn(segment, checkpoint);
+  }
+
+  async #continueIn(segment: Segment, checkpoint: ReturnType<typeof measureCheckpoint>): Promise<void> {
     if (this.#stopped) throw new Error("the log has failed");
     writeCheckpoint(this.#frame, checkpoint);
     this.#segment = segment;
