@@ -47,6 +47,9 @@ export const LIMITS = {
    * log below 1 GiB, or below twice the size of the needed entries.
    */
   logSegmentsBusy: 15,
+  /** The reserve of a disk: the free space at which objects may only delete, and a file that is given up then. */
+  diskReserveFreeBytesMax: 64 * 1024 * 1024,
+  diskReserveFileBytesMax: 4 * 1024 * 1024,
   /**
    * Budget for concurrent snapshots on one host: two big ones, or more small ones, which mostly wait for the disk. The
    * size of the replica's last snapshot determines the cost.

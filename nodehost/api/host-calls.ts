@@ -732,6 +732,11 @@ export abstract class HostCalls {
   }
 
   /** @internal */
+  get diskRoom(): Parts["engine"]["diskRoom"] {
+    return this.parts.engine.diskRoom;
+  }
+
+  /** @internal */
   get level(): HostLevel {
     return this.parts.level;
   }

@@ -23,6 +23,7 @@ import { RateLimit } from "./common/rate-limit.js";
 import { latencyMeters } from "./common/request-latency.js";
 import { Sequences } from "./common/request-sequences.js";
 import { WalQueue } from "./common/wal-queue.js";
+import { DiskRoom } from "./disk/disk-room.js";
 import { FullDisk } from "./disk/full-disk.js";
 import { Drain } from "./drain.js";
 import { Handovers } from "./hand-over.js";
@@ -62,6 +63,7 @@ export class Engine {
   readonly #broken = new Map<ShardId, BrokenReplica>();
   /** Replicas that the host has stopped in order to start them again. A stop by a caller removes the entry. */
   readonly restarts = new Map<ShardId, Restart>();
+  readonly diskRoom: DiskRoom;
   readonly #wal: WalQueue;
   readonly #ports: TurnPorts;
   readonly #pressure: LogPressure;
@@ -140,6 +142,7 @@ export class Engine {
     this.#abandoned = new AbandonedMachines(env);
     this.#peers = new Peers({ ports: this.#ports, replicas: this.#replicas, applying: this.#applying });
     this.#slowDisk = new SlowDisk({ rttMs, logger: env.logger, appendAgeMs: () => logDb.appendAgeMs() });
+    this.diskRoom = new DiskRoom(this.#ports, this.#replicas);
     this.#fullDisk = new FullDisk({ wal: this.#wal, logger: env.logger, metrics: env.metrics });
     this.#pressure = new LogPressure({
       logDb,
@@ -220,8 +223,12 @@ export class Engine {
     if (fault !== "") this.#broken.set(shardId, { shardId, replicaId, app, fault });
   }
 
-  /** The host refuses writes because the disk of the log is full. */
+  /** The host refuses writes because a disk is full. */
   get diskFull(): boolean {
+    return this.isLogFull || this.diskRoom.isOnReserve;
+  }
+
+  get isLogFull(): boolean {
     return this.#wal.refusesWrites;
   }
 
@@ -468,7 +475,7 @@ export class Engine {
   #tick(): void {
     const nowMs = this.#options.env.now();
     this.#wal.retry();
-    this.#fullDisk.check();
+    this.#fullDisk.check(this.diskRoom.isOnReserve);
     this.#pressure.check();
     this.#ports.handovers.check();
     this.#saves.check();

@@ -88,6 +88,8 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
   trouble: ApplyTrouble | undefined;
   /** Undefined until the first entry, and after `pack`. */
   applyDelay: ApplyDelay | undefined;
+  /** Set by DiskRoom once it has refused a write of this shard to spare the reserve. */
+  isOnReserve = false;
   #isDrained = false;
   #faultCode: ErrorCode = "DL_ERR_REPLICA_FENCED";
   /** Called when entries were applied, and when the replica ends. Undefined while nothing watches its state. */
@@ -193,6 +195,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
 
   /** True while this replica refuses proposals because a disk is full. It should not lead then. */
   get lacksRoom(): boolean {
+    if (this.isOnReserve) return true;
     return this.#ports.wal.refusesWrites || this.#stateLacksRoom || this.snapshotter.burden?.lacksRoom === true;
   }
 
@@ -282,7 +285,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     const tracker = this.#tracker;
     const refusal =
       witnessRefusal(this.config, type) ??
-      tracker.refusal(commands) ??
+      tracker.refusal(commands, request.usesReserve) ??
       (this.#stateLacksRoom ? this.#noRoomError() : undefined);
     if (refusal !== undefined) {
       if (this.lacksRoom) this.#ports.handovers.begin(this);
@@ -532,7 +535,7 @@ export class Replica implements RsmSink, ApplyOwner, RestoreOwner, SnapshotOwner
     const { hardState, blocks, snapshot } = update;
     const parts = { shardId: this.shardId, replicaId: this.replicaId, hardState, blocks };
     // Proposals that followers forward are not refused, and would fill the memory of a leader that cannot store them.
-    if (this.raft.role === "leader" && this.lacksRoom) this.#ports.handovers.begin(this);
+    if (this.raft.role === "leader" && this.lacksRoom && !this.isOnReserve) this.#ports.handovers.begin(this);
     if (snapshot !== undefined) this.snapshotter.installing(snapshot.meta);
     this.#ports.wal.add(snapshot === undefined ? parts : { ...parts, snapshot }, () => {
       if (!this.#talking) return;

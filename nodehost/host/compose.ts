@@ -22,6 +22,7 @@ import { SessionExpiry } from "../api/session-expiry.js";
 import { DurableAddressBook } from "../datadir/address-book.js";
 import { dataPaths } from "../datadir/data-paths.js";
 import { DirectoryWatch } from "../datadir/directory-watch.js";
+import { DiskReserve, startOnReserve } from "../datadir/disk-reserve.js";
 import {
   DEFAULT_DEPLOYMENT_ID,
   type ExpectedIdentity,
@@ -62,7 +63,8 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     cleanup.last("lock", () => lock.release());
     if (options.factories?.logDb === undefined) await checkLogDirectory(files, options.dataDir);
     const expected = await expectedIdentityOf(options, files, env);
-    const { identity, levels } = await openHostFile(files, options.dataDir, expected, env);
+    const openIdentity = () => openHostFile(files, options.dataDir, expected, env);
+    const { identity, levels } = await startOnReserve(files, options.dataDir, openIdentity);
     const isChosen = expected.deploymentId !== undefined || levels.levelInForce > 0;
     const takeDeployment = isChosen ? undefined : deploymentTaker(files, options.dataDir, identity);
     const fatal = new FatalRelay(options);
@@ -97,13 +99,8 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     engine.start();
     const expiry = new SessionExpiry(engine, env, options.sessionTimeoutMs ?? 0);
     cleanup.add("expiry of sessions", async () => expiry.stop());
-    // Only a real directory can be removed by someone else.
-    if (options.files === undefined) {
-      const { dataDir, walDir } = options;
-      const directory = { dataDir, walDir, hasOwnLog: options.factories?.logDb !== undefined };
-      const watch = new DirectoryWatch(env, files, directory, fatal.fromLog);
-      cleanup.add("watch of the directory", async () => watch.stop());
-    }
+    // Only a real directory can be removed or filled by someone else.
+    if (options.files === undefined) await watchDirectory(options, { env, files, identity, fatal }, engine, cleanup);
     const close = async (timeoutMs: number): Promise<void> => {
       leaders.close();
       await cleanup.run(env, timeoutMs);
@@ -116,6 +113,27 @@ export async function openParts(options: NodeHostOptions): Promise<Parts> {
     await cleanup.run(env, CLOSE_TIMEOUT_MS).catch(() => {});
     throw await withOwner(error);
   }
+}
+
+async function watchDirectory(
+  { dataDir, walDir, factories }: NodeHostOptions,
+  { env, files, fatal }: LogContext,
+  engine: Engine,
+  cleanup: CleanupStack,
+): Promise<void> {
+  const place = { dataDir, walDir };
+  const watch = new DirectoryWatch(env, files, { ...place, hasOwnLog: factories?.logDb !== undefined }, fatal.fromLog);
+  cleanup.add("watch of the directory", async () => watch.stop());
+  const isLogFull = (): boolean => engine.isLogFull;
+  const reserve = new DiskReserve({
+    env,
+    files,
+    place,
+    isLogFull,
+    onState: (state) => engine.diskRoom.setState(state),
+  });
+  cleanup.add("reserve of the disk", () => reserve.close());
+  await reserve.look();
 }
 
 /** A new directory of a host with masters belongs to their deployment. */

@@ -27,6 +27,7 @@ import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
 import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
+import { diskPort, oneAtATime } from "./disk-port.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
@@ -87,10 +88,12 @@ export function objectApp(name: string, definitions: readonly ObjectDefinition[]
   }
   const { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes } = options;
   const cache = new SlotCache(countOf(cacheBytes, "cacheBytes"));
+  // Files that were copied at the same time would need room for all their copies.
+  const inTurn = oneAtATime();
   const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) => {
     // Loaded here because only shards on disk need it.
     const { DiskObjectMachine } = await import("./state/disk-machine.js");
-    return new DiskObjectMachine(replicaId, byName, { giveWay, cache, directory: dataDir });
+    return new DiskObjectMachine(replicaId, byName, { giveWay, cache, inTurn, directory: dataDir });
   };
   const app: App =
     checkStorage(storage) === "disk"
@@ -288,7 +291,6 @@ class HostObjects implements ObjectCalls {
 
   #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
     const host = this.#host;
-    const session = host.getNoOPSession(shardId);
     // Every caller of an object can turn to another replica, also the gateway of this host.
     const isRemote = true;
     const isThis = (running: ShardMachine): void => {
@@ -314,7 +316,7 @@ class HostObjects implements ObjectCalls {
           throw error;
         }
       },
-      propose: (entry, timeoutMs, settled) => host.propose(session, entry, { timeoutMs, isRemote }).onSettled(settled),
+      ...diskPort(host, shardId, machine, this.#env.logger),
       readPoint: async (options) => void (await host.syncRead(shardId, isThis, { isRemote, ...options })),
       watch: (query, options) => host.watch(shardId, query, options),
     };

@@ -15,6 +15,7 @@ export interface ObjectHost
     | "machineOf"
     | "getShardInfo"
     | "getLeaderId"
+    | "diskRoom"
     // Writes and reads
     | "getNoOPSession"
     | "propose"

@@ -205,7 +205,8 @@ export class WalQueue {
   }
 
   /** The reason for refusing proposals, or undefined. Entries from leaders on other hosts are still appended. */
-  refusal(): OpError | undefined {
+  refusal(usesReserve = false): OpError | undefined {
+    if (usesReserve && this.takesEntries) return undefined;
     if (this.refusesWrites) return new OpError("DL_ERR_DISK_FULL");
     return this.crowded ? new OpError("DL_ERR_SYSTEM_BUSY", "the log is waiting for free disk space") : undefined;
   }

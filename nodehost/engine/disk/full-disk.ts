@@ -27,9 +27,9 @@ export class FullDisk {
   }
 
   /** Called on the host's tick. */
-  check(): void {
+  check(isOnReserve = false): void {
     const { wal, logger } = this.#ports;
-    const isFull = wal.refusesWrites;
+    const isFull = wal.refusesWrites || isOnReserve;
     if (isFull === this.#reportedFull) return;
     this.#reportedFull = isFull;
     this.#gauge.set(isFull ? 1 : 0);

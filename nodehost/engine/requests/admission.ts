@@ -68,14 +68,14 @@ export class Admission {
    * The reason for refusing these commands, or undefined. `queuedBytes` is the size of those that already wait for the
    * next turn.
    */
-  refusal(commands: readonly Uint8Array[], queuedBytes: number): OpError | undefined {
+  refusal(commands: readonly Uint8Array[], queuedBytes: number, usesReserve = false): OpError | undefined {
     for (const command of commands) {
       if (command.length <= LIMITS.commandBytesMax) continue;
       const what = `command of ${command.length} bytes, at most ${LIMITS.commandBytesMax}`;
       return new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
     }
     const { proposals, wal, now } = this.#parts;
-    const ofLog = wal.refusal();
+    const ofLog = wal.refusal(usesReserve);
     if (ofLog !== undefined) return ofLog;
     if (queuedBytes >= LIMITS.proposalQueueBytesMax) return new OpError("DL_ERR_SYSTEM_BUSY", "the queue is full");
     const { size } = proposals;

@@ -127,11 +127,11 @@ export class RequestTracker implements RequestCounts {
   }
 
   /** The reason for refusing these commands, or undefined. */
-  refusal(commands: readonly Uint8Array[]): OpError | undefined {
+  refusal(commands: readonly Uint8Array[], usesReserve = false): OpError | undefined {
     return (
       this.#dataMissing ??
-      this.#owner.snapshotter.burden?.refusal ??
-      this.#admission.refusal(commands, this.queue.bytes)
+      (usesReserve ? undefined : this.#owner.snapshotter.burden?.refusal) ??
+      this.#admission.refusal(commands, this.queue.bytes, usesReserve)
     );
   }
 

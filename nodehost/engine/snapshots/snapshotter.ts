@@ -21,6 +21,8 @@ export interface SnapshotOptions {
   readonly compactionOverhead?: number;
   /** Also writes a complete copy into this new directory, for an import elsewhere (see `importSnapshot`). */
   readonly exportPath?: string;
+  /** Keeps no older snapshot, because the disk is full. @internal */
+  readonly dropsOlder?: boolean;
 }
 
 /** Why the log of this host cannot shrink. Set on the replica that causes it. */
@@ -153,9 +155,9 @@ export class Snapshotter {
   }
 
   /** Compacts this replica's log as far as possible, without the configured overhead, because the disk needs space. */
-  async relieve(): Promise<void> {
+  async relieve(dropsOlder = false): Promise<void> {
     try {
-      await this.request({ compactionOverhead: 0 });
+      await this.request({ compactionOverhead: 0, dropsOlder });
     } catch (error) {
       const meta = this.#newest;
       if (!isOpError(error) || error.code !== "DL_ERR_NO_SNAPSHOT" || meta === undefined) throw error;
@@ -236,7 +238,7 @@ export class Snapshotter {
       this.#replica.raft.snapshotCreated(meta, compactTo);
       this.#ports.events({ type: "snapshotCreated", shardId, replicaId, index: meta.index });
       this.#compacted(compactTo);
-      this.#prune(meta);
+      this.#prune(meta, options.dropsOlder === true ? 1 : undefined);
     }
     latency.saveSnapshot.observe(env.now() - beganMs);
     return meta.index;
@@ -260,11 +262,11 @@ export class Snapshotter {
     });
   }
 
-  #prune(meta: SnapshotMeta): void {
+  #prune(meta: SnapshotMeta, kept: number = LIMITS.snapshotsKeptMax): void {
     const { shardId, replicaId, config } = this.#replica;
     if (config.isWitness) return;
     const { snapshots, events } = this.#ports;
-    snapshots.prune(shardId, replicaId, meta, LIMITS.snapshotsKeptMax).then(
+    snapshots.prune(shardId, replicaId, meta, kept).then(
       () => events({ type: "snapshotCompacted", shardId, replicaId, index: meta.index }),
       (error: unknown) => this.#warn(error, "removing old snapshots failed"),
     );

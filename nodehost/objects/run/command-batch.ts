@@ -30,6 +30,7 @@ import { type Application, answered, failure, NO_ANSWER, stateOf, tooNew, tooOld
 import { type Backpressure, Sender, senderOf } from "./backpressure.js";
 import { outcomeTooLarge } from "./collections.js";
 import type { CrashGuard } from "./crash-guard.js";
+import { onlyDeletes } from "./deletions.js";
 import type { RunResult, Subject } from "./method.js";
 import { RowDraft } from "./row-draft.js";
 
@@ -124,6 +125,12 @@ export class CommandBatch implements Subject {
     this.#rows ??= new RowDraft(this.machine.data, this.#wasRemoved ? undefined : this.stored);
     this.#rows.rollBack();
     return this.#rows;
+  }
+
+  /** True if a run that is not kept yet may be written to a full disk. */
+  onlyDeletes(result: RunResult): boolean {
+    const exists = this.stored !== undefined && !this.#wasRemoved;
+    return onlyDeletes(result, exists ? this.#state : undefined, this.#rows);
   }
 
   /** Takes the effects of a run and returns its answer, which is a failure if the state or outcome would be too big. */
@@ -252,7 +259,12 @@ export function hasFailed({ kind }: Answer): boolean {
 }
 
 /** Runs a task in the batch, and replies if it is an ask. If it must wait for room, nothing is recorded. */
-export function runTask(task: Task, batch: CommandBatch, parts: TaskParts): Answer | Backpressure {
+export function runTask(
+  task: Task,
+  batch: CommandBatch,
+  parts: TaskParts,
+  fullDisk?: Backpressure,
+): Answer | Backpressure {
   const { application, courier } = parts;
   const result = runMethod(task, batch, parts);
   const ofTask = senderOf(task, result.sentBytes);
@@ -264,6 +276,7 @@ export function runTask(task: Task, batch: CommandBatch, parts: TaskParts): Answ
   const blockReason = (message: Envelope) => courier.blockReason(message, message === reply ? Sender.Reply : ofTask);
   const blocked = result.sent?.find((message) => blockReason(message) !== undefined);
   if (blocked !== undefined) return () => blockReason(blocked);
+  if (fullDisk !== undefined && !batch.onlyDeletes(result)) return fullDisk;
   const answer = batch.keep(result);
   const keepsDetails = hasFailed(answer) && shardSupports(batch.machine.level, "failureDetails");
   batch.addTask(task, answer, keepsDetails ? application.failures.textOfTask(answer, batch.now) : answer.code);

@@ -118,6 +118,8 @@ export class Executor {
   readonly #proposed: (readonly Group[])[] = [];
   #openCount = 0;
   #sweeping = false;
+  /** Set during a turn in which the disk has room only for deletions. */
+  #fullDisk: ReplicaPort["disk"];
 
   constructor(replica: ReplicaPort, parts: ExecutorParts) {
     const { election, application, courier, counters } = parts;
@@ -250,7 +252,8 @@ export class Executor {
       }
       return;
     }
-    const { env } = this.#replica;
+    const { env, disk } = this.#replica;
+    this.#fullDisk = disk?.lacksRoom() === true ? disk : undefined;
     const now = shardTime(this.#replica);
     const endMs = env.now() + TURN_MS;
     let groups: Group[] = [];
@@ -313,7 +316,7 @@ export class Executor {
         continue;
       }
       pending.runs += 1;
-      pending.answer = "call" in work ? this.#runCommand(work, batch) : this.#runTask(work, batch);
+      pending.answer = "call" in work ? this.#runCommand(work, batch, pending) : this.#runTask(work, batch);
       if (pending.answer !== undefined) calls = pushed(calls, pending);
       else if (!("call" in work)) this.#defer(queue.waiting.slice(taken - 1), this.#blocked.get(work));
     }
@@ -351,8 +354,11 @@ export class Executor {
     return new OpError("DL_ERR_SYSTEM_BUSY", `${shortage} (shard ${call.shardId})`);
   }
 
-  #runCommand({ call, id, method, binding }: Command, batch: CommandBatch): Answer {
-    const answer = batch.keep(this.#application.run(method, call, batch, this.#sendBlockReason));
+  #runCommand({ call, id, method, binding }: Command, batch: CommandBatch, pending: Pending): Answer | undefined {
+    const result = this.#application.run(method, call, batch, this.#sendBlockReason);
+    if (this.#fullDisk !== undefined && !batch.onlyDeletes(result))
+      return void this.#settle(pending, this.#fullDisk.refuse());
+    const answer = batch.keep(result);
     // The caller may correct the request and keep its idempotency key.
     if (answer.kind === AnswerKind.WrongArguments && binding.isKeyed) return answer;
     batch.addCall({ id, answer, binding: shardSupports(batch.machine.level, "boundAnswers") ? binding : undefined });
@@ -362,9 +368,12 @@ export class Executor {
   readonly #sendBlockReason = (message: Envelope): string | undefined =>
     this.#courier.blockReason(message, Sender.Caller);
 
+  readonly #untilRoom: Backpressure = () =>
+    this.#replica.disk?.lacksRoom() === true ? this.#replica.disk.refuse().message : undefined;
+
   /** Undefined if the task must wait for room. */
   #runTask(task: Task, batch: CommandBatch): Answer | undefined {
-    const ended = runTask(task, batch, this.#parts);
+    const ended = runTask(task, batch, this.#parts, this.#fullDisk && this.#untilRoom);
     if (typeof ended !== "function") return ended;
     this.#blocked.set(task, ended);
     return undefined;
@@ -376,14 +385,15 @@ export class Executor {
     const nowMs = this.#replica.env.now();
     let endMs = nowMs + OWN_REQUEST.timeoutMs;
     for (const { calls } of groups) for (const { arrival } of calls) endMs = Math.max(endMs, arrival.deadlineMs);
-    this.#replica.propose(encodeEntry(timeMs, outcomes), endMs - nowMs, (result) => {
+    const settled = (result: RequestResult): void => {
       this.#proposed.splice(this.#proposed.indexOf(groups), 1);
       this.#applied(groups, result);
       for (const { queue } of groups) {
         if (queue.waiting.length === 0) queue.busy = false;
         else this.#runSoon(queue);
       }
-    });
+    };
+    this.#replica.propose(encodeEntry(timeMs, outcomes), endMs - nowMs, settled, this.#fullDisk !== undefined);
   }
 
   #applied(groups: readonly Group[], settled: RequestResult): void {

@@ -42,7 +42,10 @@ export interface ReplicaPort {
   leader(): { readonly leaderId: number; readonly term: number } | undefined;
   /** True if this replica of the shard was removed from its members, and so never runs again. */
   wasRemoved(replicaId: number): boolean;
-  propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void): void;
+  /** While `lacksRoom`, only deletions are proposed. `refuse` returns the error for all else. Undefined without a disk. */
+  readonly disk?: { lacksRoom(): boolean; refuse(): OpError };
+  /** `onlyDeletes`: the disk lacks room, and the caller has made sure that the entry may be written all the same. */
+  propose(entry: Uint8Array, timeoutMs: number, settled: (result: RequestResult) => void, onlyDeletes?: boolean): void;
   /** Resolves when the machine has everything that was acknowledged before the call. */
   readPoint(options: CallOptions): Promise<void>;
   /** Calls `query` after a read point and after changes of the state, and yields each new answer. */

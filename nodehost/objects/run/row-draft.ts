@@ -37,6 +37,7 @@ export class RowDraft {
   readonly #pending = new Map<string, Pending>();
   #undo: (() => void)[] = [];
   #bytes = 0;
+  #hasSetRows = false;
 
   constructor(data: StoredRows, stored: Stored | undefined) {
     this.#data = data;
@@ -46,6 +47,11 @@ export class RowDraft {
   /** Upper bound of the size of the tentative changes in an entry; 0 if there are none. */
   get bytes(): number {
     return this.#bytes;
+  }
+
+  /** True if a tentative change is no deletion. */
+  get hasSetRows(): boolean {
+    return this.#hasSetRows;
   }
 
   head(name: string): Pick<Pending, "id" | "size" | "last"> {
@@ -86,6 +92,7 @@ export class RowDraft {
     putRow(pending, key, value);
     pending.size += Number(value !== "") - Number(existed);
     pending.last = last;
+    this.#hasSetRows ||= value !== "";
     this.#bytes += ROW_BYTES + Buffer.byteLength(key) + value.length;
     return existed;
   }
@@ -98,6 +105,7 @@ export class RowDraft {
   commit(): void {
     this.#undo = [];
     this.#bytes = 0;
+    this.#hasSetRows = false;
   }
 
   rollBack(): void {

@@ -19,6 +19,7 @@ const PAGE = { objects: 512, chars: 64 * 1024, ms: 5 };
 /** Staged rows whose import has been silent for this long are discarded. */
 export const STAGED_MS = 3_600_000;
 const STAGED_POLL_MS = 60_000;
+const FULL_POLL_MS = 1_000;
 const STAGED_PER_ENTRY = 1_000;
 
 export class Maintenance {
@@ -40,7 +41,9 @@ export class Maintenance {
     const { machine } = this.#replica;
     if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner) return undefined;
     this.#replica.checkReadable();
-    const fill = this.#nextFill();
+    // A full disk refuses the fill, which must not hold up the sweep.
+    const isFull = this.#replica.disk?.lacksRoom() === true;
+    const fill = isFull ? undefined : this.#nextFill();
     const { data } = machine;
     const staged = data.stagedIds(STAGED_PER_ENTRY);
     const abandoned = staged.filter((id) => (data.staged(id)?.timeMs ?? 0) + STAGED_MS < shardTime(this.#replica));
@@ -48,6 +51,7 @@ export class Maintenance {
     if (fill !== undefined) await commit(this.#replica, fillEntry(fill));
     if (sweeps) await commit(this.#replica, sweepEntry(abandoned));
     if (fill !== undefined || sweeps) return 0;
+    if (isFull) return FULL_POLL_MS;
     return staged.length > 0 ? STAGED_POLL_MS : undefined;
   }
 

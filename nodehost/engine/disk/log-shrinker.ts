@@ -1,0 +1,86 @@
+/**
+ * Makes the log give its space back: more and more as its disk fills up, and on request. The log of a busy host takes
+ * hundreds of MiB, which must not be the reason why a disk is full.
+ */
+import type { Env } from "../../../shared/env/env.js";
+import { errorText } from "../../../shared/errors.js";
+import type { DiskState } from "../../../shared/types/disk-state.js";
+import type { LogDb, ReplicaKey } from "../../logdb/port.js";
+import type { CanShrink, HasUse } from "../../logdb/types.js";
+
+const MIB = 1024 * 1024;
+/** A segment takes at most this share of the room that the log could have. */
+const SEGMENT_SHARE = 1 / 16;
+const SEGMENT_BYTES_MIN = MIB;
+/** The length of the segment that is left after a request. */
+const REQUESTED_BYTES = 8 * MIB;
+/** A log of this many short segments has nothing to give: one is written, one is ready, and one is just done. */
+const SEGMENTS_MIN = 3;
+/** After a round, the pause is this many times its duration, so that snapshots do not keep the host busy. */
+const PAUSE_FACTOR = 2;
+const RETRY_MS = 3_000;
+
+export interface LogShrinkerPorts {
+  readonly env: Pick<Env, "now" | "logger">;
+  readonly logDb: Pick<LogDb, "metrics" | "durableSequence"> & HasUse & CanShrink;
+  /** Takes a snapshot of the replica and drops its entries. Undefined if it does not run. */
+  relieve(key: ReplicaKey): Promise<void> | undefined;
+}
+
+export class LogShrinker {
+  readonly #ports: LogShrinkerPorts;
+  #isRequested = false;
+  #isRunning = false;
+  #nextMs = 0;
+  /** The log and its room at the start of the last round. Without a change, the next one would end in the same way. */
+  #last = { sequence: -1, roomBytes: 0 };
+  #lastError = "";
+
+  constructor(ports: LogShrinkerPorts) {
+    this.#ports = ports;
+  }
+
+  /** The next `check` shrinks a long log, even if the disk has room. */
+  request(): void {
+    this.#isRequested = true;
+  }
+
+  /** Called after each look at the disk. */
+  check({ reserve, logRoomBytes }: DiskState): void {
+    const { env, logDb } = this.#ports;
+    const { diskBytes } = logDb.metrics();
+    const share = 2 ** Math.floor(Math.log2((logRoomBytes + diskBytes) * SEGMENT_SHARE));
+    const segmentBytes = Math.max(SEGMENT_BYTES_MIN, share);
+    logDb.limitSegments?.(segmentBytes);
+    if (logDb.shrink === undefined || this.#isRunning || env.now() < this.#nextMs) return;
+    const isRequested = this.#isRequested && diskBytes > SEGMENTS_MIN * REQUESTED_BYTES;
+    this.#isRequested = false;
+    const isTight = diskBytes > logRoomBytes && diskBytes > SEGMENTS_MIN * segmentBytes;
+    // On the reserve even a short log is compacted: only a snapshot frees the room of what was deleted in memory.
+    const isShort = isTight || reserve !== "whole";
+    const sequence = logDb.durableSequence();
+    const hasChanged = sequence !== this.#last.sequence || logRoomBytes > this.#last.roomBytes + SEGMENT_BYTES_MIN;
+    if (!isRequested && !(isShort && hasChanged)) return;
+    this.#last = { sequence, roomBytes: logRoomBytes };
+    void this.#run(isRequested ? Math.min(segmentBytes, REQUESTED_BYTES) : segmentBytes);
+  }
+
+  async #run(segmentBytes: number): Promise<void> {
+    const { env, logDb, relieve } = this.#ports;
+    const startMs = env.now();
+    const errors: unknown[] = [];
+    const note = (error: unknown): void => void errors.push(error);
+    this.#isRunning = true;
+    // First, so that the records of the snapshots go to a segment that stays.
+    await logDb.shrink?.(segmentBytes).catch(note);
+    for (const holder of [...(logDb.use?.().holders() ?? [])])
+      if (holder.liveBytes > 0) await relieve(holder)?.catch(note);
+    await logDb.shrink?.(segmentBytes).catch(note);
+    this.#isRunning = false;
+    const pauseMs = PAUSE_FACTOR * (env.now() - startMs);
+    this.#nextMs = env.now() + (errors.length === 0 ? pauseMs : Math.max(pauseMs, RETRY_MS));
+    const error = errors.length === 0 ? "" : errorText(errors[0]);
+    if (error !== "" && this.#lastError === "") env.logger.warn({ error }, "the log cannot give its space back yet");
+    this.#lastError = error;
+  }
+}
