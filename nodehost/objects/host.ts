@@ -37,6 +37,7 @@ import { type MethodNames, Rollout, UnknownMethod } from "./rollout.js";
 import { Application } from "./run/application.js";
 import { CrashMarker } from "./run/crash-marker.js";
 import { EffectScopes } from "./run/effect-scope.js";
+import { FIXED_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_MS } from "./run/runner-election.js";
 import { Watchdog } from "./run/watchdog.js";
@@ -141,6 +142,7 @@ class HostObjects implements ObjectCalls {
   readonly #peers: ObjectPeers;
   /** By state machine, because a replica that is started again gets a new one. */
   readonly #replicas = new Map<unknown, ObjectReplica>();
+  readonly #budgets: HeapBudgets | undefined;
   readonly #meter: KeyspaceMeter;
   readonly #rollout: Rollout;
   readonly #operated: OperatedHost;
@@ -160,6 +162,7 @@ class HostObjects implements ObjectCalls {
     const peers = new HostPeers(host);
     this.#host = host;
     this.#marker = marker;
+    this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
     this.#application = new Application(this.#env, {
       showErrors,
       watchdog,
@@ -189,6 +192,7 @@ class HostObjects implements ObjectCalls {
       for (const replica of this.#replicas.values()) replica.close("DL_ERR_CLOSED");
       watchdog?.close();
       marker?.close();
+      this.#budgets?.close();
       peers.close();
       closing.close();
     });
@@ -228,7 +232,17 @@ class HostObjects implements ObjectCalls {
   }
 
   finishEffects(timeoutMs: number): Promise<void> | undefined {
-    return this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
+    const finished = this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
+    const handBack = async (): Promise<void> => {
+      await Promise.all([...this.#replicas.values()].map((replica) => replica.handBack(timeoutMs)));
+    };
+    return finished?.then(handBack);
+  }
+
+  handBack(shardId: ShardId, replicaId: number | undefined, timeoutMs: number): Promise<void> | undefined {
+    const machine = this.#host.machineOf(shardId);
+    if (!(machine instanceof ShardMachine) || machine.replicaId !== (replicaId ?? machine.replicaId)) return undefined;
+    return this.#replicas.get(machine)?.handBack(timeoutMs);
   }
 
   withdrawVersions(timeoutMs: number, effects: Promise<void> | undefined): Promise<unknown> | undefined {
@@ -283,7 +297,10 @@ class HostObjects implements ObjectCalls {
         `shard ${shardId} holds no objects here`,
       );
     }
-    const onClosed = (): void => void this.#replicas.delete(machine);
+    const onClosed = (): void => {
+      this.#replicas.delete(machine);
+      this.#budgets?.remove(machine);
+    };
     const replica = new ObjectReplica(this.#portOf(shardId, machine), this.#application, onClosed, this.#marker);
     this.#replicas.set(machine, replica);
     return replica;
@@ -301,6 +318,7 @@ class HostObjects implements ObjectCalls {
       shardId,
       machine,
       peers: this.#peers,
+      budgets: this.#budgets?.add(machine) ?? FIXED_BUDGETS,
       time: () => host.time(),
       level: () => host.featureLevelOf(shardId),
       keepLevel: (level) => void host.level.keep(level),

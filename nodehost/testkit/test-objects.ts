@@ -30,6 +30,7 @@ import {
   type Operations,
   operationCall,
 } from "../../shared/objects/operations.js";
+import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId } from "../../shared/objects/port.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
@@ -37,8 +38,9 @@ import { statusOf } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
 import { Application } from "../objects/run/application.js";
 import type { EffectHost } from "../objects/run/effect-host.js";
+import { FIXED_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
-import { LEVEL_3, levelEntry } from "../objects/state/entry.js";
+import { LEVEL_4, levelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
 
 const SHARD = 1;
@@ -107,7 +109,7 @@ export class TestObjects {
     this.#effects = application.effects;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
-    this.#machine.update([{ index: 1, cmd: levelEntry(LEVEL_3) }]);
+    this.#machine.update([{ index: 1, cmd: levelEntry(LEVEL_4) }]);
     this.#replica = new ObjectReplica(this.#port(), application, () => {});
   }
 
@@ -223,7 +225,7 @@ export class TestObjects {
   >(
     definition: Definition,
     index: Name,
-    options: FindOptions<Query> & { readonly caller?: string | undefined } = {},
+    options: FindOptions<Query, IndexInput> & { readonly caller?: string | undefined } = {},
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
     const { caller, ...others } = options;
     await this.#started;
@@ -303,9 +305,10 @@ export class TestObjects {
       },
       shardId: SHARD,
       machine: this.#machine,
+      budgets: FIXED_BUDGETS,
       peers: { shardOf: () => SHARD, call: (call, options) => this.#replica.call(call, options) },
       time: () => this.#nowMs,
-      level: () => LEVEL_3,
+      level: () => LEVEL_4,
       keepLevel() {},
       knowsTime: () => true,
       checkReadable() {},

@@ -8,7 +8,6 @@ import { existsSync } from "node:fs";
 import { open as openFile, rm, stat } from "node:fs/promises";
 import { join } from "node:path";
 import type { RootDatabase } from "lmdb";
-import { LmdbWriter } from "./commit.js";
 import { openLmdb } from "./open.js";
 import { isMostlyFree, type LmdbRewrite, removeCopy, rewriteLmdb } from "./rewrite.js";
 import { walkLmdb } from "./walk.js";
@@ -16,9 +15,8 @@ import { walkLmdb } from "./walk.js";
 export interface CheckedLmdb {
   readonly db: RootDatabase<Buffer, Buffer>;
   readonly directory: string;
-  readonly writer: LmdbWriter;
   /** Undefined unless the file was mostly free. */
-  readonly rewrite: LmdbRewrite | undefined;
+  readonly rewrite?: LmdbRewrite | undefined;
   /** File name for error messages. */
   readonly file: string;
   /** Size of the file when it was opened. */
@@ -58,7 +56,7 @@ export async function openCheckedLmdb<T>(
     const result = await read({
       db,
       directory,
-      writer: new LmdbWriter(directory),
+
       rewrite,
       file,
       bytes,

@@ -11,8 +11,10 @@
  * Invariant: LMDB always contains the state at the index in the table's row, unless that row says that a snapshot is
  * being restored: then its content is incomplete and must be dropped.
  */
+
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
+import { LmdbWriter } from "../../../shared/lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
 import {
@@ -44,6 +46,7 @@ interface Layer {
 
 export class PairTable implements KvPairs {
   readonly #opened: OpenTable;
+  readonly #writer: LmdbWriter;
   readonly #db: PairDb;
   #layers: Layer[] = [newLayer()];
   #index: number;
@@ -56,6 +59,7 @@ export class PairTable implements KvPairs {
   private constructor(opened: OpenTable) {
     const { db, sums } = opened;
     this.#opened = opened;
+    this.#writer = new LmdbWriter(opened.directory);
     this.#db = db;
     this.#index = sums.index;
     this.#count = sums.count;
@@ -243,7 +247,7 @@ export class PairTable implements KvPairs {
 
   /** Writes atomically; durable when it resolves. Writes within a batch have no promises of their own, hence `void`. */
   #commit(change: () => void): Promise<void> {
-    return this.#opened.writer.commit(() => this.#db.batch(change));
+    return this.#writer.commit(() => this.#db.batch(change));
   }
 }
 

@@ -9,7 +9,6 @@ import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { checkNotTooFar } from "../../../shared/objects/deadline.js";
 import { checkKey, checkState, type ObjectDefinition } from "../../../shared/objects/define.js";
-import type { Message } from "../../../shared/objects/message.js";
 import {
   type Delay,
   type EncodedRecord,
@@ -26,7 +25,15 @@ import {
   sizeOfParts,
 } from "../../../shared/objects/operations.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
-import { decodeValue, EXACT, encodeValue, encodeWith, isExactAt, isPlain } from "../../../shared/objects/value.js";
+import {
+  decodeValue,
+  EXACT,
+  encodeValue,
+  encodeWith,
+  isExactAt,
+  isPlain,
+  PORTABLE,
+} from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type Application, stateOf, tooOld } from "../run/application.js";
@@ -58,7 +65,7 @@ export interface Operated {
   /** The next three run code of the application, as calls of objects do. */
   find(request: Operations["find"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
   follow(request: Operations["follow"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
-  callInside(message: Message, call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
+  callInside(message: Operations["inside"][0], call: ObjectCall, options: CallOptions): Promise<ObjectAnswer>;
 }
 
 /** The parts of a host that operations use if they need no replica. */
@@ -325,7 +332,8 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
   }
   const given = rest["exact"] ?? state;
   const value = checkState(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);
-  const bytes = isExactAt(machine.level) ? encodeWith(value, "state", EXACT) : encodeValue(value, "state");
+  const encoding = isExactAt(machine.level) ? EXACT : PORTABLE;
+  const bytes = encodeWith(value, `${what}: state`, encoding, machine.level);
   if (bytes.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
@@ -345,7 +353,8 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
     refs: undefined,
     hash: undefined,
   };
-  const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"]);
+  const taskChanges =
+    rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"], machine.level);
   const data = dataOf(parts, definition, stored, rest["collections"]);
   return {
     type: definition.name,
@@ -373,7 +382,7 @@ function dataOf(
   const { type, key } = stored;
   const refusal = tooOld(machine, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
-  const collections = importedCollections(definition, given);
+  const collections = importedCollections(definition, machine.level, given);
   const hasIndexes = definition.indexes !== undefined || machine.data.indexes.has(type);
   if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
   const indexed = hasIndexes

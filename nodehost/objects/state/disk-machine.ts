@@ -6,10 +6,10 @@
  * found damage, the machine answers nothing and fails at the next entry, so its replica is fenced and replaced.
  */
 import { isDiskFull } from "../../../shared/errors.js";
-import type { LmdbRewrite, RewriteQueue } from "../../../shared/lmdb/index.js";
+import { type LmdbRewrite, openCheckedLmdb, type RewriteQueue } from "../../../shared/lmdb/index.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
 import type { OnDiskStateMachine, Result, SmEntry, SnapshotSource } from "../../rsm/state-machine.js";
-import { DiskStore } from "../table/disk-store.js";
+import { DiskStore, type OpenLmdb } from "../table/disk-store.js";
 import type { SlotCache } from "../table/slot-cache.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { ShardMachine } from "./machine.js";
@@ -24,6 +24,8 @@ export interface DiskOptions extends MachineOptions {
   readonly directory: string;
   readonly cache: SlotCache;
   readonly inTurn?: RewriteQueue;
+  /** For a simulated disk. */
+  readonly openLmdb?: OpenLmdb;
 }
 
 interface Opened {
@@ -56,8 +58,9 @@ export class DiskObjectMachine extends ShardMachine implements OnDiskStateMachin
   }
 
   async open(signal: AbortSignal): Promise<number> {
-    const { directory, cache, inTurn } = this.#options;
-    this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged(), inTurn);
+    const { directory, cache, inTurn, openLmdb } = this.#options;
+    const open: OpenLmdb = openLmdb ?? ((place, read) => openCheckedLmdb(place, read, inTurn));
+    this.#disk = await DiskStore.open(directory, cache, () => this.listener?.onDamaged(), open);
     const { tables, mirror } = this.#openTables();
     await this.recoverInto(tables, mirror.snapshot(this.smallParts()), signal);
     mirror.adopt(this.smallParts());

@@ -10,9 +10,9 @@ import { OpError } from "../../../shared/errors.js";
 import {
   type CheckedLmdb,
   type LmdbRewrite,
+  LmdbWriter,
   openCheckedLmdb,
   pagesOf,
-  type RewriteQueue,
 } from "../../../shared/lmdb/index.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { DiskTable, type Totals } from "./disk-table.js";
@@ -34,10 +34,12 @@ interface Summary {
   readonly sheets: readonly Totals[];
 }
 
+export type OpenLmdb = typeof openCheckedLmdb;
 type OpenTable = Pick<DiskTable<unknown>, "changedBytes" | "totals" | "write" | "release">;
 
 export class DiskStore {
   readonly #lmdb: CheckedLmdb;
+  readonly #writer: LmdbWriter;
   readonly #records: Records;
   readonly #cache: SlotCache;
   #stored: readonly Totals[] = [];
@@ -45,18 +47,19 @@ export class DiskStore {
 
   private constructor(lmdb: CheckedLmdb, cache: SlotCache, onDamage: () => void) {
     this.#lmdb = lmdb;
+    this.#writer = new LmdbWriter(lmdb.directory);
     this.#records = new Records(lmdb, onDamage);
     this.#cache = cache;
   }
 
   /** Reads all records only after a crash. Rejects with DL_ERR_LOGDB_CORRUPT, DL_ERR_VERSION or DL_ERR_DISK_FULL. */
-  static open(directory: string, cache: SlotCache, onDamage: () => void, inTurn?: RewriteQueue): Promise<DiskStore> {
+  static open(directory: string, cache: SlotCache, onDamage: () => void, open = openCheckedLmdb): Promise<DiskStore> {
     const read = async (lmdb: CheckedLmdb): Promise<DiskStore> => {
       const store = new DiskStore(lmdb, cache, onDamage);
       await store.#read();
       return store;
     };
-    return openCheckedLmdb(directory, read, inTurn);
+    return open(directory, read);
   }
 
   get rewrite(): LmdbRewrite | undefined {
@@ -97,7 +100,7 @@ export class DiskStore {
       this.#writeSummary({ version: VERSION, isComplete, sheets: tables });
       finishes = this.#tables.map((table) => table.write());
     };
-    await this.#lmdb.writer.commit(() => {
+    await this.#writer.commit(() => {
       prepare?.();
       tables = this.#tables.map((table) => table.totals());
       return this.#lmdb.db.batch(change);
@@ -108,12 +111,12 @@ export class DiskStore {
   /** Drops all tables, and leaves the store incomplete. */
   async clear(): Promise<void> {
     this.#release();
-    const { db, writer } = this.#lmdb;
+    const { db } = this.#lmdb;
     const change = (): void => {
       void db.clearAsync();
       this.#writeSummary({ version: VERSION, isComplete: false, sheets: [] });
     };
-    await writer.commit(() => db.batch(change));
+    await this.#writer.commit(() => db.batch(change));
   }
 
   async close(): Promise<void> {
