@@ -3,7 +3,7 @@ import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
 import { noSmallDisk, SmallDisk } from "../../test/kit/small-disk.js";
-import { commitLmdb, openLmdb } from "./index.js";
+import { commitLmdb, LmdbWriter, openLmdb } from "./index.js";
 
 const DISK_FULL = { code: "DL_ERR_DISK_FULL" };
 
@@ -33,3 +33,19 @@ for (const kind of ["ext4", "tmpfs"] as const) {
     await db.close();
   });
 }
+
+test("a disk that stays full gets few of the commits, and new room is used at once", {
+  skip: noSmallDisk,
+}, async (t) => {
+  const disk = await SmallDisk.mount(t, "tmpfs", 30);
+  const db = await openLmdb<Uint8Array, string>(disk.path);
+  const writer = new LmdbWriter(disk.path);
+  const printed = t.mock.method(console, "error", () => {});
+  const put = (): Promise<void> => writer.commit(() => db.put("a", new Uint8Array(500_000)));
+  disk.fill();
+  for (let i = 0; i < 100; i++) await assert.rejects(put(), DISK_FULL);
+  assert.ok(printed.mock.callCount() <= 6, `lmdb has printed ${printed.mock.callCount()} errors`);
+  disk.free();
+  await put();
+  await db.close();
+});

@@ -1,0 +1,101 @@
+/** The reserve of a simulated disk that fills up, is filled by another program, or has a quota. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import type { Files } from "../../shared/files/port.js";
+import type { ReserveState } from "../../shared/types/disk-state.js";
+import { SimDisk } from "../testkit/files/sim-files.js";
+import { ManualEnv } from "../testkit/logdb/support.js";
+import { DiskReserve, startOnReserve } from "./disk-reserve.js";
+import { writeDurably } from "./host-dir.js";
+
+const MIB = 1024 * 1024;
+
+/** A disk of 64 MiB, whose reserve is 4 MiB of free space and a file of 2 MiB. */
+class Host {
+  readonly disk = new SimDisk();
+  readonly clock = new ManualEnv();
+  /** Free space that the disk reports beyond what it gives, as under a quota. */
+  hiddenBytes = 0;
+  isLogFull = false;
+  state: ReserveState | undefined;
+  readonly files: Files = new Proxy(this.disk, {
+    get: (disk, name) => {
+      const freeBytes = disk.capacityBytes - disk.usedBytes + this.hiddenBytes;
+      if (name === "space") return async () => ({ freeBytes, sizeBytes: 64 * MIB });
+      return name === "freeBytes" ? async () => freeBytes : Reflect.get(disk, name).bind(disk);
+    },
+  });
+  reserve = this.#newReserve();
+
+  leave(freeMib: number): void {
+    this.disk.capacityBytes = this.disk.usedBytes + freeMib * MIB;
+  }
+
+  /** Resolves to the state and the MiB of the file. */
+  async look(freeMib?: number): Promise<[ReserveState | undefined, number]> {
+    await this.disk.makeDirectory("/data");
+    if (freeMib !== undefined) this.leave(freeMib);
+    await this.reserve.look();
+    const file = await this.disk.open("/data/reserve", { readOnly: true });
+    return [this.state, (await file.size().finally(() => file.close())) / MIB];
+  }
+
+  async restart(): Promise<void> {
+    await startOnReserve(this.files, "/data", () => writeDurably(this.files, "/data", "host.json", Buffer.of(1)));
+    this.reserve = this.#newReserve();
+  }
+
+  #newReserve(): DiskReserve {
+    return new DiskReserve({
+      env: this.clock.env,
+      files: this.files,
+      place: { dataDir: "/data" },
+      isLogFull: () => this.isLogFull,
+      onState: ({ reserve }) => {
+        this.state = reserve;
+      },
+    });
+  }
+}
+
+test("the reserve is in use from its first byte, also after a restart, until there is clearly room again", async () => {
+  const host = new Host();
+  assert.deepEqual(await host.look(40), ["whole", 2]);
+  assert.deepEqual(await host.look(4), ["whole", 2]);
+  assert.deepEqual(await host.look(3.9), ["inUse", 2]);
+  assert.deepEqual(await host.look(1.9), ["low", 2]);
+  assert.deepEqual(await host.look(7.9), ["inUse", 2]);
+  await host.restart();
+  assert.deepEqual(await host.look(7.9), ["inUse", 2]);
+  assert.deepEqual(await host.look(8), ["whole", 2]);
+});
+
+test("a program that takes all free space again and again never gets the room for the next start", async () => {
+  const host = new Host();
+  await host.look(40);
+  for (const mib of [1, 0.5, 0.5]) assert.deepEqual(await host.look(0), ["low", mib]);
+  for (let starts = 0; starts < 5; starts++) {
+    host.leave(0);
+    await host.restart();
+    assert.equal((await host.look())[0], "low");
+    await host.reserve.close();
+  }
+  await host.restart();
+  assert.deepEqual(await host.look(20), ["whole", 2]);
+});
+
+test("under a quota the log tells that the disk is full, and only a write proves that it has room", async () => {
+  const host = new Host();
+  host.hiddenBytes = 40 * MIB;
+  await host.look(10);
+  host.isLogFull = true;
+  assert.deepEqual(await host.look(0), ["inUse", 1]);
+  host.isLogFull = false;
+  assert.deepEqual(await host.look(), ["inUse", 1]);
+  host.leave(0);
+  await host.restart();
+  assert.equal((await host.look())[0], "inUse");
+  host.leave(10);
+  host.clock.advance(5_000);
+  assert.deepEqual(await host.look(), ["whole", 2]);
+});
