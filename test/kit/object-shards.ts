@@ -36,6 +36,8 @@ export class ObjectShards {
   level = 3;
   levelOf = (_shardId: number): number => this.level;
   aheadMs = 0;
+  /** The disk has room only for deletions. */
+  isDiskFull = false;
   /** Time from a proposal until it is applied. */
   commitMs = 1;
   definitions: readonly ObjectDefinition[];
@@ -152,6 +154,7 @@ export class ObjectShards {
       checkReadable() {},
       leader: () => ({ leaderId: 1, term: 1 }),
       wasRemoved: () => false,
+      disk: { lacksRoom: () => this.isDiskFull, refuse: () => new OpError("DL_ERR_DISK_FULL") },
       readPoint: async () => {},
       propose: (cmd, _, settled) =>
         this.env.timers.after(this.commitMs, () => {

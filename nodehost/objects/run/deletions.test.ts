@@ -1,0 +1,107 @@
+/** What a shard does while its disk has room only for deletions. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { collection, defineObject } from "../../objects.js";
+import { stageEntry, sweepEntry } from "../state/data-changes.js";
+import { encodeEntry, StateChange } from "../state/outcome.js";
+import { addsNothing } from "./deletions.js";
+
+const DISK_FULL = { code: "DL_ERR_DISK_FULL", outcome: "rejected" };
+
+const Log = defineObject("log", {
+  initial: () => ({ note: "", tags: ["a", "b"] }),
+  collections: { rows: collection<string>() },
+  commands: {
+    add({ collections }, count: number) {
+      for (let i = 0; i < count; i++) collections.rows.append("row");
+    },
+    drop({ state, collections }, key: number, note = "") {
+      state.note = note;
+      return collections.rows.delete(key);
+    },
+    swap({ collections }) {
+      collections.rows.delete(1);
+      collections.rows.set(2, "other");
+    },
+    dropAndTell({ collections, send }) {
+      collections.rows.delete(1);
+      send(Log, "b", "add", 1);
+    },
+    clear: ({ collections }) => collections.rows.clear(),
+    untag: ({ state }) => state.tags.pop(),
+    end: ({ remove }) => remove(),
+    wake: ({ wakeAt, now }) => wakeAt(now + 1_000),
+    expire: ({ expireAt, now }) => expireAt(now + 2_000),
+  },
+  queries: { size: ({ collections }) => collections.rows.size },
+  alarm: ({ collections }) => void collections.rows.append("alarm"),
+});
+
+test("commands that only delete pass, also among others in one batch, and the others leave no trace", async () => {
+  const shards = new ObjectShards([Log]);
+  await shards.call("a", "add", [100]);
+  shards.isDiskFull = true;
+  const refused: [string, string, unknown[]][] = [
+    ["a", "add", [1]],
+    ["a", "swap", []],
+    ["a", "dropAndTell", []],
+    ["a", "wake", []],
+    ["a", "drop", [1, "x".repeat(300)]],
+    ["a", "drop", [1_000, "a note without a deletion"]],
+    ["new", "untag", []],
+  ];
+  const calls = refused.flatMap(([key, name, args], n) => [
+    assert.rejects(shards.send(key, name, args), DISK_FULL, `${name} ${n}`),
+    shards.send("a", "drop", [10 + n]).then((existed) => assert.equal(existed, true)),
+  ]);
+  await shards.world.until(Promise.all(calls));
+  assert.equal(await shards.call("a", "size"), 100 - refused.length);
+  assert.equal(await shards.call("a", "drop", [1_000]), false);
+  assert.equal(await shards.call("a", "drop", [1, "a short note"]), true);
+  assert.equal(await shards.call("a", "untag"), "b");
+  await shards.call("a", "clear");
+  await shards.world.run(100);
+  assert.equal(shards.machine().data.rowCounts().rows, 0);
+  await shards.call("a", "end");
+  assert.equal(shards.machine().counts().size, 0);
+});
+
+test("an alarm that adds waits for room, and holds up no expiry", async () => {
+  const shards = new ObjectShards([Log]);
+  await shards.call("a", "wake");
+  await shards.call("b", "add", [50]);
+  await shards.call("b", "expire");
+  shards.isDiskFull = true;
+  await shards.world.run(5_000);
+  assert.deepEqual([await shards.call("a", "size"), shards.machine().find("log", "b")], [0, undefined]);
+  assert.deepEqual(
+    [...shards.machine().tasks.all.values()].map(({ failures }) => failures),
+    [0],
+  );
+  shards.isDiskFull = false;
+  await shards.world.run(1_000);
+  assert.equal(await shards.call("a", "size"), 1);
+});
+
+test("of the entries of operators and upkeep, those that store data are refused", () => {
+  const outcome = {
+    type: "log",
+    key: "a",
+    revision: 1,
+    version: 1,
+    calls: [],
+    tasks: [],
+    sent: [],
+    size: 0,
+    bytes: [],
+  };
+  const of = (...changes: number[]): Uint8Array =>
+    encodeEntry(
+      0,
+      changes.map((stateChange) => ({ ...outcome, alarmMs: undefined, stateChange })),
+    );
+  const stage = stageEntry({ timeMs: 0, id: "x", part: 0, rows: [] });
+  const entries = [of(), of(StateChange.Removed), sweepEntry([]), of(StateChange.Removed, StateChange.Whole), stage];
+  assert.deepEqual(entries.map(addsNothing), [true, true, true, false, false]);
+});

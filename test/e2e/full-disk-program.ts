@@ -1,0 +1,79 @@
+/**
+ * One life of a process with default settings, for full-disk.root.test.ts. Arguments: the data directory, the storage,
+ * and the names of its steps. It prints the result of each as a line of JSON.
+ */
+import { open } from "../../deploy/server/index.js";
+import { collection, defineObject, type ObjectStorage } from "../../nodehost/objects.js";
+import { isOpError } from "../../shared/errors.js";
+import { eventually } from "../kit/wait.js";
+
+const KEYS = ["a", "b", "c", "d"];
+const PAGE_ROWS = 200;
+
+const Log = defineObject("log", {
+  initial: () => ({}),
+  collections: { rows: collection<string>() },
+  commands: {
+    add({ collections }) {
+      for (let i = 0; i < PAGE_ROWS; i++) collections.rows.append("x".repeat(1_000));
+    },
+    trim({ collections: { rows } }, keep: number) {
+      while (rows.size > keep) for (const { key } of rows.list({ limit: 1 })) rows.delete(key);
+    },
+    clear: ({ collections }) => collections.rows.clear(),
+    end: ({ remove }) => remove(),
+  },
+  queries: { size: ({ collections }) => collections.rows.size },
+});
+
+const [data = "", storage, ...names] = process.argv.slice(2);
+const drumline = await open({ objects: [Log], data, storage: storage as ObjectStorage });
+const log = (key: string) => drumline.object(Log, key);
+/** A client repeats a call that a full disk refuses until its time is up. */
+const hasty = (key: string) => drumline.object(Log, key, { timeoutMs: 1_500 });
+
+/** Resolves to the code of the refusal, or to "added". */
+async function add(key: string): Promise<string> {
+  try {
+    await hasty(key).add();
+    return "added";
+  } catch (error) {
+    if (!isOpError(error) || error.outcome !== "rejected") throw error;
+    return error.code;
+  }
+}
+
+const STEPS: Record<string, () => Promise<unknown>> = {
+  add: () => add("a"),
+  addOnceThereIsRoom: () =>
+    log("a")
+      .add()
+      .then(() => "added"),
+  rows: async () => (await Promise.all(KEYS.map((key) => log(key).size()))).reduce((sum, size) => sum + size),
+  async fill() {
+    for (let pages = 0; ; pages++) {
+      const code = await add(KEYS[pages % KEYS.length] ?? "");
+      if (code !== "added") return { code, rows: pages * PAGE_ROWS };
+    }
+  },
+  trim: () =>
+    log("a")
+      .trim(10)
+      .then(() => "trimmed"),
+  async delete() {
+    await log("a").trim(10);
+    await log("b").trim(10);
+    await log("c").clear();
+    await log("d").end();
+    const stored = async (): Promise<number> => (await drumline.status()).reduce((sum, { rows = 0 }) => sum + rows, 0);
+    await eventually("the rows are freed", async () => (await stored()) === 20);
+    return "deleted";
+  },
+  kill: async () => process.kill(process.pid, "SIGKILL"),
+};
+
+for (const name of names) {
+  const line = `${JSON.stringify(await STEPS[name]?.())}\n`;
+  await new Promise((resolve) => process.stdout.write(line, resolve));
+}
+await drumline.close();
