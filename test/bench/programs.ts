@@ -67,6 +67,7 @@ export const SEPARATE: ReadonlyMap<string, string> = new Map([
   ["objects", "objects.js"],
   ["objects-data", "objects-data.js"],
   ["objects-effects", "objects-effects.js"],
+  ["objects-queue", "objects-queue.js"],
   ["pages", "pages.js"],
   ["workers", "worker-cost.js"],
 ]);
