@@ -12,7 +12,7 @@ const opened = async (lmdb: CheckedLmdb): Promise<CheckedLmdb> => lmdb;
 
 test("random batches and ranges give the same answers as LMDB", async () => {
   const world = new VirtualWorld(1);
-  const real = await openCheckedLmdb(tempDir(), opened);
+  const real = await openCheckedLmdb(await tempDir(), opened);
   const simulated = await new SimLmdb().openerOf(world.hostEnv(silentLogger).env)("/objects", opened);
   const play = async ({ db }: CheckedLmdb, seed: number, wait: (commit: Promise<unknown>) => Promise<unknown>) => {
     const random = seededRandom(seed);
