@@ -82,7 +82,10 @@ export class TaskStore {
   suspects = new Map<number, number>();
   #messageBytes = 0;
   #parkedBytes = 0;
+  #parked = 0;
   #effects = 0;
+  /** Length of the errors of failed tasks. */
+  readonly errorChars = { messages: 0, effects: 0 };
   lastId = 0;
 
   constructor(listener?: TaskListener) {
@@ -120,6 +123,11 @@ export class TaskStore {
   /** Size of the messages that have failed. They are parked outside the budget of the others. */
   get parkedBytes(): number {
     return this.#parkedBytes;
+  }
+
+  /** Number of the messages that have failed. */
+  get parked(): number {
+    return this.#parked;
   }
 
   /** Tasks that are not tried again, because they ended a host (crash-guard.ts). */
@@ -166,7 +174,7 @@ export class TaskStore {
   /** Changes an effect. It keeps its id over all attempts, so that a host that it has ended can name it. */
   replace(
     old: EffectTask,
-    changes: Partial<Pick<EffectTask, "dueMs" | "failures" | "error" | "attempts" | "runner">>,
+    changes: Partial<Pick<EffectTask, "dueMs" | "failures" | "error" | "attempts" | "runner" | "uncounted">>,
   ): void {
     const changed = { ...old, ...changes };
     const task = taskOf(changed, changed);
@@ -241,6 +249,10 @@ export class TaskStore {
 
   #trackFailure(task: Task, change: 1 | -1): void {
     if (task.failures === 0) return;
+    if (isMessage(task)) {
+      this.#parked += change;
+      this.errorChars.messages += change * task.error.length;
+    } else if (isOfEffect(task)) this.errorChars.effects += change * task.error.length;
     if (isStopped(task) && change > 0) this.#stopped.add(task);
     else this.#stopped.delete(task);
 
@@ -274,11 +286,11 @@ function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress): Task 
       error,
     };
   }
-  const { incarnation, label, asker, completion, attempts, runner }: ExtensionFields = given;
+  const { incarnation, label, asker, completion, attempts, runner, uncounted }: ExtensionFields = given;
   // biome-ignore format: one line for the fields of every task, and one for those of the extensions
   return {
     kind, type, key, name, args, id, dueMs, failures, error,
-    incarnation, label, asker, completion, attempts, runner,
+    incarnation, label, asker, completion, attempts, runner, uncounted,
   } as Task;
 }
 
