@@ -1,6 +1,8 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
 import { objectApp } from "../../nodehost/objects.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
+import { inEmptyContext } from "../../shared/env/empty-context.js";
+import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { MAIN } from "./names.js";
 import { checkOptions, type OpenDeploymentOptions } from "./open-options.js";
 import { securityOf } from "./settings.js";
@@ -46,13 +48,19 @@ export interface OpenDeployment extends ObjectClient {
  * ```
  */
 export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment> {
+  // The deployment outlives its caller, which may be the first request of a web server.
+  return await inEmptyContext(() => openDeployment(options));
+}
+
+async function openDeployment(options: OpenDeploymentOptions): Promise<OpenDeployment> {
   const settings = await checkOptions(options);
   const {
     shards,
-    logger,
+    logger = createFallbackLogger(),
     commandLimitMs,
     timeoutMs,
     effectsFinishMs = EFFECTS_FINISH_MS,
+    onError,
     onFatal = throwUncaught,
   } = options;
   const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;
@@ -60,7 +68,7 @@ export async function open(options: OpenDeploymentOptions): Promise<OpenDeployme
   const single = await startSingle({
     settings,
     apps: [objectApp(MAIN, [...new Set(options.objects)])],
-    calls: { showErrors, effectsFinishMs, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
+    calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
     storage: options.storage,
