@@ -1,14 +1,24 @@
 /** Injects faults and planned stops into simulated hosts with objects, one after the other, and records them. */
 import type { SimCluster } from "./sim-cluster.js";
 
-export const OBJECT_FAULTS = ["crash", "isolate", "cutOff", "transfer", "rollingRestart", "downtime"] as const;
+export const OBJECT_FAULTS = [
+  "crash",
+  "crashAll",
+  "isolate",
+  "cutOff",
+  "transfer",
+  "rollingRestart",
+  "killedStop",
+  "downtime",
+] as const;
 export type ObjectFault = (typeof OBJECT_FAULTS)[number];
 
 const HOSTS = [0, 1, 2];
 /** A downtime takes between one and two of these. */
 export const DOWNTIME_MS = 12 * 3_600_000;
+const CATCH_UP_MS = 1_500;
 
-/** Times are those of the world, which a downtime does not advance. */
+/** With times of day. */
 export interface Incident {
   readonly fault: ObjectFault;
   readonly fromMs: number;
@@ -35,13 +45,21 @@ export class ObjectFaults {
   readonly incidents: Incident[] = [];
   /** The events in order, for the report. */
   readonly log: string[] = [];
-  hooks: DowntimeHooks | undefined;
+  #downtimes = 0;
   readonly #objects: Hosts;
   readonly #shards: readonly number[];
+  readonly #hooks: DowntimeHooks | undefined;
 
-  constructor(objects: Hosts, shards: readonly number[]) {
+  constructor(objects: Hosts, shards: readonly number[], hooks?: DowntimeHooks) {
+    this.#hooks = hooks;
     this.#objects = objects;
     this.#shards = shards;
+  }
+
+  /** Makes sure that a run meets the first fault of its list, when some work is under way. */
+  async injectFirst([fault]: readonly ObjectFault[]): Promise<void> {
+    await this.#objects.pause(600);
+    if (fault !== undefined) await this.strike(fault);
   }
 
   /** Resolves when `running` is false and all hosts work again. */
@@ -59,10 +77,14 @@ export class ObjectFaults {
     const objects = this.#objects;
     const { world, network } = objects.cluster;
     const { random } = world;
-    if (fault === "downtime") await this.hooks?.before();
-    const fromMs = world.nowMs;
+    if (fault === "downtime") await this.#hooks?.before();
+    const fromMs = world.wallClockMs;
     this.#note(`${fault} ${number}`);
-    if (fault === "crash") {
+    if (fault === "crashAll") {
+      for (const each of HOSTS) objects.cluster.crash(each);
+      for (const each of HOSTS) await objects.reopen(each);
+    } else if (fault === "crash" || fault === "killedStop") {
+      if (fault === "killedStop") await Promise.race([objects.stop(number), objects.pause(random.int(150))]);
       objects.cluster.crash(number);
       await objects.pause(random.int(600));
       await objects.reopen(number);
@@ -75,7 +97,9 @@ export class ObjectFaults {
     else if (fault === "rollingRestart") await this.#restartEach(number);
     else await this.#shutDown();
     this.#note(`end of ${fault}`);
-    this.incidents.push({ fault, fromMs, toMs: world.nowMs });
+    this.incidents.push({ fault, fromMs, toMs: world.wallClockMs });
+    // Otherwise the next fault meets the overdue work.
+    if (fault === "downtime" && this.#downtimes++ % 2 === 0) await objects.pause(CATCH_UP_MS);
   }
 
   /** The host of a leader, because that runs the commands and effects. */
@@ -107,8 +131,8 @@ export class ObjectFaults {
     const isPlanned = world.random.int(2) === 0;
     await Promise.all(HOSTS.map((number) => (isPlanned ? objects.stop(number) : objects.cluster.crash(number))));
     world.skip(DOWNTIME_MS + world.random.int(DOWNTIME_MS));
-    this.#note(`all hosts have ${isPlanned ? "stopped" : "crashed"}, and start at ${world.wallClockMs}`);
-    this.hooks?.after();
+    this.#note(`all hosts have ${isPlanned ? "stopped" : "crashed"}`);
+    this.#hooks?.after();
     const start = async (number: number): Promise<void> => {
       await objects.pause(world.random.int(300));
       await objects.reopen(number);
@@ -117,6 +141,6 @@ export class ObjectFaults {
   }
 
   #note(what: string): void {
-    this.log.push(`${this.#objects.cluster.world.nowMs.toFixed(1)} ${what}`);
+    this.log.push(`${this.#objects.cluster.world.wallClockMs} ${what}`);
   }
 }

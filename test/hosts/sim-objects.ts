@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { closeHost } from "../../deploy/cli/process/open-nodehost.js";
 import type { AttachedObjects } from "../../nodehost/api/host-calls.js";
-import { type App, isOpError, OpError } from "../../nodehost/index.js";
+import { type App, isOpError, type NodeHost, OpError } from "../../nodehost/index.js";
 import { envOf } from "../../nodehost/objects/host.js";
 import { DiskObjectMachine } from "../../nodehost/objects/state/disk-machine.js";
 import { ShardMachine } from "../../nodehost/objects/state/machine.js";
@@ -20,6 +20,7 @@ import { defined } from "../../shared/assert.js";
 import { slotOf } from "../../shared/codec/slots.js";
 import type { Env } from "../../shared/env/env.js";
 import { isOperationCall } from "../../shared/objects/port.js";
+import { decodeWatchAnswer, encodeWatchQuery } from "../../shared/objects/watch-codec.js";
 import type { ObjectStorage } from "../../shared/types/storage.js";
 import { ObjectFaults } from "./object-faults.js";
 import { SimBatch } from "./sim-batch.js";
@@ -43,7 +44,7 @@ export interface SimObjectsOptions {
 }
 
 /** A function is called at each start of a host, so that the code of an effect can know its process. */
-type Module = ObjectDefinition | ((number: number, env: Env) => ObjectDefinition);
+type Module = ObjectDefinition | ((process: { readonly env: Env; isStopping(): boolean }) => ObjectDefinition);
 
 export function shardOf(key: string): number {
   return 1 + (slotOf(key) % SHARDS.length);
@@ -55,6 +56,7 @@ export class SimObjects {
   readonly #module: Module;
   readonly #options: SimObjectsOptions;
   readonly #lmdbs: readonly SimLmdb[];
+  readonly #stopping = new WeakSet<NodeHost>();
   #type = "";
   #number = 0;
 
@@ -105,14 +107,22 @@ export class SimObjects {
       args: encodeValue(args, "arguments"),
       id,
     };
-    for (let at = first; ; at = (at + 1) % 3) {
-      try {
-        return await this.#attempt(at, call);
-      } catch (error) {
-        if (!isOpError(error) || !(error.retryable || error.code === "DL_ERR_SHARD_NOT_FOUND")) throw error;
+    return await this.#retry(first, (number) => this.#attempt(number, call));
+  }
+
+  /** The first answer of a watch of a query without arguments. */
+  watchOnce(key: string, name: string, first = 0): Promise<ObjectAnswer> {
+    const query = encodeWatchQuery({ type: this.#type, key, name, args: encodeValue([], "arguments") });
+    const firstOf = async (objects: AttachedObjects): Promise<ObjectAnswer | undefined> => {
+      for await (const { value, index } of objects.watch(shardOf(key), query, { timeoutMs: ATTEMPT_MS })) {
+        return decodeWatchAnswer(value, index);
       }
-      await this.pause(10 + world.random.int(40));
-    }
+      return undefined;
+    };
+    return this.#retry(first, (number) => {
+      const objects = this.cluster.machine(number).host?.objects;
+      return this.#inTime(objects && firstOf(objects));
+    });
   }
 
   /** Injects crashes, partitions and moves of leaders until `running` is false, then ends them. */
@@ -125,7 +135,10 @@ export class SimObjects {
     const { cluster } = this;
     const machine = cluster.machine(number);
     const host = cluster.host(number);
+    this.#stopping.add(host);
     await closeHost(host, envOf(host), { rttMs: RTT_MS, timeoutMs: HANDOVER_MS });
+    // It may have crashed meanwhile.
+    if (machine.host !== host) return;
     machine.kill();
     machine.host = undefined;
   }
@@ -152,7 +165,7 @@ export class SimObjects {
   async #start(number: number, module: Module): Promise<void> {
     const host = this.cluster.host(number);
     const env = envOf(host);
-    const definition = "commands" in module ? module : module(number, env);
+    const definition = "commands" in module ? module : module({ env, isStopping: () => this.#stopping.has(host) });
     const app = this.#appOf(definition, number, env);
     this.#type = definition.name;
     objectCalls(host, {
@@ -191,13 +204,28 @@ export class SimObjects {
     throw new OpError("DL_ERR_TIMEOUT");
   }
 
+  async #retry(first: number, attempt: (number: number) => Promise<ObjectAnswer>): Promise<ObjectAnswer> {
+    for (let at = first; ; at = (at + 1) % 3) {
+      try {
+        return await attempt(at);
+      } catch (error) {
+        if (!isOpError(error) || !(error.retryable || error.code === "DL_ERR_SHARD_NOT_FOUND")) throw error;
+      }
+      await this.pause(10 + this.cluster.world.random.int(40));
+    }
+  }
+
   async #attempt(number: number, call: ObjectCall): Promise<ObjectAnswer> {
-    // Half of the commands, and all queries, arrive as those of a block do.
+    // Half of the calls arrive as those of a block do.
     const isAlone = isOperationCall(call) || (call.id?.number ?? 0) % 2 === 1;
     const objects = this.cluster.machine(number).host?.objects;
     const called =
       objects && (isAlone ? objects.call(call, { timeoutMs: ATTEMPT_MS }) : this.#callInBatch(objects, call));
-    // A crashed host never answers.
+    return await this.#inTime(called);
+  }
+
+  /** A crashed host never answers. */
+  async #inTime(called: Promise<ObjectAnswer | undefined> | undefined): Promise<ObjectAnswer> {
     const answer = await Promise.race([called, this.pause(ATTEMPT_MS)]);
     if (answer === undefined) throw new OpError("DL_ERR_TIMEOUT");
     return answer;
