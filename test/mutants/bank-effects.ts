@@ -1,4 +1,4 @@
-/** Planted bugs of effects, timers, expiry and replies. The invariants of test/hosts/errands.ts catch them. */
+/** Planted bugs of effects, timers, expiry and replies. The simulator of objects catches them. */
 import type { Mutant } from "./mutant.js";
 
 const BUGS: readonly Mutant[] = [
@@ -104,9 +104,146 @@ const BUGS: readonly Mutant[] = [
     replace: "{ kind: 0 * answer.kind,",
     invariant: "a refusal arrives as a value",
   },
+  {
+    id: "disk-forgets-attempts",
+    file: "nodehost/objects/state/disk-mirror.ts",
+    find: "        this.#table.set(prefix, encodeNumber(numberOf(now)), this.#frame(write, now));\n",
+    replace: "",
+    invariant: "a replica on disk has an older state of an effect after a restart",
+  },
+  {
+    id: "stop-uses-up-attempt",
+    file: "nodehost/objects/state/apply-tasks.ts",
+    find: "uncounted: (task.uncounted ?? 0) + 1",
+    replace: "uncounted: task.uncounted",
+    invariant: "an attempt that is handed back counts",
+  },
+  {
+    id: "stop-hands-nothing-back",
+    file: "nodehost/objects/host.ts",
+    find: "return finished?.then(handBack);",
+    replace: "return finished;",
+    invariant: "a planned stop counts as a death",
+  },
+  {
+    id: "stop-repeats-number",
+    file: "nodehost/objects/state/apply-tasks.ts",
+    find: "uncounted: (task.uncounted ?? 0) + 1",
+    replace: "attempts: task.attempts - 1",
+    invariant: "the attempt after a planned stop has the same number",
+  },
+  {
+    id: "snapshot-forgets-stops",
+    file: "nodehost/objects/state/task.ts",
+    find: "w.varint(task.uncounted)",
+    replace: "w",
+    invariant: "attempts that were handed back count after a snapshot",
+  },
+  {
+    id: "death-costs-no-attempt",
+    file: "nodehost/objects/effects/runner.ts",
+    find: "if (wasRemoved) this.#stopped(",
+    replace: "if (this.#effectOf(task)?.attempts !== 1) this.#stopped(",
+    invariant: "the attempt of a host that has died does not count",
+  },
+  {
+    id: "only-attempt-begins-twice",
+    file: "nodehost/objects/effects/runner.ts",
+    find: "this.#effectOf(task)?.attempts === 1",
+    replace: "false",
+    invariant: "an effect with `attempts: 1` begins again after a planned stop",
+  },
+  {
+    id: "cancel-without-failed",
+    file: "nodehost/objects/state/apply-tasks.ts",
+    find: "    tasks.add(resultOfEffect(task, CANCELED_EFFECT), timeMs);\n",
+    replace: "",
+    invariant: "a canceled effect gets neither done nor failed",
+  },
+  {
+    id: "cancel-keeps-effect",
+    file: "nodehost/objects/state/apply-tasks.ts",
+    find: "    tasks.remove(task.id);\n    tasks.add(resultOfEffect(task, CANCELED",
+    replace: "    tasks.add(resultOfEffect(task, CANCELED",
+    invariant: "a canceled effect gets both failed and done",
+  },
+  {
+    id: "cancel-ignores-name",
+    file: "nodehost/objects/state/apply-tasks.ts",
+    find: " || task.name !== name) continue;",
+    replace: ") continue;",
+    invariant: "cancel ends the effects of other names",
+  },
+  {
+    id: "effect-revives-object",
+    file: "nodehost/objects/run/executor.ts",
+    find: "call.origin.incarnation !== batch.incarnation",
+    replace: "call.origin.incarnation === -1",
+    invariant: "the call of an effect makes its removed object again",
+  },
+  {
+    id: "effect-queries-next-life",
+    file: "nodehost/objects/object-replica.ts",
+    find: "call.origin.incarnation !== stored?.refs?.incarnation",
+    replace: "call.origin.incarnation === -1",
+    invariant: "the query of an effect is answered after its object was removed",
+  },
+  {
+    id: "expired-object-runs-command",
+    file: "nodehost/objects/run/executor.ts",
+    find: "expiry.holds(stored, now, work.call.origin)",
+    replace: "false",
+    invariant: "a command renews an object that is long past its expiry",
+  },
+  {
+    id: "expired-object-answers-query",
+    file: "nodehost/objects/object-replica.ts",
+    find: "if (object !== undefined && this.#expiryWaits.isNeeded) {",
+    replace: "if (false) {",
+    invariant: "a query sees an object that is long past its expiry",
+  },
+  {
+    id: "expired-object-answers-batch",
+    file: "nodehost/objects/object-replica.ts",
+    find: "if (this.#expiryWaits.isNeeded) held =",
+    replace: "if (false) held =",
+    invariant: "a query in a batch sees an object that is long past its expiry",
+  },
+  {
+    id: "expired-object-answers-watch",
+    file: "nodehost/objects/object-replica.ts",
+    find: "      if (this.#expiryWaits.holdsRead(object)) {",
+    replace: "      if (false) {",
+    invariant: "a watch sees an object that is long past its expiry",
+  },
+  {
+    id: "expired-object-admits-effects",
+    file: "nodehost/objects/tasks/expirer.ts",
+    find: "(origin === undefined || !this.#effects.includes(expiry, origin))",
+    replace: "origin === undefined",
+    invariant: "an effect from before the downtime reaches an object that is long past its expiry",
+  },
+  {
+    id: "expiry-overtakes-timer",
+    file: "nodehost/objects/tasks/expirer.ts",
+    find: "    if (due.length > 0) return [...due, ...results].sort(compareTasks);\n",
+    replace: "",
+    invariant: "an overdue timer is lost with its object",
+  },
+  {
+    id: "expiry-overtakes-effect",
+    file: "nodehost/objects/tasks/expirer.ts",
+    find: "    if (!waits) {",
+    replace: "    if (true) {",
+    invariant: "the effect of an overdue timer is lost with its object",
+  },
+  {
+    id: "expiry-waits-for-ever",
+    file: "nodehost/objects/tasks/expirer.ts",
+    find: "hasTime || this.#effects.isInFirstAttempt(task)",
+    replace: "true",
+    invariant: "an overdue effect that fails keeps its object beyond its timeout",
+  },
 ];
 
-export const OUTSIDE_WORLD: readonly Mutant[] = BUGS.map((bug) => ({
-  ...bug,
-  tests: [...(bug.tests ?? []), "nodehost/objects/effects/outside-world.test.ts"],
-}));
+export const OUTSIDE_WORLD: readonly Mutant[] = BUGS.map((bug) => ({ ...bug, objects: true }));

@@ -1,7 +1,7 @@
 /**
  * The layers of tests that hunt a planted bug, one after the other until one catches it: seeds of the core simulator,
  * seeds of whole hosts, then the tests that the bug names. Bugs marked `system` are hunted only by seeds of the whole
- * system.
+ * system, and for those marked `objects` the simulator of objects takes the place of the other two.
  */
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
@@ -18,6 +18,8 @@ const HOST_SEEDS = 60;
 const HOST_VIRTUAL_MS = 4_000;
 const SIMULATION = "test/sim/worker.js";
 const HOSTS = "test/hosts/main.js";
+const OBJECTS = "test/hosts/objects-main.js";
+const OBJECT_SEEDS = 30;
 const SYSTEM = "test/system-sim/main.js";
 const SYSTEM_SEEDS = 40;
 /**
@@ -25,7 +27,7 @@ const SYSTEM_SEEDS = 40;
  */
 const CORE = /^nodehost\/raft\//;
 
-export type LayerName = "simulation" | "hosts" | "system" | "tests";
+export type LayerName = "simulation" | "hosts" | "objects" | "system" | "tests";
 
 export interface Catch {
   readonly layer: LayerName;
@@ -65,23 +67,27 @@ export class Layers {
     if (mutant.unseen !== undefined) return ["tests"];
     if (mutant.system === true) return ["system"];
     const names: LayerName[] = [];
-    if (this.#reach.simulation.has(file)) names.push("simulation");
-    if (this.#reach.hosts.has(file) && !CORE.test(file)) names.push("hosts");
+    if (mutant.objects === true) names.push("objects");
+    else {
+      if (this.#reach.simulation.has(file)) names.push("simulation");
+      if (this.#reach.hosts.has(file) && !CORE.test(file)) names.push("hosts");
+    }
     if ((mutant.tests ?? []).length === 0) return names;
     return this.#limits.testsFirst === true ? ["tests", ...names] : [...names, "tests"];
   }
 
   /** `folder` contains the changed tree. */
   async hunt(mutant: Mutant, folder: string): Promise<Catch | undefined> {
+    const hostFlags = ["--seeds", `${HOST_SEEDS}`, "--steps", `${HOST_VIRTUAL_MS}`, "--sessions", "2"];
+    const hunters = {
+      simulation: () => this.#simulate(folder),
+      hosts: () => this.#runHosts("hosts", [join(folder, HOSTS), ...hostFlags]),
+      objects: () => this.#runHosts("objects", [join(folder, OBJECTS), "--seeds", `${OBJECT_SEEDS}`]),
+      system: () => this.#runSystem(folder),
+      tests: () => this.#runTests(mutant.tests ?? [], folder),
+    };
     for (const layer of this.of(mutant)) {
-      const caught =
-        layer === "simulation"
-          ? await this.#simulate(folder)
-          : layer === "hosts"
-            ? await this.#runHosts(folder)
-            : layer === "system"
-              ? await this.#runSystem(folder)
-              : await this.#runTests(mutant.tests ?? [], folder);
+      const caught = await hunters[layer]();
       if (caught !== undefined) return caught;
     }
     return undefined;
@@ -110,17 +116,16 @@ export class Layers {
     return { layer: "simulation", by: failed.invariant, seeds };
   }
 
-  async #runHosts(folder: string): Promise<Catch | undefined> {
-    const size = ["--seeds", `${HOST_SEEDS}`, "--steps", `${HOST_VIRTUAL_MS}`, "--sessions", "2"];
-    const { code, lines, errors } = await this.#run([join(folder, HOSTS), ...size, "--stop", "--json"]);
+  async #runHosts(layer: "hosts" | "objects", args: readonly string[]): Promise<Catch | undefined> {
+    const { code, lines, errors } = await this.#run([...args, "--stop", "--json"]);
     if (code === 0) return undefined;
     checkPlanted(errors);
     const last = lines.at(-1) ?? "";
     const seeds = lines.filter((line) => line.startsWith('{"seed":')).length;
-    if (code === "hangs") return { layer: "hosts", by: "hangs", seeds: seeds + 1 };
-    if (!last.startsWith('{"seed":')) return { layer: "hosts", by: "crash", seeds: seeds + 1 };
+    if (code === "hangs") return { layer, by: "hangs", seeds: seeds + 1 };
+    if (!last.startsWith('{"seed":')) return { layer, by: "crash", seeds: seeds + 1 };
     const { problems }: { problems: readonly string[] } = JSON.parse(last);
-    return { layer: "hosts", by: (problems[0] ?? "").slice(0, 80), seeds };
+    return { layer, by: (problems[0] ?? "").slice(0, 80), seeds };
   }
 
   async #runSystem(folder: string): Promise<Catch | undefined> {

@@ -17,6 +17,8 @@ export interface Mutant {
   readonly tests?: readonly string[];
   /** Seeds of the whole system, with masters, must catch the bug without other tests. */
   readonly system?: boolean;
+  /** The simulator of objects hunts the bug, instead of those of the core and of hosts. */
+  readonly objects?: boolean;
   /** Why no simulation can detect the bug although one runs the file. Only `tests` hunt it then. */
   readonly unseen?: string;
 }

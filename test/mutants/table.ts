@@ -30,10 +30,11 @@ export function summaryOf(hunts: readonly Hunt[]): Summary {
   const of = (layer: string): number => hunts.filter(({ caught }) => caught?.layer === layer).length;
   const missed = hunts.filter(({ caught }) => caught === undefined).map(({ mutant }) => mutant.id);
   const reachable = hunts.filter((hunt) => hunt.reachable).length;
-  const simulated = of("simulation") + of("hosts");
+  const byHosts = of("hosts") + of("objects");
+  const simulated = of("simulation") + byHosts;
   const share = reachable === 0 ? 1 : simulated / reachable;
   const text = [
-    `${simulated} by simulation (${of("hosts")} of them by whole hosts), ${of("system")} by whole systems,`,
+    `${simulated} by simulation (${byHosts} of them by whole hosts), ${of("system")} by whole systems,`,
     `${of("tests")} by unit/golden,`,
     `${missed.length} missed; ${(100 * share).toFixed(1)} % of the ${reachable} that simulation can reach`,
   ].join(" ");
