@@ -260,7 +260,7 @@ export interface FailureReport {
   readonly givenUp?: readonly ObjectFailure[];
   /** Number of all such effects that are still listed. Absent if there are none. */
   readonly givenUpCount?: number;
-  /** Calls that have failed. Each host remembers its last 100, until it stops. */
+  /** Calls that have failed, and effects that have blocked a host. Each host remembers its last 100, until it stops. */
   readonly calls: readonly ObjectFailure[];
   /** The shards and hosts that did not answer, each with the reason. */
   readonly unanswered: readonly string[];

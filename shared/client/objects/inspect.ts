@@ -97,7 +97,7 @@ export async function findFailures(
     failingCount: valuesOf(pages).reduce((sum, { count }) => sum + count, 0),
     ...(givenUpCount > 0 && { givenUp: givenUp.map(decoded).sort(byTime), givenUpCount }),
     calls: recent
-      .filter(({ kind }) => kind === "call")
+      .filter((failure) => failure.kind === "call" || (failure.kind === "effect" && !("givenUp" in failure)))
       .map(decoded)
       .sort(byTime),
     unanswered: [
