@@ -1,0 +1,80 @@
+/**
+ * Warnings about slips: calls that are valid, and probably not what their author meant. They keep their meaning.
+ *
+ * Invariant: the text of a slip has no keys or values, which may be private, and would make each warning a new one.
+ */
+
+/** Limits the memory for a program that makes its calls from generated code. */
+const WARNINGS_MAX = 100;
+
+/** Takes the text of a slip. */
+export type OnSlip = (text: string) => void;
+
+/** The stack at a call. Its text is made only when it is read. */
+export interface CallSite {
+  readonly stack?: unknown;
+}
+
+/** `callee` is the function of ours that the application has called, and is running now. */
+export function callSiteOf(callee: (...args: never) => unknown): CallSite {
+  const site = {};
+  Error.captureStackTrace(site, callee);
+  return site;
+}
+
+/** The text with the file and line of the call, if the process keeps stack traces. */
+export function withPlace(text: string, { stack }: CallSite): string {
+  const [frame] = /(?<=^ +)at .*/m.exec(String(stack)) ?? [];
+  return frame === undefined ? text : `${text} (called ${frame})`;
+}
+
+export function warnProcess(text: string): void {
+  process.emitWarning(text, "DrumlineWarning");
+}
+
+/** Remembers the warnings that were given. */
+export class Slips {
+  readonly #given = new Set<string>();
+
+  isNew(warning: string): boolean {
+    if (this.#given.has(warning) || this.#given.size >= WARNINGS_MAX) return false;
+    this.#given.add(warning);
+    return true;
+  }
+
+  /** Returns the function for the slips of the present call of `callee`. It warns once for each place. */
+  at(callee: (...args: never) => unknown): OnSlip {
+    const site = callSiteOf(callee);
+    return (text) => {
+      const warning = withPlace(text, site);
+      if (this.isNew(warning)) warnProcess(warning);
+    };
+  }
+}
+
+/** `keys` has no conditions, so it yields all keys whatever it is given. `known` are the names of its options. */
+export function checkKeysOptions(options: unknown, known: readonly string[], onSlip: OnSlip): void {
+  if (options === undefined || options === null) return;
+  const remedy = "it yields all keys of the type; to select objects, use find with an index";
+  if (typeof options !== "object") {
+    onSlip(`keys ignores its second argument, which is not an object with options: ${remedy}`);
+    return;
+  }
+  for (const [name, value] of Object.entries(options)) {
+    if (value === undefined || known.includes(name)) continue;
+    const choice = known.length === 0 ? "" : ` (${known.join(", ")})`;
+    onSlip(`keys ignores ${JSON.stringify(name)}, which is not an option${choice}: ${remedy}`);
+  }
+}
+
+/** Separates the option `caller` of `TestObjects` from those of a client, which would refuse anything but an object. */
+export function splitCaller(
+  options: { readonly caller?: string | undefined },
+  onSlip: OnSlip,
+): { readonly caller: string | undefined; readonly others: object } {
+  const { caller, ...others } = options;
+  if (typeof options !== "object" || Symbol.iterator in options) {
+    onSlip("TestObjects ignores options that are not a plain object, and a client refuses them");
+  }
+  return { caller, others };
+}
