@@ -30,7 +30,7 @@ export {
 } from "../shared/objects/define.js";
 export type { Asked, EffectContext, EffectError, Reply } from "../shared/objects/definition.js";
 export type { FindOptions, Hit } from "../shared/objects/find.js";
-export type { FollowOptions } from "../shared/objects/follow.js";
+export type { CursorRow, FollowOptions } from "../shared/objects/follow.js";
 export { valueFromJson, valueToJson } from "../shared/objects/json.js";
 export type {
   AmendedCounts,

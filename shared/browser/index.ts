@@ -4,6 +4,7 @@
  */
 import { invalid } from "../codec/arguments.js";
 import { OpError } from "../errors.js";
+import { FOLLOW_OPTIONS, startOf } from "../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../objects/follow.js";
 import { Calls } from "./calls.js";
@@ -71,6 +72,7 @@ export class BrowserClient {
   readonly #timeoutMs: number;
   #caller: string | undefined;
   #lastId = 0;
+  #hasWarned = false;
 
   /** @internal */
   constructor(url: () => string | URL, options: BrowserOptions) {
@@ -142,18 +144,24 @@ export class BrowserClient {
   /**
    * Yields the appended rows of a collection in order, first those that it has and then each new one, without a gap or
    * a repeat. Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and made again.
+   * To go on later, give the `cursor` of the last row as `after`.
    */
   follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
     type: Definition | string,
     key: string,
     collection: Name,
-    options: FollowOptions = {},
+    options: FollowOptions<number | string> = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
-    checkOptions(options, ["after"]);
-    const { after = 0 } = options;
-    if (!Number.isSafeInteger(after) || after < 0) throw invalid(`after is ${after}, expected a whole number from 0`);
-    const wanted = { kind: "follow", ...targetOf(type, key), name: String(collection), born: 0, after } as const;
-    return this.#subscriptions.open(wanted, undefined) as ObjectWatch<FollowedRow<Definition, Name>>;
+    checkOptions(options, FOLLOW_OPTIONS);
+    if ((typeof options !== "object" || Symbol.iterator in options) && !this.#hasWarned) {
+      this.#hasWarned = true;
+      // biome-ignore lint/suspicious/noConsole: a page has no other log. It shows the stack, and so the call's place.
+      console.warn(new Error("follow ignores options that are not an object such as { after: 120 }"));
+    }
+    const { after, last, untilRemoved, signal } = options;
+    const start = startOf({ after, last, untilRemoved, signal });
+    const wanted = { kind: "follow", ...targetOf(type, key), name: String(collection), ...start } as const;
+    return this.#subscriptions.open(wanted, signal) as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
   /** Ends the connection. Calls that were sent reject with outcome `unknown`, and the loops of watches end. */

@@ -6,6 +6,7 @@
  * needs another `PROTOCOL`. Both sides ignore fields that they do not know.
  */
 import type { Outcome } from "../errors.js";
+import type { Position } from "../objects/cursor.js";
 
 /** The subprotocol of the WebSocket. */
 export const PROTOCOL = "drumline.1";
@@ -45,12 +46,10 @@ export interface WatchRequest extends Invocation {
   readonly id: number;
 }
 
-/** `name` is the collection. `born` and `after` are the reader's position (shared/objects/follow.ts). */
-export interface FollowRequest extends Omit<Invocation, "args"> {
+/** `name` is the collection. */
+export interface FollowRequest extends Omit<Invocation, "args">, Readonly<Position> {
   readonly kind: "follow";
   readonly id: number;
-  readonly born: number;
-  readonly after: number;
 }
 
 /** A message from a page to the server. The page answers each `beat` with the same token. */
@@ -71,6 +70,8 @@ export interface Welcome {
   readonly messageBytes: number;
   readonly messagesPerSecond: number;
   readonly openCalls: number;
+  /** The server obeys `last` and `untilRemoved` of `follow`. Those before 0.4 would ignore them. */
+  readonly hasFollowOptions?: true;
   /** A server of version 0.3 lacks it, and cuts the connection off for a Date in arguments. */
   readonly takesDates?: true;
 }
@@ -90,6 +91,8 @@ export interface Rows {
   readonly value: Uint8Array;
   readonly born: number;
   readonly upTo: number;
+  /** For a reader with `untilRemoved`. A removal is its last reply. */
+  readonly object?: "exists" | "removed";
 }
 
 /** Ends a call, watch or `follow`. */

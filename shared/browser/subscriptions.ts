@@ -5,7 +5,8 @@
  * Invariant: the request of a `follow` always has the position of the last rows that arrived, so no row is lost or
  * repeated. A browser cannot stop reading from a WebSocket, so the server sends only as much as the loop has taken.
  */
-import type { OpError } from "../errors.js";
+import { OpError } from "../errors.js";
+import { type Position, rowOf } from "../objects/cursor.js";
 import type { ObjectWatch } from "../objects/definition.js";
 import { jittered, type Link } from "./link.js";
 import {
@@ -15,6 +16,7 @@ import {
   type Rows,
   TAKEN_BYTES,
   type WatchRequest,
+  type Welcome,
 } from "./protocol.js";
 import { errorOf, excessOf, returnedBy, unreadableOf } from "./replies.js";
 import { decode, decodeEnvelope, encode } from "./values.js";
@@ -31,8 +33,8 @@ interface Subscription {
   inbox: (Answer | Rows)[];
   /** Bytes that are taken and not reported yet. */
   taken: number;
-  /** The loop ends, or throws this error when its inbox is empty. */
-  end: "left" | OpError | undefined;
+  /** The loop ends at once if it has left. Otherwise it ends, or throws this error, when its inbox is empty. */
+  end: "left" | "removed" | OpError | undefined;
   retry: ReturnType<typeof setTimeout> | undefined;
   wake: () => void;
 }
@@ -82,13 +84,14 @@ export class Subscriptions {
         const reply = one.inbox.shift();
         if (reply?.kind === "rows") {
           for (const [key, value] of decodeEnvelope(reply.value) as [number, Uint8Array][]) {
-            if (!hasLeft()) yield { key, value: decode(value) };
+            if (!hasLeft()) yield rowOf(reply.born, key, decode(value));
           }
           this.#take(one, reply);
         } else if (reply !== undefined) {
           if (!isSame(reply, last)) yield returnedBy(reply);
           last = reply;
         } else if (typeof one.end === "object") throw one.end;
+        else if (one.end === "removed") return;
         else await new Promise<void>((resolve) => Object.assign(one, { wake: resolve }));
       }
     } finally {
@@ -106,13 +109,14 @@ export class Subscriptions {
       const id = this.#nextId();
       const bytes = encode({ ...one.wanted, id });
       const { welcome } = this.#link;
-      const excess =
-        excessOf(bytes, welcome) ?? ("args" in one.wanted ? unreadableOf(one.wanted.args, welcome) : undefined);
-      if (excess === undefined) {
+      const error =
+        excessOf(bytes, welcome) ??
+        ("args" in one.wanted ? unreadableOf(one.wanted.args, welcome) : lackOf(one.wanted, welcome));
+      if (error === undefined) {
         this.#byId.set(id, Object.assign(one, { id, taken: 0 }));
         return bytes;
       }
-      this.#finish(one, excess);
+      this.#finish(one, error);
     }
     return undefined;
   }
@@ -125,7 +129,10 @@ export class Subscriptions {
       this.#take(one, reply);
     } else if (reply.kind === "rows") {
       one.inbox.push(reply);
-      one.wanted = { ...one.wanted, kind: "follow", born: reply.born, after: reply.upTo };
+      const { born, upTo: after, object } = reply;
+      one.wanted = { ...one.wanted, kind: "follow", born, after, ...(object && { hasExisted: true }) };
+      delete (one.wanted as Position).last;
+      if (object === "removed") this.#finish(one, object);
     } else {
       this.#forget(one);
       if (!reply.isPassing) this.#finish(one, errorOf(reply, "rejected"));
@@ -167,7 +174,7 @@ export class Subscriptions {
     one.id = 0;
   }
 
-  #finish(one: Subscription, end: "left" | OpError): void {
+  #finish(one: Subscription, end: NonNullable<Subscription["end"]>): void {
     const { id } = one;
     one.end = end;
     this.#all.delete(one);
@@ -177,6 +184,12 @@ export class Subscriptions {
     this.#toStop.push(id);
     this.#link.flush();
   }
+}
+
+/** The error for options that the server would ignore. */
+function lackOf(wanted: Wanted, welcome: Welcome | undefined): OpError | undefined {
+  if (welcome?.hasFollowOptions || !("last" in wanted || "untilRemoved" in wanted)) return undefined;
+  return new OpError("DL_ERR_VERSION", "last and untilRemoved of follow need a web server with Drumline 0.4");
 }
 
 /** A watch that is opened again begins with the present answer, which the loop may have already. */

@@ -106,6 +106,7 @@ export class Connection {
       messageBytes,
       messagesPerSecond,
       openCalls,
+      hasFollowOptions: true,
     });
   }
 
@@ -256,8 +257,10 @@ export class Connection {
       checkOpen(settings.types, request);
       if (request.kind === "watch") await watches.serve(caller, request, outlet);
       else {
-        const position = { born: request.born, after: request.after };
+        const { born, after, last, untilRemoved, hasExisted } = request;
+        const position = { born, after, last, untilRemoved, hasExisted };
         await feeds.serve({ type, key, collection: name }, { caller, position, outlet });
+        if (outlet.isOpen) this.#stop(id);
       }
     } catch (error) {
       if (!outlet.isOpen) return;

@@ -9,7 +9,8 @@
 import type { Rows } from "../browser/protocol.js";
 import { pause } from "../env/env.js";
 import { OpError } from "../errors.js";
-import { adopt, type Followed, type FollowedPage, type Position, type Tail, tailQueryOf } from "../objects/follow.js";
+import type { Position } from "../objects/cursor.js";
+import { type Followed, type FollowedPage, pageAt, type Tail, tailQueryOf } from "../objects/follow.js";
 import { returnedBy } from "../objects/handle.js";
 import { encodeValue } from "../objects/value.js";
 import { decodeWatchAnswer } from "../objects/watch-codec.js";
@@ -38,23 +39,34 @@ export class Feeds {
     this.#context = context;
   }
 
-  /** Resolves when the browser has left. */
+  /** Resolves when the browser has left, or was told of the removal that it waits for. */
   async serve(followed: Followed, reader: Reader): Promise<void> {
     const { route, env } = this.#context;
     const { caller, position, outlet } = reader;
     const name = JSON.stringify([followed.type, followed.key, followed.collection]);
     while (outlet.isOpen) {
       while (outlet.isBlocked) await outlet.changed();
-      const page = await route.as(caller).page({ ...followed, after: position.after }, outlet.signal);
-      const isNews = page.rows.length > 0 || (position.born === 0 && page.born !== 0);
-      adopt(page, position, followed);
+      const { born, last, hasExisted } = position;
+      const page = await pageAt(route.as(caller), followed, position, outlet.signal);
       while (outlet.isBlocked) await outlet.changed();
-      if (isNews) outlet.send(advance(reader, page, encodeValue(page.rows, "rows")));
+      if (page === undefined) {
+        const value = encodeValue([], "rows");
+        outlet.send({ kind: "rows", id: outlet.id, value, born, upTo: position.after, object: "removed" });
+        return;
+      }
+      // The browser must know all of its position, to go on from there after a lost connection.
+      const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
+      if (page.rows.length > 0 || born !== position.born || last !== undefined || appears) {
+        const reply = advance(reader, page, encodeValue(page.rows, "rows"));
+        outlet.send(appears ? { ...reply, object: "exists" } : reply);
+      }
       position.after = Math.max(position.after, page.upTo);
       if (position.after < page.last || !outlet.isOpen) continue;
       const feed = this.#feeds.get(name) ?? new Feed(this.#context, followed, page, () => this.#feeds.delete(name));
       this.#feeds.set(name, feed);
-      if (feed.born !== 0 && feed.born !== page.born) await pause(env.timers, DISAGREE_MS, outlet.signal);
+      const missesRemoval = position.untilRemoved === true && feed.exists !== page.exists;
+      if (missesRemoval || (feed.born !== 0 && feed.born !== page.born))
+        await pause(env.timers, DISAGREE_MS, outlet.signal);
       else if (position.after >= feed.after) await feed.join(reader);
     }
   }
@@ -71,17 +83,19 @@ function advance({ position, outlet }: Reader, { born, upTo }: FollowedPage, val
 class Feed implements Position {
   born: number;
   after: number;
+  exists: boolean;
   readonly #context: Context;
   readonly #followed: Followed;
   /** Each with the function that takes it out of the feed. */
   readonly #readers = new Map<Reader, (error?: OpError) => void>();
   readonly #ending = new AbortController();
 
-  constructor(context: Context, followed: Followed, { born, last }: Tail, onEnd: () => void) {
+  constructor(context: Context, followed: Followed, { exists, born, last }: Tail, onEnd: () => void) {
     this.#context = context;
     this.#followed = followed;
     this.born = born;
     this.after = last;
+    this.exists = exists;
     this.#ending.signal.addEventListener("abort", onEnd);
   }
 
@@ -137,12 +151,17 @@ class Feed implements Position {
     throw new OpError("DL_ERR_CLOSED");
   }
 
-  /** False if the collection was removed or replaced. Releases readers whose position is in an earlier one. */
+  /**
+   * False if the collection was removed or replaced. Releases readers whose position is in an earlier one, and
+   * those that wait for the removal of an object without rows, when it comes or goes.
+   */
   #sees({ exists, born }: Tail): boolean {
     if (this.born !== 0) return born === this.born;
     this.born = born;
+    this.exists = exists;
     for (const [{ position }, release] of this.#readers) {
       if (exists && position.born !== 0 && position.born !== born) release();
+      else if (position.untilRemoved === true && exists !== (position.hasExisted === true)) release();
     }
     return true;
   }

@@ -5,6 +5,7 @@ import { type FollowRequest, type Invocation, type Request, TIMEOUT_MAX_MS } fro
 import { MalformedError } from "../codec/bytes.js";
 import { type ErrorCode, OpError } from "../errors.js";
 import { isBytes } from "../kinds.js";
+import { LAST_ROWS_MAX } from "../objects/cursor.js";
 import type { ObjectDefinition } from "../objects/define.js";
 import { decodeValue, isPlain } from "../objects/value.js";
 import { isSafeUint } from "../types/ids.js";
@@ -18,6 +19,7 @@ const CLIENT_ID_CHARS_MAX = 64;
 const isText: Check = (value) => typeof value === "string";
 const isCount: Check = (value) => typeof value === "number" && isSafeUint(value);
 const isId: Check = (value) => isCount(value) && value !== 0;
+const isFlag: Check = (value) => value === undefined || typeof value === "boolean";
 const TARGET = { id: isId, type: isText, key: isText, name: isText };
 
 const FIELDS: { readonly [R in Request as R["kind"]]: Readonly<Record<Exclude<keyof R, "kind">, Check>> } = {
@@ -30,7 +32,14 @@ const FIELDS: { readonly [R in Request as R["kind"]]: Readonly<Record<Exclude<ke
     timeoutMs: (value) => isId(value) && Number(value) <= TIMEOUT_MAX_MS,
   },
   watch: { ...TARGET, args: isBytes },
-  follow: { ...TARGET, born: isCount, after: isCount },
+  follow: {
+    ...TARGET,
+    born: isCount,
+    after: isCount,
+    last: (value) => value === undefined || (isCount(value) && Number(value) <= LAST_ROWS_MAX),
+    untilRemoved: isFlag,
+    hasExisted: isFlag,
+  },
   stop: { id: isId },
   taken: { id: isId, bytes: isCount },
   beat: { token: isCount },

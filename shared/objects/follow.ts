@@ -5,7 +5,8 @@
 
 import { OpError } from "../errors.js";
 import type { WatchedValue } from "../types/watched-value.js";
-import { type CollectionDefinition, countOf, optionsOf, type Row } from "./collection.js";
+import { type CollectionDefinition, optionsOf, type Row } from "./collection.js";
+import { FOLLOW_OPTIONS, type Position, rowOf, startOf } from "./cursor.js";
 import { checkKey, type ObjectDefinition, type ObjectWatch } from "./define.js";
 import { returnedBy, stoppable } from "./handle.js";
 import type { Message } from "./message.js";
@@ -20,17 +21,32 @@ type DefinitionsOf<Definition> =
 export type CollectionName<Definition> =
   unknown extends DefinitionsOf<Definition> ? string : keyof DefinitionsOf<Definition> & string;
 
+/** A row with its place in the collection. */
+export interface CursorRow<Value = unknown> extends Row<Value, number> {
+  /**
+   * Give it as `after` to go on behind this row. Unlike the key it names the life of the object, so the reader learns if
+   * the object was removed and made again. It is not enumerable, so copies lack it.
+   */
+  readonly cursor: string;
+}
+
 /** A row that `follow` delivers. */
 export type FollowedRow<Definition, Name> = Name extends keyof DefinitionsOf<Definition>
   ? DefinitionsOf<Definition>[Name] extends CollectionDefinition<infer Value>
-    ? Row<Value, number>
+    ? CursorRow<Value>
     : never
-  : Row<unknown, number>;
+  : CursorRow;
 
-/** Where `follow` begins. */
-export interface FollowOptions {
-  /** Key of the last row that the reader has. Default 0: it begins with the first row. */
-  readonly after?: number | undefined;
+/** Where `follow` begins, and when it ends. `follow` takes `number | string` as `After`, which includes cursors. */
+export interface FollowOptions<After = number> {
+  /** The `cursor` or the key of the last row that the reader has. Default 0: it begins with the first row. */
+  readonly after?: After | undefined;
+  /** Begins with the last rows, at most 10,000, in the place of `after`. With 0 only new rows come. */
+  readonly last?: number | undefined;
+  /** Ends the loop when the object is removed or replaced. Default false: it waits, and fails for a new object. */
+  readonly untilRemoved?: boolean | undefined;
+  /** Ends the loop, without an error. */
+  readonly signal?: AbortSignal | undefined;
 }
 
 /** One collection of one object. */
@@ -49,33 +65,39 @@ export interface Tail {
   readonly last: number;
 }
 
+/** Asks for the rows after a key, or with `last` for those from so many rows before the end. */
+export interface PageRequest extends Followed {
+  readonly after: number;
+  readonly last?: number | undefined;
+}
+
 export interface FollowedPage extends Tail {
   readonly rows: readonly (readonly [key: number, value: Uint8Array])[];
-  /** The page has all rows up to this key. */
+  /** The page has all rows after the key `after`, up to the key `upTo`. Hosts before 0.4 leave `after` out. */
+  readonly after?: number;
   readonly upTo: number;
 }
 
-/** A reader's position. `born` is 0 until it has seen the collection. */
-export interface Position {
-  born: number;
-  after: number;
-}
-
 export interface FollowTransport {
-  page(request: Followed & { readonly after: number }, signal: AbortSignal): Promise<FollowedPage>;
+  page(request: PageRequest, signal: AbortSignal): Promise<FollowedPage>;
   /** Ends when the signal aborts. */
   watch(query: Message, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
 }
 
+/** The first position of a reader, with the signal that ends it. */
+export type Start = Position & { readonly signal?: AbortSignal | undefined };
+
 /** Throws DL_ERR_INVALID_ARGUMENT. */
-export function positionOf(options: unknown = {}): Position {
-  const { after = 0 } = optionsOf(options, "follow", ["after"]);
-  return { born: 0, after: countOf(after, "after of follow") };
+export function positionOf(options: unknown = {}): Start {
+  const given = optionsOf(options, "follow", FOLLOW_OPTIONS);
+  return { ...startOf(given), signal: (given as FollowOptions).signal };
 }
 
 export interface FollowHooks {
   /** Called when a host has accepted the reader, and after each change. */
   readonly onTail?: () => void;
+  /** Called before the loop ends because of `untilRemoved`. */
+  readonly onRemoved?: () => void;
   /** Once this is true, an error only ends the loop. */
   readonly hasEnded?: () => boolean;
 }
@@ -89,40 +111,89 @@ export function tailQueryOf(followed: Followed): Message {
 export function followIn(
   transport: FollowTransport,
   followed: Followed,
-  position: Position,
-  { onTail, hasEnded }: FollowHooks = {},
-): ObjectWatch<Row<unknown, number>> {
+  position: Start,
+  { onTail, onRemoved, hasEnded }: FollowHooks = {},
+): ObjectWatch<CursorRow> {
   checkKey(followed.key);
-  const query = tailQueryOf(followed);
-  return stoppable(async function* (signal) {
-    try {
-      for await (const { value, index } of transport.watch(query, signal)) {
-        let tail = adopt(returnedBy(decodeWatchAnswer(value, index)) as Tail, position, followed);
-        onTail?.();
-        while (position.after < tail.last && !signal.aborted) {
-          const page = await transport.page({ ...followed, after: position.after }, signal);
-          tail = adopt(page, position, followed);
-          for (const [key, bytes] of page.rows) yield { key, value: decodeValue(bytes) };
-          position.after = Math.max(position.after, page.upTo);
-        }
+  /** Returns true if it has ended at a removal. */
+  async function* read(signal: AbortSignal): AsyncGenerator<CursorRow, boolean> {
+    if (position.last !== undefined) {
+      const page = await pageAt(transport, followed, position, signal);
+      if (page === undefined) return true;
+      onTail?.();
+      yield* rowsOf(page, position, signal);
+    }
+    // Only the first value of a watch is a linearizable read. Later ones may be older than the last page.
+    let isFirst = true;
+    for await (const { value, index } of transport.watch(tailQueryOf(followed), signal)) {
+      let tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
+      if (!adopt(tail, position, followed, isFirst)) return true;
+      isFirst = false;
+      onTail?.();
+      while (position.after < tail.last && !signal.aborted) {
+        const page = await pageAt(transport, followed, position, signal);
+        if (page === undefined) return true;
+        tail = page;
+        yield* rowsOf(page, position, signal);
       }
+    }
+    return false;
+  }
+  return stoppable(async function* (left) {
+    const signal = position.signal === undefined ? left : AbortSignal.any([position.signal, left]);
+    try {
+      if (!signal.aborted && (yield* read(signal))) onRemoved?.();
     } catch (error) {
       if (!signal.aborted && hasEnded?.() !== true) throw error;
     }
   });
 }
 
-/** Throws unless the collection is still the one in which the reader has its position. */
-export function adopt(tail: Tail, position: Position, { type, key, collection }: Followed): Tail {
+function* rowsOf({ born, rows, upTo }: FollowedPage, position: Position, signal: AbortSignal): Generator<CursorRow> {
+  for (const [key, bytes] of rows) if (!signal.aborted) yield rowOf(born, key, decodeValue(bytes));
+  position.after = Math.max(position.after, upTo);
+}
+
+/** Reads the next rows of a reader. Undefined if it ends here because of `untilRemoved`. */
+export async function pageAt(
+  transport: Pick<FollowTransport, "page">,
+  followed: Followed,
+  position: Position,
+  signal: AbortSignal,
+): Promise<FollowedPage | undefined> {
+  const { after, last } = position;
+  // A host before 0.4 ignores `last`, and answers with no rows and the end of the collection.
+  const from = last === undefined ? { after } : { after: Number.MAX_SAFE_INTEGER, last };
+  const page = await transport.page({ ...followed, ...from }, signal);
+  if (last !== undefined) {
+    if (last > 0 && page.after === undefined) {
+      throw new OpError("DL_ERR_VERSION", "last of follow needs hosts of version 0.4 or later, unless it is 0");
+    }
+    position.after = page.after ?? page.last;
+    position.last = undefined;
+  }
+  return adopt(page, position, followed, true) ? page : undefined;
+}
+
+/**
+ * Throws unless the collection is still the one in which the reader has its position. Returns false if the reader ends
+ * here because of `untilRemoved`. `isPresent` says that the tail is not older than anything that the reader has.
+ */
+function adopt(tail: Tail, position: Position, { type, key, collection }: Followed, isPresent: boolean): boolean {
+  const { born, after, untilRemoved, hasExisted } = position;
+  const isReplaced = born !== 0 && tail.exists && tail.born !== born;
+  const isGone = !tail.exists && (hasExisted === true || born !== 0 || after > 0);
+  if (untilRemoved === true && (isReplaced || isGone)) return false;
   const what = `${type} ${JSON.stringify(key)}`;
-  if (position.born !== 0) {
-    if (!tail.exists || tail.born === position.born) return tail;
+  if (isReplaced) {
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${what} was removed and created again: follow it from its first row`);
   }
-  if (position.after > tail.last) {
-    const reason = `${collection} of ${what} ends at row ${tail.last}, before ${position.after}`;
+  // Within one life the end moves back only if the shard has returned to a backup.
+  if (after > tail.last && (born === 0 || (isPresent && tail.exists))) {
+    const reason = `${collection} of ${what} ends at row ${tail.last}, before ${after}`;
     throw new OpError("DL_ERR_OBJECT_REPLACED", `${reason}: follow it from its first row`);
   }
-  position.born = tail.born;
-  return tail;
+  position.born ||= tail.born;
+  position.hasExisted ||= tail.exists;
+  return true;
 }

@@ -10,10 +10,11 @@ import { errorText } from "../errors.js";
 import type { ShardId } from "../types/ids.js";
 import type { Row } from "./collection.js";
 import { countOf } from "./collection.js";
+import { LAST_ROWS_MAX } from "./cursor.js";
 import { checkKey } from "./define.js";
 import type { FindRequest, FoundPage } from "./find.js";
 import { PAGE_HITS } from "./find.js";
-import type { Followed, FollowedPage } from "./follow.js";
+import type { Followed, FollowedPage, PageRequest } from "./follow.js";
 import { type InsideMessage, readInsideMessage, writeInsideMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
@@ -413,7 +414,7 @@ export const OPERATIONS = {
   }),
 
   find: operation<FindRequest, FoundPage>({ role: "data", parse: parseFind }),
-  follow: operation<Followed & { readonly after: number }, FollowedPage>({
+  follow: operation<PageRequest, FollowedPage>({
     role: "data",
     isOpenToBrowsers: true,
     parse: parseFollow,
@@ -619,8 +620,9 @@ function parseFind(args: Uint8Array): FindRequest {
   return { ...(given as Plain & FindRequest), reverse: given["reverse"] === true, limit };
 }
 
-function parseFollow(args: Uint8Array): Followed & { readonly after: number } {
+function parseFollow(args: Uint8Array): PageRequest {
   const given = readerFields(args, ["type", "key", "collection"]);
   checkKey(given["key"]);
+  if (given["last"] !== undefined) countOf(given["last"], "last of follow", LAST_ROWS_MAX);
   return { ...(given as Plain & Followed), after: countOf(given["after"] ?? 0, "after of follow") };
 }

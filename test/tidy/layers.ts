@@ -92,7 +92,7 @@ export const LAYERS: readonly Layer[] = [
   },
   { folder: "shared/gateway/", may: ["shared/"], packages: [...NODE, "ws"] },
   {
-    // Runs in browsers. Of the files of objects only refusal.ts is loaded; the others give types.
+    // Runs in browsers. Of the files of objects only refusal.ts and cursor.ts are loaded; the others give types.
     folder: "shared/browser/",
     may: [
       "shared/codec/arguments.ts",
@@ -100,7 +100,7 @@ export const LAYERS: readonly Layer[] = [
       "shared/kinds.ts",
       "shared/codec/arguments.ts",
       "shared/codec/backoff.ts",
-      ...["refusal", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
+      ...["refusal", "cursor", "definition", "follow"].map((name) => `shared/objects/${name}.ts`),
     ],
     packages: [],
   },

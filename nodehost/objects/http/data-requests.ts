@@ -5,20 +5,28 @@ import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { countOf } from "../../../shared/objects/collection.js";
+import { cursorOf, readCursor } from "../../../shared/objects/cursor.js";
 import { findIn } from "../../../shared/objects/find.js";
-import { followIn, type Position, positionOf } from "../../../shared/objects/follow.js";
+import { followIn, pageAt, positionOf, type Start } from "../../../shared/objects/follow.js";
 import { valueToJson } from "../../../shared/objects/json.js";
 import type { ObjectCall } from "../../../shared/objects/port.js";
+import type { OnSlip } from "../../../shared/objects/slips.js";
 import { decodeValue } from "../../../shared/objects/value.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 
 /** One answer to `find` may be as long as the JSON of the largest answer of a query. */
 const FOUND_CHARS_MAX = 8 * LIMITS.objectQueryBytesMax;
 
+/** The id of the event that ends a stream with `untilRemoved`. */
+const REMOVED = "removed";
+
 export interface ServerEvent {
+  /** Default: an event of the type "message". */
+  readonly name?: string;
   /** Its id. */
   readonly index: number | string;
-  readonly json: string;
+  /** Without it, the event only sets the id with which an EventSource connects again. */
+  readonly json?: string;
 }
 
 function optionsIn({ args }: ObjectCall): unknown {
@@ -28,12 +36,17 @@ function optionsIn({ args }: ObjectCall): unknown {
 }
 
 /** Resolves to the list of hits. */
-export async function findJson(route: DataRoute, shardIds: readonly ShardId[], call: ObjectCall): Promise<string> {
+export async function findJson(
+  route: DataRoute,
+  shardIds: readonly ShardId[],
+  call: ObjectCall,
+  onSlip: OnSlip,
+): Promise<string> {
   const options = optionsIn(call);
   countOf(Object(options).limit, "limit of find", LIMITS.objectListMax);
   const hits: string[] = [];
   let chars = 0;
-  for await (const hit of findIn(finders(route, shardIds), { type: call.type, index: call.name }, options)) {
+  for await (const hit of findIn(finders(route, shardIds), { type: call.type, index: call.name }, options, onSlip)) {
     const json = valueToJson("answer" in hit ? { ...hit, answer: hit.answer ?? null } : hit);
     chars += json.length;
     if (chars > FOUND_CHARS_MAX) {
@@ -45,31 +58,39 @@ export async function findJson(route: DataRoute, shardIds: readonly ShardId[], c
 }
 
 export interface Reader {
-  /** The header Last-Event-ID, with which an EventSource connects again. It takes the place of `after`. */
+  /** The header Last-Event-ID, with which an EventSource connects again. It takes the place of `after` and `last`. */
   readonly lastId: string | undefined;
   readonly onTail: () => void;
+  /** True once `onTail` has been called. */
+  readonly isAccepted: () => boolean;
   readonly signal: AbortSignal;
 }
 
+/** Yields nothing, without a call of `onTail`, if the reader has `untilRemoved` and its object is gone. */
 export async function* followEvents(route: DataRoute, call: ObjectCall, reader: Reader): AsyncGenerator<ServerEvent> {
   const { lastId, onTail, signal } = reader;
   const asked = positionOf(optionsIn(call));
-  const position = lastId ? positionAt(lastId) : asked;
+  if (lastId === REMOVED && asked.untilRemoved === true) return;
+  const position: Start = { ...(lastId ? positionAt(lastId) : asked), untilRemoved: asked.untilRemoved, signal };
   const followed = { type: call.type, key: call.key, collection: call.name };
-  const rows = followIn(
-    follower(route, async () => call.shardId),
-    followed,
-    position,
-    { onTail },
-  );
-  const leave = (): void => void rows.return();
-  signal.addEventListener("abort", leave, { once: true });
-  if (signal.aborted) leave();
-  for await (const row of rows) yield { index: `${position.born}-${row.key}`, json: valueToJson(row) };
+  const transport = follower(route, async () => call.shardId);
+  if (position.last !== undefined) {
+    // A reader that lost its connection before the first row would otherwise begin at a later end, and miss rows.
+    await pageAt(transport, followed, position, signal);
+    yield { index: cursorOf(position.born, position.after) };
+  }
+  let isRemoved = false;
+  const onRemoved = (): void => {
+    isRemoved = true;
+  };
+  for await (const row of followIn(transport, followed, position, { onTail, onRemoved })) {
+    yield { index: cursorOf(position.born, row.key), json: valueToJson({ key: row.key, value: row.value }) };
+  }
+  if (isRemoved && reader.isAccepted()) yield { name: REMOVED, index: REMOVED, json: "{}" };
 }
 
-function positionAt(id: string): Position {
-  const [, born, after] = /^(\d{1,16})-(\d{1,16})$/.exec(id) ?? [];
-  if (born === undefined) throw invalid("Last-Event-ID is not the id of an event of follow");
-  return { born: Number(born), after: Number(after) };
+function positionAt(id: string): Start {
+  const position = readCursor(id);
+  if (position === undefined) throw invalid("Last-Event-ID is not the id of an event of follow");
+  return position;
 }

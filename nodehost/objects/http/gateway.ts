@@ -163,7 +163,7 @@ class Gateway {
     const { socket } = request;
     if (ignored.length > 0) {
       const names = ignored.map(encodeURIComponent).join(", ").slice(0, WARNING_CHARS_MAX);
-      response.setHeader("drumline-warning", `parameters of the URL without effect: ${names}`);
+      addWarning(response, `parameters of the URL without effect: ${names}`);
     }
     const counted = watch === undefined ? 1 : 0;
     if (this.#calls + counted > CALLS_MAX) throw new OpError("DL_ERR_SYSTEM_BUSY", `${CALLS_MAX} requests are open`);
@@ -227,10 +227,9 @@ class Gateway {
       );
     }
     if (watch === undefined) {
-      this.#send(exchange, {
-        status: 200,
-        json: await findJson(route, await slots.allWithin(keyspace, this.#timeoutMs), call),
-      });
+      const shardIds = await slots.allWithin(keyspace, this.#timeoutMs);
+      const json = await findJson(route, shardIds, call, (slip) => addWarning(response, slip));
+      this.#send(exchange, { status: 200, json });
       return;
     }
     const onTail = (): void => {
@@ -242,7 +241,7 @@ class Gateway {
     const lastId = request.headersDistinct["last-event-id"]?.[0];
     await this.#stream(
       { request, response, watch },
-      followEvents(route, call, { lastId, onTail, signal: watch.signal }),
+      followEvents(route, call, { lastId, onTail, isAccepted: () => response.headersSent, signal: watch.signal }),
     );
   }
 
@@ -258,10 +257,11 @@ class Gateway {
     socket.setMaxListeners(0).once("close", leave);
     const keepalive = this.#env.timers.every(KEEPALIVE_MS, () => sendKeepalive(response));
     try {
-      for await (const { index, json } of events) {
+      for await (const event of events) {
         if (signal.aborted) break;
-        this.#waiting.hold(socket, json.length);
-        await sendAnswer(response, { index, json }, signal).finally(() => this.#waiting.hold(socket, -json.length));
+        const { length } = event.json ?? "";
+        this.#waiting.hold(socket, length);
+        await sendEvent(response, event, signal).finally(() => this.#waiting.hold(socket, -length));
         if (request.method === "HEAD") break;
       }
     } catch (error) {
@@ -271,6 +271,8 @@ class Gateway {
       socket.off("close", leave);
     }
     signal.throwIfAborted();
+    // Only this status ends an EventSource without an error.
+    if (!response.headersSent) response.writeHead(204, { "cache-control": "no-store" });
     response.end();
   }
 
@@ -308,13 +310,20 @@ const EVENT_HEADERS = {
  * Resolves when the reader has taken the server-sent event, so at most one waits for a reader that does not read. The
  * watch keeps only its newest answer. `json` is one line.
  */
-async function sendAnswer(
+async function sendEvent(
   response: ServerResponse,
-  { index, json }: { readonly index: number | string; readonly json: string },
+  { name, index, json }: ServerEvent,
   signal: AbortSignal,
 ): Promise<void> {
   if (!response.headersSent) response.writeHead(200, EVENT_HEADERS);
-  if (!response.write(`id: ${index}\ndata: ${json}\n\n`)) await once(response, "drain", { signal });
+  const type = name === undefined ? "" : `event: ${name}\n`;
+  const data = json === undefined ? "" : `data: ${json}\n`;
+  if (!response.write(`${type}id: ${index}\n${data}\n`)) await once(response, "drain", { signal });
+}
+
+/** The name of an index may have characters that a header cannot. */
+function addWarning(response: ServerResponse, text: string): void {
+  response.appendHeader("drumline-warning", text.toWellFormed().replace(/[^ -~]+/g, encodeURIComponent));
 }
 
 /** Tells a reader that it is accepted, although there is no event yet. */

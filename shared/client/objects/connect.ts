@@ -4,7 +4,7 @@
  */
 
 import { Access, type ClientAccess } from "../../access/index.js";
-import { OptionCheck } from "../../access/option-check.js";
+import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
 import { invalid } from "../../codec/arguments.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
@@ -40,6 +40,7 @@ import type {
 import { type ObjectRecord, type ObjectShardStatus, operateWith, operationCall } from "../../objects/operations.js";
 import type { IndexInput } from "../../objects/order.js";
 import type { ObjectAnswer } from "../../objects/port.js";
+import { checkKeysOptions, type OnSlip, Slips } from "../../objects/slips.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
@@ -139,6 +140,7 @@ export class ObjectClient {
   readonly #route: Route;
   readonly #transport: HandleTransport = { call: this.#call.bind(this), watch: this.#watch.bind(this) };
   readonly #check = new OptionCheck("ObjectClient");
+  readonly #slips = new Slips();
   /** The name by which the hosts know this client. Without certificates it has none; otherwise a host must tell it. */
   #identity: { readonly caller: string | undefined } | undefined;
   readonly #attachments = new Set<Attachment>();
@@ -205,7 +207,12 @@ export class ObjectClient {
    * Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. Listing a
    * type that the module no longer has needs role admin.
    */
-  async *keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
+  keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
+    if (options !== undefined) checkKeysOptions(options, Object.keys(CALL_OPTIONS), this.#slips.at(this.keys));
+    return this.#keys(definition, options);
+  }
+
+  async *#keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
     const type = nameOf(definition);
     let hasBegun = false;
     try {
@@ -222,7 +229,6 @@ export class ObjectClient {
   }
 
   async *#listedKeys(type: string, options?: ClientCallOptions): AsyncGenerator<string> {
-    this.#check.names(options);
     const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
     const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
     for (const shardId of await this.#slots.shards(AbortSignal.timeout(timeoutMs))) {
@@ -254,7 +260,7 @@ export class ObjectClient {
    * }
    * ```
    */
-  async *find<
+  find<
     Definition extends ObjectDefinition,
     Name extends IndexName<Definition> = IndexName<Definition>,
     Query extends (keyof Definition["queries"] & string) | undefined = undefined,
@@ -263,16 +269,22 @@ export class ObjectClient {
     index: Name,
     options?: FindOptions<Query, IndexInput>,
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
+    // The place of the call is known only here: a generator runs later.
+    const hits = this.#find(type, index, options, this.#slips.at(this.find));
+    return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
+  }
+
+  async *#find(type: ObjectDefinition | string, index: string, options: unknown, onSlip: OnSlip) {
     const shards = finders(this.#route, await this.#shardIds());
-    const hits = findIn(shards, { type: typeof type === "string" ? type : type.name, index }, options);
-    yield* hits as AsyncGenerator<Hit<Definition, Name, Query>>;
+    yield* findIn(shards, { type: typeof type === "string" ? type : type.name, index }, options, onSlip);
   }
 
   /**
    * Subscribes to a collection as to a log: yields its appended rows in order, first the stored ones and then each new
    * one, without a gap or a repeat. The collection needs `follow: true`.
    *
-   * Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again.
+   * Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To go on
+   * later, give the `cursor` of the last row as `after`.
    *
    * @example
    * ```ts
@@ -289,7 +301,7 @@ export class ObjectClient {
     type: Definition | string,
     key: string,
     collection: Name,
-    options?: FollowOptions,
+    options?: FollowOptions<number | string>,
   ): ObjectWatch<FollowedRow<Definition, Name>> {
     const followed = { type: typeof type === "string" ? type : type.name, key, collection };
     const transport = follower(this.#route, (of) => this.#shardOf(of));

@@ -1,0 +1,48 @@
+/** Finds the conditions of `find` that are valid and probably slips. They have passed the checks of find.ts. */
+import { decodeIndexValue, encodeIndexValue, type IndexValue } from "./order.js";
+import type { Plain } from "./value.js";
+
+const SELECTING = ["equals", "prefix", "from", "to"];
+
+/** The slips that the conditions show by themselves. */
+export function* slipsOfConditions(conditions: Plain): Iterable<string> {
+  const { from, to } = conditions;
+  const selectsAll = SELECTING.every((name) => conditions[name] === undefined);
+  for (const name of SELECTING) {
+    // A range with one open end is usual.
+    const matters = selectsAll || name === "equals" || name === "prefix";
+    if (!matters || !Object.hasOwn(conditions, name) || conditions[name] !== undefined) continue;
+    const effect = selectsAll ? "every object is found" : "it selects nothing out";
+    yield `${name} is undefined, so ${effect}: check the value, or leave ${name} out`;
+  }
+  if (from !== undefined && to !== undefined && encodeIndexValue(from, "from") > encodeIndexValue(to, "to")) {
+    yield "from is greater than to, so nothing is found: from is the lowest value, even with reverse";
+  }
+}
+
+/** The conditions whose shape none of these places of the index has. An index may mix shapes. */
+export function* slipsOfShapes(conditions: Plain, places: readonly string[]): Iterable<string> {
+  const values = places.map((place) => decodeIndexValue(place).value);
+  const [example] = values;
+  if (example === undefined) return;
+  const given: Plain = { ...conditions, after: Object(conditions["after"]).value };
+  for (const name of [...SELECTING, "after"]) {
+    if (given[name] === undefined) continue;
+    const { value: condition } = decodeIndexValue(encodeIndexValue(given[name], name));
+    if (values.some((value) => fits(condition, value, name === "equals"))) continue;
+    const isBeginning = name === "equals" && fits([condition].flat(), example, false);
+    const remedy = isBeginning ? "to match the first items, use prefix with an array" : "give it the same types";
+    const what = name === "after" ? "after.value" : name;
+    yield `${what} is ${shapeOf(condition)}, but the index has values such as ${shapeOf(example)}: ${remedy}`;
+  }
+}
+
+function fits(condition: IndexValue, value: IndexValue, isWhole: boolean): boolean {
+  if (typeof condition !== "object" || typeof value !== "object") return typeof condition === typeof value;
+  if (isWhole && condition.length !== value.length) return false;
+  return condition.every((item, at) => at >= value.length || typeof item === typeof value[at]);
+}
+
+function shapeOf(value: IndexValue): string {
+  return typeof value === "object" ? `[${value.map((item) => typeof item).join(", ")}]` : `a ${typeof value}`;
+}
