@@ -5,11 +5,12 @@ import { PHRASES } from "../../shared/codec/older-peers.js";
 import { detailOf, invalidBecause, isOpError, OpError } from "../../shared/errors.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
 import type { FindRequest, FoundPage, FoundPlace } from "../../shared/objects/find.js";
-import type { Followed, FollowedPage, Tail } from "../../shared/objects/follow.js";
+import type { Followed, FollowedPage, PageRequest, Tail } from "../../shared/objects/follow.js";
 import { PAGE } from "../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey } from "../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../shared/objects/port.js";
 import { shardSupports } from "../../shared/types/features.js";
+import { keyBeforeLast } from "./last-rows.js";
 import type { ShardMachine } from "./state/machine.js";
 import type { IndexState } from "./state/shard-data.js";
 import { bytesOfRow, collectionOf } from "./state/stored-object.js";
@@ -41,11 +42,12 @@ export function tailOf(machine: ShardMachine, { type, key, collection }: Followe
   return { exists: stored !== undefined, born, last };
 }
 
-export function followedPage(machine: ShardMachine, followed: Followed & { readonly after: number }): FollowedPage {
+export function followedPage(machine: ShardMachine, followed: PageRequest): FollowedPage {
   const { data } = machine;
   const tail = tailOf(machine, followed);
   const id = collectionOf(machine.find(followed.type, followed.key), followed.collection)?.id ?? 0;
-  const range = { from: encodeRowKey(followed.after + 1, "after"), to: encodeRowKey(tail.last + 1, "last") };
+  const after = followed.last === undefined ? followed.after : keyBeforeLast(data, { ...tail, id }, followed.last);
+  const range = { from: encodeRowKey(after + 1, "after"), to: encodeRowKey(tail.last + 1, "last") };
   const rows: [number, Uint8Array][] = [];
   let bytes = 0;
   let seen = 0;
@@ -55,9 +57,9 @@ export function followedPage(machine: ShardMachine, followed: Followed & { reado
     if (row !== undefined) rows.push([key, bytesOfRow(row)]);
     bytes += row?.length ?? 0;
     seen += 1;
-    if (bytes >= PAGE.bytes || seen === PAGE_ROWS) return { ...tail, rows, upTo: Math.floor(key) };
+    if (bytes >= PAGE.bytes || seen === PAGE_ROWS) return { ...tail, rows, after, upTo: Math.floor(key) };
   }
-  return { ...tail, rows, upTo: tail.last };
+  return { ...tail, rows, after, upTo: tail.last };
 }
 
 /** `answerOf` runs the query of the request on one object. */
@@ -69,6 +71,14 @@ export function foundPage(
 ): FoundPage {
   const state = filledIndex(machine, definition, request.index);
   const places = state === undefined ? [] : machine.data.places(state, request.index, request, request.limit);
+  if (state !== undefined && places.length === 0 && request.limit > 0) {
+    const sides = [{ from: request.from }, { to: request.to, reverse: true }];
+    return {
+      found: [],
+      isLast: true,
+      near: sides.flatMap((side) => machine.data.places(state, request.index, side, 1)),
+    };
+  }
   const found: FoundPlace[] = [];
   let bytes = 0;
   for (const place of places) {

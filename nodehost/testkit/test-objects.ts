@@ -32,6 +32,7 @@ import {
 } from "../../shared/objects/operations.js";
 import type { IndexInput } from "../../shared/objects/order.js";
 import type { CallId } from "../../shared/objects/port.js";
+import { checkKeysOptions, type OnSlip, Slips, splitCaller } from "../../shared/objects/slips.js";
 import { decodeValue } from "../../shared/objects/value.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import { statusOf } from "../objects/admin/shard-operations.js";
@@ -81,6 +82,7 @@ export class TestObjects {
   readonly #replaced = new Map<string, EffectDefinition["run"]>();
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
+  readonly #slips = new Slips();
   readonly #changes = new EventTarget();
   /** The replica has taken over. Before that it would take an alarm in the past for the cause of a crash, and pause. */
   readonly #started = nextTurn();
@@ -105,7 +107,10 @@ export class TestObjects {
       uuid: () => crypto.randomUUID(),
     };
     const effects = { replaced: this.#replaced, timers: { after: this.#after } };
-    const application = new Application({ random, logger: silentLogger }, { showErrors: true, effects });
+    const application = new Application(
+      { random, logger: silentLogger },
+      { showErrors: true, checksLateRows: true, effects },
+    );
     this.#effects = application.effects;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
@@ -213,12 +218,14 @@ export class TestObjects {
   }
 
   /** Keys of all existing objects of a type, sorted. */
-  keys(definition: ObjectDefinition): readonly string[] {
+  keys(definition: ObjectDefinition): readonly string[];
+  keys(definition: ObjectDefinition, options?: unknown): readonly string[] {
+    if (options !== undefined) checkKeysOptions(options, [], this.#slips.at(this.keys));
     return this.#machine.keys(definition.name, undefined, Number.MAX_SAFE_INTEGER);
   }
 
   /** Yields objects by their values in an index, as a client's `find` does for `options.caller`. */
-  async *find<
+  find<
     Definition extends ObjectDefinition,
     Name extends IndexName<Definition>,
     Query extends (keyof Definition["queries"] & string) | undefined = undefined,
@@ -227,10 +234,14 @@ export class TestObjects {
     index: Name,
     options: FindOptions<Query, IndexInput> & { readonly caller?: string | undefined } = {},
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
-    const { caller, ...others } = options;
+    const hits = this.#find({ type: definition.name, index }, options, this.#slips.at(this.find));
+    return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
+  }
+
+  async *#find(target: { type: string; index: string }, options: { caller?: string | undefined }, onSlip: OnSlip) {
+    const { caller, others } = splitCaller(options, onSlip);
     await this.#started;
-    const hits = findIn(finders(this.#route(caller), [SHARD]), { type: definition.name, index }, others);
-    yield* hits as AsyncGenerator<Hit<Definition, Name, Query>>;
+    yield* findIn(finders(this.#route(caller), [SHARD]), target, others, onSlip);
   }
 
   /** Yields the appended rows of a collection, as a client's `follow` does for `options.caller`. */
@@ -238,9 +249,9 @@ export class TestObjects {
     definition: Definition,
     key: string,
     collection: Name,
-    options: FollowOptions & { readonly caller?: string | undefined } = {},
+    options: FollowOptions<number | string> & { readonly caller?: string | undefined } = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
-    const { caller, ...others } = options;
+    const { caller, others } = splitCaller(options, this.#slips.at(this.follow));
     const transport = follower(this.#route(caller), async () => SHARD);
     const rows = followIn(transport, { type: definition.name, key, collection }, positionOf(others));
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
@@ -257,7 +268,7 @@ export class TestObjects {
     this.#resume();
     const write: ImportTarget["write"] = (shardId, records) =>
       this.#operate(shardId, "import", { records, replace: true });
-    await importRecords(objects, { shardOf: async () => SHARD, write, operate: this.#operate });
+    await importRecords(objects, { shardOf: async () => SHARD, write, operate: this.#operate }, { replace: true });
   }
 
   readonly #operate: Operate = async (shardId, name, argument) => {

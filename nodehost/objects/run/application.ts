@@ -35,6 +35,7 @@ import {
   type Subject,
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
+import { RowSlips } from "./row-slips.js";
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -52,6 +53,8 @@ export interface ApplicationOptions {
   /** Replicas count the runs of single objects. Default false. */
   readonly countsKeys?: boolean;
   readonly effects?: EffectHostOptions;
+  /** Warns of rows that `follow` would miss. For tests. Default false. */
+  readonly checksLateRows?: boolean;
 }
 
 /** `authorize` has thrown. The answer is a private field, so that nothing passes its details on to the caller. */
@@ -77,6 +80,7 @@ export class Application {
   readonly effects: EffectHost;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
+  readonly #slips: RowSlips;
   readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
   /** Runs of each query; -1 once it was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
@@ -85,6 +89,7 @@ export class Application {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
+    this.#slips = new RowSlips(env.logger, options.checksLateRows === true);
     this.failures = new Failures(options.hostId ?? "");
     this.effects = new EffectHost(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
@@ -149,7 +154,10 @@ export class Application {
         atRemoval: undefined,
         hasEnded: false,
       };
-      const context = contextOf(running, rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows));
+      const context = contextOf(
+        running,
+        rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#slips),
+      );
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
       const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft }, level);
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
@@ -277,7 +285,7 @@ function indexedOf(definition: ObjectDefinition, state: Tree): Indexed {
   return { version, names, values };
 }
 
-function collectionsIn(running: Running, rows: RowDraft): object {
+function collectionsIn(running: Running, rows: RowDraft, slips: RowSlips): object {
   const { method, subject, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
@@ -286,7 +294,7 @@ function collectionsIn(running: Running, rows: RowDraft): object {
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
     if (!shardSupports(subject.machine.level, "collections")) throw new Mistake(levelNeeded(what, "collections"));
   };
-  return collectionsOf(method.definition, { rows, draft, check, level: subject.machine.level });
+  return collectionsOf(method.definition, { method, slips, rows, draft, check, level: subject.machine.level });
 }
 
 /** The enumerable keys of `Object.prototype`. Usually there are none. */

@@ -19,12 +19,16 @@ import {
 import { decodeValue, type Encoding, ValueWriter } from "../../../shared/objects/value.js";
 import { Mistake } from "../state/draft-part.js";
 import { bytesOfRow, latin1Of } from "../state/stored-object.js";
+import type { Method } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
+import type { RowSlips, UsedCollection } from "./row-slips.js";
 
 const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
 
 /** One run of a command or query. */
 export interface CollectionOwner {
+  readonly method: Method;
+  readonly slips: RowSlips;
   readonly rows: RowDraft;
   readonly draft: Encoding["draft"];
   /** The feature level of the shard. */
@@ -42,10 +46,13 @@ export function collectionsOf(definition: ObjectDefinition, owner: CollectionOwn
 class OpenCollection implements Collection {
   readonly #name: string;
   readonly #owner: CollectionOwner;
+  /** The last key before this run, if `slips` needs it. */
+  readonly #last: number | undefined;
 
   constructor(name: string, owner: CollectionOwner) {
     this.#name = name;
     this.#owner = owner;
+    this.#last = owner.slips.checksLateRows ? owner.rows.head(name).last : undefined;
   }
 
   get size(): number {
@@ -63,8 +70,10 @@ class OpenCollection implements Collection {
     const { rows } = this.#owner;
     const { limit, ...conditions } = optionsOf(options, what, LIST_OPTIONS);
     const count = countOf(limit, `limit of ${what}`, LIMITS.objectListRowsMax);
+    const keys = rows.keys(this.#name, rangeOf(conditions, what), count);
+    this.#owner.slips.list(this.#used(), conditions, keys, this.list);
     let bytes = 0;
-    return rows.keys(this.#name, rangeOf(conditions, what), count).map((key) => {
+    return keys.map((key) => {
       const row = rows.get(this.#name, key) ?? "";
       bytes += row.length;
       if (bytes <= LIMITS.objectListBytesMax) return { key: decodeRowKey(key), value: decodeValue(bytesOfRow(row)) };
@@ -74,6 +83,7 @@ class OpenCollection implements Collection {
 
   set(key: unknown, value: unknown): void {
     const what = this.#begin("set", true);
+    if (this.#last !== undefined) this.#owner.slips.set(this.#used(), key, this.#last, this.set);
     this.#put(encodeRowKey(key, `the key of ${what}`), this.#encoded(value, what));
   }
 
@@ -94,6 +104,10 @@ class OpenCollection implements Collection {
   clear(): void {
     this.#begin("clear", true);
     this.#owner.rows.clear(this.#name);
+  }
+
+  #used(): UsedCollection {
+    return { method: this.#owner.method, rows: this.#owner.rows, name: this.#name };
   }
 
   /** Returns the name of the method, for messages. */
