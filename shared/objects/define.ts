@@ -255,10 +255,15 @@ function namedParts(type: string, kind: keyof typeof NAMED_PARTS, parts: unknown
   if (!isPlain(parts)) throw invalid(`${type}: "${kind}" must be an object, such as ${example}`);
   const entries = Object.entries(parts);
   if (entries.length > max) throw invalid(`${type} has ${entries.length} ${kind}, but the limit is ${max}`);
-  const [wrong] = entries.find(([name]) => !PART_NAME.test(name) || RESERVED.includes(name)) ?? [];
+  const [wrong] = entries.find(([name]) => !isPartName(name)) ?? [];
   if (wrong === undefined) return entries;
   const rule = wrong !== "" && RESERVED.includes(wrong) ? "is reserved" : "must have 1 to 64 printable characters";
   throw invalid(`${type}: the name ${JSON.stringify(wrong)} in "${kind}" ${rule}`);
+}
+
+/** True if a collection, an index or an effect may have this name. */
+export function isPartName(name: string): boolean {
+  return PART_NAME.test(name) && !RESERVED.includes(name);
 }
 
 function checkSchemas(name: string, args: unknown, methods: object): void {
