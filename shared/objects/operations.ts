@@ -38,6 +38,10 @@ export interface ObjectRecord {
   readonly timers?: readonly ObjectTimer[];
   /** Its collections by name. `last` is the last key that `append` has used; the default is the highest one. */
   readonly collections?: Readonly<Record<string, { readonly last?: number; readonly rows?: readonly Row[] }>>;
+  /** For each collection, the number of rows that the export wrote in separate records. An import refuses another. */
+  readonly separateRows?: Readonly<Record<string, number>>;
+  /** The same for its timers. */
+  readonly separateTimers?: number;
   /** Name of the collection to which `rows` belong. */
   readonly collection?: string;
   readonly rows?: readonly Row[];
@@ -81,10 +85,18 @@ export interface EncodedCollection {
   readonly isLarge?: true;
   /** In an import: rows that were sent ahead. */
   readonly staged?: { readonly id: string; readonly parts: number };
+  /** In an import: the definition may lack it. Hosts before 0.4 refuse such a collection. */
+  readonly isRetired?: true;
 }
 
+/** The number of rows in each collection of an object. */
+export type CollectionSizes = readonly (readonly [name: string, size: number])[];
+
 /** A record on its way to or from a shard. */
-export type EncodedRecord = Omit<ObjectRecord, "collections" | "collection" | "rows" | "timers" | "expireAt"> & {
+export type EncodedRecord = Omit<
+  ObjectRecord,
+  "collections" | "collection" | "rows" | "timers" | "expireAt" | "separateRows" | "separateTimers"
+> & {
   /** The first page of its timers. */
   readonly timers?: readonly EncodedTimer[];
   readonly hasMoreTimers?: true;
@@ -465,16 +477,27 @@ export const OPERATIONS = {
   import: operation<ImportPage, number>({ role: "admin", parse: fields(importPageOf) }),
   /** Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. */
   checkImport: operation<ImportPage, undefined>({ role: "admin", parse: fields(importPageOf) }),
+  /** What an import would replace. Hosts before 0.4 lack it. */
+  sizes: operation<{ readonly objects: readonly ObjectName[] }, readonly CollectionSizes[]>({
+    role: "admin",
+    parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
+  }),
   /** Stores rows for an object that an import writes later. Parts count from 0. */
   stage: operation<
-    Omit<Followed, "key"> & { readonly id: string; readonly part: number; readonly rows: readonly EncodedRow[] },
+    Omit<Followed, "key"> &
+      Pick<EncodedCollection, "isRetired"> & {
+        readonly id: string;
+        readonly part: number;
+        readonly rows: readonly EncodedRow[];
+      },
     undefined
   >({
     role: "admin",
     level: 3,
-    parse: fields(({ type, collection, id, part = 0, rows }) => ({
+    parse: fields(({ type, collection, id, part = 0, rows, isRetired }) => ({
       type: nameOf(type),
       collection: nameOf(collection),
+      ...(isRetired === true && { isRetired }),
       id: nameOf(id),
       part: countOf(part, "part"),
       rows: list(rows, `the rows of ${nameOf(collection)}`),
@@ -563,11 +586,15 @@ function objectNameOf({ type, key }: Plain): ObjectName {
   return { type: nameOf(type), key: nameOf(key) };
 }
 
-function importPageOf({ records: given, replace }: Plain): ImportPage {
-  const records = list<EncodedRecord>(given, "the records of an import");
+function pageOf<Item>(given: unknown): readonly Item[] {
+  const records = list<Item>(given, "the records of an import");
   if (records.length > OUTCOMES_MAX)
     throw invalid(`a page of an import has ${records.length} records, at most ${OUTCOMES_MAX}`);
-  return { records, replace: replace === true };
+  return records;
+}
+
+function importPageOf({ records, replace }: Plain): ImportPage {
+  return { records: pageOf(records), replace: replace === true };
 }
 
 function repairOf(given: Plain): TaskRepair {

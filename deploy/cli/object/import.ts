@@ -30,16 +30,18 @@ export class ImportFile {
   async importWith(
     client: Pick<ObjectClient, "import">,
     { replace = false, dryRun = false }: { readonly replace?: boolean; readonly dryRun?: boolean },
+    onWarning: (text: string) => void,
   ): Promise<ImportCounts> {
     const placeOf = (): string => `${this.#file}, line ${this.#number}`;
     try {
-      const counts = await client.import(this.#firstPass(), { dryRun: true, placeOf });
+      const counts = await client.import(this.#firstPass(), { dryRun: true, replace, placeOf, onWarning });
       if (dryRun) return counts;
     } catch (error) {
       if (!isOpError(error) || error.reason !== "unknownRecordType") throw error;
       throw invalid(`${detailOf(error)}. Add the type to the hosts' module, or choose the other types with --type`);
     }
-    return await client.import(this.#secondPass(), { replace, placeOf });
+    // The first pass has given the warnings.
+    return await client.import(this.#secondPass(), { replace, placeOf, onWarning() {} });
   }
 
   async *#firstPass(): AsyncGenerator<ObjectRecord> {
@@ -53,13 +55,13 @@ export class ImportFile {
         if (isObject) this.leftOut += 1;
         continue;
       }
+      const other = isObject ? seen.add(record, number) : undefined;
+      if (other !== undefined) {
+        const what = `${record.type} ${JSON.stringify(record.key)}`;
+        throw invalid(`${this.#file}, line ${number}: line ${other} has another ${what}, expected each object once`);
+      }
       yield record;
-      if (!isObject) continue;
-      this.checked += 1;
-      const other = seen.add(record, number);
-      if (other === undefined) continue;
-      const what = `${record.type} ${JSON.stringify(record.key)}`;
-      throw invalid(`${this.#file}, line ${number}: line ${other} has another ${what}, expected each object once`);
+      if (isObject) this.checked += 1;
     }
     const missing = this.#types?.find((type) => !types.has(type));
     if (missing === undefined) return;

@@ -73,16 +73,16 @@ function recordOf(line: string, place: string): ObjectRecord {
   }
   // Blanks keep the columns in messages right. Files that were joined have byte-order marks in the middle.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
-  const { type, key, state, version, wakeAt, expireAt, timers, collections, collection, rows, ...others } = Object(
-    valueFromJson(json, place),
-  );
+  const { type, key, state: given, version, wakeAt, expireAt, ...rest } = Object(valueFromJson(json, place));
+  const { timers, collections, separateRows, separateTimers, collection, rows, ...others } = rest;
+  const state = given ?? undefined;
   if (type === undefined || key === undefined || (state === undefined && rows === undefined && timers === undefined)) {
     throw invalid(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
   }
   const [other] = Object.keys(others);
   if (other !== undefined)
     throw invalid(
-      `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections`,
+      `${place}: ${other} is unknown, expected type, key, version, state, wakeAt, expireAt, timers, collections, separateRows, separateTimers`,
     );
   for (const [name, value] of Object.entries({ type, key })) {
     if (typeof value !== "string") throw invalid(`${place}: ${name} must be a string: put it in double quotes`);
@@ -94,6 +94,8 @@ function recordOf(line: string, place: string): ObjectRecord {
     ...(expireAt !== undefined && { expireAt }),
     ...(timers !== undefined && { timers }),
     ...(collections !== undefined && { collections }),
+    ...(separateRows !== undefined && { separateRows }),
+    ...(separateTimers !== undefined && { separateTimers }),
     ...((collection ?? rows) !== undefined && { collection, rows }),
   };
   return { type, key, state, version: version ?? undefined, wakeAt: wakeAt ?? undefined, ...data };

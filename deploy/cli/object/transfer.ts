@@ -96,8 +96,9 @@ async function writeWhole(file: string, lines: AsyncIterable<string>): Promise<v
 export async function importObjects(call: Call, keyspace: string, file: string, flags: TransferFlags): Promise<void> {
   const { replace = false, dryRun = false } = flags;
   const source = new ImportFile(file, flags.type === undefined ? undefined : splitList(flags.type));
-  const { imported, skipped } = await withKeyspace(call, keyspace, (client) => source.importWith(client, flags));
   const { output } = call;
+  const warn = (text: string): void => output.note(escaped(`warning: ${text}`));
+  const { imported, skipped } = await withKeyspace(call, keyspace, (client) => source.importWith(client, flags, warn));
   const { checked, leftOut } = source;
   if (output.json) {
     const counts = dryRun ? { dryRun, checked } : { imported, skipped };

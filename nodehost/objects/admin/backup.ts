@@ -14,18 +14,16 @@ import { Answers } from "../state/answers.js";
 import { readSentFrame } from "../state/outbox.js";
 import { PAUSE_ROW } from "../state/pause.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
-import { bytesOfRow, readObject } from "../state/stored-object.js";
+import { bytesOfRow, readObject, type Stored } from "../state/stored-object.js";
 import { objectOf, TaskStore } from "../state/task-store.js";
 import { readTimer, TIMERS, type Timer } from "../state/timer-rows.js";
+import { RowSpool, type SpooledRow } from "./row-spool.js";
 import { encodedTimer, timerOfTask } from "./timer-transfer.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
 const LENGTH_BYTES = 4;
 const HEAD_BYTES_MAX = 16 * 1024 * 1024;
-/** Memory for the rows that wait until their object is exported, and that of one row besides its key and value. */
-const WAITING_BYTES_MAX = 64 * 1024 * 1024;
-const ROW_BYTES = 100;
 
 /** True if this payload begins like that of an object shard. A backup names only the app of a shard. */
 export async function isObjectPayload(payload: Chunks): Promise<boolean> {
@@ -137,62 +135,77 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
   };
 }
 
-/** The rows of a collection that are read and not yet exported. */
-interface WaitingRows {
-  readonly rows: [key: string, value: string][];
-  bytes: number;
+/**
+ * Yields the records in batches, the rows of an object just before it. A snapshot has its alarms and rows after its
+ * objects, so `readStoredWork` must come first, and the rows take a pass of their own. Beyond 64 MiB they wait in a
+ * temporary file.
+ */
+export function readStoredObjects(payload: () => Chunks, work: StoredWork): AsyncIterable<readonly ObjectRecord[]> {
+  return spooledObjects(payload, work, new RowSpool());
 }
 
-/**
- * Yields the records in batches. A snapshot has its alarms and rows after its objects, and an export needs them before,
- * so `readStoredWork` must come first, and the rows take a pass of their own.
- */
-export async function* readStoredObjects(
+export async function* spooledObjects(
   payload: () => Chunks,
   work: StoredWork,
+  spool: RowSpool,
 ): AsyncIterable<readonly ObjectRecord[]> {
   const timers = await readTimers(payload, work);
-  const waiting = new Map<string, WaitingRows>();
-  let waitingBytes = 0;
-  const take = (idKey: string): Row[] => {
-    const { rows = [], bytes = 0 } = waiting.get(idKey) ?? {};
-    waiting.delete(idKey);
-    waitingBytes -= bytes;
-    rows.sort(([a], [b]) => (a < b ? -1 : 1));
-    return rows.map(([key, value]) => ({ key: decodeRowKey(key), value: decodeValue(bytesOfRow(value)) }));
-  };
-  const row = (r: ValueReader, batch: ObjectRecord[]): void => {
+  const row = (r: ValueReader): void => {
     const { prefix, key, value } = readRow(r);
-    const idKey = key.slice(0, NUMBER_CHARS);
-    const owner = prefix === "rows" ? work.collections.get(idKey) : undefined;
-    if (owner === undefined) return;
-    const ofOwner = waiting.get(idKey) ?? { rows: [], bytes: 0 };
-    waiting.set(idKey, ofOwner);
-    ofOwner.rows.push([key.slice(NUMBER_CHARS), value]);
-    ofOwner.bytes += ROW_BYTES + key.length + value.length;
-    waitingBytes += ROW_BYTES + key.length + value.length;
-    if (ofOwner.bytes >= PAGE.bytes || waitingBytes > WAITING_BYTES_MAX) batch.push({ ...owner, rows: take(idKey) });
+    const id = key.slice(0, NUMBER_CHARS);
+    if (prefix === "rows" && work.collections.has(id)) spool.add(id, [key.slice(NUMBER_CHARS), value]);
   };
-  const object = (r: ValueReader, batch: ObjectRecord[]): void => {
-    const { type, key, version, state: tree, refs } = readObject(r, String);
-    const wakeAt = work.alarms.get(objectOf({ type, key }));
-    const state = decodeValue(encodeWith(tree, "state", EXACT));
-    const named = (refs?.collections ?? []).map(({ name, id, last }) => [name, { last, rows: take(encodeNumber(id)) }]);
-    const collections = named.length > 0 && { collections: Object.fromEntries(named) };
-    const [first, ...others] = pagesOf(timers.get(refs?.incarnation ?? 0) ?? []);
-    for (const page of others) batch.push({ type, key, ...timerFields(page) });
-    batch.push({
-      type,
-      key,
-      version,
-      state,
-      ...(wakeAt !== undefined && { wakeAt }),
-      ...timerFields(first),
-      ...collections,
-    });
+  try {
+    if (work.collections.size > 0) await readParts(payload(), { row });
+    for await (const stored of objectsOf(payload())) {
+      for (const object of stored) {
+        const wakeAt = work.alarms.get(objectOf(object));
+        for (const record of recordsOf(object, wakeAt, timers.get(object.refs?.incarnation ?? 0) ?? [], spool)) {
+          yield [record];
+        }
+      }
+    }
+  } finally {
+    spool.close();
+  }
+}
+
+/** As in the export of a running shard, an object's record has the collections that fit into one page together. */
+function* recordsOf(
+  { type, key, version, state, refs }: Stored,
+  wakeAt: number | undefined,
+  timers: EncodedTimer[],
+  spool: RowSpool,
+): Iterable<ObjectRecord> {
+  const [first = [], ...others] = pagesOf(timers);
+  for (const page of others) yield { type, key, ...timerFields(page) };
+  const collections: [string, { last: number; rows: Row[] }][] = [];
+  const separateRows: [string, number][] = [];
+  let bytes = 0;
+  for (const { name, id: number, size, last } of refs?.collections ?? []) {
+    const id = encodeNumber(number);
+    const isLarge = bytes + spool.bytesOf(id) > PAGE.bytes;
+    collections.push([name, { last, rows: isLarge ? [] : [...spool.pages(id)].flat().map(decodeRow) }]);
+    if (isLarge) {
+      for (const page of spool.pages(id)) yield { type, key, collection: name, rows: page.map(decodeRow) };
+      separateRows.push([name, size]);
+    } else bytes += spool.bytesOf(id);
+  }
+  yield {
+    type,
+    key,
+    version,
+    state: decodeValue(encodeWith(state, "state", EXACT)),
+    ...(wakeAt !== undefined && { wakeAt }),
+    ...timerFields(first),
+    ...(collections.length > 0 && { collections: Object.fromEntries(collections) }),
+    ...(separateRows.length > 0 && { separateRows: Object.fromEntries(separateRows) }),
+    ...(others.length > 0 && { separateTimers: timers.length - first.length }),
   };
-  if (work.collections.size > 0) yield* batchesOf(payload(), (batch) => ({ row: (r) => row(r, batch) }));
-  yield* batchesOf(payload(), (batch) => ({ object: (r) => object(r, batch) }));
+}
+
+function decodeRow([key, value]: SpooledRow): Row {
+  return { key: decodeRowKey(key), value: decodeValue(bytesOfRow(value)) };
 }
 
 /** All timers, by the incarnation of their object. */
@@ -229,20 +242,17 @@ function* pagesOf(timers: EncodedTimer[]): Iterable<EncodedTimer[]> {
   if (page.length > 0) yield page;
 }
 
-/** Yields what the parts have added to the batch, after each chunk. */
-function batchesOf(
-  payload: Chunks,
-  partsOf: (batch: ObjectRecord[]) => Partial<SnapshotParts>,
-): AsyncIterable<readonly ObjectRecord[]> {
+/** Yields the objects of each chunk. */
+function objectsOf(payload: Chunks): AsyncIterable<readonly Stored[]> {
   return pulled((send) => {
-    const batch: ObjectRecord[] = [];
+    const batch: Stored[] = [];
     async function* paced(): Chunks {
       for await (const chunk of payload) {
         yield chunk;
         await send(batch.splice(0));
       }
     }
-    return readParts(paced(), partsOf(batch));
+    return readParts(paced(), { object: (r) => void batch.push(readObject(r, String)) });
   });
 }
 

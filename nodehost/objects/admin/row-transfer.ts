@@ -8,9 +8,15 @@ import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { countOf } from "../../../shared/objects/collection.js";
-import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { type EncodedCollection, type EncodedRow, PAGE, sizeOfRow } from "../../../shared/objects/operations.js";
-import { decodeRowKey, encodeRowKey, justAfter } from "../../../shared/objects/order.js";
+import { isPartName, type ObjectDefinition } from "../../../shared/objects/define.js";
+import {
+  type CollectionSizes,
+  type EncodedCollection,
+  type EncodedRow,
+  PAGE,
+  sizeOfRow,
+} from "../../../shared/objects/operations.js";
+import { decodeRowKey, encodeRowKey, justAfter, shown } from "../../../shared/objects/order.js";
 import { checkLevel, decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { type CollectionChange, type RowChange, stageEntry } from "../state/data-changes.js";
@@ -27,6 +33,10 @@ export function exportedCollections(machine: ShardMachine, stored: Stored): Enco
     bytes += rows.reduce((sum, row) => sum + sizeOfRow(row), 0);
     return rows.length === size && bytes < PAGE.bytes ? { name, last, rows } : { name, last, rows: [], isLarge: true };
   });
+}
+
+export function sizesOf(stored: Stored | undefined): CollectionSizes {
+  return (stored?.refs?.collections ?? []).map(({ name, size }) => [name, size]);
 }
 
 export function exportedRows(machine: ShardMachine, { type, key, collection, after }: Plain): EncodedRow[] {
@@ -55,7 +65,11 @@ export async function stageRows(replica: ReplicaPort, fields: Plain, timeoutMs: 
   if (definition === undefined) {
     throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(type) + [...definitions.keys()].join(" or "));
   }
-  const rows = changesOf(fields["rows"], checkedName(definition, fields["collection"]), replica.machine.level);
+  const rows = changesOf(
+    fields["rows"],
+    checkedName(definition, fields["collection"], fields["isRetired"]),
+    replica.machine.level,
+  );
   if (rows.length === 0) return;
   const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];
   const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
@@ -69,20 +83,28 @@ export function importedCollections(
 ): CollectionChange[] {
   if (!Array.isArray(collections)) throw invalid(`the collections of ${definition.name} must be an array`);
   return collections.map((collection) => {
-    const { name: given, last, rows, staged } = isPlain(collection) ? collection : {};
-    const name = checkedName(definition, given);
+    const { name: given, last, rows, staged, isRetired } = isPlain(collection) ? collection : {};
+    const name = checkedName(definition, given, isRetired);
     return {
       name,
       isCleared: true,
       last: countOf(last, `last of ${name}`),
-      staged: isPlain(staged) ? { id: String(staged["id"]), parts: countOf(staged["parts"], "parts") } : undefined,
+      staged: isPlain(staged) ? { id: stagedId(staged["id"]), parts: countOf(staged["parts"], "parts") } : undefined,
       rows: changesOf(rows, name, level),
     };
   });
 }
 
-function checkedName({ name: type, collections = {} }: ObjectDefinition, name: unknown): string {
-  if (typeof name === "string" && Object.hasOwn(collections, name)) return name;
+function stagedId(id: unknown): string {
+  if (typeof id === "string") return id;
+  throw invalid(`the id of staged rows is ${shown(id)}, expected a string`);
+}
+
+/** A retired collection is stored like any other, and commands see it again when the definition names it. */
+function checkedName({ name: type, collections = {} }: ObjectDefinition, name: unknown, isRetired: unknown): string {
+  if (typeof name !== "string")
+    throw invalid(`the name of a collection of ${type} is ${shown(name)}, expected a string`);
+  if (Object.hasOwn(collections, name) || (isRetired === true && isPartName(name))) return name;
   const names = Object.keys(collections).join(" or ") || "none";
   throw invalid(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
 }

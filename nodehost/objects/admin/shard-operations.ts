@@ -24,6 +24,7 @@ import {
   PAGE,
   sizeOfParts,
 } from "../../../shared/objects/operations.js";
+import { shown } from "../../../shared/objects/order.js";
 import type { ObjectAnswer, ObjectCall } from "../../../shared/objects/port.js";
 import {
   decodeValue,
@@ -52,7 +53,7 @@ import { isStopped, objectOf, type Task } from "../state/task-store.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
 import { failingPage, inspect } from "./inspection.js";
-import { exportedCollections, exportedRows, importedCollections, stageRows } from "./row-transfer.js";
+import { exportedCollections, exportedRows, importedCollections, sizesOf, stageRows } from "./row-transfer.js";
 import { repairTasks } from "./task-repair.js";
 import { importedTimers, setTimers, timerPage } from "./timer-transfer.js";
 
@@ -121,6 +122,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   },
   import: { run: importRecords },
   checkImport: { run: async (page, request) => void (await outcomesOf(page, request)) },
+  sizes: { run: ({ objects }, { machine }) => objects.map(({ type, key }) => sizesOf(machine.find(type, key))) },
   stage: { run: async (rows, { replica, options }) => void (await stageRows(replica, rows, options.timeoutMs)) },
   setTimers: {
     run: async (timers, { replica, options }) => void (await setTimers(replica, timers, options.timeoutMs)),
@@ -320,15 +322,16 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
   const { machine } = parts.replica;
   const { type, key, state, wakeAt, ...rest } = isPlain(record) ? record : {};
   checkKey(key);
-  const definition = machine.definitions.get(String(type));
-  const what = `${String(type)} ${JSON.stringify(key)}`;
+  const name = typeof type === "string" ? type : shown(type);
+  const definition = machine.definitions.get(name);
+  const what = `${name} ${JSON.stringify(key)}`;
   if (definition === undefined) {
     const known = [...machine.definitions.keys()].join(" or ");
     throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(what) + known);
   }
   const { version = definition.version } = rest;
   if (typeof version !== "number" || !Number.isInteger(version) || version < 1 || version > definition.version) {
-    throw invalid(`${what} has version ${String(version)}, expected 1 to ${definition.version}, which the hosts have`);
+    throw invalid(`${what} has version ${shown(version)}, expected 1 to ${definition.version}, which the hosts have`);
   }
   const given = rest["exact"] ?? state;
   const value = checkState(given instanceof Uint8Array && decodeValue(given), `the state of ${what}`);

@@ -16,7 +16,7 @@ import { type IndexState, replaces } from "../state/shard-data.js";
 
 /** A page of a fill ends when it reaches one of these. */
 const PAGE = { objects: 512, chars: 64 * 1024, ms: 5 };
-/** Staged rows whose import has been silent for this long are discarded. */
+/** The staged rows of a collection are discarded when its last part is this old. */
 export const STAGED_MS = 3_600_000;
 const STAGED_POLL_MS = 60_000;
 const STAGED_PER_ENTRY = 1_000;
@@ -26,6 +26,8 @@ export class Maintenance {
   readonly #election: RunnerElection;
   readonly #application: Application;
   readonly job: BackgroundJob;
+  /** Time of the next search for abandoned rows. */
+  #searchMs = 0;
 
   constructor(replica: ReplicaPort, election: RunnerElection, application: Application) {
     this.#replica = replica;
@@ -42,13 +44,23 @@ export class Maintenance {
     this.#replica.checkReadable();
     const fill = this.#nextFill();
     const { data } = machine;
-    const staged = data.stagedIds(STAGED_PER_ENTRY);
-    const abandoned = staged.filter((id) => (data.staged(id)?.timeMs ?? 0) + STAGED_MS < shardTime(this.#replica));
+    const abandoned = this.#abandoned();
     const sweeps = abandoned.length > 0 || data.hasGarbage;
     if (fill !== undefined) await commit(this.#replica, fillEntry(fill));
     if (sweeps) await commit(this.#replica, sweepEntry(abandoned));
     if (fill !== undefined || sweeps) return 0;
-    return staged.length > 0 ? STAGED_POLL_MS : undefined;
+    return data.stagedIds(1).length > 0 ? STAGED_POLL_MS : undefined;
+  }
+
+  /** Each staged part wakes the job, so a search in every step would make an import quadratic. */
+  #abandoned(): string[] {
+    const { machine, env } = this.#replica;
+    const { data } = machine;
+    if (env.now() < this.#searchMs) return [];
+    const oldestMs = shardTime(this.#replica) - STAGED_MS;
+    const abandoned = data.stagedIds(STAGED_PER_ENTRY).filter((id) => (data.staged(id)?.timeMs ?? 0) < oldestMs);
+    if (abandoned.length === 0) this.#searchMs = env.now() + STAGED_POLL_MS / 2;
+    return abandoned;
   }
 
   #nextFill(): Fill | undefined {

@@ -387,7 +387,7 @@ export class ObjectClient {
     objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
     options?: ImportOptions,
   ): Promise<ImportCounts> {
-    this.#check.names(options, { replace: true, dryRun: true, placeOf: true });
+    this.#check.names(options, { replace: true, dryRun: true, placeOf: true, onWarning: true });
     const replace = options?.replace === true;
     if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
     const write: ImportTarget["write"] = async (shardId, records) => {

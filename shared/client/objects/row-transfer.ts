@@ -1,9 +1,8 @@
 /** The rows of collections in an export and an import. The rows of a large collection come before their object. */
 import { invalid } from "../../codec/arguments.js";
-import { OpError } from "../../errors.js";
+import { isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
 import { countOf, optionsOf, type Row } from "../../objects/collection.js";
-import { checkKey } from "../../objects/define.js";
 import {
   type EncodedCollection,
   type EncodedRecord,
@@ -16,22 +15,36 @@ import {
 import { encodeRowKey, type RowKey } from "../../objects/order.js";
 import { decodeValue, EXACT, encodeWith, isPlain } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
+import { checksumOf, Fingerprints } from "./fingerprints.js";
+import { isGiven, leftOver, nameOf, type Warn, wrongCount } from "./record-kinds.js";
 import { timerFields, timerRecords } from "./timer-transfer.js";
 
-/** Yields the records of one object. */
+/** Memory for the rows that wait for their objects, and that of one row besides its key and value. */
+const HELD_BYTES_MAX = 64 * 1024 * 1024;
+const ROW_BYTES = 200;
+/** Collections that are staged at the same time, so that their entries share writes to the disk. */
+const STAGED_AT_ONCE = 32;
+
+/** Yields the records of one object. The last one counts what the others have, which may change while they are read. */
 export async function* recordsOf(
   operate: Operate,
   shardId: ShardId,
   record: EncodedRecord,
 ): AsyncGenerator<ObjectRecord> {
   const { collections, timers, hasMoreTimers, ...encoded } = record;
-  if (hasMoreTimers === true) yield* timerRecords(operate, shardId, record);
+  let separateTimers = 0;
+  for await (const part of hasMoreTimers === true ? timerRecords(operate, shardId, record) : []) {
+    separateTimers += part.timers?.length ?? 0;
+    yield part;
+  }
+  const separateRows = new Map<string, number>();
   const { type, key } = encoded;
   for (const { name: collection, isLarge } of collections ?? []) {
     for (let after: RowKey | undefined; isLarge === true; ) {
       const rows: readonly EncodedRow[] = await operate(shardId, "rows", { type, key, collection, after });
       after = rows.at(-1)?.[0];
       if (after === undefined) break;
+      separateRows.set(collection, (separateRows.get(collection) ?? 0) + rows.length);
       yield { type, key, collection, rows: rows.map(decodeRow) };
     }
   }
@@ -41,6 +54,8 @@ export async function* recordsOf(
     state: decodeValue(encoded.state),
     ...timerFields(timers),
     ...(decoded && { collections: Object.fromEntries(decoded) }),
+    ...(separateRows.size > 0 && { separateRows: Object.fromEntries(separateRows) }),
+    ...(separateTimers > 0 && { separateTimers }),
   };
 }
 
@@ -54,81 +69,202 @@ interface Target {
   readonly key: string;
 }
 
-/** The rows of one pass over the records of an import. */
+/** The rows of one collection, until the record of their object comes. */
+interface Gathered extends Target {
+  readonly name: string;
+  /** Place of its first record. */
+  readonly place: string;
+  readonly keys: Fingerprints;
+  checksum: number;
+  /** The rows that are not staged, and their size in a page. */
+  rows: EncodedRow[];
+  bytes: number;
+  staged: { readonly id: string; parts: number } | undefined;
+}
+
+/** The collections of one object. */
+export interface ImportedRows {
+  readonly collections: readonly EncodedCollection[];
+  /** The collections that have rows, or whose number of separate rows the record states. */
+  readonly covered: readonly string[];
+  /** Does not depend on the order of the rows, or on the records that they came in. */
+  readonly checksum: number;
+  readonly hasSeparate: boolean;
+}
+
+/** What a shard says about the name of a collection. */
+interface Acceptance {
+  /** Undefined if the definition has the collection. */
+  readonly refusal: OpError | undefined;
+  /** The shard can store it, if need be as a retired one. */
+  readonly isStorable: boolean;
+}
+
+/**
+ * The rows of one pass over the records of an import. Those in separate records wait here and travel with their object,
+ * because staging costs a log entry. They are staged if they fill a page, or the memory.
+ */
 export class RowImport {
   readonly #operate: Operate;
   readonly #writes: boolean;
-  /** Rows that wait for their object, by object and collection. */
-  readonly #ahead = new Map<string, Map<string, { readonly id: string; parts: number }>>();
-  /** The collections that a shard has accepted. */
-  readonly #accepted = new Set<string>();
+  readonly #warn: Warn;
+  /** By object and collection. */
+  readonly #ahead = new Map<string, Map<string, Gathered>>();
+  /** The collections that have rows in memory. */
+  readonly #held = new Set<Gathered>();
+  #heldBytes = 0;
+  readonly #acceptances = new Map<string, Acceptance>();
 
-  constructor(operate: Operate, writes: boolean) {
+  constructor(operate: Operate, writes: boolean, warn: Warn) {
     this.#operate = operate;
     this.#writes = writes;
+    this.#warn = warn;
   }
 
   /** Takes a record that has only rows. */
-  async addPart(record: ObjectRecord, shardOf: (key: string) => Promise<ShardId>): Promise<void> {
+  async addPart(shardId: ShardId, record: ObjectRecord, place: string): Promise<void> {
     const { type, key, collection, rows } = record;
-    checkKey(key);
-    const target = { shardId: await shardOf(key), type, key };
-    if (typeof collection !== "string" || record.state !== undefined || record.collections !== undefined) {
+    const target = { shardId, type, key };
+    if (typeof collection !== "string" || isGiven(record.state) || isGiven(record.collections)) {
       throw invalid(`${nameOf(target)}: a record with rows needs the name of their collection, and has no state`);
     }
-    await this.#check(target, collection);
-    await this.#stage(target, collection, encodeRows(rows, `${collection} of ${nameOf(target)}`));
+    const { refusal, isStorable } = await this.#acceptance(target, collection);
+    if (!isStorable) throw refusal;
+    const gathered = this.#gathered(target, collection, place);
+    this.#add(gathered, rows === null ? [] : rows);
+    if (gathered.bytes >= PAGE.bytes) await this.#stage(gathered);
+    while (this.#heldBytes > HELD_BYTES_MAX) {
+      const oldest: Gathered[] = [];
+      for (const held of this.#held) if (oldest.push(held) === STAGED_AT_ONCE) break;
+      await Promise.all(oldest.map((held) => this.#stage(held)));
+    }
   }
 
   /** Returns the collections of an object's record, with the rows that came before it. */
-  async collectionsOf(target: Target, given: unknown): Promise<EncodedCollection[]> {
+  async collectionsOf(target: Target, record: ObjectRecord, place: string): Promise<ImportedRows> {
     const what = nameOf(target);
-    const all = given ?? {};
+    const all = record.collections ?? {};
     if (!isPlain(all)) throw invalid(`collections of ${what} must be an object, such as { name: { rows: […] } }`);
+    const separate = [...(this.#ahead.get(what)?.values() ?? [])];
+    const hasSeparate = separate.some(({ keys }) => keys.size > 0);
+    const covered = checkCounts(record, separate);
+    const given = new Map(Object.entries(all).filter(([, fields]) => isGiven(fields)));
     const collections: EncodedCollection[] = [];
-    let bytes = 0;
-    for (const name of new Set([...Object.keys(all), ...(this.#ahead.get(what)?.keys() ?? [])])) {
-      const fields = optionsOf(Object.hasOwn(all, name) ? all[name] : {}, `${name} of ${what}`, ["last", "rows"]);
+    let [bytes, checksum] = [0, 0];
+    for (const name of new Set([...given.keys(), ...separate.map((gathered) => gathered.name)])) {
+      const fields = optionsOf(given.get(name) ?? {}, `${name} of ${what}`, ["last", "rows"]);
       const last = countOf(fields["last"] ?? 0, `last of ${name} of ${what}`);
-      const rows = encodeRows(fields["rows"] ?? [], `${name} of ${what}`);
-      await this.#check(target, name);
-      bytes += rows.reduce((sum, row) => sum + sizeOfRow(row), 0);
-      if (bytes > PAGE.bytes) await this.#stage(target, name, rows.splice(0));
-      const staged = this.#ahead.get(what)?.get(name);
-      collections.push({ name, last, rows, ...(staged !== undefined && staged.parts > 0 && { staged }) });
+      const gathered = this.#gathered(target, name, place);
+      this.#add(gathered, fields["rows"] ?? []);
+      const { refusal, isStorable } = await this.#acceptance(target, name);
+      const hasRows = gathered.keys.size > 0;
+      // An export gives every collection its `last`. Without that, an unknown name is more likely misspelt than retired.
+      if (refusal !== undefined && (!isGiven(fields["last"]) || (hasRows && !isStorable))) throw refusal;
+      if (!isStorable) continue;
+      if (refusal !== undefined && hasRows) {
+        const effect = "its rows are stored, but commands see them only if the definition names it again";
+        this.#warn(gathered.place, `${target.type} has no collection ${JSON.stringify(name)}: ${effect}`);
+      }
+      if (bytes + gathered.bytes > PAGE.bytes) await this.#stage(gathered);
+      bytes += gathered.bytes;
+      checksum = (checksum + checksumOf(name, `${last} ${gathered.checksum}`)) | 0;
+      if (hasRows) covered.push(name);
+      const { staged } = gathered;
+      const rows = this.#take(gathered);
+      collections.push({ name, last, rows, ...(staged && { staged }), ...(refusal && { isRetired: true as const }) });
     }
     this.#ahead.delete(what);
-    return collections;
+    return { collections, covered, checksum, hasSeparate };
   }
 
-  /** Throws if rows are left whose object has not come. */
-  end(): void {
-    for (const what of this.#ahead.keys())
-      throw invalid(`there are rows of ${what}, but no record with its state after them`);
+  /** Throws if rows are left whose object has not come after them. */
+  end(hasCome: (what: string) => boolean): void {
+    for (const [what, collections] of this.#ahead) {
+      for (const { place } of collections.values()) throw leftOver("rows", what, place, hasCome(what));
+    }
+  }
+
+  #gathered({ shardId, type, key }: Target, name: string, place: string): Gathered {
+    const what = nameOf({ type, key });
+    const ofObject = this.#ahead.get(what) ?? new Map<string, Gathered>();
+    const gathered = ofObject.get(name) ?? {
+      ...{ shardId, type, key, name, place },
+      ...{ keys: new Fingerprints(), checksum: 0, rows: [], bytes: 0, staged: undefined },
+    };
+    this.#ahead.set(what, ofObject.set(name, gathered));
+    return gathered;
+  }
+
+  /** A row that an earlier record has with the same value loses nothing, and counts once. */
+  #add(gathered: Gathered, given: unknown): void {
+    const what = `${gathered.name} of ${nameOf(gathered)}`;
+    for (const row of encodeRows(given, what)) {
+      const [key, value] = row;
+      const name = `${typeof key} ${key}`;
+      const checksum = checksumOf(name, value);
+      const earlier = gathered.keys.add(name, [checksum, value.length]);
+      if (earlier?.[0] === checksum && earlier[1] === value.length) continue;
+      if (earlier !== undefined)
+        throw invalid(`row ${JSON.stringify(key)} of ${what} occurs twice, with different values`);
+      gathered.checksum = (gathered.checksum + checksum) | 0;
+      if (!this.#writes) continue;
+      if (gathered.rows.push(row) === 1) this.#held.add(gathered);
+      gathered.bytes += sizeOfRow(row);
+      this.#heldBytes += sizeOfRow(row) + ROW_BYTES;
+    }
+  }
+
+  #take(gathered: Gathered): EncodedRow[] {
+    const { rows, bytes } = gathered;
+    this.#held.delete(gathered);
+    this.#heldBytes -= bytes + rows.length * ROW_BYTES;
+    gathered.rows = [];
+    gathered.bytes = 0;
+    return rows;
   }
 
   /** A host of version 0.2 would ignore the rows in a record, but refuses this call. */
-  async #check({ shardId, type }: Target, collection: string): Promise<void> {
+  async #acceptance({ shardId, type }: Target, collection: string): Promise<Acceptance> {
     const kind = `${shardId} ${type} ${collection}`;
-    if (!this.#accepted.has(kind))
-      await this.#operate(shardId, "stage", { type, collection, id: "", part: 0, rows: [] });
-    this.#accepted.add(kind);
+    const known = this.#acceptances.get(kind);
+    if (known !== undefined) return known;
+    const ask = (more: Pick<EncodedCollection, "isRetired">): Promise<OpError | undefined> =>
+      this.#operate(shardId, "stage", { type, collection, id: "", part: 0, rows: [], ...more }).catch((error) => {
+        if (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && error.reason === undefined) return error;
+        throw error;
+      });
+    const refusal = await ask({});
+    const acceptance = { refusal, isStorable: refusal === undefined || (await ask({ isRetired: true })) === undefined };
+    this.#acceptances.set(kind, acceptance);
+    return acceptance;
   }
 
-  async #stage(target: Target, collection: string, rows: readonly EncodedRow[]): Promise<void> {
-    const ofObject = this.#ahead.get(nameOf(target)) ?? new Map();
-    const staged = ofObject.get(collection) ?? { id: crypto.randomUUID(), parts: 0 };
-    this.#ahead.set(nameOf(target), ofObject.set(collection, staged));
-    for (const page of this.#writes ? pagesOf(rows) : []) {
-      const { shardId, type } = target;
-      await this.#operate(shardId, "stage", { type, collection, id: staged.id, part: staged.parts, rows: page });
-      staged.parts += 1;
+  async #stage(gathered: Gathered): Promise<void> {
+    const { shardId, type, name: collection } = gathered;
+    for (const rows of pagesOf(this.#take(gathered))) {
+      gathered.staged ??= { id: crypto.randomUUID(), parts: 0 };
+      const { id, parts: part } = gathered.staged;
+      // The record of the object decides whether a collection that the definition lacks is taken.
+      await this.#operate(shardId, "stage", { type, collection, id, part, rows, isRetired: true });
+      gathered.staged.parts += 1;
     }
   }
 }
 
-function nameOf({ type, key }: Target): string {
-  return `${String(type)} ${JSON.stringify(key)}`;
+/** Throws unless the separate rows are as many as the record says. Returns the collections whose number it states. */
+function checkCounts(record: ObjectRecord, separate: readonly Gathered[]): string[] {
+  const { separateRows } = record;
+  if (!isGiven(separateRows)) return [];
+  const what = nameOf(record);
+  if (!isPlain(separateRows)) throw invalid(`separateRows of ${what} must be an object, such as { messages: 9000 }`);
+  const stated = new Map(Object.entries(separateRows).filter(([, count]) => isGiven(count)));
+  const found = new Map(separate.map(({ name, keys }) => [name, keys.size]));
+  for (const name of new Set([...stated.keys(), ...found.keys()])) {
+    const count = countOf(stated.get(name) ?? 0, `separateRows of ${name} of ${what}`);
+    const size = found.get(name) ?? 0;
+    if (count !== size) throw wrongCount(`rows of ${name} of ${what}`, "separateRows", count, size);
+  }
+  return [...stated.keys()];
 }
 
 function* pagesOf(rows: readonly EncodedRow[]): Generator<readonly EncodedRow[]> {

@@ -1,8 +1,8 @@
 /** The timers in an export and an import. If an object has many, most of them come before it, in records of their own. */
 import { invalid } from "../../codec/arguments.js";
 import { LIMITS } from "../../limits.js";
-import { optionsOf } from "../../objects/collection.js";
-import { checkKey, TIME_MAX_MS } from "../../objects/define.js";
+import { countOf, optionsOf } from "../../objects/collection.js";
+import { TIME_MAX_MS } from "../../objects/define.js";
 import {
   type EncodedRecord,
   type EncodedTimer,
@@ -16,8 +16,8 @@ import {
 import { shown } from "../../objects/order.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
-
-type Named = Pick<ObjectRecord, "type" | "key">;
+import { checksumOf } from "./fingerprints.js";
+import { isGiven, leftOver, nameOf, wrongCount } from "./record-kinds.js";
 
 /** The fields of a record or an inspection that these timers make. */
 export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectRecord, "timers" | "expireAt"> {
@@ -40,16 +40,19 @@ export async function* timerRecords(
   }
 }
 
-/** True for a record that has nothing but timers. */
-export function isTimerPart(record: ObjectRecord): boolean {
-  return Array.isArray(record?.timers) && record.state === undefined;
+/** The timers of one object. */
+export interface ImportedTimers {
+  readonly pages: EncodedTimer[][];
+  /** Does not depend on their order, or on the records that they came in. */
+  readonly checksum: number;
+  readonly hasSeparate: boolean;
 }
 
 /** The timers of one pass over the records of an import. */
 export class TimerImport {
   readonly #operate: Operate;
-  /** Timers that wait for their object. */
-  readonly #ahead = new Map<string, EncodedTimer[]>();
+  /** Timers that wait for their object, with the place of the first. */
+  readonly #ahead = new Map<string, { readonly place: string; readonly timers: EncodedTimer[] }>();
   /** The commands that a shard has accepted. */
   readonly #accepted = new Set<string>();
 
@@ -57,21 +60,26 @@ export class TimerImport {
     this.#operate = operate;
   }
 
-  addPart(record: ObjectRecord): void {
+  addPart(record: ObjectRecord, place: string): void {
     const what = nameOf(record);
-    const { version, wakeAt, expireAt, collections } = record;
-    if ((version ?? wakeAt ?? expireAt ?? collections ?? null) !== null) throw invalid(`${what} has no state`);
-    checkKey(record.key);
-    const ahead = this.#ahead.get(what) ?? [];
-    for (const timer of encodeTimers(record)) ahead.push(timer);
+    const { version, wakeAt, expireAt, collections, separateRows, separateTimers } = record;
+    if ([version, wakeAt, expireAt, collections, separateRows, separateTimers].some(isGiven)) {
+      throw invalid(`${what} has no state`);
+    }
+    const ahead = this.#ahead.get(what) ?? { place, timers: [] };
+    for (const timer of encodeTimers(record)) ahead.timers.push(timer);
     this.#ahead.set(what, ahead);
   }
 
-  /** All timers of an object's record, in pages. */
-  async pagesOf(shardId: ShardId, record: ObjectRecord): Promise<EncodedTimer[][]> {
+  /** All timers of an object's record, with those that came before it. */
+  async timersOf(shardId: ShardId, record: ObjectRecord): Promise<ImportedTimers> {
     const what = nameOf(record);
-    const timers = (this.#ahead.get(what) ?? []).concat(encodeTimers(record));
+    const separate = this.#ahead.get(what)?.timers ?? [];
+    const stated = countOf(record.separateTimers ?? separate.length, `separateTimers of ${what}`);
+    if (stated !== separate.length) throw wrongCount(`timers of ${what}`, "separateTimers", stated, separate.length);
+    const timers = separate.concat(encodeTimers(record));
     this.#ahead.delete(what);
+    let checksum = 0;
     const names = new Set<string>();
     const pages: EncodedTimer[][] = [];
     let bytes = Number.POSITIVE_INFINITY;
@@ -87,19 +95,15 @@ export class TimerImport {
       }
       pages.at(-1)?.push(timer);
       bytes += sizeOfTimer(timer);
+      checksum = (checksum + checksumOf(timer.name, `${timer.time}`, timer.command, timer.args)) | 0;
     }
-    return pages;
+    return { pages, checksum, hasSeparate: separate.length > 0 };
   }
 
   /** Throws if timers are left whose object has not come. */
-  end(): void {
-    for (const what of this.#ahead.keys())
-      throw invalid(`there are timers of ${what}, but no record with its state after them`);
+  end(hasCome: (what: string) => boolean): void {
+    for (const [what, { place }] of this.#ahead) throw leftOver("timers", what, place, hasCome(what));
   }
-}
-
-function nameOf({ type, key }: Named): string {
-  return `${String(type)} ${JSON.stringify(key)}`;
 }
 
 /** A null, as databases give it, means that the field is missing. */
@@ -117,9 +121,10 @@ function encodeTimers(record: ObjectRecord): EncodedTimer[] {
 }
 
 function encodeTimer(timer: unknown, what: string): EncodedTimer {
-  const { name, time, command, args = [] } = optionsOf(timer, what, ["name", "time", "command", "args"]);
+  const { name, time, command, args: given } = optionsOf(timer, what, ["name", "time", "command", "args"]);
+  const args = given ?? [];
   const charsMax = LIMITS.objectOrderedCharsMax;
-  if (typeof name !== "string" || name === "" || name.length > charsMax) {
+  if (typeof name !== "string" || name === "" || name.length > charsMax || !name.isWellFormed()) {
     throw invalid(`the name of ${what} is ${shown(name)}, expected a string of 1 to ${charsMax} characters`);
   }
   if (typeof command !== "string" || !Array.isArray(args)) throw invalid(`${what} needs a command, and a list as args`);

@@ -4,25 +4,36 @@ import { invalid } from "../../codec/arguments.js";
 import { refusesUntypedRecord } from "../../codec/older-peers.js";
 import { copyError, detailOf, hasReason, isOpError, OpError } from "../../errors.js";
 import { LIMITS } from "../../limits.js";
-import { checkKey, checkState, TIME_MAX_MS } from "../../objects/define.js";
+import { checkState, TIME_MAX_MS } from "../../objects/define.js";
 import {
   type EncodedRecord,
   type EncodedTimer,
   type ObjectRecord,
+  type ObjectShardStatus,
   type Operate,
   PAGE,
   sizeOfParts,
 } from "../../objects/operations.js";
+import { shown } from "../../objects/order.js";
+import { warnProcess } from "../../objects/slips.js";
 import { EXACT, encodeValue, encodeWith } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import { errorWithOutcome } from "../../wire/grpc-status.js";
+import { checksumOf, Fingerprints } from "./fingerprints.js";
+import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kinds.js";
+import { lostRows, type Replacement } from "./replaced-rows.js";
 import { RowImport, recordsOf } from "./row-transfer.js";
-import { isTimerPart, TimerImport } from "./timer-transfer.js";
+import { TimerImport } from "./timer-transfer.js";
 
 export type { Operate };
 
 /** Upper bound of the names and numbers of an encoded record. */
 const RECORD_BYTES = 64;
+/** Further warnings of an import are only counted. */
+const WARNINGS_MAX = 20;
+/** Memory for the records that are written last, and that of one record besides its content. */
+const POSTPONED_BYTES_MAX = 64 * 1024 * 1024;
+const ENTRY_BYTES = 600;
 
 type Records = AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>;
 
@@ -34,6 +45,8 @@ export interface ImportOptions {
   readonly dryRun?: boolean;
   /** Names the record that was just read, for errors. `position` counts from 1. Default: "record 7". */
   readonly placeOf?: (position: number) => string;
+  /** Is told what the import ignores or deletes, also in a dry run. Default: a warning of the process. */
+  readonly onWarning?: (text: string) => void;
 }
 
 /** The result of an import. */
@@ -62,10 +75,17 @@ export async function* exportShard(
 /** Writes a page, and resolves to the number of objects that were written. */
 type WritePage = (shardId: ShardId, page: readonly EncodedRecord[]) => Promise<number>;
 
-interface Page {
-  readonly records: EncodedRecord[];
-  /** Place of the first record. */
+/** One object that has passed the checks of its record. */
+interface Entry extends Replacement {
+  readonly shardId: ShardId;
   readonly place: string;
+  readonly bytes: number;
+  /** The pages of timers that its record has no room for. */
+  readonly later: readonly EncodedTimer[][];
+}
+
+interface Page {
+  readonly entries: Entry[];
   bytes: number;
 }
 
@@ -76,11 +96,15 @@ interface Page {
 export async function importRecords(
   records: Records,
   shards: ImportTarget,
-  { dryRun = false, placeOf = (position) => `record ${position}` }: ImportOptions = {},
+  options: ImportOptions = {},
 ): Promise<ImportCounts> {
-  const run = new Import({ ...shards, placeOf });
-  if (dryRun || Array.isArray(records)) await run.pass(records, false);
-  return dryRun ? { imported: 0, skipped: 0 } : await run.pass(records, true);
+  const { dryRun = false, placeOf = (position) => `record ${position}`, onWarning = warnProcess } = options;
+  if (typeof onWarning !== "function") throw invalid(`onWarning of import is ${shown(onWarning)}, expected a function`);
+  const parts = { ...shards, placeOf, replace: options.replace === true };
+  const checksFirst = dryRun || Array.isArray(records);
+  if (checksFirst) await new Pass({ ...parts, writes: false, onWarning }).run(records);
+  if (dryRun) return { imported: 0, skipped: 0 };
+  return await new Pass({ ...parts, writes: true, onWarning: checksFirst ? undefined : onWarning }).run(records);
 }
 
 export interface ImportTarget {
@@ -91,83 +115,132 @@ export interface ImportTarget {
   readonly operateOnce?: Operate;
 }
 
-interface ImportParts extends ImportTarget {
+interface PassParts extends ImportTarget {
   readonly placeOf: (position: number) => string;
+  readonly replace: boolean;
+  readonly writes: boolean;
+  /** Undefined if an earlier pass has checked all records, and has given the warnings. */
+  readonly onWarning: ((text: string) => void) | undefined;
 }
 
-class Import {
-  readonly #parts: ImportParts;
+/** One pass over the records. */
+class Pass {
+  readonly #parts: PassParts;
+  readonly #rows: RowImport;
+  readonly #timers: TimerImport;
   readonly #pages = new Map<ShardId, Page>();
+  readonly #objects = new Fingerprints();
   /** The kinds of records that a shard has accepted. */
   readonly #accepted = new Set<string>();
-  /** The types that have indexes, by shard. */
-  readonly #indexed = new Map<ShardId, readonly string[]>();
+  readonly #statuses = new Map<ShardId, ObjectShardStatus>();
   /** Shards whose host lacks `checkImport`. */
   readonly #older = new Set<ShardId>();
-  #writes = false;
+  /** Objects that lose rows. They are written last, because their rows may still come, which fails the import. */
+  readonly #postponed: Page = { entries: [], bytes: 0 };
+  #looksForLosses: boolean;
+  readonly #warned = new Set<string>();
+  #untold = 0;
+  #total = 0;
   #imported = 0;
   /** Number of records in the page that is being written. */
   #writing = 0;
 
-  constructor(parts: ImportParts) {
+  constructor(parts: PassParts) {
     this.#parts = parts;
+    this.#rows = new RowImport(parts.operate, parts.writes, this.#warn);
+    this.#timers = new TimerImport(parts.operate);
+    this.#looksForLosses = parts.replace && parts.onWarning !== undefined;
   }
 
-  async pass(records: Records, writes: boolean): Promise<ImportCounts> {
-    const rows = new RowImport(this.#parts.operate, writes);
-    const timers = new TimerImport(this.#parts.operate);
+  async run(records: Records): Promise<ImportCounts> {
     let position = 0;
-    let total = 0;
-    this.#writes = writes;
     try {
       for await (const given of records) {
         position += 1;
         const place = this.#parts.placeOf(position);
-        const placed = (error: unknown): Promise<never> => Promise.reject(reworded(error, place));
-        if ((given?.collection ?? given?.rows ?? null) !== null) {
-          await rows.addPart(given, this.#parts.shardOf).catch(placed);
-          continue;
-        }
-        if (isTimerPart(given)) {
-          await (async () => timers.addPart(given))().catch(placed);
-          continue;
-        }
-        total += 1;
-        const { shardId, record } = await this.#check(given, rows).catch(placed);
-        const [first, ...later] = await timers.pagesOf(shardId, given).catch(placed);
-        const whole = first === undefined ? record : { ...record, timers: first };
-        if (writes && later.length > 0) await this.#writeAlone(shardId, { records: [whole], place, bytes: 0 }, later);
-        else if (writes || (await this.#hasIndexes(shardId, record.type))) await this.#add(shardId, whole, place);
+        const entry = await this.#read(given, place).catch((error) => Promise.reject(reworded(error, place)));
+        if (entry !== undefined && (this.#parts.writes || (await this.#needsHost(entry)))) await this.#add(entry);
       }
-      rows.end();
-      timers.end();
-      for (const [shardId, page] of this.#pages) await this.#write(shardId, page);
+      this.#rows.end((what) => this.#objects.has(what));
+      this.#timers.end((what) => this.#objects.has(what));
+      for (const shardId of this.#pages.keys()) await this.#flush(shardId);
+      this.#looksForLosses = false;
+      for (const entry of this.#postponed.entries) await this.#add(entry);
+      for (const shardId of this.#pages.keys()) await this.#flush(shardId);
     } catch (error) {
       throw this.#withCount(error);
+    } finally {
+      if (this.#untold > 0) this.#parts.onWarning?.(`the import has ${this.#untold} further warnings`);
     }
-    return { imported: this.#imported, skipped: total - this.#imported };
+    return { imported: this.#imported, skipped: this.#total - this.#imported };
   }
 
-  async #check(given: ObjectRecord, rows: RowImport): Promise<{ shardId: ShardId; record: EncodedRecord }> {
-    const record = encodeRecord(given);
-    const shardId = await this.#parts.shardOf(record.key);
-    const kind = `${shardId} ${record.version} ${record.wakeAt === undefined} ${record.type}`;
-    if (!this.#accepted.has(kind)) await this.#askShard(shardId, [record]);
+  readonly #warn: Warn = (place, text) => {
+    if (this.#warned.has(text)) return;
+    if (this.#warned.size === WARNINGS_MAX) this.#untold += 1;
+    else {
+      this.#warned.add(text);
+      this.#parts.onWarning?.(`${place}: ${text}`);
+    }
+  };
+
+  /** Undefined for a record with rows or timers, which wait for their object. */
+  async #read(given: ObjectRecord, place: string): Promise<Entry | undefined> {
+    const kind = kindOf(given);
+    const shardId = await this.#parts.shardOf(given.key);
+    let entry: Entry | undefined;
+    if (kind === "rows") await this.#rows.addPart(shardId, given, place);
+    else if (kind === "timers") this.#timers.addPart(given, place);
+    else entry = await this.#entryOf(shardId, given, place);
+    for (const text of ignoredFields(given, kind)) this.#warn(place, text);
+    return entry;
+  }
+
+  async #entryOf(shardId: ShardId, given: ObjectRecord, place: string): Promise<Entry> {
+    const own = encodeRecord(given);
+    const { type, key, version, wakeAt, state, exact = state } = own;
+    const kind = `${shardId} ${version} ${wakeAt === undefined} ${type}`;
+    if (!this.#accepted.has(kind)) await this.#askShard(shardId, [own]);
     this.#accepted.add(kind);
-    const collections = await rows.collectionsOf({ shardId, type: record.type, key: record.key }, given.collections);
-    return { shardId, record: collections.length === 0 ? record : { ...record, collections } };
+    const rows = await this.#rows.collectionsOf({ shardId, type, key }, given, place);
+    const timers = await this.#timers.timersOf(shardId, given);
+    const checksum = checksumOf(exact, `${version} ${wakeAt}`);
+    const parts =
+      (checksumOf(`${rows.checksum} ${timers.checksum}`) & ~1) | Number(rows.hasSeparate || timers.hasSeparate);
+    this.#checkRepeat(nameOf(own), place, checksum, parts);
+    this.#total += 1;
+    const { collections, covered } = rows;
+    const [first, ...later] = timers.pages;
+    const record = { ...own, ...(collections.length > 0 && { collections }), ...(first && { timers: first }) };
+    const stateBytes = state.length + (own.exact?.length ?? 0) + sizeOfParts(record);
+    return { shardId, record, covered, place, later, bytes: stateBytes + Buffer.byteLength(type + key) + RECORD_BYTES };
+  }
+
+  /** `parts` is the checksum of the object's rows and timers. Its lowest bit says whether some came separately. */
+  #checkRepeat(what: string, place: string, checksum: number, parts: number): void {
+    const [earlier = checksum, earlierParts = parts] = this.#objects.add(what, [checksum, parts]) ?? [];
+    const hasOtherParts = parts >> 1 !== earlierParts >> 1;
+    if (hasOtherParts && ((parts | earlierParts) & 1) === 1) {
+      throw invalid(`${what} occurs twice, with different rows or timers before it, expected each object once`);
+    }
+    if (hasOtherParts || earlier !== checksum)
+      this.#warn(place, `${what} occurs twice with different content, and only one is kept`);
   }
 
   /** An index function may throw for any state, so a host must check each record of such a type. */
-  async #hasIndexes(shardId: ShardId, type: string): Promise<boolean> {
-    if (!this.#indexed.has(shardId)) {
-      const { indexes = [] } = await this.#parts.operate(shardId, "status", undefined);
-      this.#indexed.set(
-        shardId,
-        indexes.map((index) => index.type),
-      );
-    }
-    return this.#indexed.get(shardId)?.includes(type) === true;
+  async #needsHost({ shardId, record }: Entry): Promise<boolean> {
+    const { indexes = [] } = await this.#statusOf(shardId);
+    return indexes.some(({ type }) => type === record.type) || (await this.#mayLoseRows(shardId));
+  }
+
+  async #mayLoseRows(shardId: ShardId): Promise<boolean> {
+    return this.#looksForLosses && (await this.#statusOf(shardId)).rows !== undefined;
+  }
+
+  async #statusOf(shardId: ShardId): Promise<ObjectShardStatus> {
+    const status = this.#statuses.get(shardId) ?? (await this.#parts.operate(shardId, "status", undefined));
+    this.#statuses.set(shardId, status);
+    return status;
   }
 
   /** Only a host knows whether its module has the type, the version and an alarm. */
@@ -201,44 +274,73 @@ class Import {
     throw new OpError("DL_ERR_INTERNAL", `shard ${shardId} has accepted an object without a type`);
   }
 
-  /** A page ends before it passes its size, so only a single large object exceeds it. */
-  async #add(shardId: ShardId, record: EncodedRecord, place: string): Promise<void> {
-    const stateBytes = record.state.length + (record.exact?.length ?? 0) + sizeOfParts(record);
-    const bytes = stateBytes + Buffer.byteLength(record.type + record.key) + RECORD_BYTES;
+  /**
+   * A page ends before it passes its size, so only a single large object exceeds it. Only with a page of its own is it
+   * known whether an object was written, and so is to get its further timers.
+   */
+  async #add(entry: Entry): Promise<void> {
+    const { shardId, bytes } = entry;
+    const isAlone = entry.later.length > 0;
     const open = this.#pages.get(shardId);
-    if (open !== undefined && (open.records.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
-      await this.#write(shardId, open);
+    if (open !== undefined && (isAlone || open.entries.length === PAGE.records || open.bytes + bytes > PAGE.bytes)) {
+      await this.#flush(shardId);
     }
-    const page = this.#pages.get(shardId) ?? { records: [], place, bytes: 0 };
+    const page = this.#pages.get(shardId) ?? { entries: [], bytes: 0 };
     this.#pages.set(shardId, page);
-    page.records.push(record);
+    page.entries.push(entry);
     page.bytes += bytes;
+    if (isAlone) await this.#flush(shardId);
   }
 
-  /** Only with a page of its own is it known whether the object was written, and so is to get its further timers. */
-  async #writeAlone(shardId: ShardId, page: Page, later: readonly EncodedTimer[][]): Promise<void> {
-    const open = this.#pages.get(shardId);
-    if (open !== undefined) await this.#write(shardId, open);
+  async #flush(shardId: ShardId): Promise<void> {
+    const { entries: all = [] } = this.#pages.get(shardId) ?? {};
+    this.#pages.delete(shardId);
+    const losses = (await this.#mayLoseRows(shardId)) ? await lostRows(this.#parts, shardId, all) : [];
+    const entries = all.filter((entry, at) => {
+      const loss = losses[at];
+      if (loss !== undefined) this.#warn(entry.place, loss);
+      return loss === undefined || !this.#postpone(entry);
+    });
+    const [first] = entries;
+    if (first === undefined) return;
     const before = this.#imported;
-    await this.#write(shardId, page);
-    const [{ type, key } = { type: "", key: "" }] = page.records;
-    for (const timers of this.#imported > before ? later : []) {
+    await this.#write(first, entries);
+    const { type, key } = first.record;
+    for (const timers of this.#imported > before ? first.later : []) {
       await this.#parts.operate(shardId, "setTimers", { type, key, timers }).catch((error: unknown) => {
-        throw reworded(error, `${page.place} is written, but lacks some of its timers`);
+        throw reworded(error, `${first.place} is written, but lacks some of its timers`);
       });
     }
   }
 
-  async #write(shardId: ShardId, { records, place }: Page): Promise<void> {
-    this.#pages.delete(shardId);
+  /** False if there is no need or no room. */
+  #postpone(entry: Entry): boolean {
+    if (!this.#parts.writes || this.#postponed.bytes > POSTPONED_BYTES_MAX) return false;
+    this.#postponed.entries.push(entry);
+    this.#postponed.bytes += entry.bytes + ENTRY_BYTES + entry.later.length * PAGE.bytes;
+    return true;
+  }
+
+  async #write({ shardId, place }: Entry, entries: readonly Entry[]): Promise<void> {
+    const records = entries.map(({ record }) => record);
     this.#writing = records.length;
     try {
-      if (this.#writes) this.#imported += await this.#parts.write(shardId, records);
+      if (this.#parts.writes) this.#imported += await this.#parts.write(shardId, records);
       else await this.#askShard(shardId, records);
     } catch (error) {
-      throw reworded(error, `the page for shard ${shardId} that begins at ${place}`);
+      const wrong = isInvalid(error) ? await this.#firstRefused(entries) : undefined;
+      throw reworded(error, wrong?.place ?? `the page for shard ${shardId} that begins at ${place}`);
     }
     this.#writing = 0;
+  }
+
+  /** A host refuses a page as a whole, at its first wrong record. */
+  async #firstRefused(entries: readonly Entry[]): Promise<Entry | undefined> {
+    for (const entry of entries) {
+      const error = await this.#askShard(entry.shardId, [entry.record]).catch((thrown: unknown) => thrown);
+      if (error !== undefined) return isInvalid(error) ? entry : undefined;
+    }
+    return undefined;
   }
 
   #withCount(error: unknown): unknown {
@@ -253,8 +355,7 @@ class Import {
 /** Makes the checks that need no definition. A null, as databases give it, means that the field is missing. */
 function encodeRecord(given: ObjectRecord): EncodedRecord {
   const { type, key, state: value, version = null, wakeAt = null } = Object(given);
-  checkKey(key);
-  const what = `${String(type)} ${JSON.stringify(key)}`;
+  const what = nameOf(given);
   const state = encodeValue(checkState(value, `the state of ${what}`), "state");
   if (state.length > LIMITS.objectStateBytesMax) {
     throw new OpError(
@@ -264,16 +365,13 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   }
   if (version !== null && typeof version !== "number") throw invalid(`the version of ${what} must be a number`);
   if (wakeAt !== null && !(typeof wakeAt === "number" && wakeAt <= TIME_MAX_MS)) {
-    throw invalid(`wakeAt of ${what} is ${String(wakeAt)}, expected a number of milliseconds since 1970`);
+    throw invalid(`wakeAt of ${what} is ${shown(wakeAt)}, expected a number of milliseconds since 1970`);
   }
   const exact = encodeWith(value, "state", EXACT);
   const states = Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
   return { type, key, ...states, ...(version !== null && { version }), ...(wakeAt !== null && { wakeAt }) };
 }
 
-/** Puts the place before the detail of an error. */
-function reworded(error: unknown, place: string): unknown {
-  if (!isOpError(error)) return error;
-  const detail = detailOf(error);
-  return copyError(error, { detail: detail === "" ? place : `${place}: ${detail}` });
+function isInvalid(error: unknown): boolean {
+  return isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT";
 }

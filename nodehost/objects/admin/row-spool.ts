@@ -1,0 +1,122 @@
+/**
+ * Keeps the rows of a snapshot until their objects are exported. A snapshot has its rows after all objects, and in any
+ * order. Those that exceed the memory wait in a temporary file.
+ */
+import { closeSync, openSync, readSync, unlinkSync, writeFileSync } from "node:fs";
+import { tmpdir } from "node:os";
+import { join } from "node:path";
+import { errorText, OpError } from "../../../shared/errors.js";
+import { PAGE } from "../../../shared/objects/operations.js";
+import { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
+import { bytesOfRow } from "../state/stored-object.js";
+
+/** Memory for the rows, and that of one row besides its key and value. */
+const MEMORY_BYTES = 64 * 1024 * 1024;
+const ROW_BYTES = 100;
+
+/** An encoded key, and the value with one character per byte. */
+export type SpooledRow = readonly [key: string, value: string];
+
+interface Spooled {
+  rows: SpooledRow[];
+  /** Size of all its rows, also of those in the file. */
+  bytes: number;
+  readonly extents: (readonly [offset: number, length: number])[];
+}
+
+export class RowSpool {
+  readonly #memoryBytes: number;
+  readonly #collections = new Map<string, Spooled>();
+  /** The collections that have rows in memory. */
+  #held: Spooled[] = [];
+  #heldBytes = 0;
+  #file: number | undefined;
+  #fileBytes = 0;
+
+  constructor(memoryBytes = MEMORY_BYTES) {
+    this.#memoryBytes = memoryBytes;
+  }
+
+  add(id: string, row: SpooledRow): void {
+    const spooled = this.#collections.get(id) ?? { rows: [], bytes: 0, extents: [] };
+    this.#collections.set(id, spooled);
+    if (spooled.rows.push(row) === 1) this.#held.push(spooled);
+    spooled.bytes += sizeOf(row);
+    this.#heldBytes += sizeOf(row);
+    if (this.#heldBytes > this.#memoryBytes) this.#spill();
+  }
+
+  bytesOf(id: string): number {
+    return this.#collections.get(id)?.bytes ?? 0;
+  }
+
+  /** Yields the rows of a collection in pages, each in the order of its keys. Call it after the last `add`. */
+  *pages(id: string): Iterable<SpooledRow[]> {
+    for (const page of pagesOf(this.#rowsOf(id))) yield page.sort(([a], [b]) => (a < b ? -1 : 1));
+  }
+
+  close(): void {
+    if (this.#file !== undefined) closeSync(this.#file);
+    this.#file = undefined;
+  }
+
+  *#rowsOf(id: string): Iterable<SpooledRow> {
+    const { rows = [], extents = [] } = this.#collections.get(id) ?? {};
+    for (const [offset, length] of extents) {
+      const bytes = Buffer.alloc(length);
+      this.#withFile((file) => readSync(file, bytes, 0, length, offset));
+      const r = new ValueReader(bytes);
+      yield* r.items((): SpooledRow => [r.text(), r.latin1()]);
+    }
+    yield* rows;
+  }
+
+  #spill(): void {
+    for (const spooled of this.#held) {
+      for (const page of pagesOf(spooled.rows)) {
+        const w = new ValueWriter().varint(page.length);
+        for (const [key, value] of page) w.text(key).blob(bytesOfRow(value));
+        const bytes = w.finish();
+        this.#withFile((file) => writeFileSync(file, bytes));
+        spooled.extents.push([this.#fileBytes, bytes.length]);
+        this.#fileBytes += bytes.length;
+      }
+      spooled.rows = [];
+    }
+    this.#held = [];
+    this.#heldBytes = 0;
+  }
+
+  /** The file loses its name at once, so not even a killed process leaves rows behind. */
+  #withFile(use: (file: number) => void): void {
+    try {
+      if (this.#file === undefined) {
+        const path = join(tmpdir(), `drumline-rows-${crypto.randomUUID()}`);
+        this.#file = openSync(path, "wx+", 0o600);
+        unlinkSync(path);
+      }
+      use(this.#file);
+    } catch (error) {
+      const what = `the rows of the backup cannot wait in ${tmpdir()}: ${errorText(error)}`;
+      throw new OpError("DL_ERR_INVALID_OPERATION", `${what}; set TMPDIR to a directory with room for them`);
+    }
+  }
+}
+
+function sizeOf([key, value]: SpooledRow): number {
+  return ROW_BYTES + key.length + value.length;
+}
+
+function* pagesOf(rows: Iterable<SpooledRow>): Iterable<SpooledRow[]> {
+  let page: SpooledRow[] = [];
+  let bytes = 0;
+  for (const row of rows) {
+    page.push(row);
+    bytes += sizeOf(row);
+    if (bytes < PAGE.bytes) continue;
+    yield page;
+    page = [];
+    bytes = 0;
+  }
+  if (page.length > 0) yield page;
+}

@@ -1,0 +1,77 @@
+/**
+ * Finds the objects and rows that an import has twice. It keeps hashes outside the heap, so an import of many millions
+ * needs no memory for their names or contents.
+ */
+import { mix32 } from "../../codec/mix.js";
+
+type Part = string | Uint8Array;
+
+/** A slot has two words for the hash of the name, and two checksums. */
+const SLOT_WORDS = 4;
+
+/** Two words that tell contents apart. */
+export type Checksums = readonly [number, number];
+
+export function checksumOf(...parts: readonly Part[]): number {
+  return hashOf(parts, 0x9e3779b1);
+}
+
+function hashOf(parts: readonly Part[], factor: number): number {
+  let hash = factor;
+  for (const part of parts) {
+    for (let at = 0; at < part.length; at++) {
+      hash = Math.imul(hash ^ (typeof part === "string" ? part.charCodeAt(at) : (part[at] ?? 0)), factor);
+      hash ^= hash >>> 15;
+    }
+    hash = mix32(hash + part.length);
+  }
+  return hash;
+}
+
+/** A hash table with linear probing, from 63 bits of a name to the checksums of its content. */
+export class Fingerprints {
+  #slots = new Int32Array(2 * SLOT_WORDS);
+  #size = 0;
+
+  /** Number of different names. */
+  get size(): number {
+    return this.#size;
+  }
+
+  has(name: string): boolean {
+    return this.#slots[this.#slotOf(...wordsOf(name))] !== 0;
+  }
+
+  /** Returns the checksums with which the name was added first, or undefined if it is new. */
+  add(name: string, checksums: Checksums): Checksums | undefined {
+    const words = wordsOf(name);
+    const at = this.#slotOf(...words);
+    if (this.#slots[at] !== 0) return [this.#slots[at + 2] ?? 0, this.#slots[at + 3] ?? 0];
+    this.#slots.set([...words, ...checksums], at);
+    this.#size += 1;
+    if (4 * this.#size * SLOT_WORDS > 3 * this.#slots.length) this.#grow();
+    return undefined;
+  }
+
+  /** The slot that has this name, or the free one for it. */
+  #slotOf(first: number, second: number): number {
+    const slots = this.#slots;
+    let at = ((second >>> 0) * SLOT_WORDS) % slots.length;
+    while (slots[at] !== 0 && (slots[at] !== first || slots[at + 1] !== second)) at = (at + SLOT_WORDS) % slots.length;
+    return at;
+  }
+
+  #grow(): void {
+    const old = this.#slots;
+    this.#slots = new Int32Array(2 * old.length);
+    for (let at = 0; at < old.length; at += SLOT_WORDS) {
+      if (old[at] !== 0)
+        this.#slots.set(old.subarray(at, at + SLOT_WORDS), this.#slotOf(old[at] ?? 0, old[at + 1] ?? 0));
+    }
+  }
+}
+
+/** The first word is never 0, which marks a free slot. */
+function wordsOf(name: string): [number, number] {
+  return [hashOf([name], 0x85ebca6b) | 1, hashOf([name], 0xc2b2ae35)];
+}

@@ -1,0 +1,69 @@
+/**
+ * The three kinds of records in an import: an object, rows that come before it, and timers that come before it. A null,
+ * as databases give it, means that the field is missing.
+ */
+import { invalid } from "../../codec/arguments.js";
+import { copyError, detailOf, isOpError } from "../../errors.js";
+import { checkKey } from "../../objects/define.js";
+import type { ObjectRecord } from "../../objects/operations.js";
+import { shown } from "../../objects/order.js";
+
+export type RecordKind = "object" | "rows" | "timers";
+
+const PARTS = ["timers", "collections", "separateRows", "separateTimers"];
+const FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
+  object: ["type", "key", "state", "version", "wakeAt", "expireAt", ...PARTS],
+  rows: ["type", "key", "collection", "rows"],
+  timers: ["type", "key", "timers"],
+};
+
+/** Gives a warning about the record at `place`, unless one with this text was given. */
+export type Warn = (place: string, text: string) => void;
+
+export function isGiven(value: unknown): boolean {
+  return value !== undefined && value !== null;
+}
+
+/** Checks the type and the key, so that `nameOf` works. Throws DL_ERR_INVALID_ARGUMENT. */
+export function kindOf(record: ObjectRecord): RecordKind {
+  const { type, key, state, collection, rows, timers } = Object(record);
+  checkKey(key);
+  if (typeof type !== "string") {
+    throw invalid(`the type of ${JSON.stringify(key)} is ${shown(type)}, expected the name given to defineObject`);
+  }
+  if (isGiven(collection) || isGiven(rows)) return "rows";
+  return Array.isArray(timers) && !isGiven(state) ? "timers" : "object";
+}
+
+/** The warnings for the fields that a record of this kind does not have. */
+export function* ignoredFields(record: ObjectRecord, kind: RecordKind): Iterable<string> {
+  for (const [name, value] of Object.entries(record)) {
+    if (FIELDS[kind].includes(name) || !isGiven(value)) continue;
+    yield FIELDS.object.includes(name)
+      ? `${name} is ignored in records with ${kind}: put it into the record with the state`
+      : `${JSON.stringify(name)} is ignored, expected ${FIELDS[kind].join(", ")}`;
+  }
+}
+
+export function nameOf({ type, key }: Pick<ObjectRecord, "type" | "key">): string {
+  return `${type} ${JSON.stringify(key)}`;
+}
+
+/** The error for rows or timers in separate records that are not as many as the export wrote. */
+export function wrongCount(what: string, field: string, stated: number, found: number): Error {
+  const counts = `the export wrote ${stated} ${what} in separate lines, but ${found} come before the object`;
+  return invalid(`${counts}: keep all lines of an object in their order, or correct ${field} if this is meant`);
+}
+
+/** The error for rows or timers that are left at the end. */
+export function leftOver(kind: RecordKind, what: string, place: string, hasCome: boolean): Error {
+  const hint = hasCome ? ": move them before the record with its state" : "";
+  return invalid(`${place}: there are ${kind} of ${what}, but no record with its state after them${hint}`);
+}
+
+/** Puts the place before the detail of an error. */
+export function reworded(error: unknown, place: string): unknown {
+  if (!isOpError(error)) return error;
+  const detail = detailOf(error);
+  return copyError(error, { detail: detail === "" ? place : `${place}: ${detail}` });
+}

@@ -1,0 +1,36 @@
+/** Finds the collections that an import with `replace` would leave without rows. */
+import { hasReason } from "../../errors.js";
+import type { CollectionSizes, EncodedRecord, Operate } from "../../objects/operations.js";
+import type { ShardId } from "../../types/ids.js";
+import { nameOf } from "./record-kinds.js";
+
+/** A record, with the collections that have rows in it or whose number of separate rows it states. */
+export interface Replacement {
+  readonly record: EncodedRecord;
+  readonly covered: readonly string[];
+}
+
+/** Resolves to a warning for each record that replaces rows by none, and to undefined for the others. */
+export async function lostRows(
+  operators: { readonly operate: Operate; readonly operateOnce?: Operate },
+  shardId: ShardId,
+  replacements: readonly Replacement[],
+): Promise<(string | undefined)[]> {
+  const { operate, operateOnce = operate } = operators;
+  const objects = replacements.map(({ record: { type, key } }) => ({ type, key }));
+  const sizes = await operateOnce(shardId, "sizes", { objects }).catch(async (error: unknown) => {
+    if (!hasReason(error, "unknownOperation")) throw error;
+    const found: CollectionSizes[] = [];
+    for (const object of objects) {
+      const { collections = {} } = await operate(shardId, "inspect", object);
+      found.push(Object.entries(collections).map(([name, { size }]) => [name, size]));
+    }
+    return found;
+  });
+  return replacements.map(({ record, covered }, at) => {
+    const lost = (sizes[at] ?? []).filter(([name, size]) => size > 0 && !covered.includes(name));
+    if (lost.length === 0) return undefined;
+    const rows = lost.map(([name, size]) => `${size} rows of ${name}`).join(" and ");
+    return `replacing ${nameOf(record)} deletes its ${rows}, because the import has none for them`;
+  });
+}
