@@ -144,6 +144,30 @@ test("the client keeps the rate and the number of open calls, also of those that
   assert.equal(sent().length, 1);
 });
 
+test("follow refuses options that an old server would ignore, and asks for the last rows only once", async (t) => {
+  const { page, welcome, pass, reply, sent, lose } = begin(t);
+  welcome();
+  for (const options of [{ last: 0 }, { untilRemoved: true }]) {
+    await assert.rejects(page.follow("room", "a", "messages", options).next(), { code: "DL_ERR_VERSION" });
+  }
+  const connectAgain = async (): Promise<void> => {
+    lose();
+    await pass(1_000);
+    reply({ kind: "welcome", caller: "ann", timeMs: 1e12, ...LIMITS, hasFollowOptions: true });
+  };
+  await connectAgain();
+  const ended = page.follow("room", "a", "messages", { last: 0, untilRemoved: true }).next();
+  reply({ kind: "rows", id: 3, born: 7, upTo: 5, value: encode([]), object: "exists" });
+  await connectAgain();
+  const position = { born: 7, after: 5, untilRemoved: true, hasExisted: true };
+  assert.deepEqual(sent(), [{ kind: "follow", type: "room", key: "a", name: "messages", ...position, id: 4 }]);
+  reply({ kind: "rows", id: 4, born: 7, upTo: 5, value: encode([]), object: "removed" });
+  assert.equal((await ended).done, true);
+  const warn = t.mock.method(console, "warn", () => {});
+  for (const options of [120, 121]) page.follow("room", "a", "messages", options as never);
+  assert.equal(warn.mock.callCount(), 1);
+});
+
 test("after a passing failure, follow goes on from its position, and drops late rows of the old request", async (t) => {
   const { page, welcome, pass, reply, sent } = begin(t);
   welcome();

@@ -31,6 +31,22 @@ test("null is a missing version or alarm", async () => {
   assert.deepEqual(await keysOf('{"type":"a","key":"b","version":null,"state":{},"wakeAt":null}'), ["b"]);
 });
 
+test("counts are passed on, and a line with rows and a null as its state is no object", async () => {
+  const counts = { separateRows: { m: 1 }, separateTimers: 2 };
+  const lines = [
+    { state: null, collection: "m", rows: [] },
+    { state: {}, ...counts },
+  ];
+  writeFileSync(file, lines.map((line) => JSON.stringify({ type: "a", key: "b", ...line })).join("\n"));
+  const read: unknown[] = [];
+  for await (const { record } of readObjectLines(file))
+    read.push([record.state, record.separateRows, record.separateTimers]);
+  assert.deepEqual(read, [
+    [undefined, undefined, undefined],
+    [{}, { m: 1 }, 2],
+  ]);
+});
+
 test("a wrong line is named", async () => {
   const second = (line: string) => keysOf(`${lineOf("a")}\r\n${line}`);
   await assert.rejects(second('{"type"'), /objects\.jsonl, line 2 is not valid JSON/);

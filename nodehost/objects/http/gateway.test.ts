@@ -140,6 +140,7 @@ test("objects behind certificates and tokens", async (t) => {
   await t.test("headers say what a client can do next", () => headers(opened));
   await t.test("gRPC has no way around authorize", (inner) => overGrpc(inner, opened));
   await t.test("find and follow pass authorize, over HTTP and gRPC", (inner) => findAndFollow(inner, opened));
+  await t.test("follow takes cursors, last and untilRemoved, and find warns of slips", () => followOptions(opened));
   await t.test("a watch is a stream of events, which ends with its token", () => events(opened));
 });
 
@@ -195,6 +196,37 @@ async function findAndFollow(t: TestContext, { call, send, ca, hosts }: Opened):
   const waiting = alice.follow(Room, "nobody", "lines").next();
   alice.close();
   assert.equal((await waiting).done, true);
+}
+
+async function followOptions({ call, send }: Opened): Promise<void> {
+  const follow = (options: object, headers = {}) =>
+    send(`/main/room/e/lines/follow?args=${encodeURIComponent(JSON.stringify([options]))}`, undefined, {
+      headers: { ...WATCH.headers, ...headers },
+    });
+  const untilRemoved = true;
+  await call("/main/room/e/say", '["one"]');
+  const events = createInterface({ input: await follow({ last: 0, untilRemoved }) })[Symbol.asyncIterator]();
+  const next = async (): Promise<string> => {
+    const { value = "" } = await events.next();
+    return value === "" ? "" : `${value};${await next()}`;
+  };
+  const [, born] = /^id: (\d+)-1;$/.exec(await next()) ?? assert.fail("the reader learns where it has begun");
+  await call("/main/room/e/say", '["two"]');
+  const second = `id: ${born}-2;data: {"key":2,"value":"two"};`;
+  assert.equal(await next(), second);
+  for (const again of [follow({ last: 0 }, { "last-event-id": `${born}-1` }), follow({ after: `${born}-1` })]) {
+    const response = await again;
+    assert.equal(String((await once(response, "data"))[0]).replace(/\n+/g, ";"), second);
+    response.destroy();
+  }
+  await call("/main/room/e/close", "[]");
+  assert.deepEqual([await next(), (await events.next()).done], ["event: removed;id: removed;data: {};", true]);
+  for (const id of ["removed", `${born}-2`]) {
+    assert.equal((await follow({ untilRemoved }, { "last-event-id": id })).resume().statusCode, 204);
+  }
+  assert.equal((await follow({ signal: {} })).resume().statusCode, 400);
+  const found = (await send("/main/room/indexes/said/find", '[{"limit":1,"equals":"1"}]')).resume();
+  assert.match(String(found.headers["drumline-warning"]), /^find in room.said: equals is a string, but/);
 }
 
 async function calls({ call, ca }: Opened): Promise<void> {
