@@ -38,11 +38,8 @@ import {
   type Subject,
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
-<<<<<<< HEAD
 import { RowSlips } from "./row-slips.js";
-=======
 import { Warnings } from "./warnings.js";
->>>>>>> main
 import type { Watchdog } from "./watchdog.js";
 
 const NOTHING = new Uint8Array(0);
@@ -60,13 +57,10 @@ export interface ApplicationOptions {
   /** Replicas count the runs of single objects. Default false. */
   readonly countsKeys?: boolean;
   readonly effects?: EffectHostOptions;
-<<<<<<< HEAD
   /** Warns of rows that `follow` would miss. For tests. Default false. */
   readonly checksLateRows?: boolean;
-=======
   /** It must not throw. */
   readonly onError?: ErrorHandler | undefined;
->>>>>>> main
 }
 
 /** `authorize` has thrown. The answer is a private field, so that nothing passes its details on to the caller. */
@@ -103,14 +97,10 @@ export class Application {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
-<<<<<<< HEAD
     this.#slips = new RowSlips(env.logger, options.checksLateRows === true);
-    this.failures = new Failures(options.hostId ?? "");
-=======
     this.random = env.random;
     this.#warnings = new Warnings(env.logger);
     this.failures = new Failures(options.hostId ?? "", options.onError);
->>>>>>> main
     this.effects = new EffectHost(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
   }

@@ -1,5 +1,6 @@
 /** Warns about calls of a collection that are valid and probably slips (shared/objects/slips.ts). */
-import { type Logger, silentLogger } from "../../../shared/env/env.js";
+import type { Logger } from "../../../shared/env/env.js";
+import { isUnread } from "../../../shared/env/fallback-logger.js";
 import { encodeRowKey, type RowKey } from "../../../shared/objects/order.js";
 import { callSiteOf, Slips, warnProcess, withPlace } from "../../../shared/objects/slips.js";
 import type { Plain } from "../../../shared/objects/value.js";
@@ -64,7 +65,7 @@ export class RowSlips {
     const text = `${method.what}: ${name}.${slip}`;
     if (!this.#slips.isNew(text)) return;
     const warning = withPlace(text, callSiteOf(callee));
-    if (this.#logger === silentLogger) warnProcess(warning);
+    if (isUnread(this.#logger)) warnProcess(warning);
     else this.#logger.warn({ method: method.what }, warning);
   }
 }
