@@ -12,7 +12,7 @@ export function* slipsOfConditions(conditions: Plain): Iterable<string> {
     // A range with one open end is usual.
     const matters = selectsAll || name === "equals" || name === "prefix";
     if (!matters || !Object.hasOwn(conditions, name) || conditions[name] !== undefined) continue;
-    const effect = selectsAll ? "every object is found" : "it selects nothing out";
+    const effect = selectsAll ? "every object is found" : "it filters nothing";
     yield `${name} is undefined, so ${effect}: check the value, or leave ${name} out`;
   }
   if (from !== undefined && to !== undefined && encodeIndexValue(from, "from") > encodeIndexValue(to, "to")) {

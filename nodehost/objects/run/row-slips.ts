@@ -34,7 +34,7 @@ export class RowSlips {
     const { after, before, prefix, reverse } = conditions;
     const warn = (text: string): void => this.#warn(used, `list: ${text}`, callee);
     if (prefix === undefined && Object.hasOwn(conditions, "prefix")) {
-      warn("prefix is undefined, so it selects nothing out: check the value, or leave prefix out");
+      warn("prefix is undefined, so it filters nothing: check the value, or leave prefix out");
     }
     if (reverse === true && after !== undefined && !Object.hasOwn(conditions, "before")) {
       const remedy = "give the last key as before for the next page, or add before: undefined if after is meant";
