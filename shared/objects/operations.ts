@@ -10,10 +10,11 @@ import { errorText } from "../errors.js";
 import type { ShardId } from "../types/ids.js";
 import type { Row } from "./collection.js";
 import { countOf } from "./collection.js";
+import { LAST_ROWS_MAX } from "./cursor.js";
 import { checkKey } from "./define.js";
 import type { FindRequest, FoundPage } from "./find.js";
 import { PAGE_HITS } from "./find.js";
-import type { Followed, FollowedPage } from "./follow.js";
+import type { Followed, FollowedPage, PageRequest } from "./follow.js";
 import { type InsideMessage, readInsideMessage, writeInsideMessage } from "./message.js";
 import type { IndexValue, RowKey } from "./order.js";
 import type { ObjectCall } from "./port.js";
@@ -37,6 +38,10 @@ export interface ObjectRecord {
   readonly timers?: readonly ObjectTimer[];
   /** Its collections by name. `last` is the last key that `append` has used; the default is the highest one. */
   readonly collections?: Readonly<Record<string, { readonly last?: number; readonly rows?: readonly Row[] }>>;
+  /** For each collection, the number of rows that the export wrote in separate records. An import refuses another. */
+  readonly separateRows?: Readonly<Record<string, number>>;
+  /** The same for its timers. */
+  readonly separateTimers?: number;
   /** Name of the collection to which `rows` belong. */
   readonly collection?: string;
   readonly rows?: readonly Row[];
@@ -80,10 +85,18 @@ export interface EncodedCollection {
   readonly isLarge?: true;
   /** In an import: rows that were sent ahead. */
   readonly staged?: { readonly id: string; readonly parts: number };
+  /** In an import: the definition may lack it. Hosts before 0.4 refuse such a collection. */
+  readonly isRetired?: true;
 }
 
+/** The number of rows in each collection of an object. */
+export type CollectionSizes = readonly (readonly [name: string, size: number])[];
+
 /** A record on its way to or from a shard. */
-export type EncodedRecord = Omit<ObjectRecord, "collections" | "collection" | "rows" | "timers" | "expireAt"> & {
+export type EncodedRecord = Omit<
+  ObjectRecord,
+  "collections" | "collection" | "rows" | "timers" | "expireAt" | "separateRows" | "separateTimers"
+> & {
   /** The first page of its timers. */
   readonly timers?: readonly EncodedTimer[];
   readonly hasMoreTimers?: true;
@@ -442,7 +455,7 @@ export const OPERATIONS = {
   }),
 
   find: operation<FindRequest, FoundPage>({ role: "data", parse: parseFind }),
-  follow: operation<Followed & { readonly after: number }, FollowedPage>({
+  follow: operation<PageRequest, FollowedPage>({
     role: "data",
     isOpenToBrowsers: true,
     parse: parseFollow,
@@ -499,16 +512,27 @@ export const OPERATIONS = {
   import: operation<ImportPage, number>({ role: "admin", parse: fields(importPageOf) }),
   /** Makes the checks of `import`, and writes no object. Hosts before 0.4 lack it. */
   checkImport: operation<ImportPage, undefined>({ role: "admin", parse: fields(importPageOf) }),
+  /** What an import would replace. Hosts before 0.4 lack it. */
+  sizes: operation<{ readonly objects: readonly ObjectName[] }, readonly CollectionSizes[]>({
+    role: "admin",
+    parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
+  }),
   /** Stores rows for an object that an import writes later. Parts count from 0. */
   stage: operation<
-    Omit<Followed, "key"> & { readonly id: string; readonly part: number; readonly rows: readonly EncodedRow[] },
+    Omit<Followed, "key"> &
+      Pick<EncodedCollection, "isRetired"> & {
+        readonly id: string;
+        readonly part: number;
+        readonly rows: readonly EncodedRow[];
+      },
     undefined
   >({
     role: "admin",
     level: 3,
-    parse: fields(({ type, collection, id, part = 0, rows }) => ({
+    parse: fields(({ type, collection, id, part = 0, rows, isRetired }) => ({
       type: nameOf(type),
       collection: nameOf(collection),
+      ...(isRetired === true && { isRetired }),
       id: nameOf(id),
       part: countOf(part, "part"),
       rows: list(rows, `the rows of ${nameOf(collection)}`),
@@ -597,11 +621,15 @@ function objectNameOf({ type, key }: Plain): ObjectName {
   return { type: nameOf(type), key: nameOf(key) };
 }
 
-function importPageOf({ records: given, replace }: Plain): ImportPage {
-  const records = list<EncodedRecord>(given, "the records of an import");
+function pageOf<Item>(given: unknown): readonly Item[] {
+  const records = list<Item>(given, "the records of an import");
   if (records.length > OUTCOMES_MAX)
     throw invalid(`a page of an import has ${records.length} records, at most ${OUTCOMES_MAX}`);
-  return { records, replace: replace === true };
+  return records;
+}
+
+function importPageOf({ records, replace }: Plain): ImportPage {
+  return { records: pageOf(records), replace: replace === true };
 }
 
 function repairOf(given: Plain): TaskRepair {
@@ -654,8 +682,9 @@ function parseFind(args: Uint8Array): FindRequest {
   return { ...(given as Plain & FindRequest), reverse: given["reverse"] === true, limit };
 }
 
-function parseFollow(args: Uint8Array): Followed & { readonly after: number } {
+function parseFollow(args: Uint8Array): PageRequest {
   const given = readerFields(args, ["type", "key", "collection"]);
   checkKey(given["key"]);
+  if (given["last"] !== undefined) countOf(given["last"], "last of follow", LAST_ROWS_MAX);
   return { ...(given as Plain & Followed), after: countOf(given["after"] ?? 0, "after of follow") };
 }

@@ -38,6 +38,7 @@ import {
   type Subject,
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
+import { RowSlips } from "./row-slips.js";
 import { Warnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
 
@@ -56,6 +57,8 @@ export interface ApplicationOptions {
   /** Replicas count the runs of single objects. Default false. */
   readonly countsKeys?: boolean;
   readonly effects?: EffectHostOptions;
+  /** Warns of rows that `follow` would miss. For tests. Default false. */
+  readonly checksLateRows?: boolean;
   /** It must not throw. */
   readonly onError?: ErrorHandler | undefined;
 }
@@ -85,6 +88,7 @@ export class Application {
   readonly #warnings: Warnings;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
+  readonly #slips: RowSlips;
   readonly #writer = new ValueWriter(WRITTEN_BYTES_MAX);
   /** Runs of each query; -1 once it was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
@@ -93,6 +97,7 @@ export class Application {
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
+    this.#slips = new RowSlips(env.logger, options.checksLateRows === true);
     this.random = env.random;
     this.#warnings = new Warnings(env.logger);
     this.failures = new Failures(options.hostId ?? "", options.onError);
@@ -160,7 +165,10 @@ export class Application {
         atRemoval: undefined,
         hasEnded: false,
       };
-      const context = contextOf(running, rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows));
+      const context = contextOf(
+        running,
+        rows === undefined ? NO_COLLECTIONS : collectionsIn(running, rows, this.#slips),
+      );
       const value = atOnce(Reflect.apply(method.run, undefined, [context, ...given]), what);
       const writer = this.#writer.begin(method.ofAnswer, { exact: false, strict: false, draft }, level);
       const bytesMax = kind === "query" ? LIMITS.objectQueryBytesMax : LIMITS.objectCallBytesMax;
@@ -310,7 +318,7 @@ function indexedOf(definition: ObjectDefinition, state: Tree): Indexed {
   return { version, names, values };
 }
 
-function collectionsIn(running: Running, rows: RowDraft): object {
+function collectionsIn(running: Running, rows: RowDraft, slips: RowSlips): object {
   const { method, subject, draft, result } = running;
   const check = (what: string, writes: boolean): void => {
     if (running.hasEnded) throw new Mistake(`${method.what} has ended, so it cannot use ${what}`);
@@ -319,7 +327,7 @@ function collectionsIn(running: Running, rows: RowDraft): object {
     if (result.removed) throw new Mistake(`${method.what} calls ${what} after remove(): call remove() last`);
     if (!shardSupports(subject.machine.level, "collections")) throw new Mistake(levelNeeded(what, "collections"));
   };
-  return collectionsOf(method.definition, { rows, draft, check, level: subject.machine.level });
+  return collectionsOf(method.definition, { method, slips, rows, draft, check, level: subject.machine.level });
 }
 
 /** The enumerable keys of `Object.prototype`. Usually there are none. */
