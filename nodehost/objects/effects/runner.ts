@@ -172,10 +172,11 @@ export class EffectRunner {
   /** A result is too large to keep, so its attempt is handed back, too. A failure counts either way. */
   #keepUnsent(): void {
     const { shardId, machine } = this.#replica;
-    const items = this.#reports.flatMap(({ id, attempt, retry, completion, handedBackBy }): HandBack[] => {
+    const items = this.#reports.flatMap(({ id, attempt, completion, handedBackBy }): HandBack[] => {
       const task = this.#stored(id);
-      if (task === undefined || retry !== undefined || (completion?.kind ?? 0) !== CompletionKind.Returned) return [];
-      const mayRepeat = handedBackBy !== undefined || this.#effectOf(task)?.attempts !== 1;
+      if (task === undefined) return [];
+      const hasReturned = completion?.kind === CompletionKind.Returned;
+      const mayRepeat = handedBackBy !== undefined || (hasReturned && this.#effectOf(task)?.attempts !== 1);
       return mayRepeat ? [[shardId, handedBackBy ?? machine.replicaId, id, attempt, task.label]] : [];
     });
     if (shardSupports(machine.level, "handBack")) this.#host.options.unsent?.add(items);
