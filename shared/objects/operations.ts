@@ -239,7 +239,7 @@ export interface FailureReport {
   readonly failing: readonly ObjectFailure[];
   /** Number of all failing tasks. */
   readonly failingCount: number;
-  /** Calls that have failed. Each host remembers its last 100, until it stops. */
+  /** Calls that have failed, and effects that have blocked a host. Each host remembers its last 100, until it stops. */
   readonly calls: readonly ObjectFailure[];
   /** The shards and hosts that did not answer, each with the reason. */
   readonly unanswered: readonly string[];

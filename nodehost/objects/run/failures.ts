@@ -15,7 +15,7 @@ import type { Message } from "../../../shared/objects/message.js";
 import { type EncodedFailure, FAILED_CALLS_KEPT, type FailureDetails } from "../../../shared/objects/operations.js";
 import type { ShardId } from "../../../shared/types/ids.js";
 import type { Answer } from "../state/outcome.js";
-import { ALARM, shownName } from "../state/task.js";
+import { ALARM, shownName, TaskKind } from "../state/task.js";
 import type { Task } from "../state/task-store.js";
 
 /** JSON never holds this character, so the last one in a text begins the details. */
@@ -73,7 +73,8 @@ export class Failures {
     const { type, key, name, caller } = run;
     // A copy, because the arguments may be a view of a large network buffer.
     const args = run.args.length <= CALL_ARGUMENTS_BYTES ? new Uint8Array(run.args) : undefined;
-    const kind = "dueMs" in run ? (name === ALARM ? "alarm" : "message") : "call";
+    const ofTask = "kind" in run && run.kind === TaskKind.Effect ? "effect" : "message";
+    const kind = "dueMs" in run ? (name === ALARM ? "alarm" : ofTask) : "call";
     const details = { timeMs, hostId: this.#hostId, text: thrown?.text ?? "", stack: thrown?.stack ?? "" };
     this.#recent.push({ kind, shardId, type, key, name: shownName(name), args, caller, error: code, ...details });
     if (this.#recent.length > FAILED_CALLS_KEPT) this.#recent.shift();

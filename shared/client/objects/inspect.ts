@@ -89,7 +89,7 @@ export async function findFailures(
     failing: completed.map(decoded).sort(byTime),
     failingCount: valuesOf(pages).reduce((sum, { count }) => sum + count, 0),
     calls: recent
-      .filter(({ kind }) => kind === "call")
+      .filter((failure) => failure.kind === "call" || (failure.kind === "effect" && !("givenUp" in failure)))
       .map(decoded)
       .sort(byTime),
     unanswered: [
