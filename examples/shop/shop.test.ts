@@ -57,14 +57,14 @@ test("a charge with an unknown outcome is reversed", async () => {
   assert.deepEqual([charged.length, reversed, await tea.free()], [3, [charged[0]], 5]);
 });
 
-test("a charge that succeeds after the order's timeout is reversed", async () => {
+test("a charge that runs at the order's timeout is reversed at once, and its late success changes nothing", async () => {
   let succeed = (): void => {};
   const { objects, charged, reversed, tea, order } = await openShop(
     () => new Promise((resolve) => (succeed = resolve)),
   );
   await order.place([["tea", 2]], "card", 1000);
   await objects.advance(1000);
-  assert.deepEqual([(await order.get()).why, reversed, await tea.free()], ["timeout", [], 5]);
+  assert.deepEqual([(await order.get()).why, reversed, await tea.free()], ["timeout", [charged[0]], 5]);
   succeed();
   await objects.advance(0);
   assert.deepEqual([(await order.get()).status, reversed, await tea.free()], ["cancelled", [charged[0]], 5]);
