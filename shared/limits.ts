@@ -47,6 +47,9 @@ export const LIMITS = {
    * log below 1 GiB, or below twice the size of the needed entries.
    */
   logSegmentsBusy: 15,
+  /** The reserve of a disk: the free space at which objects may only delete, and a file that is given up then. */
+  diskReserveFreeBytesMax: 64 * 1024 * 1024,
+  diskReserveFileBytesMax: 4 * 1024 * 1024,
   /**
    * Budget for concurrent snapshots on one host: two big ones, or more small ones, which mostly wait for the disk. The
    * size of the replica's last snapshot determines the cost.
@@ -144,6 +147,13 @@ export const LIMITS = {
   objectEffectsFinishMs: 10_000,
   /** The overdue timers of an expired object go ahead of a backlog if it has at most this many timers. */
   objectHurriedTimersMax: 10_000,
+  /**
+   * Effects that were given up without `failed`: how long a shard lists them, and their number and size. These decide what
+   * an entry does, so they must not change.
+   */
+  objectGivenUpMs: 7 * 86_400_000,
+  shardGivenUpMax: 1000,
+  shardGivenUpBytesMax: 2 * 1024 * 1024,
   /** Keys in the answer to one listing of objects. */
   objectListMax: 1000,
   /** Calls of objects that wait or run on one host for one shard. */

@@ -24,6 +24,7 @@ export const EPOCH_MS = Date.UTC(2030, 0, 1);
 interface Shard {
   readonly machine: ObjectMachine;
   readonly replica: ObjectReplica;
+  readonly application: Application;
 }
 
 export class ObjectShards {
@@ -36,6 +37,8 @@ export class ObjectShards {
   level = 3;
   levelOf = (_shardId: number): number => this.level;
   aheadMs = 0;
+  /** The disk has room only for deletions. */
+  isDiskFull = false;
   /** Time from a proposal until it is applied. */
   commitMs = 1;
   definitions: readonly ObjectDefinition[];
@@ -61,6 +64,10 @@ export class ObjectShards {
 
   replica(shardId = 1): ObjectReplica {
     return this.#shard(shardId).replica;
+  }
+
+  application(shardId = 1): Application {
+    return this.#shard(shardId).application;
   }
 
   /** Calls an object of the first type, as a client that confirms its answers, unless `fields` has another id. */
@@ -128,7 +135,11 @@ export class ObjectShards {
 
   #start(shardId: number, machine: ObjectMachine, note?: CrashMarker): Shard {
     const application = new Application(this.env, { showErrors: true });
-    const shard = { machine, replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note) };
+    const shard = {
+      machine,
+      application,
+      replica: new ObjectReplica(this.#port(shardId, machine), application, () => {}, note),
+    };
     this.#shards.set(shardId, shard);
     return shard;
   }
@@ -152,6 +163,7 @@ export class ObjectShards {
       checkReadable() {},
       leader: () => ({ leaderId: 1, term: 1 }),
       wasRemoved: () => false,
+      disk: { lacksRoom: () => this.isDiskFull, refuse: () => new OpError("DL_ERR_DISK_FULL") },
       readPoint: async () => {},
       propose: (cmd, _, settled) =>
         this.env.timers.after(this.commitMs, () => {

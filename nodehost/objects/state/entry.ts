@@ -22,6 +22,7 @@
  *   fire       (16) makes tasks of timers that are due: task-changes.ts, as is the next one
  *   effects    (17) attempts of effects that a replica claims, or that have ended
  *   fireNamed  (18) makes tasks of the timers that it names: expiry.ts. It needs level 4
+ *   forget     (19) takes effects that were given up off their list: given-up.ts. It needs level 4
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -55,6 +56,7 @@ export const EntryKind = {
   Fire: 16,
   Effects: 17,
   FireNamed: 18,
+  Forget: 19,
 } as const;
 
 /** The feature level of a shard without an entry that raises it, and the later ones that this version knows. */
