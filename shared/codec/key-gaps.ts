@@ -25,21 +25,25 @@ export class KeyGaps {
 
   /** The keys of the range that are not hidden, without those in gaps. */
   *scan(source: KeySource, range: KeyRange): Generator<string> {
+    // A run at the start of the range begins at its bound, so that the next scan jumps before it reads anything.
+    const bound = range.reverse === true ? range.to : (range.from ?? "");
+    let start = bound === undefined ? undefined : (this.#touching(bound) ?? { from: bound, to: bound });
     let run: Gap | undefined;
-    for (let rest: KeyRange | undefined = range; rest !== undefined; ) {
+    for (let rest: KeyRange | undefined = start ? behind(start, range) : range; rest !== undefined; ) {
       const keys = source.read(rest);
       rest = undefined;
       for (const key of keys) {
         if (!source.isHidden(key)) {
           if (run !== undefined) this.#add(run);
           run = undefined;
+          start = undefined;
           yield key;
           continue;
         }
         const gap = this.#around(key);
-        run = joined(run, gap ?? { from: key, to: `${key}\0` });
+        run = joined(run ?? start, gap ?? { from: key, to: `${key}\0` });
         if (gap === undefined) continue;
-        rest = range.reverse === true ? { ...range, to: gap.from } : { ...range, from: gap.to };
+        rest = behind(gap, range);
         break;
       }
     }
@@ -62,9 +66,16 @@ export class KeyGaps {
   }
 
   #around(key: string): Gap | undefined {
+    const gap = this.#touching(key);
+    return gap?.to === key ? undefined : gap;
+  }
+
+  /** The gap that has the key, or else one that ends at it. */
+  #touching(key: string): Gap | undefined {
+    if (this.#ends.size === 0) return undefined;
     for (const from of this.#starts.within({ to: `${key}\0`, reverse: true })) {
       const to = this.#ends.get(from) ?? from;
-      return key < to ? { from, to } : undefined;
+      return key <= to ? { from, to } : undefined;
     }
     return undefined;
   }
@@ -72,8 +83,8 @@ export class KeyGaps {
   /** Replaces the gaps that begin within it. */
   #add(gap: Gap): void {
     if (gap.from >= gap.to) return;
-    for (const from of [...this.#starts.within(gap)]) this.#delete(from);
-    this.#starts.add(gap.from);
+    for (const from of [...this.#starts.within(gap)]) if (from !== gap.from) this.#delete(from);
+    if (!this.#ends.has(gap.from)) this.#starts.add(gap.from);
     this.#ends.set(gap.from, gap.to);
   }
 
@@ -81,6 +92,11 @@ export class KeyGaps {
     this.#starts.delete(from);
     this.#ends.delete(from);
   }
+}
+
+/** What is left of the range after the gap, in its direction. */
+function behind(gap: Gap, { from, to, reverse }: KeyRange): KeyRange {
+  return reverse === true ? { from, to: gap.from, reverse } : { from: gap.to, to, reverse };
 }
 
 function joined(a: Gap | undefined, b: Gap): Gap {
