@@ -13,6 +13,7 @@ import {
   LmdbWriter,
   openCheckedLmdb,
   pagesOf,
+  type RewriteQueue,
 } from "../../../shared/lmdb/index.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { DiskTable, type Totals } from "./disk-table.js";
@@ -34,8 +35,13 @@ interface Summary {
   readonly sheets: readonly Totals[];
 }
 
+export type { LmdbRewrite, RewriteQueue };
 export type OpenLmdb = typeof openCheckedLmdb;
 type OpenTable = Pick<DiskTable<unknown>, "changedBytes" | "totals" | "write" | "release">;
+
+export function lmdbOpener(inTurn: RewriteQueue | undefined): OpenLmdb {
+  return (directory, read) => openCheckedLmdb(directory, read, inTurn);
+}
 
 export class DiskStore {
   readonly #lmdb: CheckedLmdb;

@@ -2,12 +2,12 @@
  * Tells the shards that can delete when they must do nothing else: while the host lives on the reserve of its disk, or
  * a replica lacks room for another reason. Other shards write until the log is full.
  */
-import { isOpError, OpError } from "../../../shared/errors.js";
-import type { DiskState, ReserveState } from "../../../shared/types/disk-state.js";
-import type { ShardId, TimeMs } from "../../../shared/types/ids.js";
-import type { ReplicaKey } from "../../logdb/port.js";
-import type { Replica, TurnPorts } from "../replica.js";
-import { LogShrinker } from "./log-shrinker.js";
+import { isOpError, OpError } from "../../shared/errors.js";
+import type { DiskState, ReserveState } from "../../shared/types/disk-state.js";
+import type { ShardId, TimeMs } from "../../shared/types/ids.js";
+import type { ReplicaKey } from "../logdb/port.js";
+import { LogShrinker } from "./disk/log-shrinker.js";
+import type { Replica, TurnPorts } from "./replica.js";
 
 /**
  * Election timeouts between two attempts to hand over leadership. A leader takes no entry during an attempt, so
