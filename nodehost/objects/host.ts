@@ -10,6 +10,7 @@ import { type ErrorHandler, guardedHandler } from "../../shared/env/error-tracke
 import { createFallbackLogger, isUnread } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
 import { isOpError, OpError } from "../../shared/errors.js";
+import { createRealFiles } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import { countOf } from "../../shared/objects/collection.js";
 import type { ObjectDefinition } from "../../shared/objects/define.js";
@@ -30,6 +31,7 @@ import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
 import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
+import { diskPort, oneAtATime } from "./disk-port.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
@@ -42,6 +44,7 @@ import { EffectScopes } from "./run/effect-scope.js";
 import { FIXED_BUDGETS, HeapBudgets } from "./run/heap-budgets.js";
 import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_MS } from "./run/runner-election.js";
+import { UnsentHandBacks } from "./run/unsent-hand-backs.js";
 import { Watchdog } from "./run/watchdog.js";
 import { ObjectMachine, ShardMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
@@ -93,10 +96,12 @@ export function objectApp(name: string, definitions: readonly ObjectDefinition[]
   }
   const { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes } = options;
   const cache = new SlotCache(countOf(cacheBytes, "cacheBytes"));
+  // Files that were copied at the same time would need room for all their copies.
+  const inTurn = oneAtATime();
   const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) => {
     // Loaded here because only shards on disk need it.
     const { DiskObjectMachine } = await import("./state/disk-machine.js");
-    return new DiskObjectMachine(replicaId, byName, { giveWay, cache, directory: dataDir });
+    return new DiskObjectMachine(replicaId, byName, { giveWay, cache, inTurn, directory: dataDir });
   };
   const app: App =
     checkStorage(storage) === "disk"
@@ -179,6 +184,7 @@ class HostObjects implements ObjectCalls {
     const marker = commandLimitMs > 0 ? openNote(dataDir, this.#env) : undefined;
     const watchdog = marker && new Watchdog(commandLimitMs, marker.fd);
     const peers = new HostPeers(host);
+    const unsent = new UnsentHandBacks(host.options.files ?? createRealFiles(), dataDir, this.#env.logger);
     this.#host = host;
     this.#marker = marker;
     this.#budgets = this.#env.heap && new HeapBudgets(this.#env.heap, this.#env.timers);
@@ -187,7 +193,7 @@ class HostObjects implements ObjectCalls {
       watchdog,
       hostId: host.hostId,
       countsKeys: showsKeys,
-      effects: { ...bounds, scopes: new EffectScopes(loud, watchdog, onError) },
+      effects: { ...bounds, unsent, scopes: new EffectScopes(loud, watchdog, onError) },
       onError,
     });
     this.#operated = { application: this.#application, methodsOf: (app) => this.#methodsOf(app) };
@@ -259,6 +265,7 @@ class HostObjects implements ObjectCalls {
     const finished = this.#application.effects.finish(this.#env.timers, Math.min(timeoutMs, this.#finishMs));
     const handBack = async (): Promise<void> => {
       await Promise.all([...this.#replicas.values()].map((replica) => replica.handBack(timeoutMs)));
+      await this.#application.effects.options.unsent?.save();
     };
     return finished?.then(handBack);
   }
@@ -332,7 +339,6 @@ class HostObjects implements ObjectCalls {
 
   #portOf(shardId: ShardId, machine: ShardMachine): ReplicaPort {
     const host = this.#host;
-    const session = host.getNoOPSession(shardId);
     // Every caller of an object can turn to another replica, also the gateway of this host.
     const isRemote = true;
     const isThis = (running: ShardMachine): void => {
@@ -359,7 +365,7 @@ class HostObjects implements ObjectCalls {
           throw error;
         }
       },
-      propose: (entry, timeoutMs, settled) => host.propose(session, entry, { timeoutMs, isRemote }).onSettled(settled),
+      ...diskPort(host, shardId, machine, this.#env.logger),
       readPoint: async (options) => void (await host.syncRead(shardId, isThis, { isRemote, ...options })),
       watch: (query, options) => host.watch(shardId, query, options),
     };

@@ -11,9 +11,10 @@
  * Invariant: LMDB always contains the state at the index in the table's row, unless that row says that a snapshot is
  * being restored: then its content is incomplete and must be dropped.
  */
+
 import type { Transaction } from "lmdb";
 import { isDiskFull } from "../../../shared/errors.js";
-import { commitLmdb } from "../../../shared/lmdb/index.js";
+import { LmdbWriter } from "../../../shared/lmdb/index.js";
 import type { KvPairs } from "../kv/kv-commands.js";
 import { feedPair, StateHash, startPair } from "../kv/kv-hash.js";
 import {
@@ -45,6 +46,7 @@ interface Layer {
 
 export class PairTable implements KvPairs {
   readonly #opened: OpenTable;
+  readonly #writer: LmdbWriter;
   readonly #db: PairDb;
   #layers: Layer[] = [newLayer()];
   #index: number;
@@ -57,6 +59,7 @@ export class PairTable implements KvPairs {
   private constructor(opened: OpenTable) {
     const { db, sums } = opened;
     this.#opened = opened;
+    this.#writer = new LmdbWriter(opened.directory);
     this.#db = db;
     this.#index = sums.index;
     this.#count = sums.count;
@@ -244,7 +247,7 @@ export class PairTable implements KvPairs {
 
   /** Writes atomically; durable when it resolves. Writes within a batch have no promises of their own, hence `void`. */
   #commit(change: () => void): Promise<void> {
-    return commitLmdb(this.#opened.directory, () => this.#db.batch(change));
+    return this.#writer.commit(() => this.#db.batch(change));
   }
 }
 
