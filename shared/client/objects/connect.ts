@@ -410,11 +410,12 @@ export class ObjectClient {
     selection: TaskSelection & { readonly type: string },
     options?: { readonly waiting?: boolean; readonly givenUp?: boolean; readonly dryRun?: boolean },
   ): Promise<number> {
-    if (options?.givenUp === true) {
-      if (options.waiting === true) throw invalid("drop takes either waiting or givenUp");
-      return (await this.#amend(selection, "dropGivenUp", options)).tasks;
+    const { givenUp, ...others } = options ?? {};
+    if (givenUp === true) {
+      if (others.waiting === true) throw invalid("drop takes either waiting or givenUp");
+      return (await this.#amend(selection, "dropGivenUp", others)).tasks;
     }
-    return (await this.#amend(selection, options?.waiting === true ? "dropAll" : "drop", options)).tasks;
+    return (await this.#amend(selection, others.waiting === true ? "dropAll" : "drop", others)).tasks;
   }
 
   /**
