@@ -3,6 +3,7 @@ import { objectApp } from "../../nodehost/objects.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
 import { inEmptyContext } from "../../shared/env/empty-context.js";
 import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
+import { createRealEnv } from "../../shared/env/real-env.js";
 import { MAIN } from "./names.js";
 import { checkOptions, type OpenDeploymentOptions } from "./open-options.js";
 import { securityOf } from "./settings.js";
@@ -56,7 +57,7 @@ async function openDeployment(options: OpenDeploymentOptions): Promise<OpenDeplo
   const settings = await checkOptions(options);
   const {
     shards,
-    logger = createFallbackLogger(),
+    logger = createFallbackLogger(createRealEnv().now),
     commandLimitMs,
     timeoutMs,
     effectsFinishMs = EFFECTS_FINISH_MS,

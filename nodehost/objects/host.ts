@@ -143,7 +143,7 @@ function boundOf(options: ObjectCallsOptions, name: "effectsMax" | "effectsEachM
 
 /** The same, with a logger that somebody reads. */
 function withReadLogger(env: Env): Env {
-  return isUnread(env.logger) ? { ...env, logger: createFallbackLogger() } : env;
+  return isUnread(env.logger) ? { ...env, logger: createFallbackLogger(() => env.now()) } : env;
 }
 
 function handlerOf({ onError }: ObjectCallsOptions, env: Env): ErrorHandler | undefined {

@@ -5,7 +5,10 @@ import { LINES_PER_PERIOD, LineBudget } from "./line-budget.js";
 
 test("it prints errors and the warnings about objects, and no control characters", () => {
   const lines: string[] = [];
-  const logger = createFallbackLogger((text) => lines.push(text)).child({ shardId: 1 });
+  const logger = createFallbackLogger(
+    () => 0,
+    (text) => lines.push(text),
+  ).child({ shardId: 1 });
   logger.info({ method: "a.b" }, "normal");
   logger.warn({ peer: "b" }, "corrected");
   logger.warn({ method: "a.b", text: "Error: \x1b[2J", stack: "at run (a.js:1:1)" }, "failed");
@@ -20,8 +23,8 @@ test("a frequent error hides no other, and its next line says how many were left
   const lines: string[] = [];
   let nowMs = 0;
   const logger = createFallbackLogger(
-    (text) => lines.push(text),
     () => nowMs,
+    (text) => lines.push(text),
   );
   for (let i = 0; i < LINES_PER_PERIOD + 5; i++) logger.error({ method: "a" }, "failed");
   logger.error({ method: "b" }, "failed");

@@ -2,7 +2,6 @@
  * Stands in for the logger of an application that has given none. It prints on stderr what nobody else would see: errors,
  * and the warnings about one object or method. Everything else stays silent.
  */
-import { performance } from "node:perf_hooks";
 import { stackOf } from "../codec/thrown.js";
 import { type Logger, silentLogger } from "./env.js";
 import { LineBudget } from "./line-budget.js";
@@ -17,9 +16,9 @@ export function isUnread(logger: Logger): boolean {
 
 /** `console` ignores a stderr that is closed. */
 export function createFallbackLogger(
+  now: () => number,
   // biome-ignore lint/suspicious/noConsole: the application has given no logger
   write = (text: string): void => console.error("%s", text),
-  now = (): number => performance.now(),
 ): Logger {
   const budget = new LineBudget(PERIOD_MS);
   const print = ({ err, text, stack = stackOf(err), ...facts }: Record<string, unknown>, message: string): void => {
