@@ -34,8 +34,13 @@ export interface ErrandRunResult extends ClusterRun {
   readonly situations: ReadonlyMap<Situation, number>;
 }
 
+function faultsOf(seed: number): readonly ObjectFault[] {
+  // Without restarts, long attempts outlast their lease on hosts that no longer lead.
+  return seed % 9 === 0 ? ["transfer"] : (MIXES[seed % MIXES.length] ?? []);
+}
+
 export async function errandRun({ seed, rounds = ROUNDS, ...options }: ErrandRunOptions): Promise<ErrandRunResult> {
-  const faults = options.faults ?? MIXES[seed % MIXES.length] ?? [];
+  const faults = options.faults ?? faultsOf(seed);
   const storage = seed % 2 === 1 ? "disk" : "memory";
   const errands = new Errands();
   const objects = await SimObjects.open(seed, (process) => errands.definitionOn(process), {

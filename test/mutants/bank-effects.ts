@@ -154,6 +154,13 @@ const BUGS: readonly Mutant[] = [
     invariant: "an effect with `attempts: 1` begins again after a planned stop",
   },
   {
+    id: "lease-not-renewed",
+    file: "nodehost/objects/effects/runner.ts",
+    find: "const beats = !isRunner && ",
+    replace: "const beats = false && ",
+    invariant: "a long attempt is given up after its host has lost the leadership",
+  },
+  {
     id: "cancel-without-failed",
     file: "nodehost/objects/state/apply-tasks.ts",
     find: "    tasks.add(resultOfEffect(task, CANCELED_EFFECT), timeMs);\n",
@@ -187,6 +194,8 @@ const BUGS: readonly Mutant[] = [
     find: "call.origin.incarnation !== stored?.refs?.incarnation",
     replace: "call.origin.incarnation === -1",
     invariant: "the query of an effect is answered after its object was removed",
+    unseen: "the abort of the attempt ends the query first",
+    tests: ["nodehost/objects/effects/inside-calls.test.ts"],
   },
   {
     id: "expired-object-runs-command",

@@ -125,7 +125,7 @@ export class Layers {
     if (code === "hangs") return { layer, by: "hangs", seeds: seeds + 1 };
     if (!last.startsWith('{"seed":')) return { layer, by: "crash", seeds: seeds + 1 };
     const { problems }: { problems: readonly string[] } = JSON.parse(last);
-    return { layer, by: (problems[0] ?? "").slice(0, 80), seeds };
+    return { layer, by: (problems[0] ?? "").replace(/\n.*/s, "").slice(0, 80), seeds };
   }
 
   async #runSystem(folder: string): Promise<Catch | undefined> {
