@@ -173,7 +173,7 @@ async function metrics() {
   const ofReplicas = listed.filter(({ name }) => name.startsWith("drumline_raftnode_"));
   const ofHosts = listed.filter((metric) => !ofReplicas.includes(metric));
   const { objectMetrics } = await load("nodehost/objects/metrics/object-metrics.js");
-  const ofObjects = objectMetrics({ keyspaces: new Map(), objects: [], failing: [], runs: [] });
+  const ofObjects = objectMetrics({ keyspaces: new Map(), objects: [], failing: [], givenUp: [], runs: [] });
   const recorder = new Recorder();
   updateMasterMetrics(
     {

@@ -56,6 +56,9 @@ export async function untilHostKnown({ master, host, signal }: Starting): Promis
     const isHeld = scheduler.paused || hosts.size > 1 || master.loop.view()?.observeOnly !== "";
     return isKnown && (featureLevel >= FEATURE_LEVEL || isHeld);
   });
+  const { hosts, featureLevel } = master.store.view();
+  // Otherwise the first commands after an upgrade would still run at the old level.
+  if (faultOf(host) === "" && hosts.get(host.hostId)?.removed !== true) await host.learnFeatureLevel(featureLevel);
 }
 
 /** The options of the keyspace that are fixed at the first start. */

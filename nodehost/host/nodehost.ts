@@ -95,6 +95,11 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
     this.#services?.report();
   }
 
+  /** Takes the level in force from a master in this process, without waiting for a report. @internal */
+  learnFeatureLevel(level: number): Promise<void> {
+    return this.parts.level.learn(level);
+  }
+
   /** Begins to watch whether the replicas with data on this host have started and caught up. @internal */
   watchReadiness(): Readiness {
     const { engine, logDb, env } = this.parts;

@@ -54,7 +54,17 @@ const ASKS_FOR_LESS = /^(objectCalls|serveObjects)\(host\)\.\S+ is removed$/;
 const MORE_PARTS =
   /^((CallArguments|isObjectDefinition): is .*unknown, unknown, string>|ObjectHandle: is Remote<Definition, PublicCommands<|defineObject\(definition\): Hooks<State> & .* is removed$)/;
 
-/** All differences above came with 0.3 or before. Against later records they would hide a new break. */
+/**
+ * Options of `find` and `follow` have a type parameter whose default is the type of 0.3, and index functions may also
+ * return a Date. The comparison does not resolve type parameters; typed-options.test.ts compiles the old uses.
+ */
+const WIDER_BY_PARAMETER = [
+  /^(FindOptions\.(after\.value|equals|from|prefix|to)|FollowOptions\.after): .* is removed$/,
+  /^TestObjects\.(find|follow)\(\{ caller, \.\.\.options \}\): F\w+Options.* is removed$/,
+  /^(ObjectDefinition\.indexes|defineObject\(definition\)): .* => Index(Value|Input) \| undefined>/,
+];
+
+/** All other differences above came with 0.3 or before. Against later records they would hide a new break. */
 const BEFORE_03 = ["7bd38e7", "d0943532"];
 
 function isAccepted(line: string): boolean {
@@ -72,7 +82,9 @@ test("everything that a released version offered still exists", async () => {
   assert.ok(RELEASES.length > 0);
   for (const release of RELEASES) {
     const differences = compareSurfaces(recorded(release), now);
-    const breaks = differences.filter((line) => !(BEFORE_03.includes(release) && isAccepted(line)));
+    const breaks = differences
+      .filter((line) => !WIDER_BY_PARAMETER.some((pattern) => pattern.test(line)))
+      .filter((line) => !(BEFORE_03.includes(release) && isAccepted(line)));
     assert.deepEqual(breaks, [], `since ${release}`);
   }
 });

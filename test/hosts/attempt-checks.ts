@@ -60,6 +60,13 @@ function counts({ end }: Run): boolean {
   return end?.how !== "stopped";
 }
 
+/** A host that stops without a quorum cannot store a result, and hands that attempt back, too. */
+function mayBeHandedBack({ end }: Run, next: Run, { incidents }: History): boolean {
+  if (end?.how !== "returned") return false;
+  const stops = incidents.filter(({ fault }) => ["downtime", "rollingRestart", "killedStop"].includes(fault));
+  return stops.some(({ fromMs, toMs }) => end.atMs <= toMs && fromMs <= next.beganMs);
+}
+
 function isPlanned(history: History, fromMs: number, toMs: number): boolean {
   return incidentsBetween(history, fromMs, toMs).every(({ fault }) => ["transfer", "rollingRestart"].includes(fault));
 }
@@ -71,7 +78,10 @@ function checkAttempts(runs: readonly Run[], attempts: number, what: string, his
     assert.equal(run.id, last.id, `the attempts of an effect have different ids: ${what}`);
     assert.ok(run.attempt > last.attempt, `the number of the attempt does not rise: ${what}`);
     assert.notEqual(attempts, 1, `an effect with one attempt begins twice: ${what}`);
-    assert.ok(runs.slice(0, at).filter(counts).length < attempts, `an effect has too many attempts: ${what}`);
+    const used = runs
+      .slice(0, at)
+      .filter((one, i) => counts(one) && !mayBeHandedBack(one, runs[i + 1] ?? run, history));
+    assert.ok(used.length < attempts, `an effect has too many attempts: ${what}`);
     const isTakenAway = last.end?.how === "aborted" && isPlanned(history, last.beganMs, last.end.atMs);
     assert.ok(!isTakenAway, `an attempt on a healthy host is given up: ${what}`);
     if (!Number.isFinite(attempts)) continue;

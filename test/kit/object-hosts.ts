@@ -1,4 +1,5 @@
 /** Objects on three NodeHosts in this process, with real disks and sockets, two shards and a client, and no masters. */
+
 import assert from "node:assert/strict";
 import { readdirSync } from "node:fs";
 import { join } from "node:path";
@@ -18,6 +19,7 @@ import { isOpError } from "../../shared/errors.js";
 import { findIn } from "../../shared/objects/find.js";
 import { followIn, positionOf } from "../../shared/objects/follow.js";
 import { returnedBy } from "../../shared/objects/handle.js";
+import { FEATURE_LEVEL } from "../../shared/types/features.js";
 import { all, type Subject } from "./data-model.js";
 import { Hosts } from "./hosts.js";
 import { eventually, HANG_MS } from "./wait.js";
@@ -69,8 +71,8 @@ export class ObjectHosts implements Subject {
     );
     t.after(() => objects.#client.close());
     for (const i of HOSTS) await objects.#start(i);
-    await eventually("all replicas take part, at level 3", () =>
-      objects.machines().every(({ announced, level }) => announced.size === 3 && level === 3),
+    await eventually("all replicas take part, at the present level", () =>
+      objects.machines().every(({ announced, level }) => announced.size === 3 && level === FEATURE_LEVEL),
     );
     return objects;
   }

@@ -1,0 +1,35 @@
+/** What the comparison in surface.test.ts cannot judge, because it does not resolve type parameters. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import {
+  collection,
+  defineObject,
+  type FindOptions,
+  type FollowOptions,
+  type IndexValue,
+} from "../../nodehost/objects.js";
+import { TestObjects } from "../../nodehost/testkit/test-objects.js";
+
+const initial = () => ({ cents: 0 });
+
+test("options of find and follow that were typed for 0.3 still fit, and are read as they were", async () => {
+  const byCents = (state: { cents: number }): IndexValue | undefined => state.cents;
+  const Log = defineObject("log", {
+    initial,
+    collections: { lines: collection<string>({ follow: true }) },
+    indexes: { byCents },
+    commands: { add: ({ collections }) => collections.lines.append("a") },
+  });
+  const find: FindOptions<undefined> = { from: 0, to: 5, after: { key: "", value: 0 } };
+  const follow: FollowOptions = { after: 0 };
+  const read: [IndexValue | undefined, number | undefined, IndexValue | undefined] = [
+    find.from,
+    follow.after,
+    Log.indexes?.byCents(initial()),
+  ];
+  assert.deepEqual(read, [0, 0, 0]);
+  const objects = new TestObjects([Log]);
+  await objects.object(Log, "a").add();
+  assert.deepEqual((await objects.find(Log, "byCents", find).next()).value, { key: "a", value: 0 });
+  for await (const row of objects.follow(Log, "a", "lines", follow)) return assert.equal(row.value, "a");
+});
