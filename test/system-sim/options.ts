@@ -51,6 +51,8 @@ export interface SystemOptions {
   readonly zones: number;
   /** Number of shards at the start. */
   readonly shards: number;
+  /** Voters of each new shard. By default most have 3, and some have 1. */
+  readonly voters?: number;
   readonly rttMs: number;
   readonly downAfterMs: number;
   /** Length of the phase with faults, in events: timers, deliveries, disk operations. */

@@ -238,7 +238,8 @@ export class Orders {
     const { random } = this.#system.world;
     const { snapshotEntries } = this.#system.options;
     const settings = { electionTicks: 6, heartbeatTicks: 2, snapshotEntries, compactionOverhead: 5 };
-    const voters = random.next() < 0.2 ? 1 : 3;
+    const drawn = random.next() < 0.2 ? 1 : 3;
+    const voters = this.#system.options.voters ?? drawn;
     const spread = this.#system.options.zones > 0 && voters === 3 ? ["vary=zone"] : [];
     const isChosen = this.#system.options.faults.includes("planner") && random.next() < 0.5;
     const placement = isChosen ? ["balance=planner"] : spread;

@@ -13,7 +13,7 @@ const SHARD = 1;
 
 /** One shard of three voters. */
 async function begun(given: Partial<SystemOptions>) {
-  const calm = { hosts: 4, zones: 0, shards: 1, faults: [], goneForever: false, balance: false, rttMs: 100 };
+  const calm = { hosts: 4, zones: 0, shards: 1, voters: 3, faults: [], goneForever: false, balance: false, rttMs: 100 };
   const run = new SystemRun(drawOptions(1, { ...calm, downAfterMs: 5_000, snapshotEntries: 0, ...given }));
   await run.begin();
   const { system, ledger } = run;
@@ -142,9 +142,11 @@ test("with one voter stalled and one dead, both are replaced", async () => {
 });
 
 test("seeded systems with sick hosts keep all invariants", async () => {
-  for (let seed = 1; seed <= 2; seed++) {
+  // Not every seed draws that fault, and which ones do changes with every operation that a host adds.
+  for (let seed = 1, sickRuns = 0; sickRuns < 2; seed++) {
+    assert.ok(seed <= 10, "the seeds make no host sick");
     const { problem, log, faults } = await systemRun(seed, { faults: ["sickHost", "crash", "crashMaster"] });
     assert.equal(problem, "", `seed ${seed}\n${log.slice(-40).join("\n")}`);
-    assert.ok(faults.has("sickHost"));
+    if (faults.has("sickHost")) sickRuns += 1;
   }
 });
