@@ -6,6 +6,7 @@
  * Invariant: this only keeps a shard from being shown as failed, and a replica from being given up. No action relies on
  * a host that is not heard.
  */
+import type { ClusterInfo } from "../../shared/types/control.js";
 import type { RunningReplica } from "../../shared/types/host-answer.js";
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { ShardRecord } from "../db/index.js";
@@ -48,13 +49,19 @@ export function unheardLeader(ctx: PlanContext, shardId: ShardId): HostId | unde
 
 /**
  * The host of a leader that was elected after that host's last report, if the member with the highest term follows it.
+ *
+ * A report can also fall into the election of a handover: the old leader has the next term and knows no leader yet.
+ * It counts as the leader while another member's report still names it, unless it says that it waits for votes.
  */
 function newLeader(ctx: PlanContext, { shardId, confirmed }: ShardRecord): HostId | undefined {
   const rows = ctx.view.image
     .replicasOf(shardId)
     .flatMap(({ hostId, info }) => (info?.fault === "" && !info.pending && ctx.fresh(hostId) ? info : []));
   const term = Math.max(...rows.map((info) => info.term));
-  const leaderId = rows.find((info) => info.term === term && info.leaderId !== 0)?.leaderId;
+  const newest = rows.filter((info) => info.term === term);
+  const isHandingOver = ({ replicaId, waiting }: ClusterInfo): boolean =>
+    waiting === "" && rows.some((info) => info.term === term - 1 && info.leaderId === replicaId);
+  const leaderId = newest.find((info) => info.leaderId !== 0)?.leaderId ?? newest.find(isHandingOver)?.replicaId;
   const leader = rows.find(({ replicaId }) => replicaId === leaderId);
   return leader === undefined || leader.isLeader ? undefined : confirmed?.voters.get(leader.replicaId);
 }
@@ -84,6 +91,8 @@ export function isQuorumKnownLost(ctx: PlanContext, facts: ShardFacts): boolean 
   const isLed = leader !== undefined || unheardLeader(ctx, shard.shardId) !== undefined;
   const counted = voting.filter((member) => {
     if (mayVote(member)) return true;
+    // A leader that is cut off misses its members, which may have elected another one.
+    if (member.condition === "down") return answeredReplica(ctx, shard, member) !== undefined;
     if (member.condition !== "silent" && member.condition !== "maintenance") return false;
     if (ctx.host(member.hostId)?.inquiry?.kind === "pending") return true;
     if (answeredReplica(ctx, shard, member) !== undefined) return true;

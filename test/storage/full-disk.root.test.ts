@@ -56,6 +56,8 @@ for (const kind of ["ext4", "tmpfs"] as const) {
         await insist(() => host.syncRequestSnapshot(SHARD));
         disk.fill();
         await hosts.close();
+        // A host that closes may free space.
+        disk.fill();
         const other = NodeHost.open({ raftAddress: "127.0.0.1:0", dataDir: join(disk.path, "new") });
         await assert.rejects(other, { code: "DL_ERR_DISK_FULL" });
         disk.free();

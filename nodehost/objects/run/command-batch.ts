@@ -44,7 +44,7 @@ import type { CrashGuard } from "./crash-guard.js";
 import { onlyDeletes } from "./deletions.js";
 import { type Budgets, FIXED_BUDGETS, heapHint } from "./heap-budgets.js";
 import type { RunResult, Subject } from "./method.js";
-import { pauseMs, TASK_BACKOFF } from "./pauses.js";
+import { taskPauseMs } from "./pauses.js";
 import { RowDraft } from "./row-draft.js";
 
 /** Approximate size of a call in an entry, besides its answer. */
@@ -197,7 +197,7 @@ export class CommandBatch implements Subject {
 
   /** A task is done if it returned or refused. Otherwise it keeps `error`. */
   addTask({ id, failures }: Task, answer: Answer, error: string, random: Random): void {
-    const retryMs = hasFailed(answer) ? this.now + pauseMs(TASK_BACKOFF, failures, random) : 0;
+    const retryMs = hasFailed(answer) ? this.now + taskPauseMs(this.#key, failures, random) : 0;
     this.#tasks = pushed(this.#tasks, { id, retryMs, error: retryMs > 0 ? error : "" });
     this.#bytes += CALL_BYTES + error.length;
   }

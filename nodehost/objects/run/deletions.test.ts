@@ -1,10 +1,14 @@
 /** What a shard does while its disk has room only for deletions. */
 import assert from "node:assert/strict";
 import { test } from "node:test";
+import { ValueReader } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject } from "../../objects.js";
 import { stageEntry, sweepEntry } from "../state/data-changes.js";
+import { EntryKind, readKind } from "../state/entry.js";
+import { forgetEntry } from "../state/given-up.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
+import { effectsEntry } from "../state/task-changes.js";
 import { addsNothing } from "./deletions.js";
 
 const DISK_FULL = { code: "DL_ERR_DISK_FULL", outcome: "rejected" };
@@ -82,6 +86,31 @@ test("an alarm that adds waits for room, and holds up no expiry", async () => {
   shards.isDiskFull = false;
   await shards.world.run(1_000);
   assert.equal(await shards.call("a", "size"), 1);
+});
+
+test("an object that is called after its time expires ahead of other timers", async (t) => {
+  const shards = new ObjectShards([Log]);
+  await shards.call("a", "add", [50]);
+  await shards.call("a", "expire");
+  const update = t.mock.method(shards.machine(), "update");
+  shards.isDiskFull = true;
+  shards.aheadMs = 10_000;
+  assert.equal(await shards.call("a", "size"), 0);
+  // These shards take every entry, while a host refuses those that add something.
+  const entries = update.mock.calls.flatMap((call) => call.arguments[0].map(({ cmd }) => cmd));
+  const kindOf = (entry: Uint8Array): number => readKind(new ValueReader(entry));
+  assert.ok(entries.map(kindOf).includes(EntryKind.FireNamed));
+  assert.deepEqual(entries.filter((entry) => !addsNothing(entry)).map(kindOf), []);
+});
+
+test("attempts are handed back, stalls are reported, and effects that were given up are cleared", () => {
+  const batch = { replicaId: 1, claims: [], reports: [] };
+  const entries = [
+    effectsEntry({ ...batch, reports: [{ id: 1, attempt: 1, handedBackBy: 1 }] }),
+    effectsEntry({ ...batch, stall: { ms: 5_000, untilMs: 60_000 } }),
+    forgetEntry([]),
+  ];
+  assert.deepEqual(entries.map(addsNothing), [true, true, true]);
 });
 
 test("of the entries of operators and upkeep, those that store data are refused", () => {

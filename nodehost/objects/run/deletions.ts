@@ -21,6 +21,8 @@ const UPKEEP_KINDS: readonly number[] = [
   EntryKind.Repair,
   EntryKind.Sweep,
   EntryKind.Fire,
+  EntryKind.FireNamed,
+  EntryKind.Forget,
   EntryKind.Effects,
 ];
 const OUTCOME_KINDS: readonly number[] = [

@@ -3,6 +3,7 @@
  * together. A random number of 0 gives the pause without jitter, on which `TestObjects` relies.
  */
 import { backoffMs } from "../../../shared/codec/backoff.js";
+import { SLOTS, slotOf } from "../../../shared/codec/slots.js";
 import type { Random } from "../../../shared/env/env.js";
 import type { EffectOptions } from "../../../shared/objects/definition.js";
 import { NEVER_MS } from "../state/task-store.js";
@@ -14,7 +15,7 @@ export interface Backoff {
   readonly maxMs: number;
 }
 
-export const TASK_BACKOFF: Backoff = { minMs: 1_000, maxMs: 3_600_000 };
+const TASK_BACKOFF: Backoff = { minMs: 1_000, maxMs: 3_600_000 };
 const EFFECT_BACKOFF: Backoff = { minMs: 1_000, maxMs: 300_000 };
 /** The longest pause of one step of backoff is this many times its shortest. */
 const SPREAD = 1.5;
@@ -34,6 +35,13 @@ export function pauseMs({ minMs, maxMs }: Backoff, failures: number, random: Dic
   const shortestMs = Math.max(minMs, Math.min(exactMs, Math.ceil(longestMs / SPREAD)));
   const choices = longestMs - shortestMs + 1;
   return shortestMs + ((exactMs - shortestMs + random.int(choices)) % choices);
+}
+
+/** All tasks of one object get the same jitter, so that messages that have failed together run again in their order. */
+export function taskPauseMs(key: string, failures: number, random: Dice): number {
+  const hasJitter = random.int(2 ** 30) > 0;
+  const share = hasJitter ? slotOf(`${failures} ${key}`) / SLOTS : 0;
+  return pauseMs(TASK_BACKOFF, failures, { int: (count) => Math.floor(share * count) });
 }
 
 /** The time of the attempt after a `RetryAfter`. It stays before `NEVER_MS`, which marks a stopped task. */
