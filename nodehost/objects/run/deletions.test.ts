@@ -5,7 +5,7 @@ import { ValueReader } from "../../../shared/objects/value.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
 import { collection, defineObject } from "../../objects.js";
 import { stageEntry, sweepEntry } from "../state/data-changes.js";
-import { EntryKind, readKind } from "../state/entry.js";
+import { EntryKind, LEVEL_4, readKind } from "../state/entry.js";
 import { forgetEntry } from "../state/given-up.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
 import { effectsEntry } from "../state/task-changes.js";
@@ -36,6 +36,9 @@ const Log = defineObject("log", {
     untag: ({ state }) => state.tags.pop(),
     end: ({ remove }) => remove(),
     wake: ({ wakeAt, now }) => wakeAt(now + 1_000),
+    remind({ schedule, now }, count: number) {
+      for (let i = 0; i < count; i++) schedule(`timer ${i}`, now + 1_000, "clear");
+    },
     expire: ({ expireAt, now }) => expireAt(now + 2_000),
   },
   queries: { size: ({ collections }) => collections.rows.size },
@@ -90,6 +93,8 @@ test("an alarm that adds waits for room, and holds up no expiry", async () => {
 
 test("an object that is called after its time expires ahead of other timers", async (t) => {
   const shards = new ObjectShards([Log]);
+  shards.level = LEVEL_4;
+  for (const key of ["b", "c", "d"]) await shards.call(key, "remind", [1_000]);
   await shards.call("a", "add", [50]);
   await shards.call("a", "expire");
   const update = t.mock.method(shards.machine(), "update");
