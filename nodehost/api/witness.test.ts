@@ -161,6 +161,10 @@ test("P23: a lagging witness gets a snapshot without state, creates its own, and
   assert.deepEqual([installed.sizeBytes, installed.directory], [0, ""]);
   for (let i = 0; i < 60; i++) await cluster.put(1, `m${i}`, "v");
   await inSync(cluster);
+  await world.run(100);
+  // A request for a snapshot needs an entry that the last one lacks.
+  if (snapshotOf()?.index === cluster.host(2).stats(SHARD).lastIndex) await cluster.put(1, "more", "v");
+  await inSync(cluster);
   const { firstIndex, lastIndex } = cluster.host(2).stats(SHARD);
   assert.ok(lastIndex - firstIndex < 40, `its log is ${firstIndex} to ${lastIndex}`);
   assert.equal(await world.until(cluster.host(2).syncRequestSnapshot(SHARD)), lastIndex);
