@@ -151,9 +151,10 @@ test("members that cannot vote, and those that were never added, say what they w
   assert.equal(waitingOf(cluster.host(3)), "");
   await world.run(2_000);
   assert.match(waitingOf(cluster.host(4)), /^waits for the shard's leader: .* not yet in the membership it knows$/);
-  // A member without a vote goes on naming a leader that has stepped down, as long as its host answers.
+  // A member without a vote has no election timeout. It notices only that the host of a quiesced leader has failed.
   if (leader === cluster.host(0)) await world.until(leader.syncRequestLeaderTransfer(SHARD, 2));
   await world.when("the member knows a leader that will crash", () => cluster.host(3).getShardInfo(SHARD).leaderId > 1);
+  await world.run(10_000);
   for (const i of [1, 2]) cluster.crash(i);
   await world.run(16_000);
   const text = waitingOf(cluster.host(3));
