@@ -1,7 +1,10 @@
 /** Tests `attach` with the client of pages, on a deployment in this process. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { readFileSync } from "node:fs";
+import { Agent, createServer, request as httpRequest } from "node:http";
 import { createServer as createHttpsServer } from "node:https";
+import { text } from "node:stream/consumers";
 import { after, type TestContext, test } from "node:test";
 import { type WebSocket, WebSocketServer } from "ws";
 import { z } from "zod";
@@ -239,7 +242,7 @@ test("attach shares its server, serves the client, and leaves nothing behind", a
   const { server, address, url, options, attachment } = await serve(t);
   const second = drumline.attach(server, { ...options, path: "/zwei ü" });
   assert.equal(await pageOf(t, `ws://${address}/zwei ü?token=1`, "ann").object<Room>("room", "share").count(), 0);
-  assert.match(await new RawPage(t, `${url}/not`, "ann").ended, /404/);
+  assert.match(await new RawPage(t, `${url}/not`, "ann").ended, /response: 200/, "the application answers");
   await second.close();
   const own = new WebSocketServer({ noServer: true });
   server.on("upgrade", (request, socket, head) => {
@@ -278,6 +281,36 @@ test("a WebSocket library that takes every upgrade does not see those of the pat
     await attachment.close();
     assert.equal(await new RawPage(t, url, "ann").ended, "4000 own");
   }
+});
+
+test("other requests go as without attach, also those that offer an upgrade", async (t) => {
+  const server = createServer(async (request, response) => response.end(`${request.url} ${await text(request)}`));
+  const address = await listening(t, server);
+  const agent = new Agent({ keepAlive: true, maxSockets: 1 });
+  t.after(() => agent.destroy());
+  const offer = async (upgrade: string, path: string, body = ""): Promise<string> => {
+    const headers = { connection: "Upgrade", upgrade };
+    const sent = httpRequest(`http://${address}${path}`, { agent, headers, method: body === "" ? "GET" : "POST" });
+    return await text((await once(sent.end(body), "response"))[0]);
+  };
+  const answers = async (): Promise<string[]> => [
+    await offer("h2c", "/orders"),
+    await offer("h2c", "/orders", "one more"),
+    await offer("h2c", "/objects"),
+    await offer("websocket", "/objects/other"),
+  ];
+  const expected = ["/orders ", "/orders one more", "/objects ", "/objects/other "];
+  assert.deepEqual(await answers(), expected);
+  for (const path of ["/objects", "/more"]) {
+    const attachment = drumline.attach(server, { path, types: [Room], authenticate: userOf });
+    t.after(() => attachment.close());
+    await RawPage.open(t, `ws://${address}${path}`, "ann");
+    assert.deepEqual(await answers(), expected);
+    agent.destroy();
+    assert.deepEqual(await answers(), expected);
+  }
+  assert.match(await offer("h2c", "/objects/client.js"), /export/);
+  assert.equal(server.listenerCount("upgrade"), 0);
 });
 
 test("an exception while a page is admitted ends only its connection", async (t) => {
