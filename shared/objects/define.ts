@@ -6,12 +6,11 @@
 import { invalid } from "../codec/arguments.js";
 import { detailOf, errorText, isOpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
-import { optionsOf } from "./collection.js";
+import { type OlderValue, optionsOf } from "./collection.js";
 import type {
   CollectionDefinitions,
   CommandContext,
   Hooks,
-  IndexFunctions,
   Methods,
   ObjectDefinition,
   ObjectHandle,
@@ -19,6 +18,7 @@ import type {
   QueryContext,
   Schemas,
 } from "./definition.js";
+import { type IndexDefinitions, indexFunctionOf } from "./index-definition.js";
 import { shown } from "./order.js";
 import type { InferredFrom, NotInferred, OwnParts, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
@@ -52,7 +52,7 @@ const KEY_CHARS_MAX = 1024;
 const SCHEMAS = "an array with Number, String, Boolean or a schema for each argument";
 const NAMED_PARTS = {
   collections: { max: LIMITS.objectCollectionsMax, example: "{ messages: collection() }" },
-  indexes: { max: LIMITS.objectIndexesMax, example: "{ byName: (state) => state.name }" },
+  indexes: { max: LIMITS.objectIndexesMax, example: "{ byName: { version: 1, value: (state) => state.name } }" },
   effects: { max: LIMITS.objectEffectNamesMax, example: "{ charge: { run() {} } }" },
 };
 const EFFECT_PARTS = ["run", "done", "failed", "args", "timeoutMs", "attempts", "retry", "concurrency"];
@@ -94,7 +94,7 @@ const PARTS: readonly string[] = [
  *     },
  *   },
  *   queries: { balance: ({ state }) => state.balance },
- *   indexes: { byBalance: (state) => state.balance },
+ *   indexes: { byBalance: { version: 1, value: (state) => state.balance } },
  * });
  * ```
  */
@@ -104,7 +104,7 @@ export function defineObject<
   Queries extends Methods<QueryContext<State, Collections>> = None,
   const Args extends Schemas = None,
   Collections extends CollectionDefinitions = None,
-  Indexes extends IndexFunctions<State> = None,
+  Indexes extends IndexDefinitions<State> = None,
   Effects = unknown,
   const Internal extends string = never,
   // The rest serves the checks of own-types.ts.
@@ -119,13 +119,18 @@ export function defineObject<
   name: string,
   definition:
     | SchemaTuples<Flag>
-    | (Omit<Hooks<State, Collections>, "alarm"> & {
+    | (Omit<Hooks<State, Collections>, "alarm" | "migrate"> & {
+        /** Converts a state that the older version `from` has written, and returns the new one. */
+        migrate?(state: OlderValue, from: number, object: { readonly key: string }): NoInfer<State>;
         /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
         readonly args?: Args;
         /** Ordered maps of any size that belong to each object: `{ messages: collection<Message>() }`. */
         readonly collections?: Collections;
-        /** For `find`: functions from the state to a value, or to `undefined`. After a change, raise `version`. */
-        readonly indexes?: Indexes & NoInfer<IndexFunctions<State>>;
+        /**
+         * For `find`: `{ version, value }`, where `value` is a function from the state to a value, or to `undefined`.
+         * Raise `version` when the values change. A plain function is filled again with each version of the type.
+         */
+        readonly indexes?: Indexes & NoInfer<IndexDefinitions<State>>;
         // TypeScript 5.5 needs `Methods` here to know the type of the context.
         readonly queries?: Queries &
           Methods<QueryContext<State, NoInfer<Collections>>> &
@@ -163,7 +168,7 @@ export function defineObject<
   Queries,
   Args,
   Collections,
-  Indexes,
+  { [Name in keyof Indexes]: Indexes[Name] extends { readonly value: infer Value } ? Value : Indexes[Name] },
   { readonly [Name in keyof Effects]: { readonly run: Effects[Name]["run" & keyof Effects[Name]] } },
   Internal
 > {
@@ -191,9 +196,10 @@ function checked(name: string, definition: Partial<ObjectDefinition> & Hooks<obj
   if (twice !== undefined) throw invalid(`${name}: ${twice} is both a command and a query`);
   checkHooks(name, definition);
   checkSchemas(name, args, { ...commands, ...queries });
-  checkData(name, definition, { ...commands, ...queries });
+  const indexes = definition.indexes === undefined ? {} : { indexes: indexesOf(name, definition.indexes) };
+  checkCollections(name, definition, { ...commands, ...queries });
   checkWork(name, definition, commands);
-  return Object.freeze({ ...definition, name, version, queries, args });
+  return Object.freeze({ ...definition, ...indexes, name, version, queries, args });
 }
 
 function checkHooks(name: string, definition: Hooks<object>): void {
@@ -205,13 +211,23 @@ function checkHooks(name: string, definition: Hooks<object>): void {
     throw invalid(`${name}: "migrate" would never run: set "version" to 2 or more`);
 }
 
-function checkData(name: string, parts: { collections?: unknown; indexes?: unknown }, methods: object): void {
-  for (const [what, index] of namedParts(name, "indexes", parts.indexes)) {
-    checkFunction(`${name}: indexes.${what}`, index);
-  }
+function indexesOf(type: string, given: unknown): object {
+  const indexes = namedParts(type, "indexes", given).map(([name, index]) => {
+    return [name, indexFunctionOf(`${type}: indexes.${name}`, index, checkFunction)];
+  });
+  return Object.fromEntries(indexes);
+}
+
+function checkCollections(name: string, parts: { collections?: unknown; version?: number }, methods: object): void {
   for (const [what, value] of namedParts(name, "collections", parts.collections)) {
     if (!isPlain(value) || typeof value["follow"] !== "boolean") {
       throw invalid(`${name}: collections.${what} must be made with collection()`);
+    }
+    if (value["migrate"] !== undefined) {
+      checkFunction(`${name}: migrate of collections.${what}`, value["migrate"]);
+      if ((parts.version ?? 1) === 1) {
+        throw invalid(`${name}: "migrate" of collections.${what} would never run: set "version" to 2 or more`);
+      }
     }
     // `authorize` gets only the name.
     if (value["follow"] && Object.hasOwn(methods, what)) {

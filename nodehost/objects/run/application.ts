@@ -391,6 +391,9 @@ export function stateOf(stored: Stored | undefined, definition: ObjectDefinition
   if (stored === undefined) return storedForm(initial(), `${name}: the initial state`, { exact, strict: false });
   if (stored.version === version || migrate === undefined) return stored.state;
   const copy = copyValue(stored.state);
-  const migrated = atOnce(Reflect.apply(migrate, undefined, [copy, stored.version]), `${name}.migrate`);
+  const migrated = atOnce(
+    Reflect.apply(migrate, undefined, [copy, stored.version, { key: stored.key }]),
+    `${name}.migrate`,
+  );
   return storedForm(migrated, `${name}: the migrated state`, { exact, strict: true });
 }

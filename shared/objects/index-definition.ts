@@ -1,0 +1,39 @@
+/**
+ * The two forms of an index in a definition. `defineObject` turns `{ version, value }` into a function that has these
+ * properties, so every index of a definition can be called.
+ */
+import { invalid } from "../codec/arguments.js";
+import { optionsOf } from "./collection.js";
+import { type IndexInput, shown } from "./order.js";
+
+type IndexFunction<State = never> = (state: State) => IndexInput | undefined;
+
+/** Indexes by name, as `defineObject` takes them. */
+export type IndexDefinitions<State> = Readonly<
+  Record<string, IndexFunction<State> | { readonly version: number; readonly value: IndexFunction<State> }>
+>;
+
+/** Returns the function of an index. `checkFunction` and this throw DL_ERR_INVALID_ARGUMENT. */
+export function indexFunctionOf(
+  what: string,
+  given: unknown,
+  checkFunction: (what: string, run: unknown) => void,
+): IndexFunction {
+  if (typeof given !== "object" || given === null) {
+    checkFunction(what, given);
+    return given as IndexFunction;
+  }
+  const { version, value } = optionsOf(given, what, ["version", "value"]);
+  if (!Number.isSafeInteger(version) || Number(version) < 1) {
+    throw invalid(`${what}.version is ${shown(version)}, expected a whole number from 1`);
+  }
+  checkFunction(`${what}.value`, value);
+  // The application's function may serve several indexes, so it gets no properties.
+  return Object.freeze(Object.assign((state: never) => (value as IndexFunction)(state), { version, value }));
+}
+
+/** The version that an index has of its own, or 0, and the function that the application wrote. */
+export function partsOfIndex(index: IndexFunction): { readonly version: number; readonly value: IndexFunction } {
+  const { version, value } = Object(index);
+  return typeof version === "number" && typeof value === "function" ? { version, value } : { version: 0, value: index };
+}
