@@ -10,6 +10,8 @@ import { OpError } from "../../shared/errors.js";
 import type { ReplicaSettings } from "../../shared/types/control.js";
 import {
   copyStateOf,
+  defaultAfterCreation,
+  defaultAfterDeletion,
   type KeyspaceRecord,
   type MasterView,
   type ShardDefaults,
@@ -59,7 +61,7 @@ export async function createKeyspace(
     throw new OpError("DL_ERR_KEYSPACE_EXISTS", `${spec.name} is a copy from a backup: see drumline keyspace promote`);
   }
   if (!known) checkExisting(view.db, request);
-  const plan = quorumAdvice(spec);
+  const plan = [...quorumAdvice(spec), ...defaultAfterCreation(view.db, spec.name)];
   if (!known && request.shardIds.length === 0) {
     const hostIds = placesFor(view, spec, env.random.int(0x7fffffff)).map((place) => place.hostId);
     const slots = `about ${Math.round(SLOTS / shardIds.length)} of ${SLOTS} slots each`;
@@ -180,6 +182,7 @@ export async function deleteKeyspace({ env, master }: OrderContext, leading: Lea
   const shardIds = ranges.flatMap(({ shardId }) => (shardId === 0 ? [] : [shardId]));
   const fate = deletesShards ? "are deleted with all objects" : "stay as ordinary shards";
   const plan = [`keyspace ${name} is deleted; its shards ${shardIds.join(", ")} ${fate}`];
+  plan.push(...defaultAfterDeletion(leading.view.db, name));
   if (dryRun) return { deleted: false, plan };
   const reason = auditText(request);
   await master.store.commit({ kind: "deleteKeyspace", keyspace: name, deletesShards, reason, atMs: env.wallClockMs() });

@@ -9,6 +9,7 @@ export {
 export { isReplicaId, specProblem } from "./check.js";
 export { type Command, type ConfirmEntry, decodeCommand, encodeCommand, NEW_REPLICA } from "./commands.js";
 export { copyStateOf, isRestoring, restoringKey } from "./copies.js";
+export { defaultAfterCreation, defaultAfterDeletion, defaultKeyspaceOf } from "./default-keyspace.js";
 export { type KeyspaceRecord, slotsByShard, slotsOf } from "./keyspaces.js";
 export type { RecoverEntry } from "./life-commands.js";
 export { MasterDb } from "./machine.js";

@@ -56,6 +56,7 @@ const SECTION = {
   copy: 13,
   masterReplacement: 14,
   backups: 15,
+  lastOnlyKeyspace: 16,
 } as const;
 
 /** Encodes a view. The caller may keep the chunks. */
@@ -105,6 +106,7 @@ function* sectionsOf(view: MasterView): Generator<readonly [number, Iterable<Wri
   const { masterReplacement } = view;
   if (masterReplacement !== undefined) yield [SECTION.masterReplacement, each([masterReplacement], writeReplacement)];
   if (view.backups !== NO_BACKUPS) yield [SECTION.backups, each([view.backups], writeBackupHistory)];
+  if (view.lastOnlyKeyspace !== "") yield [SECTION.lastOnlyKeyspace, [(w) => void w.text(view.lastOnlyKeyspace)]];
 }
 
 /** Removes complete chunks from the buffer. The rest stays there, unless `all` is set. */
@@ -176,6 +178,12 @@ export class SnapshotDecoder {
     if (this.#ended) throw new MalformedError("snapshot goes on after its end");
     if (this.#laterVersion > 0) throw whyUnreadable(this.#laterVersion, r);
     if (this.#headed === (section === SECTION.head)) throw new MalformedError("snapshot head is not first, or twice");
+    this.#section(section, r);
+    r.end();
+    this.#records += 1;
+  }
+
+  #section(section: number, r: ByteReader): void {
     const state = this.#state;
     switch (section) {
       case SECTION.head:
@@ -191,14 +199,9 @@ export class SnapshotDecoder {
         this.#operations.set(operation.operationId, operation);
         break;
       }
-      case SECTION.shard: {
-        const shard = readShard(r);
-        const operation = this.#operations.get(shard.operationId);
-        if (shard.operationId !== 0 && operation === undefined) throw new MalformedError("shard without its operation");
-        this.#operations.delete(shard.operationId);
-        state.putShard(shard, operation);
+      case SECTION.shard:
+        this.#shard(r);
         break;
-      }
       case SECTION.ended:
         state.history = [...state.history, readOperation(r)];
         break;
@@ -233,6 +236,9 @@ export class SnapshotDecoder {
       case SECTION.backups:
         state.backups = readBackupHistory(r);
         break;
+      case SECTION.lastOnlyKeyspace:
+        state.lastOnlyKeyspace = r.text();
+        break;
       case SECTION.end:
         if (r.u64() !== this.#records) throw new MalformedError("snapshot misses records");
         this.#ended = true;
@@ -240,8 +246,14 @@ export class SnapshotDecoder {
       default:
         throw new MalformedError(`snapshot section ${section}`);
     }
-    r.end();
-    this.#records += 1;
+  }
+
+  #shard(r: ByteReader): void {
+    const shard = readShard(r);
+    const operation = this.#operations.get(shard.operationId);
+    if (shard.operationId !== 0 && operation === undefined) throw new MalformedError("shard without its operation");
+    this.#operations.delete(shard.operationId);
+    this.#state.putShard(shard, operation);
   }
 
   #markCopy(name: string): void {

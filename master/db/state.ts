@@ -58,6 +58,8 @@ export interface MasterView {
   /** Number of deleted shards in `shards`. */
   readonly tombstones: number;
   readonly keyspaces: ReadonlyTable<string, KeyspaceRecord>;
+  /** The keyspace that was the only one when another was last added; "" if none. It may be deleted. */
+  readonly lastOnlyKeyspace: string;
   /** Open operations. */
   readonly operations: ReadonlyTable<number, Operation>;
   readonly quarantines: ReadonlyTable<ShardId, Quarantine>;
@@ -84,6 +86,7 @@ export class MasterState {
   nextEventSequence = 1;
   limits: MasterLimits = DEFAULT_LIMITS;
   snapshotRate = 0;
+  lastOnlyKeyspace = "";
   shardDefaults: ShardDefaults | undefined;
   masterReplacement: MasterReplacement | undefined;
   scheduler: Scheduler = { paused: false, reason: "", changedAtMs: 0 };
@@ -194,6 +197,7 @@ export class MasterState {
       shards: this.#shards.freeze(),
       tombstones: this.#tombstones,
       keyspaces: this.keyspaces.freeze(),
+      lastOnlyKeyspace: this.lastOnlyKeyspace,
       operations: this.#operations.freeze(),
       quarantines: this.quarantines.freeze(),
       history: this.history,

@@ -1,6 +1,7 @@
 /** Applies the commands of copies (copies.ts). */
 import { isIdText, specProblem } from "./check.js";
 import { type CopyCommand, copyStateOf, isRestoring, restoringKey } from "./copies.js";
+import { rememberOnlyKeyspace } from "./default-keyspace.js";
 import { equalRanges } from "./keyspaces.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import type { MasterState } from "./state.js";
@@ -89,6 +90,8 @@ function promoteCopy(state: MasterState, { keyspace: old, name }: Of<"promoteCop
   if (!isIdText(name)) return refused("DL_ERR_INVALID_ARGUMENT", "the keyspace needs a name");
   if (name !== old && state.keyspaces.has(name)) return refused("DL_ERR_KEYSPACE_EXISTS", name);
   const { isCopy: _, ...ordinary } = record;
+  // A copy that replaces the default takes its clients, even if another keyspace was the only one between the two steps.
+  if (name !== state.lastOnlyKeyspace) rememberOnlyKeyspace(state);
   state.keyspaces.delete(old);
   state.keyspaces.set(name, { ...ordinary, name, spec: { ...record.spec, name } });
   for (const [at, { shardId }] of name === old ? [] : record.ranges.entries()) {

@@ -6,6 +6,7 @@
  */
 import type { ShardId } from "../../shared/types/ids.js";
 import { specProblem } from "./check.js";
+import { rememberOnlyKeyspace } from "./default-keyspace.js";
 import { equalRanges, type KeyspaceCommand, type KeyspaceRecord } from "./keyspaces.js";
 import { type CommandResult, ok, refused } from "./result.js";
 import type { MasterState } from "./state.js";
@@ -42,6 +43,7 @@ function createKeyspace(state: MasterState, { spec, shardIds, atMs }: Of<"create
   }
   const refusal = givenShardsProblem(state, spec.app, shardIds);
   if (refusal !== undefined) return refusal;
+  rememberOnlyKeyspace(state);
   state.keyspaces.set(name, { name, spec, ranges: equalRanges(shardIds), createdAtMs: atMs });
   return ok();
 }

@@ -8,6 +8,7 @@ import type { RegistryShard, RegistryView } from "../../shared/types/control.js"
 import type { HostId, ShardId } from "../../shared/types/ids.js";
 import type { Role } from "../../shared/types/membership.js";
 import {
+  defaultKeyspaceOf,
   type HostRecord,
   isRestoring,
   type KeyspaceRecord,
@@ -42,18 +43,18 @@ export class Registry {
   readonly #underWay = new Map<ShardId, ShardRecord | undefined>();
   /** Keyspaces as `news` last saw them; undefined before its first call. */
   #keyspaces: ReadonlySet<KeyspaceRecord> | undefined;
-  /** The keyspaces in creation as `news` last published them. */
-  #creating = "";
+  /** The keyspaces in creation and the default one, as `news` last published them. */
+  #named = namedIn({});
 
-  /** Hosts, shards with operations, and keyspaces in creation that have changed since they were published; undefined: none. */
+  /** Hosts, shards with operations, and names of keyspaces that have changed since they were published; undefined: none. */
   news(source: RegistrySource): RegistryView | undefined {
     const { db } = source;
     const hosts = [...db.hosts.values()].filter((host) => isNews(host, this.#published.get(host.hostId)));
     const shards = shardsOf(source, this.#shardNews(db));
     const head = headOf(db);
-    const creating = head.creatingKeyspaces?.join() ?? "";
-    if (hosts.length + shards.length === 0 && creating === this.#creating) return undefined;
-    this.#creating = creating;
+    const named = namedIn(head);
+    if (hosts.length + shards.length === 0 && named === this.#named) return undefined;
+    this.#named = named;
     return this.#tell({ ...head, shards, ...NO_RANGE }, hosts);
   }
 
@@ -112,11 +113,21 @@ export function registryPage(source: RegistrySource, afterShardId: ShardId): Reg
   return { ...headOf(db), ...hosts, ...shardsAfter(source, afterShardId, SHARDS_PER_PAGE) };
 }
 
+type Head = Pick<RegistryView, "revision" | "creatingKeyspaces" | "defaultKeyspace">;
+
 /** What every part of the registry has. */
-function headOf({ revision, keyspaces }: MasterView): Pick<RegistryView, "revision" | "creatingKeyspaces"> {
-  const creating = [...keyspaces.values()].filter(({ ranges }) => ranges.some(({ shardId }) => shardId === 0));
-  if (creating.length === 0) return { revision };
-  return { revision, creatingKeyspaces: creating.slice(0, CREATING_MAX).map(({ name }) => name) };
+function headOf(db: MasterView): Head {
+  const creating = [...db.keyspaces.values()].filter(({ ranges }) => ranges.some(({ shardId }) => shardId === 0));
+  const defaultKeyspace = defaultKeyspaceOf(db);
+  return {
+    revision: db.revision,
+    ...(creating.length > 0 && { creatingKeyspaces: creating.slice(0, CREATING_MAX).map(({ name }) => name) }),
+    ...(defaultKeyspace !== undefined && { defaultKeyspace }),
+  };
+}
+
+function namedIn({ defaultKeyspace, creatingKeyspaces }: Partial<Head>): string {
+  return JSON.stringify([defaultKeyspace, creatingKeyspaces]);
 }
 
 function isNews(host: HostRecord, published: HostRecord | undefined): boolean {

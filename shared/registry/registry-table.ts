@@ -26,6 +26,7 @@ export class RegistryTable {
   #revision = 0;
   #changes = 0;
   #creatingKeyspaces: readonly string[] = [];
+  #defaultKeyspace: string | undefined;
   #isComplete = false;
   #isClosed = false;
 
@@ -46,6 +47,11 @@ export class RegistryTable {
   /** Keyspaces whose shards are not all created yet. */
   get creatingKeyspaces(): readonly string[] {
     return this.#creatingKeyspaces;
+  }
+
+  /** The one of several keyspaces that clients use if they name none. */
+  get defaultKeyspace(): string | undefined {
+    return this.#defaultKeyspace;
   }
 
   get hosts(): ReadonlyMap<HostId, RegistryHost> {
@@ -129,6 +135,7 @@ export class RegistryTable {
   clear(): void {
     this.#isComplete = false;
     this.#creatingKeyspaces = [];
+    this.#defaultKeyspace = undefined;
     for (const hostId of this.#hosts.keys()) this.#removeHost(hostId);
     for (const shardId of this.#shards.keys()) this.#removeShard(shardId);
     this.#leaders.clear();
@@ -146,6 +153,7 @@ export class RegistryTable {
     removedHostIds,
     shards,
     creatingKeyspaces = [],
+    defaultKeyspace,
   }: Omit<RegistryChange, "removedShardIds" | "isCurrent" | "isComplete">) {
     this.#revision = revision;
     for (const host of hosts) {
@@ -156,7 +164,9 @@ export class RegistryTable {
     }
     for (const hostId of removedHostIds) this.#removeHost(hostId);
     for (const shard of shards) this.#putShard(shard);
-    if (creatingKeyspaces.join() === this.#creatingKeyspaces.join()) return;
+    if (creatingKeyspaces.join() === this.#creatingKeyspaces.join() && defaultKeyspace === this.#defaultKeyspace)
+      return;
+    this.#defaultKeyspace = defaultKeyspace;
     this.#creatingKeyspaces = creatingKeyspaces;
     for (const watch of this.#watches) watch.wake();
   }

@@ -20,6 +20,7 @@ interface Registry {
   readonly revision: number;
   readonly isComplete: boolean;
   readonly creatingKeyspaces: readonly string[];
+  readonly defaultKeyspace: string | undefined;
   readonly hosts: ReadonlyMap<HostId, RegistryHost>;
   readonly shards: ReadonlyMap<ShardId, RegistryShard>;
 }
@@ -59,7 +60,7 @@ export class RegistryWatch extends WaitingIterator<WatchedChange> {
   }
 
   #take(): WatchedChange {
-    const { revision, isComplete, creatingKeyspaces } = this.#registry;
+    const { revision, isComplete, creatingKeyspaces, defaultKeyspace } = this.#registry;
     const [hosts, removedHostIds] = rows(this.#hostIds, this.#registry.hosts);
     const [shards, removedShardIds] = rows(this.#shardIds, this.#registry.shards);
     const isCurrent = this.#hostIds.size + this.#shardIds.size === 0;
@@ -69,7 +70,8 @@ export class RegistryWatch extends WaitingIterator<WatchedChange> {
     // The reader's copy is complete only when it has received everything.
     const status = { isCurrent, isComplete: isCurrent && isComplete, skipped };
     const creating = creatingKeyspaces.length > 0 && { creatingKeyspaces };
-    return { revision, hosts, removedHostIds, shards, removedShardIds, ...status, ...creating };
+    const chosen = defaultKeyspace !== undefined && { defaultKeyspace };
+    return { revision, hosts, removedHostIds, shards, removedShardIds, ...status, ...creating, ...chosen };
   }
 }
 

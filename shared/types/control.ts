@@ -390,6 +390,8 @@ export interface RegistryView {
   readonly throughShardId: ShardId;
   /** All keyspaces whose shards are not all created yet. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
+  /** The keyspace of clients that name none, if there are several and one of them was last the only one. */
+  readonly defaultKeyspace?: string;
 }
 
 /** A host in the registry. */
@@ -418,6 +420,8 @@ export interface RegistryChange {
   readonly isComplete: boolean;
   /** All keyspaces whose shards are not all created yet, even if that has not changed. Absent if there are none. */
   readonly creatingKeyspaces?: readonly string[];
+  /** The keyspace of clients that name none, if there are several and one of them was last the only one. */
+  readonly defaultKeyspace?: string;
   /** Time of the host that sent the change, in milliseconds since 1970; 0 or absent if unknown. */
   readonly timeMs?: number;
 }

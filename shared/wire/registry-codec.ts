@@ -22,9 +22,9 @@ export function decodeRegistryRequest(bytes: Uint8Array): { readonly afterShardI
 }
 
 export function encodeRegistryView(view: RegistryView): Uint8Array {
-  const { hosts, removedHostIds, shards, creatingKeyspaces = [], ...numbers } = view;
+  const { hosts, removedHostIds, shards, creatingKeyspaces = [], ...scalars } = view;
   const rows = { hosts: [...hosts], removedHostIds: [...removedHostIds], shards: shards.map(shardToWire) };
-  return v1.RegistryView.encode({ ...numbers, ...rows, creatingKeyspaces: [...creatingKeyspaces] }).finish();
+  return v1.RegistryView.encode({ ...scalars, ...rows, creatingKeyspaces: [...creatingKeyspaces] }).finish();
 }
 
 export function decodeRegistryView(bytes: Uint8Array): RegistryView {
@@ -48,6 +48,7 @@ export function registryChangeToWire(change: RegistryChange): drumline.v1.Regist
     complete: change.isComplete,
     timeMs: change.timeMs ?? 0,
     creatingKeyspaces: [...(change.creatingKeyspaces ?? [])],
+    defaultKeyspace: change.defaultKeyspace ?? "",
   };
 }
 
@@ -66,7 +67,7 @@ type Rows = drumline.v1.RegistryView.$Properties | drumline.v1.RegistryChange.$P
 
 function rowsFromWire(
   m: Rows,
-): Pick<RegistryView, "revision" | "hosts" | "removedHostIds" | "shards" | "creatingKeyspaces"> {
+): Pick<RegistryView, "revision" | "hosts" | "removedHostIds" | "shards" | "creatingKeyspaces" | "defaultKeyspace"> {
   const creating = list(m.creatingKeyspaces, LIMITS.registryShardsMax, "creatingKeyspaces");
   const removed = list(m.removedHostIds, LIMITS.registryHostsMax, "removedHostIds");
   return {
@@ -75,6 +76,7 @@ function rowsFromWire(
     removedHostIds: removed.map((hostId) => name(hostId, "removedHostIds")),
     shards: list(m.shards, LIMITS.registryShardsMax, "shards").map(shardFromWire),
     ...(creating.length > 0 && { creatingKeyspaces: creating.map((keyspace) => name(keyspace, "creatingKeyspaces")) }),
+    ...(m.defaultKeyspace ? { defaultKeyspace: name(m.defaultKeyspace, "defaultKeyspace") } : {}),
   };
 }
 

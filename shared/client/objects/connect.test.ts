@@ -123,6 +123,15 @@ test("calls of objects reach their shard through any host, and each command is a
     masters.createKeyspace("main", { app: "kv", shards: 1, ...PATIENT }),
   );
   assert.equal(await open, 7, "an open call finds the shard that has its key now");
+
+  await eventually("the masters remember keyspaces", async () => (await masters.status(PATIENT)).featureLevel >= 4);
+  await masters.createKeyspace("audit", { app: "kv", shards: 1, ...PATIENT });
+  await masters.waitForKeyspace("audit", PATIENT);
+  // The host knows both keyspaces once a client has found the second.
+  (await connect(hosts.slice(0, 1), { keyspace: "audit", ...PATIENT })).close();
+  const later = await connect(hosts.slice(0, 1), PATIENT);
+  t.after(() => later.close());
+  assert.equal(await later.object<typeof Account>("account", "alice").deposit(1), 8, "a new client keeps main");
   drumline.close();
   await assert.rejects(alice.deposit(1), codeIs("DL_ERR_CLOSED"));
 });

@@ -61,3 +61,22 @@ test("a keyspace in creation is waited for, and any other name fails as one that
   });
   assert.deepEqual(await waiting, [5, [5]]);
 });
+
+test("among several keyspaces a client that names none takes the masters' default, and keeps it", async (t) => {
+  const table = new RegistryTable();
+  t.after(() => table.close());
+  const rest = { name: "", app: "a", configChangeIndex: 0, leaderReplicaId: 0, leaderTerm: 0, replicas: [] };
+  const shards = ["audit", "main"].map((keyspace, at) => {
+    return { shardId: at + 1, ...rest, slots: { keyspace, firstSlot: 0, lastSlot: LAST } };
+  });
+  const change = { revision: 1, hosts: [], removedHostIds: [], removedShardIds: [], isCurrent: true, isComplete: true };
+  table.apply({ ...change, shards });
+  const [map, named] = [undefined, "audit"].map((name) => new SlotMap(table as unknown as ShardRegistry, name));
+  await setImmediate();
+  await assert.rejects(async () => map?.shards(AbortSignal.abort()), /there are several keyspaces/);
+  for (const defaultKeyspace of ["main", "audit"]) {
+    table.apply({ ...change, shards: [], defaultKeyspace });
+    await setImmediate();
+    assert.deepEqual([map?.known(0), named?.known(0)], [2, 1]);
+  }
+});

@@ -30,7 +30,7 @@ export class SlotMap {
   #onChange: (() => void)[] = [];
   #isClosed = false;
 
-  /** `wanted`: name of the keyspace; undefined = the only one of the deployment. */
+  /** `wanted`: name of the keyspace; undefined = the only one of the deployment, or the last that was. */
   constructor(registry: Registry, wanted: string | undefined) {
     this.#registry = registry;
     this.#wanted = wanted;
@@ -149,6 +149,7 @@ export class SlotMap {
       this.#creating = change.creatingKeyspaces ?? [];
       this.#isComplete ||= isComplete;
       // A keyspace that is created later must not break a client that found only one.
+      this.#wanted ??= change.defaultKeyspace;
       if (this.#wanted === undefined && this.#ordinary().length === 1) [this.#wanted] = this.#ordinary();
       this.#wake();
     }
