@@ -23,6 +23,7 @@ const PURPOSES = {
   "./objects/testing": "Unit tests of objects, without hosts or disks.",
   ".": "Run Raft shards with your own state machines.",
   "./browser": "Call, watch and follow objects from a web page.",
+  "./react": "Hooks that show watched values and followed rows in React.",
   "./client": "Clients of shards, hosts and masters.",
   "./kv": "The built-in key-value store and its client.",
   "./testing": "Check a state machine, or your own log, transport or bus; simulated disks and networks.",

@@ -21,6 +21,7 @@ const ENTRIES = [
   ["drumline/kv", "nodehost/kv.d.ts"],
   ["drumline/objects", "nodehost/objects.d.ts"],
   ["drumline/objects/testing", "nodehost/testkit/test-objects.d.ts"],
+  ["drumline/react", "shared/react/index.d.ts"],
   ["drumline/server", "deploy/server/index.d.ts"],
   ["drumline/testing", "nodehost/testing.d.ts"],
   // Last, because test/compat/api.ts compares the first export of a name, and `connect` is also that of objects.

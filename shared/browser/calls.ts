@@ -44,10 +44,10 @@ export class Calls {
     if (signal?.aborted === true) return Promise.reject(new OpError("DL_ERR_ABORTED"));
     return new Promise((resolve, reject) => {
       const abort = (): void => fail(call, call.attempts > 0 ? "DL_ERR_CANCELED" : "DL_ERR_ABORTED");
-      const timer = setTimeout(
-        () => fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms`),
-        timeoutMs,
-      );
+      const timer = setTimeout(() => {
+        const { reason } = this.#link;
+        fail(call, "DL_ERR_TIMEOUT", `${invocation.name} after ${timeoutMs} ms${reason && ` (${reason})`}`);
+      }, timeoutMs);
       const settle = (result: Answer | OpError): void => {
         clearTimeout(timer);
         signal?.removeEventListener("abort", abort);

@@ -8,7 +8,8 @@ import { FOLLOW_OPTIONS, startOf } from "../objects/cursor.js";
 import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../objects/definition.js";
 import type { CollectionName, FollowedRow, FollowOptions } from "../objects/follow.js";
 import { Calls } from "./calls.js";
-import { type Browser, type ConnectionState, Link, type SocketClass } from "./link.js";
+import { type Address, type ConnectionState, Link, type SocketClass } from "./link.js";
+import { ORIGIN, type Origin } from "./origin.js";
 import { type Invocation, TIMEOUT_MAX_MS, type Welcome } from "./protocol.js";
 import { returnedBy } from "./replies.js";
 import { Subscriptions } from "./subscriptions.js";
@@ -17,14 +18,19 @@ import { encode } from "./values.js";
 export { isOpError, OpError } from "../errors.js";
 export type { ObjectHandle, ObjectWatch } from "../objects/definition.js";
 export { isRefusal, Refusal } from "../objects/refusal.js";
-export type { ConnectionState, Socket, SocketClass } from "./link.js";
+export type { Address, ConnectionState, Socket, SocketClass } from "./link.js";
 
 /** Options of `connect` in a page. */
 export interface BrowserOptions {
   /** Time limit of each call in milliseconds, with the wait for a connection. Default 30,000, at most 240,000. */
   readonly timeoutMs?: number | undefined;
-  /** Called with the first state, and after each change. `reason` says why a connection has ended. */
+  /**
+   * Called with the first state, and after each change of the state or the reason. `reason` says why a connection or an
+   * attempt has ended.
+   */
   readonly onState?: ((state: ConnectionState, reason: string) => void) | undefined;
+  /** In the state `refused`, watches and `follow` loops wait for `reconnect`. Default false: they fail. */
+  readonly keepLoops?: boolean | undefined;
   /** Replaces the browser's class, for example by that of the package `ws` in a test. */
   readonly WebSocket?: SocketClass | undefined;
 }
@@ -38,6 +44,7 @@ export interface BrowserObjectOptions {
 }
 
 const TIMEOUT_MS = 30_000;
+const CLOSED = "the page has closed its connection";
 /** JavaScript asks every object for these, for example `then` when an async function returns it. */
 const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
 
@@ -46,7 +53,11 @@ const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
  * the objects. It returns at once, and calls wait for the connection.
  *
  * `url` is the `path` of `attach`, and may be relative to the page. If it is a function, it is called before each
- * attempt to connect, so its URL can carry a fresh token. Throws DL_ERR_INVALID_ARGUMENT.
+ * attempt to connect, so its URL can carry a fresh token. It may be asynchronous, and is asked once more before the
+ * state becomes `refused`. Throws DL_ERR_INVALID_ARGUMENT.
+ *
+ * While a server renders the page, a client with a relative URL or an asynchronous function does not connect, and its
+ * calls fail at once.
  *
  * @example
  * ```ts
@@ -60,8 +71,8 @@ const NO_METHODS: readonly string[] = ["then", "toJSON", "constructor"];
  * }
  * ```
  */
-export function connect(url: string | URL | (() => string | URL), options: BrowserOptions = {}): BrowserClient {
-  return new BrowserClient(typeof url === "function" ? url : () => url, options);
+export function connect(url: Address, options: BrowserOptions = {}): BrowserClient {
+  return new BrowserClient(url, options);
 }
 
 /** The client of a web page. It reconnects by itself until it is closed or refused. Made by `connect`. */
@@ -70,39 +81,51 @@ export class BrowserClient {
   readonly #calls: Calls;
   readonly #subscriptions: Subscriptions;
   readonly #timeoutMs: number;
+  readonly #keepsLoops: boolean | undefined;
+  readonly #listeners = new Set<() => void>();
   #caller: string | undefined;
+  #isClosed = false;
   #lastId = 0;
   #hasWarned = false;
 
   /** @internal */
-  constructor(url: () => string | URL, options: BrowserOptions) {
-    checkOptions(options, ["timeoutMs", "onState", "WebSocket"]);
-    const { timeoutMs = TIMEOUT_MS, onState, WebSocket = (globalThis as Browser).WebSocket } = options;
-    if (WebSocket === undefined) throw invalid("this runtime has no WebSocket: set the option WebSocket");
-    // The application's function runs later and by itself, so that its exception cannot break the client.
-    const tell = (state: ConnectionState, reason: string): void => queueMicrotask(() => onState?.(state, reason));
+  constructor(address: Address, options: BrowserOptions) {
+    checkOptions(options, ["timeoutMs", "onState", "keepLoops", "WebSocket"]);
+    const { timeoutMs = TIMEOUT_MS, onState, keepLoops, WebSocket } = options;
+    const onChange = (): void => {
+      const { state, reason } = this;
+      this.#failIfEnded();
+      // `onState` is written for a page, and may use its globals.
+      if (this.#link.isIdle) return;
+      // The application's functions run later and by themselves, so that their exceptions cannot break the client.
+      queueMicrotask(() => onState?.(state, reason));
+      for (const listener of this.#listeners) queueMicrotask(() => this.#listeners.has(listener) && listener());
+    };
     this.#timeoutMs = timeoutMs;
+    this.#keepsLoops = keepLoops;
     this.#link = new Link({
       WebSocket,
-      url: () => socketUrlOf(url()),
+      address,
       next: () => this.#subscriptions.next() ?? this.#calls.next(),
       onWelcome: (welcome) => this.#onWelcome(welcome),
       onReply: (reply) => {
         if (reply.kind === "rows" || !this.#calls.onReply(reply)) this.#subscriptions.onReply(reply);
       },
-      onState: (state, reason) => {
-        this.#failIfEnded();
-        tell(state, reason);
-      },
+      onChange,
     });
     this.#calls = new Calls(this.#link);
     this.#subscriptions = new Subscriptions(this.#link, () => ++this.#lastId);
-    tell("connecting", "");
+    onChange();
   }
 
   /** The present state of the connection. */
   get state(): ConnectionState {
     return this.#link.state;
+  }
+
+  /** Why the last connection or attempt has ended, as a text for people. Empty at first, and while the state is `open`. */
+  get reason(): string {
+    return this.#link.reason;
   }
 
   /** The name that `authenticate` returned for the last connection. Undefined before the first one. */
@@ -130,6 +153,7 @@ export class BrowserClient {
       this.#subscriptions.open({ kind: "watch", ...invocationOf(String(query), args) }, signal);
     return new Proxy(Object.freeze({}), {
       get: (_, name) => {
+        if (name === ORIGIN) return { client: this, ...target } satisfies Origin<this>;
         if (typeof name !== "string" || NO_METHODS.includes(name)) return undefined;
         if (name === "watch") return watch;
         return async (...args: unknown[]) => {
@@ -164,9 +188,28 @@ export class BrowserClient {
     return this.#subscriptions.open(wanted, signal) as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
+  /** Calls `listener` after each change of `state`, `reason` or `caller`, until you call the returned function. */
+  onChange(listener: () => void): () => void {
+    this.#listeners.add(listener);
+    return () => this.#listeners.delete(listener);
+  }
+
+  /**
+   * Connects anew at once, for example after a login. Handles, open calls and running loops go on. Loops outlast the
+   * state `refused` only with the option `keepLoops`. Throws DL_ERR_CLOSED after `close`.
+   */
+  reconnect(): void {
+    if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", CLOSED);
+    this.#subscriptions.resume();
+    this.#link.reconnect();
+    this.#failIfEnded();
+  }
+
   /** Ends the connection. Calls that were sent reject with outcome `unknown`, and the loops of watches end. */
   close(): void {
+    this.#isClosed = true;
     this.#link.end("closed");
+    if (this.#keepsLoops) this.#subscriptions.endAll("left");
   }
 
   #onWelcome({ caller }: Welcome): void {
@@ -179,20 +222,15 @@ export class BrowserClient {
 
   #failIfEnded(): void {
     if (this.state === "closed") {
-      this.#calls.failAll("DL_ERR_CLOSED", "the page has closed its connection");
+      this.#calls.failAll("DL_ERR_CLOSED", CLOSED);
       this.#subscriptions.endAll("left");
     } else if (this.state === "refused") {
       this.#calls.failAll("DL_ERR_NOT_LOGGED_IN");
-      this.#subscriptions.endAll(new OpError("DL_ERR_NOT_LOGGED_IN"));
+      if (!this.#keepsLoops) this.#subscriptions.endAll(new OpError("DL_ERR_NOT_LOGGED_IN"));
+    } else if (this.#link.isIdle) {
+      this.#calls.failAll("DL_ERR_INVALID_ARGUMENT", this.reason);
+      this.#subscriptions.endAll(invalid(this.reason));
     }
-  }
-}
-
-function socketUrlOf(url: string | URL): string {
-  try {
-    return new URL(url, (globalThis as Browser).location?.href).href.replace(/^http/, "ws").replace(/#.*/, "");
-  } catch {
-    throw invalid(`"${url}" is not a URL: outside a page it must be absolute`);
   }
 }
 

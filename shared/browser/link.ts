@@ -3,13 +3,22 @@
  * messages. When it may send, it asks for the next one, so nothing stale is left over from a lost connection.
  */
 
+import { invalid } from "../codec/arguments.js";
 import { backoffMs } from "../codec/backoff.js";
-import { Allowance, CLOSE_NOT_LOGGED_IN, PROTOCOL, type Reply, type Request, type Welcome } from "./protocol.js";
+import {
+  Allowance,
+  CLOSE_NOT_LOGGED_IN,
+  type Part,
+  PROTOCOL,
+  type Reply,
+  type Request,
+  type Welcome,
+} from "./protocol.js";
 import { decodeEnvelope, encode } from "./values.js";
 
 /**
  * `connecting`: before the first connection, and after a lost one; calls wait. `refused`: the server does not know the
- * user. `closed`: the page called `close`. The last two are final.
+ * user; it lasts until `reconnect`. `closed`: the page called `close`, which is final.
  */
 export type ConnectionState = "connecting" | "open" | "refused" | "closed";
 
@@ -28,22 +37,27 @@ export interface Socket {
 /** The class `WebSocket` of browsers, or one like it. */
 export type SocketClass = new (url: string, protocol: string) => Socket;
 
+/** Where a page connects: a URL, or a function that returns one for each attempt and may be asynchronous. */
+export type Address = string | URL | (() => string | URL | PromiseLike<string | URL>);
+
 export interface LinkUser {
-  url(): string;
-  readonly WebSocket: SocketClass;
+  readonly address: Address;
+  readonly WebSocket: SocketClass | undefined;
   /** The next request, if there is one. */
   next(): Uint8Array | undefined;
   onWelcome(welcome: Welcome): void;
-  onReply(reply: Exclude<Reply, { kind: "welcome" | "beat" }>): void;
-  onState(state: ConnectionState, reason: string): void;
+  onReply(reply: Exclude<Reply, { kind: "welcome" | "beat" | "part" }>): void;
+  /** The state or the reason has changed. */
+  onChange(): void;
 }
 
 /** The globals of a browser that the client uses. Node may lack them. */
-export interface Browser {
+interface Browser {
   readonly location?: { readonly href: string };
   readonly WebSocket?: SocketClass;
-  addEventListener?(type: "online", listener: () => void): void;
-  removeEventListener?(type: "online", listener: () => void): void;
+  readonly document?: { readonly hidden: boolean };
+  addEventListener?(type: string, listener: () => void): void;
+  removeEventListener?(type: string, listener: () => void): void;
 }
 
 const BACKOFF_MS = 250;
@@ -52,6 +66,10 @@ const BACKOFF_MAX_MS = 10_000;
 const STABLE_MS = 5_000;
 /** Longer than the server waits for `authenticate`. */
 const WELCOME_MS = 15_000;
+/** Time for any message to arrive when the connection is in doubt. */
+const PROBE_MS = 4_000;
+/** After these the network may be another one. `visibilitychange` bubbles from the document. */
+const DOUBTS = ["online", "visibilitychange"];
 /** Intervals of the heartbeat without any message after which the connection counts as lost. */
 const SILENT_BEATS = 2.5;
 /** If the two clocks of this machine move apart by more than this, it has slept. */
@@ -66,24 +84,41 @@ export function jittered(ms: number): number {
 
 export class Link {
   state: ConnectionState = "connecting";
+  /** Why the last connection or attempt has ended. */
+  reason = "";
+  /** True outside a page if the client cannot connect there, as while a server renders. It then does nothing. */
+  readonly isIdle: boolean = true;
   /** Of the present connection, or of the last one. */
   welcome: Welcome | undefined;
   readonly #user: LinkUser;
+  /** The reply that arrives in parts, for each lane. */
+  readonly #wholes = new Map<number, Uint8Array>();
+  /** What the address function has returned for the present attempt. */
+  #asking: object | undefined;
   #socket: Socket | undefined;
   #allowance: Allowance | undefined;
   /** Waits for the next attempt, or for a message. */
   #timer: Timer | undefined;
   #pacing: Timer | undefined;
   #failures = 0;
+  #isProbing = false;
+  /** The attempt before this one was refused. */
+  #wasRefused = false;
   #openedMs = 0;
   #timeOffsetMs = 0;
   #wallOffsetMs = 0;
 
   /** Throws if the URL is not valid. */
   constructor(user: LinkUser) {
+    const mayRender = !((globalThis as Browser).location || user.WebSocket);
     this.#user = user;
-    this.#connect();
-    (globalThis as Browser).addEventListener?.("online", this.#retry);
+    try {
+      this.isIdle = !this.#connect(mayRender);
+    } catch (error) {
+      if (!mayRender) throw error;
+    }
+    if (this.isIdle) this.reason = "outside a page, connect needs an absolute URL and the option WebSocket";
+    else this.#listen("add");
   }
 
   /** The time of the hosts. It does not depend on the date of this machine, which may be wrong. */
@@ -120,38 +155,94 @@ export class Link {
 
   end(state: "refused" | "closed", reason = ""): void {
     if (this.state === "refused" || this.state === "closed") return;
-    (globalThis as Browser).removeEventListener?.("online", this.#retry);
+    this.#listen("remove");
     this.#drop();
     this.#enter(state, reason);
   }
 
+  reconnect(): void {
+    if (this.isIdle) return;
+    this.#listen("add");
+    this.#drop();
+    this.#failures = 0;
+    this.#enter("connecting", "");
+    this.#retry();
+  }
+
+  #listen(how: "add" | "remove"): void {
+    for (const type of DOUBTS) (globalThis as Browser)[`${how}EventListener`]?.(type, this.#probe);
+  }
+
+  /** A server of version 0.3 cannot be asked, so its connection is replaced unless a message happens to arrive. */
+  readonly #probe = (event?: { readonly type: string }): void => {
+    if (event?.type !== "online" && (globalThis as Browser).document?.hidden) return;
+    this.#failures = 0;
+    if (!(this.#socket || this.#asking)) this.#retry();
+    else if (!this.#isProbing) {
+      this.#expectWithin(PROBE_MS);
+      this.#isProbing = true;
+      this.#ping();
+      this.flush();
+    }
+  };
+
+  #ping(): void {
+    if (!this.welcome?.takesPings) return;
+    this.#allowance?.spend(0);
+    this.acknowledge({ kind: "ping" });
+  }
+
   readonly #retry = (): void => {
-    if (this.#socket !== undefined) return;
     try {
-      this.#connect();
+      this.#connect(false);
     } catch (error) {
       this.#onLost(String(error));
     }
   };
 
-  #connect(): void {
-    const socket = new this.#user.WebSocket(this.#user.url(), PROTOCOL);
+  /** Returns false if it makes no attempt: a server that renders must not go on asking for the tokens of a page. */
+  #connect(mayRender: boolean): boolean {
+    const { address } = this.#user;
+    const url = typeof address === "function" ? address() : address;
+    if (!isPromise(url)) {
+      this.#open(url);
+      return true;
+    }
+    // A function may return the same promise again, so the attempt is known by one of its own.
+    const asking: Promise<unknown> = Promise.resolve(url)
+      .then((answer) => asking === this.#asking && this.#open(answer))
+      .catch((error) => asking === this.#asking && this.#onLost(String(error)));
+    if (mayRender) return false;
+    this.#asking = asking;
+    this.#expectWithin(WELCOME_MS);
+    return true;
+  }
+
+  #open(url: string | URL): void {
+    const { WebSocket = (globalThis as Browser).WebSocket, address } = this.#user;
+    if (WebSocket === undefined) throw invalid("this runtime has no WebSocket: set the option WebSocket");
+    const socket = new WebSocket(socketUrlOf(url), PROTOCOL);
     const on = <Event>(type: string, listener: (event: Event) => void): void => {
       socket.addEventListener(type as never, ((event: Event) => socket === this.#socket && listener(event)) as never);
     };
     this.#socket = socket;
     socket.binaryType = "arraybuffer";
-    on("message", ({ data }: { data: ArrayBuffer }) => this.#onMessage(decodeEnvelope(new Uint8Array(data)) as Reply));
-    // Not every implementation reports `close` after `error`.
-    on("error", () => this.#onLost("the connection failed"));
+    on("message", ({ data }: { data: ArrayBuffer }) => this.#onMessage(new Uint8Array(data)));
+    // Not every implementation reports `close` after `error`. Those of browsers give no message.
+    on("error", ({ message }: { message?: string }) => this.#onLost(message || "the connection failed"));
     on("close", ({ code, reason }: { code: number; reason: string }) => {
-      if (code === CLOSE_NOT_LOGGED_IN) this.end("refused", reason);
-      else this.#onLost(reason || "the connection was lost");
+      const isRefused = code === CLOSE_NOT_LOGGED_IN;
+      if (isRefused && (this.#wasRefused || typeof address !== "function")) this.end("refused", reason);
+      else {
+        this.#onLost(reason || "the connection was lost");
+        this.#wasRefused = isRefused;
+      }
     });
     this.#expectWithin(WELCOME_MS);
   }
 
-  #onMessage(reply: Reply): void {
+  #onMessage(bytes: Uint8Array): void {
+    const reply = decodeEnvelope(bytes) as Reply;
     if (reply.kind === "welcome" || reply.kind === "beat") {
       this.#timeOffsetMs = reply.timeMs - performance.now();
       this.#wallOffsetMs = Date.now() - performance.now();
@@ -163,14 +254,26 @@ export class Link {
       this.#allowance = new Allowance(reply.messagesPerSecond, 1, this.#openedMs);
       this.#user.onWelcome(reply);
       this.#enter("open", "");
+      this.#ping();
     } else if (reply.kind === "beat") this.acknowledge({ kind: "beat", token: reply.token });
+    else if (reply.kind === "part") this.#onPart(reply);
     else this.#user.onReply(reply);
     this.flush();
   }
 
+  #onPart({ lane, at, bytes, value }: Part): void {
+    const whole = this.#wholes.get(lane) ?? new Uint8Array(bytes);
+    whole.set(value, at);
+    this.#wholes.set(lane, whole);
+    if (at + value.length < bytes) return;
+    this.#wholes.delete(lane);
+    this.#onMessage(whole);
+  }
+
   #expectWithin(ms: number): void {
     clearTimeout(this.#timer);
-    this.#timer = setTimeout(() => this.#onLost("the server is silent"), ms);
+    this.#isProbing = false;
+    this.#timer = setTimeout(() => this.#onLost(`the ${this.#socket ? "server" : "address function"} is silent`), ms);
   }
 
   #onLost(reason: string): void {
@@ -184,6 +287,9 @@ export class Link {
     const socket = this.#socket;
     clearTimeout(this.#timer);
     clearTimeout(this.#pacing);
+    this.#wholes.clear();
+    this.#wasRefused = false;
+    this.#asking = undefined;
     this.#socket = undefined;
     this.#allowance = undefined;
     this.#pacing = undefined;
@@ -191,8 +297,21 @@ export class Link {
   }
 
   #enter(state: ConnectionState, reason: string): void {
-    if (state === this.state) return;
+    if (state === this.state && reason === this.reason) return;
     this.state = state;
-    this.#user.onState(state, reason);
+    this.reason = reason;
+    this.#user.onChange();
+  }
+}
+
+function isPromise(value: unknown): value is PromiseLike<unknown> {
+  return Object(value).then !== undefined;
+}
+
+function socketUrlOf(url: string | URL): string {
+  try {
+    return new URL(url, (globalThis as Browser).location?.href).href.replace(/^http/, "ws").replace(/#.*/, "");
+  } catch {
+    throw invalid(`"${url}" is not a URL: outside a page it must be absolute`);
   }
 }

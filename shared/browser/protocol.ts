@@ -52,11 +52,15 @@ export interface FollowRequest extends Omit<Invocation, "args">, Readonly<Positi
   readonly id: number;
 }
 
-/** A message from a page to the server. The page answers each `beat` with the same token. */
+/**
+ * A message from a page to the server. The page answers each `beat` with the same token. A `ping` asks for a `beat`. A
+ * page sends its first one right after the welcome, and so tells the server that it reads parts.
+ */
 export type Request =
   | CallRequest
   | WatchRequest
   | FollowRequest
+  | { readonly kind: "ping" }
   | { readonly kind: "stop"; readonly id: number }
   | { readonly kind: "taken"; readonly id: number; readonly bytes: number }
   | { readonly kind: "beat"; readonly token: number };
@@ -74,6 +78,8 @@ export interface Welcome {
   readonly hasFollowOptions?: true;
   /** A server of version 0.3 lacks it, and cuts the connection off for a Date in arguments. */
   readonly takesDates?: true;
+  /** A server of version 0.3 lacks it, and cuts the connection off for a `ping`. */
+  readonly takesPings?: true;
 }
 
 /** Of a call, or of a watch. With `refusal`, `value` is the data of the refusal. */
@@ -108,12 +114,26 @@ export interface Failure {
   readonly isPassing: boolean;
 }
 
+/**
+ * A piece of a large encoded reply. A browser shows only whole messages, so without parts a page could not tell a slow
+ * line from a dead one. The parts of one lane come in their order, and other messages may come between them.
+ */
+export interface Part {
+  readonly kind: "part";
+  readonly lane: number;
+  /** Offset of `value` in the reply, which has `bytes` in all. */
+  readonly at: number;
+  readonly bytes: number;
+  readonly value: Uint8Array;
+}
+
 /** A message from the server to a page. */
 export type Reply =
   | Welcome
   | Answer
   | Rows
   | Failure
+  | Part
   | { readonly kind: "beat"; readonly token: number; readonly timeMs: number };
 
 /** A token bucket for the messages of a page. The page's own is smaller than the server's, so it is never cut off. */

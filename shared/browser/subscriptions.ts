@@ -159,6 +159,11 @@ export class Subscriptions {
     for (const one of this.#all) this.#finish(one, end);
   }
 
+  /** Lets loops begin again after `endAll`. */
+  resume(): void {
+    this.#end = undefined;
+  }
+
   #take(one: Subscription, { id, value }: Answer | Rows): void {
     if (id !== one.id) return;
     one.taken += value.length;

@@ -25,10 +25,12 @@ import { detailOf, type ErrorCode, errorText, isOpError, OpError } from "../erro
 import { timeOfRefusal } from "../objects/deadline.js";
 import type { Feeds } from "./feeds.js";
 import { FrameWriter, frameOf } from "./frames.js";
+import { Line } from "./line.js";
 import type { Monitor, PageStats } from "./monitor.js";
 import { Outlet } from "./outlet.js";
 import { checkOpen, PublicError, readRequest } from "./requests.js";
 import type { Context } from "./route.js";
+import { PART_BYTES, Sender } from "./sender.js";
 import type { Watches } from "./watches.js";
 
 /** Close codes of RFC 6455. */
@@ -37,8 +39,6 @@ export const CLOSE = { stopping: 1001, policy: 1008, later: 1013 } as const;
 const CLOSING_MS = 1_000;
 /** The server lets a browser save up five times as much as the client does, because networks deliver in bursts. */
 const BURST_SECONDS = 5;
-/** A browser is cut off when another heartbeat is due, and it has not answered this many. */
-const BEATS_MAX = 2;
 /** A larger acknowledgment is padded, and counts for the rate. */
 const ACKNOWLEDGMENT_BYTES_MAX = 256;
 
@@ -68,8 +68,13 @@ export class Connection {
   /** The last open call to each object. */
   readonly #lastCalls = new Map<string, Promise<void>>();
   #openCalls = 0;
-  /** Tokens of the heartbeats without an answer. They are random, so a browser must read to answer. */
-  readonly #beats: number[] = [];
+  /** Of the failures of watches and `follow` that wait in the sender. */
+  #failureBytes = 0;
+  readonly #line: Line;
+  /** Set once the page has said that it reads parts. Pages of version 0.3 get each reply at once and whole. */
+  #sender: Sender | undefined;
+  /** The last of the calls whose answers found no room. They are repeated one after the other. */
+  #lastRepeat: Promise<unknown> = Promise.resolve();
 
   constructor(context: ConnectionContext, caller: string, webSocket: WebSocket, socket: Duplex) {
     const { settings, env, route } = context;
@@ -81,10 +86,12 @@ export class Connection {
     this.#socket = socket;
     this.#frames = new FrameWriter(socket, env.timers, () => webSocket.readyState === webSocket.OPEN);
     this.#allowance = new Allowance(messagesPerSecond, BURST_SECONDS, env.now());
+    this.#line = new Line(env, (token) => this.#write(frameOf({ kind: "beat", token, timeMs: route.time() })));
     setMaxListeners(0, this.signal);
     const heartbeat = env.timers.every(heartbeatMs, () => this.#beat());
     this.signal.addEventListener("abort", () => {
       heartbeat.cancel();
+      this.#sender?.close();
       for (const id of this.#outlets.keys()) this.#stop(id);
     });
     webSocket.on("message", (data: Buffer, isBinary) => this.#onMessage(data, isBinary));
@@ -94,12 +101,12 @@ export class Connection {
       this.cutOff(isLarge ? "messageBytes" : "malformed", error.message);
     });
     webSocket.on("close", () => this.#ending.abort());
-    socket.on("drain", () => {
-      for (const outlet of this.#outlets.values()) outlet.wake();
-    });
+    socket.on("data", ({ length }: Buffer) => this.#line.onReceived(length));
+    socket.on("drain", () => this.#goOn());
     this.send({
       kind: "welcome",
       takesDates: true,
+      takesPings: true,
       caller,
       timeMs: route.time(),
       heartbeatMs,
@@ -116,7 +123,7 @@ export class Connection {
   }
 
   get isCongested(): boolean {
-    return this.#socket.writableNeedDrain;
+    return this.#sender?.isCongested ?? this.#socket.writableNeedDrain;
   }
 
   send(reply: Reply): void {
@@ -124,12 +131,21 @@ export class Connection {
   }
 
   sendFrame(frame: Uint8Array): void {
-    if (this.signal.aborted) return;
+    if (this.#sender === undefined) this.#write(frame);
+    else if (!this.signal.aborted) this.#sender.sendUpdate(frame);
+  }
+
+  /** Writes past everything that waits in the sender. */
+  #write(frame: Uint8Array): void {
+    // A sender keeps the buffer of the socket small by itself.
+    if (this.#isWithinLimit(this.#sender === undefined ? this.#webSocket.bufferedAmount : 0)) this.#frames.write(frame);
+  }
+
+  /** What waits already counts, and not the next reply, so that an answer of any size can be sent. */
+  #isWithinLimit(waitingBytes: number): boolean {
     const { unreadBytes } = this.#context.settings.limits;
-    // What waits already counts, and not this reply, so that an answer of any size can be sent.
-    if (this.#webSocket.bufferedAmount > unreadBytes)
-      this.cutOff("unreadBytes", `over ${unreadBytes} bytes are unread`);
-    else this.#frames.write(frame);
+    if (waitingBytes > unreadBytes) this.cutOff("unreadBytes", `over ${unreadBytes} bytes are unread`);
+    return !this.signal.aborted;
   }
 
   /** Makes each watch and `follow` pass `authorize` again. */
@@ -157,14 +173,8 @@ export class Connection {
   }
 
   #beat(): void {
-    if (this.#beats.length === BEATS_MAX) {
-      this.cutOff("silent", "the page does not answer heartbeats");
-      return;
-    }
-    const { env, route } = this.#context;
-    const token = env.random.int(2 ** 32);
-    this.#beats.push(token);
-    this.send({ kind: "beat", token, timeMs: route.time() });
+    if (this.#line.countHeartbeat()) this.#line.beat();
+    else this.cutOff("silent", "the page does not answer heartbeats");
   }
 
   #onMessage(data: Buffer, isBinary: boolean): void {
@@ -179,6 +189,7 @@ export class Connection {
     }
     if ((this.#acknowledges(request) && data.length < ACKNOWLEDGMENT_BYTES_MAX) || !this.#spend(data.length)) return;
     if (request.kind === "call") this.#queue(request);
+    else if (request.kind === "ping") this.#onPing();
     else if (request.kind === "stop") this.#stop(request.id);
     else if (request.kind === "watch" || request.kind === "follow") void this.#subscribe(request);
   }
@@ -186,7 +197,25 @@ export class Connection {
   /** True for a message that the server has caused, which does not count for the rate. */
   #acknowledges(request: Request): boolean {
     if (request.kind === "taken") return this.#outlets.get(request.id)?.onTaken(request.bytes) === true;
-    return request.kind === "beat" && this.#beats.splice(0, this.#beats.indexOf(request.token) + 1).length > 0;
+    if (request.kind !== "beat" || !this.#line.onAnswer(request.token)) return false;
+    if (this.#sender !== undefined) this.#goOn();
+    return true;
+  }
+
+  #onPing(): void {
+    if (this.#sender === undefined) this.#sender = new Sender(this.#line, this.#frames, this.#socket);
+    // The page sent its answers to earlier beats before this ping, so an unanswered beat is still on its way there.
+    else if (!this.#line.awaitsAnswer) this.#line.beat();
+  }
+
+  /** The line has room again. */
+  #goOn(): void {
+    this.#sender?.flush();
+    if (this.isCongested) return;
+    for (const outlet of this.#outlets.values()) outlet.wake();
+    // The first to wake may take all the room, so they take turns.
+    const [first] = this.#outlets.values();
+    if (first !== undefined && this.#outlets.delete(first.id)) this.#outlets.set(first.id, first);
   }
 
   /** Returns false if the browser was cut off. */
@@ -209,17 +238,45 @@ export class Connection {
     const object = `${request.type} ${request.key}`;
     const endMs = env.now() + request.timeoutMs;
     const call = (this.#lastCalls.get(object) ?? Promise.resolve()).then(async () => {
-      const reply = await this.#call(request, Math.ceil(endMs - env.now()));
-      this.#openCalls -= 1;
+      if (!this.#answer(await this.#call(request, endMs), true)) await this.#repeat(request, endMs);
       if (this.#lastCalls.get(object) === call) this.#lastCalls.delete(object);
-      if (reply !== undefined) this.send(reply);
     });
     this.#lastCalls.set(object, call);
   }
 
+  /** Returns false if it has dropped a large answer, because too much waits for the page already. */
+  #answer(reply: Reply | undefined, mayDrop: boolean): boolean {
+    if (reply === undefined || this.signal.aborted) return true;
+    const onSent = (): void => {
+      this.#openCalls -= 1;
+    };
+    const isLarge = reply.kind === "answer" && reply.value.length > PART_BYTES;
+    if (this.#sender === undefined) {
+      onSent();
+      this.send(reply);
+    } else if (mayDrop && isLarge && this.#sender.answerBytes > this.#context.settings.limits.unreadBytes) return false;
+    else this.#sender.sendAnswer(frameOf(reply), onSent);
+    return true;
+  }
+
+  /**
+   * Fetches a dropped answer again when there is room for it. The size of an answer is not known before the call, and
+   * to keep them all would take more memory than `unreadBytes`. Under its id a command does not run again.
+   */
+  #repeat(request: CallRequest, endMs: number): Promise<unknown> {
+    this.#lastRepeat = this.#lastRepeat.then(async () => {
+      await this.#sender?.untilAnswersWithin(this.#context.settings.limits.unreadBytes);
+      const reply = await this.#call(request, endMs);
+      // The first attempt has run, whatever this one says.
+      this.#answer(reply?.kind === "failure" ? { ...reply, outcome: "unknown", timeMs: undefined } : reply, false);
+    });
+    return this.#lastRepeat;
+  }
+
   /** Never rejects. Undefined if the connection has ended. */
-  async #call(request: CallRequest, timeoutMs: number): Promise<Reply | undefined> {
-    const { settings, route, monitor } = this.#context;
+  async #call(request: CallRequest, endMs: number): Promise<Reply | undefined> {
+    const { settings, route, monitor, env } = this.#context;
+    const timeoutMs = Math.ceil(endMs - env.now());
     const { caller, signal } = this;
     const { id, page, latestMs, confirmed } = request;
     try {
@@ -265,7 +322,15 @@ export class Connection {
     } catch (error) {
       if (!outlet.isOpen) return;
       this.#stop(id);
-      this.send(failureOf(error, request, caller, monitor));
+      const frame = frameOf(failureOf(error, request, caller, monitor));
+      // Outlets pause when the line is congested. Failures do not, so they count against the limit.
+      if (this.#sender === undefined) this.#write(frame);
+      else if (this.#isWithinLimit(this.#failureBytes)) {
+        this.#failureBytes += frame.length;
+        this.#sender.sendUpdate(frame, () => {
+          this.#failureBytes -= frame.length;
+        });
+      }
     }
   }
 

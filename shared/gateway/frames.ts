@@ -29,6 +29,11 @@ export function frameOf(reply: Reply): Uint8Array {
   return frame;
 }
 
+/** The encoded reply in a frame of `frameOf`. */
+export function payloadOf(frame: Uint8Array): Uint8Array {
+  return frame.subarray(frame[1] === LENGTH_64 ? 10 : frame[1] === LENGTH_16 ? 4 : 2);
+}
+
 export class FrameWriter {
   readonly #socket: Duplex;
   readonly #timers: Pick<Timers, "soon">;

@@ -40,6 +40,7 @@ const FIELDS: { readonly [R in Request as R["kind"]]: Readonly<Record<Exclude<ke
     untilRemoved: isFlag,
     hasExisted: isFlag,
   },
+  ping: {},
   stop: { id: isId },
   taken: { id: isId, bytes: isCount },
   beat: { token: isCount },

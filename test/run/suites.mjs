@@ -30,6 +30,7 @@ const QUICK = [
   "shared/gateway/",
   "shared/objects/",
   "shared/raft/",
+  "shared/react/",
   "shared/registry/",
   "nodehost/objects/",
   "nodehost/raft/",

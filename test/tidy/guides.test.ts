@@ -73,6 +73,7 @@ test("the code of the guides compiles", () => {
         "drumline/kv": [entryPoint("kv")],
         "drumline/objects": [entryPoint("objects")],
         "drumline/objects/testing": [entryPoint("testkit/test-objects")],
+        "drumline/react": [entryPoint("../shared/react/index")],
         "drumline/server": [entryPoint("../deploy/server/index")],
         "drumline/testing": [entryPoint("testing")],
       },

@@ -104,6 +104,12 @@ export const LAYERS: readonly Layer[] = [
     ],
     packages: [],
   },
+  {
+    // Runs in browsers, too. The files of objects give only types.
+    folder: "shared/react/",
+    may: ["shared/browser/", "shared/codec/arguments.ts", "shared/objects/definition.ts", "shared/objects/follow.ts"],
+    packages: ["react"],
+  },
   { folder: "nodehost/", may: ["shared/", "nodehost/"], packages: [] },
   { folder: "nodehost/instances/", may: [...API, "nodehost/host/"], packages: [] },
   { folder: "nodehost/raft/", may: PURE, packages: [] },

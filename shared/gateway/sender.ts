@@ -1,0 +1,106 @@
+/**
+ * Sends the replies to one page as fast as its line delivers them, and no faster. Bytes that are written cannot be
+ * overtaken, so the rest waits here, in two lanes: the answers of calls go before the updates of watches and `follow`.
+ *
+ * Invariants: each lane keeps its order. No message is much larger than `PART_BYTES`, so on any usable line the page
+ * and the server hear from each other between two heartbeats.
+ */
+import type { Duplex } from "node:stream";
+import { type FrameWriter, frameOf, payloadOf } from "./frames.js";
+import type { Line } from "./line.js";
+
+export const PART_BYTES = 16 * 1024;
+
+interface Lane {
+  /** Names the lane in its parts. */
+  readonly id: number;
+  readonly waiting: { readonly frame: Uint8Array; readonly onSent: (() => void) | undefined }[];
+  /** Of all waiting frames. */
+  bytes: number;
+  /** How much of the first reply has left in parts. */
+  at: number;
+}
+
+export class Sender {
+  readonly #line: Line;
+  readonly #frames: Pick<FrameWriter, "write">;
+  readonly #socket: Pick<Duplex, "writableNeedDrain">;
+  readonly #answers: Lane = { id: 0, waiting: [], bytes: 0, at: 0 };
+  readonly #updates: Lane = { id: 1, waiting: [], bytes: 0, at: 0 };
+  #onAnswerSent: (() => void) | undefined;
+
+  constructor(line: Line, frames: Pick<FrameWriter, "write">, socket: Pick<Duplex, "writableNeedDrain">) {
+    this.#line = line;
+    this.#frames = frames;
+    this.#socket = socket;
+  }
+
+  /** True while watches and `follow` should send nothing. */
+  get isCongested(): boolean {
+    const { bytes, at } = this.#updates;
+    return bytes > 0 && bytes - at >= this.#line.windowBytes;
+  }
+
+  get answerBytes(): number {
+    return this.#answers.bytes;
+  }
+
+  /** `onSent` is called when the last byte is written. */
+  sendAnswer(frame: Uint8Array, onSent: () => void): void {
+    this.#add(this.#answers, frame, onSent);
+  }
+
+  sendUpdate(frame: Uint8Array, onSent?: () => void): void {
+    this.#add(this.#updates, frame, onSent);
+  }
+
+  /** Only one caller waits here at a time. */
+  async untilAnswersWithin(bytes: number): Promise<void> {
+    while (this.#answers.bytes > bytes) {
+      await new Promise<void>((resolve) => {
+        this.#onAnswerSent = resolve;
+      });
+    }
+  }
+
+  /** Sends what the line has room for. */
+  flush(): void {
+    while (!this.#line.isFull && !this.#socket.writableNeedDrain) {
+      if (!this.#sendNext(this.#answers) && !this.#sendNext(this.#updates)) return;
+    }
+  }
+
+  /** Drops what waits. */
+  close(): void {
+    for (const lane of [this.#answers, this.#updates]) Object.assign(lane, { waiting: [], bytes: 0, at: 0 });
+    this.#onAnswerSent?.();
+  }
+
+  #add(lane: Lane, frame: Uint8Array, onSent: (() => void) | undefined): void {
+    lane.waiting.push({ frame, onSent });
+    lane.bytes += frame.length;
+    this.flush();
+  }
+
+  /** Returns false if the lane is empty. */
+  #sendNext(lane: Lane): boolean {
+    const [first] = lane.waiting;
+    if (first === undefined) return false;
+    let { frame } = first;
+    if (frame.length > PART_BYTES) {
+      const { id, at } = lane;
+      const reply = payloadOf(frame);
+      const value = reply.subarray(at, at + PART_BYTES);
+      frame = frameOf({ kind: "part", lane: id, at, bytes: reply.length, value });
+      lane.at = (at + value.length) % reply.length;
+    }
+    this.#frames.write(frame);
+    this.#line.onSent(frame.length);
+    if (lane.at > 0) return true;
+    lane.waiting.shift();
+    lane.bytes -= first.frame.length;
+    first.onSent?.();
+    if (lane === this.#answers) this.#onAnswerSent?.();
+    return true;
+  }
+}
