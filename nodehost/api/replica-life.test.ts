@@ -5,8 +5,10 @@
 import assert from "node:assert/strict";
 import { test } from "node:test";
 import { type Logger, silentLogger } from "../../shared/env/env.js";
+import { LIMITS } from "../../shared/limits.js";
 import { KV, kvPut, SHARD, SimCluster } from "../../test/hosts/sim-cluster.js";
 import { type App, type HostListeners, noOpSession, type StateMachine } from "../index.js";
+import type { SimOperation } from "../testkit/files/sim-files.js";
 
 /** A memory state machine. `make` returns the methods that a test replaces. */
 function machineApp(name: string, make: () => Partial<StateMachine>): App {
@@ -358,3 +360,23 @@ test("a listener that throws is logged and has no other effect", async () => {
   assert.ok(messages.length > 0 && messages.every((message) => message === "a listener threw"));
   await cluster.close();
 });
+
+for (const end of ["stopShard", "close"] as const) {
+  test(`${end} resolves only when the old snapshots that are being removed are gone`, async () => {
+    const diskLatencyMs = (_host: number, { kind, path }: SimOperation): number =>
+      kind === "names" && path.includes(".removing-") ? 200 : 0.1;
+    const cluster = await SimCluster.open({ diskLatencyMs }, 1);
+    const { world } = cluster;
+    const host = cluster.host(await cluster.leader());
+    const { disk } = cluster.machine(0);
+    for (let i = 0; i <= LIMITS.snapshotsKeptMax; i++) {
+      await cluster.put(0, "a", `${i}`);
+      await world.until(host.syncRequestSnapshot(SHARD));
+    }
+    await world.until(end === "close" ? host.close() : host.stopShard(SHARD));
+    const { usedBytes } = disk;
+    await world.run(1_000);
+    assert.equal(disk.usedBytes, usedBytes);
+    await cluster.close();
+  });
+}

@@ -259,10 +259,19 @@ export class Engine {
       this.#ports.sequences.ended(replica, replica.requestCounts.nextSequence);
       this.hosts.track(replica);
       await this.#wal.whenIdle();
-      await this.#abandoned.close(replica);
+      await this.#unload(replica);
       this.#wal.discard(replica);
       this.#ports.events({ type: "replicaUnloaded", shardId, replicaId: replica.replicaId });
     });
+  }
+
+  /** Afterwards the replica changes no file, so its directory may be removed, copied or opened again. */
+  async #unload(replica: Replica): Promise<void> {
+    try {
+      await this.#abandoned.close(replica);
+    } finally {
+      await replica.snapshotter.pruning;
+    }
   }
 
   /** Resolves when no start, stop or removal of the shard is in progress. */
@@ -449,7 +458,7 @@ export class Engine {
     await this.#locks.whenAllFree();
     const replicas = [...this.#replicas.values()];
     this.#replicas.clear();
-    const closed = await Promise.allSettled(replicas.map((replica) => this.#abandoned.close(replica)));
+    const closed = await Promise.allSettled(replicas.map((replica) => this.#unload(replica)));
     await this.#abandoned.whenClosed();
     for (const { shardId, replicaId } of replicas) this.#ports.events({ type: "replicaUnloaded", shardId, replicaId });
     for (const result of closed) if (result.status === "rejected") throw result.reason;

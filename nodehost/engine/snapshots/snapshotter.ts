@@ -52,6 +52,7 @@ export class Snapshotter {
   refusedIndex: Index = 0;
   /** Set while an on-disk state machine has unsynced updates. */
   #syncTimer: TimerHandle | undefined;
+  #pruning: Promise<void> | undefined;
 
   constructor(replica: SnapshotOwner, ports: ReplicaPorts, newest: SnapshotMeta | undefined) {
     this.#replica = replica;
@@ -62,6 +63,11 @@ export class Snapshotter {
 
   get newest(): SnapshotMeta | undefined {
     return this.#newest;
+  }
+
+  /** Resolves when the removals of older snapshots that have begun are done. Never rejects. */
+  get pruning(): Promise<void> | undefined {
+    return this.#pruning;
   }
 
   /** Progress of the snapshot that is being sent to this member; undefined if there is none. */
@@ -266,10 +272,11 @@ export class Snapshotter {
     const { shardId, replicaId, config } = this.#replica;
     if (config.isWitness) return;
     const { snapshots, events } = this.#ports;
-    snapshots.prune(shardId, replicaId, meta, kept).then(
+    const pruned = snapshots.prune(shardId, replicaId, meta, kept).then(
       () => events({ type: "snapshotCompacted", shardId, replicaId, index: meta.index }),
       (error: unknown) => this.#warn(error, "removing old snapshots failed"),
     );
+    this.#pruning = this.#pruning?.then(() => pruned) ?? pruned;
   }
 
   /** Aborted when the replica stops. */
