@@ -3,7 +3,7 @@
  * load the parts of a host.
  */
 
-export { type ConnectOptions, connect, type ObjectClient } from "../shared/client/objects/index.js";
+export type { ConnectOptions, ObjectClient } from "../shared/client/objects/index.js";
 export type { ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
 export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
@@ -62,6 +62,8 @@ export { GiveUp, RetryAfter } from "../shared/objects/retry.js";
 export type { ArgumentSchema } from "../shared/objects/schemas.js";
 export { copyValue, decodeValue, encodeValue } from "../shared/objects/value.js";
 export type { ObjectStorage } from "../shared/types/storage.js";
-export { isObjectApp, type ObjectAppOptions, type ObjectCallsOptions, objectApp, objectCalls } from "./objects/host.js";
-export { type ServeObjectsOptions, serveObjects } from "./objects/http/gateway.js";
+export { isObjectApp, type ObjectAppOptions, objectApp } from "./objects/app.js";
+export type { ObjectCallsOptions } from "./objects/host.js";
+export type { ServeObjectsOptions } from "./objects/http/gateway.js";
 export type { ObjectPeers } from "./objects/run/replica-port.js";
+export { connect, objectCalls, serveObjects } from "./objects-on-demand.js";

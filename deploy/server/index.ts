@@ -1,5 +1,6 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
-import { objectApp } from "../../nodehost/objects.js";
+import { appOf, definitionsByName } from "../../nodehost/objects/app.js";
+import * as machineCode from "../../nodehost/objects/machines.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
 import { inEmptyContext } from "../../shared/env/empty-context.js";
 import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
@@ -68,7 +69,7 @@ async function openDeployment(options: OpenDeploymentOptions): Promise<OpenDeplo
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
   const single = await startSingle({
     settings,
-    apps: [objectApp(MAIN, [...new Set(options.objects)])],
+    apps: [appOf(MAIN, definitionsByName(MAIN, [...new Set(options.objects)]), {}, async () => machineCode)],
     calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,

@@ -12,6 +12,8 @@ import { CLOSE_TIMEOUT_MS, type NodeHostOptions, timeoutOf } from "../api/option
 import type { Parts } from "../api/parts.js";
 import { Readiness } from "../api/readiness.js";
 import { noLongerThan } from "../api/waiting.js";
+import { objectCalls } from "../objects/host.js";
+import { serveObjects } from "../objects/http/gateway.js";
 import { openParts } from "./compose.js";
 import { type Services, startServices } from "./services.js";
 
@@ -88,6 +90,11 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   /** Address of the gRPC API, with the port that is actually bound. "" if the host serves none. */
   get apiAddress(): string {
     return this.#services?.apiAddress ?? "";
+  }
+
+  /** The code behind `objectCalls` and `serveObjects`, which `drumline/objects` does not load. @internal */
+  get objectCode(): { readonly objectCalls: typeof objectCalls; readonly serveObjects: typeof serveObjects } {
+    return { objectCalls, serveObjects };
   }
 
   /** Reports to the masters now, and not only when the interval has passed. @internal */

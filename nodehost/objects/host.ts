@@ -1,4 +1,4 @@
-/** Connects objects to a NodeHost: the app that its object shards run, and the calls of its objects. */
+/** Connects objects to a NodeHost: the calls of its objects. */
 
 import { rmSync } from "node:fs";
 import { url as inspectorUrl } from "node:inspector";
@@ -13,7 +13,6 @@ import { isOpError, OpError } from "../../shared/errors.js";
 import { createRealFiles } from "../../shared/files/real-files.js";
 import { LIMITS } from "../../shared/limits.js";
 import { countOf } from "../../shared/objects/collection.js";
-import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { operateWith } from "../../shared/objects/operations.js";
 import type {
   CallBatch,
@@ -23,15 +22,13 @@ import type {
   ObjectListing,
   ObjectWatchOptions,
 } from "../../shared/objects/port.js";
-import { HOLDS_OBJECTS, isOperationCall } from "../../shared/objects/port.js";
+import { isOperationCall } from "../../shared/objects/port.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import type { KeyspaceReport } from "../../shared/types/object-reports.js";
-import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/types/storage.js";
 import type { WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
-import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
 import { type OperatedHost, runOnHost } from "./admin/shard-operations.js";
-import { diskPort, oneAtATime } from "./disk-port.js";
+import { diskPort } from "./disk-port.js";
 import { HostPeers } from "./host-peers.js";
 import { KeyspaceMeter } from "./metrics/keyspace-meter.js";
 import { objectMetrics } from "./metrics/object-metrics.js";
@@ -46,18 +43,7 @@ import type { ObjectPeers, ReplicaPort } from "./run/replica-port.js";
 import { WITHDRAW_MS } from "./run/runner-election.js";
 import { UnsentHandBacks } from "./run/unsent-hand-backs.js";
 import { Watchdog } from "./run/watchdog.js";
-import { ObjectMachine, ShardMachine } from "./state/machine.js";
-import { SlotCache } from "./table/slot-cache.js";
-
-/** Storage, cache and scheduling of an `objectApp`. */
-export interface ObjectAppOptions {
-  /** For shards that are started with `startApp`. Masters follow the storage of the keyspace. Default "memory". */
-  readonly storage?: ObjectStorage;
-  /** Memory for the objects and rows that all shards on disk have read lately, in bytes. Default 64 MiB. */
-  readonly cacheBytes?: number;
-  /** Resolves after one turn of the event loop. For simulated time. */
-  readonly giveWay?: () => Promise<void>;
-}
+import { ShardMachine } from "./state/machine.js";
 
 /** Error reporting, command time limit and message routing for all objects of a host. */
 export interface ObjectCallsOptions {
@@ -82,43 +68,7 @@ export interface ObjectCallsOptions {
   readonly peers?: ObjectPeers;
 }
 
-function nextTurn(): Promise<void> {
-  return new Promise((resolve) => {
-    setImmediate(resolve);
-  });
-}
-
-/** Returns the app of shards that hold objects of these types. Start it on a NodeHost like any other app. */
-export function objectApp(name: string, definitions: readonly ObjectDefinition[], options: ObjectAppOptions = {}): App {
-  const byName = new Map(definitions.map((definition) => [definition.name, definition]));
-  if (byName.size < definitions.length) {
-    throw new OpError("DL_ERR_APP_INVALID", `app ${name} has two object types with the same name`);
-  }
-  const { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes } = options;
-  const cache = new SlotCache(countOf(cacheBytes, "cacheBytes"));
-  // Files that were copied at the same time would need room for all their copies.
-  const inTurn = oneAtATime();
-  const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) => {
-    // Loaded here because only shards on disk need it.
-    const { DiskObjectMachine } = await import("./state/disk-machine.js");
-    return new DiskObjectMachine(replicaId, byName, { giveWay, cache, inTurn, directory: dataDir });
-  };
-  const app: App =
-    checkStorage(storage) === "disk"
-      ? { name, kind: "onDisk", create: onDisk }
-      : { name, kind: "concurrent", create: (_, replicaId) => new ObjectMachine(replicaId, byName, { giveWay }) };
-  return Object.assign(app, { [HOLDS_OBJECTS]: true, [CREATE_ON_DISK]: Object.assign(onDisk, { cacheBytes }) });
-}
-
-/** True if `objectApp` made the app. @internal */
-export function isObjectApp(app: App): boolean {
-  return HOLDS_OBJECTS in app;
-}
-
-/**
- * Lets the host run the commands and queries of objects whose shards have a replica here, also those that arrive over
- * gRPC. Call it once per host.
- */
+/** See `objectCalls` in nodehost/objects-on-demand.ts. */
 export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}): ObjectCalls {
   const calls = new HostObjects(host, options);
   host.attachObjects(calls);

@@ -4,7 +4,7 @@ import { checkServerIdentity } from "node:tls";
 import { type ChannelCredentials, type ChannelOptions, credentials, experimental, Metadata } from "@grpc/grpc-js";
 import { isSocketAddress, parseHostPort } from "../codec/host-port.js";
 import type { Names } from "../codec/option-names.js";
-import { createRealEnv } from "../env/real-env.js";
+import { createPlainEnv } from "../env/plain-env.js";
 import { OpError } from "../errors.js";
 import { type Certificates, type ClientCertificateFiles, openCertificates } from "../tls/index.js";
 import { GrpcCertificates } from "./grpc-certificates.js";
@@ -63,7 +63,7 @@ export class Access {
       const expected = "expected printable ASCII characters without spaces: copy it again";
       throw new OpError("DL_ERR_INVALID_CONFIG", `the token holds the character ${name}, ${expected}`);
     }
-    this.#certificates = tls === undefined ? undefined : openCertificates(tls, "client", createRealEnv());
+    this.#certificates = tls === undefined ? undefined : openCertificates(tls, "client", createPlainEnv());
     this.#checkHostName = tls?.checkHostName ?? true;
     this.#token = token;
   }

@@ -7,8 +7,9 @@ import type { IncomingMessage, ServerResponse } from "node:http";
 import { Server } from "node:net";
 import type { Duplex } from "node:stream";
 import { invalid } from "../codec/arguments.js";
-import { createRealEnv } from "../env/real-env.js";
+import { createPlainEnv } from "../env/plain-env.js";
 import { errorText } from "../errors.js";
+import type { ClientFile } from "./client-file.js";
 import { intercept } from "./intercept.js";
 import { Monitor, type PageStats } from "./monitor.js";
 import { type AttachOptions, settingsOf } from "./options.js";
@@ -41,7 +42,7 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
     throw invalid("attach needs a server of node:http or node:https: with Express, give it the result of app.listen()");
   }
   const settings = settingsOf(options);
-  const env = createRealEnv();
+  const env = createPlainEnv();
   const monitor = new Monitor(settings.logger, env);
   const stopping = new AbortController();
   const onUpgrade = (request: IncomingMessage, socket: Duplex, head: Buffer): void => {
@@ -54,9 +55,13 @@ export function attach(given: WebServer, options: AttachOptions, route: BrowserR
         monitor.warn("a page could not be admitted", { error: errorText(error) });
       });
   };
+  let clientFile: Promise<ClientFile> | undefined;
   const onClientRequest = (request: IncomingMessage, response: ServerResponse): void => {
     import("./client-file.js")
-      .then(({ sendClient }) => sendClient(request, response))
+      .then(async ({ readClientFile, sendClient }) => {
+        clientFile ??= readClientFile();
+        sendClient(await clientFile, request, response);
+      })
       .catch((error) => {
         monitor.warn("the client for pages cannot be served", { error: errorText(error) });
         if (response.headersSent) response.destroy();

@@ -4,8 +4,8 @@
  */
 import { setTimeout as pause } from "node:timers/promises";
 import { NodeHost } from "../../nodehost/index.js";
-import { objectApp, objectCalls } from "../../nodehost/objects/host.js";
 import { ObjectMachine } from "../../nodehost/objects/state/machine.js";
+import { objectApp, objectCalls } from "../../nodehost/objects.js";
 import { defineObject } from "../../shared/objects/define.js";
 import { encodeValue } from "../../shared/objects/value.js";
 

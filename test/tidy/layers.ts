@@ -132,7 +132,11 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/api/", may: API, packages: NODE },
   { folder: "nodehost/agent/", may: API, packages: NODE },
   { folder: "nodehost/grpc/", may: API, packages: [...GRPC, ...PROTOBUF] },
-  { folder: "nodehost/host/", may: [...API, "nodehost/agent/", "nodehost/grpc/"], packages: [] },
+  {
+    folder: "nodehost/host/",
+    may: [...API, "nodehost/agent/", "nodehost/grpc/", "nodehost/objects/host.ts", "nodehost/objects/http/gateway.ts"],
+    packages: [],
+  },
   { folder: "nodehost/tools/", may: API, packages: NODE },
   { folder: "nodehost/apps/", may: [...PURE, ...RSM_TYPES], packages: ["node:url", "node:path"] },
   {
@@ -172,7 +176,14 @@ export const LAYERS: readonly Layer[] = [
   {
     // A whole deployment in one process.
     folder: "deploy/server/",
-    may: ["shared/", ...NODEHOST_EXPORTS, ...HOST_HELPERS, "master/"],
+    may: [
+      "shared/",
+      ...NODEHOST_EXPORTS,
+      ...HOST_HELPERS,
+      "nodehost/objects/app.ts",
+      "nodehost/objects/machines.ts",
+      "master/",
+    ],
     packages: [...NODE, "prom-client"],
   },
   {

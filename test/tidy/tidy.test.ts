@@ -125,7 +125,7 @@ test("pure folders are synchronous and use no clock, randomness or console", () 
 
 /** Files that may use real time, with the reason. All other code gets time, timers and random numbers from its Env. */
 const REAL_TIME = new Map([
-  ["shared/env/real-env.ts", "is the real environment"],
+  ["shared/env/plain-env.ts", "is the real environment"],
   ["shared/access/grpc-client.ts", "waits for real connections"],
   ["master/loop/cron.ts", "converts given times to the local time zone"],
   ["shared/objects/json.ts", "makes the Dates of values, from given times"],

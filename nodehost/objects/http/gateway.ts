@@ -65,10 +65,7 @@ const HEADERS = Object.entries({
   "x-content-type-options": "nosniff",
 }).flat();
 
-/**
- * Serves the objects of the host's deployment over HTTP, or over HTTPS with the host's certificate and roles. Close it
- * before the host. Rejects with DL_ERR_ADDRESS_IN_USE, DL_ERR_INVALID_ADDRESS or DL_ERR_INVALID_CONFIG.
- */
+/** See `serveObjects` in nodehost/objects-on-demand.ts. */
 export async function serveObjects(host: ObjectHost, options: ServeObjectsOptions): Promise<HttpServer> {
   const gateway = new Gateway(host, options);
   try {

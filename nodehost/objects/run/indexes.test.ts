@@ -9,7 +9,7 @@ import { decodeValue, defineObject, encodeValue, Refusal } from "../../objects.j
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
-import { objectApp } from "../host.js";
+import { objectApp } from "../app.js";
 import { type DataChanges, fillEntry, stageEntry, sweepEntry } from "../state/data-changes.js";
 import { levelEntry } from "../state/entry.js";
 import { ObjectMachine } from "../state/machine.js";

@@ -13,7 +13,7 @@ import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
 import { TestObjects } from "../../testkit/test-objects.js";
 import { readStoredObjects, readStoredWork } from "../admin/backup.js";
-import { objectApp } from "../host.js";
+import { objectApp } from "../app.js";
 import { DiskMirror } from "./disk-mirror.js";
 import { EntryKind, levelEntry, messagesEntry, repairEntry } from "./entry.js";
 import { ObjectMachine } from "./machine.js";

@@ -5,7 +5,7 @@ import type { CallId } from "../../../shared/objects/port.js";
 import { encodeValue, type Tree, ValueWriter } from "../../../shared/objects/value.js";
 import { checkStateMachine } from "../../testing.js";
 import { seededRandom } from "../../testkit/seeded-random.js";
-import { objectApp } from "../host.js";
+import { objectApp } from "../app.js";
 import { Draft } from "./draft.js";
 import {
   deliveredEntry,

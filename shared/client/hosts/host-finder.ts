@@ -7,7 +7,7 @@
  * - The client moves to another one only if no host of its own answers, and most of all seeds name the same new one.
  */
 
-import { sleep } from "../../env/real-env.js";
+import { sleep } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { shuffled } from "./host-order.js";
 

@@ -7,7 +7,7 @@
  */
 import type { Client } from "@grpc/grpc-js";
 import { type Access, GrpcClient } from "../../access/index.js";
-import { sleep } from "../../env/real-env.js";
+import { sleep } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { callStream, callUnary, connectionProblem, type Method } from "../../wire/index.js";
 

@@ -6,7 +6,7 @@ import { Access, type ClientAccess } from "../../access/index.js";
 import { invalid } from "../../codec/arguments.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
 import { pick } from "../../codec/pick.js";
-import { sleep } from "../../env/real-env.js";
+import { sleep } from "../../env/plain-env.js";
 import { OpError } from "../../errors.js";
 import type { ShardId } from "../../types/ids.js";
 import { MASTER_SERVICE } from "../../wire/index.js";

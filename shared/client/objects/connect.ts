@@ -75,24 +75,7 @@ export interface ConnectOptions extends ClientAccess {
 
 const CONNECT_OPTIONS: Names<ConnectOptions> = { keyspace: true, timeoutMs: true, tls: true, token: true };
 
-/**
- * Connects to a running deployment, and resolves to a client for its objects. `hosts` are the gRPC addresses
- * (`host:port`) of some of its hosts, as an array or a comma-separated string.
- *
- * Resolves when all shards of the keyspace are known. Rejects with DL_ERR_INVALID_ADDRESS, DL_ERR_UNREACHABLE,
- * DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_KEYSPACE_NOT_FOUND, and with DL_ERR_SHARD_NOT_READY if the keyspace is still
- * being created at the timeout.
- *
- * @example
- * ```ts
- * import { connect } from "drumline/objects";
- * import { Account } from "./account.js";
- *
- * const drumline = await connect("10.0.0.1:7501,10.0.0.2:7501");
- * console.log(await drumline.object(Account, "alice").deposit(100));
- * drumline.close();
- * ```
- */
+/** See `connect` in nodehost/objects-on-demand.ts, which loads this file at its first call. */
 export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<ObjectClient> {
   const { keyspace, timeoutMs = DEFAULT_TIMEOUT_MS, tls, token } = options;
   new OptionCheck("connect").names(options, CONNECT_OPTIONS);

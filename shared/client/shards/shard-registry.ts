@@ -7,7 +7,7 @@
  */
 import { Access, type ClientAccess } from "../../access/index.js";
 import { OptionCheck } from "../../access/option-check.js";
-import { sleep } from "../../env/real-env.js";
+import { sleep } from "../../env/plain-env.js";
 import { isOpError, OpError } from "../../errors.js";
 import { type KnownLeader, RegistryTable } from "../../registry/index.js";
 import type { RegistryChange, RegistryHost, RegistryShard } from "../../types/control.js";

@@ -5,7 +5,7 @@
  * Invariant: a reader never gets an older value than before. Each new watch names the index of the last value.
  */
 
-import { sleep } from "../../env/real-env.js";
+import { sleep } from "../../env/plain-env.js";
 import { isOpError, type OpError } from "../../errors.js";
 import type { Index } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";

@@ -1,0 +1,51 @@
+/** Clients load no host and no native code, and run from a bundle. */
+import assert from "node:assert/strict";
+import { readFile } from "node:fs/promises";
+import { join } from "node:path";
+import { test } from "node:test";
+import { build, type Metafile } from "esbuild";
+import { open } from "../deploy/server/index.js";
+import { tempDir } from "../test/kit/temp.js";
+import { HANG_MS } from "../test/kit/wait.js";
+import { run } from "../test/pack/pack.js";
+import { ROOT } from "../test/tidy/scan.js";
+import { defineObject } from "./objects.js";
+
+const ENTRY = "dist/nodehost/objects.js";
+const CLIENT = `import { ShardClient } from "drumline/client";
+import { connect, objectApp } from "drumline/objects";
+connect(process.argv[2]).then(async (drumline) => {
+  console.log(await drumline.object("counter", "a").add(), typeof ShardClient);
+  drumline.close();
+  await objectApp("none", []).create(1, 1).catch(({ message }) => console.log(message));
+});`;
+
+/** The files and packages that are loaded with the entry itself. */
+function loadedAtOnce({ inputs }: Metafile): string[] {
+  const loaded = new Set([ENTRY]);
+  for (const file of loaded)
+    for (const { path, kind } of inputs[file]?.imports ?? []) if (kind !== "dynamic-import") loaded.add(path);
+  return [...loaded];
+}
+
+test("a client runs from a bundle that has no host and no native code", async (t) => {
+  const outfile = join(await tempDir(), "client.cjs");
+  const { metafile, text } = await bundle(outfile);
+  const ofHosts = Object.keys(metafile.inputs).filter((path) => /^dist\/(nodehost|master|deploy)\//.test(path));
+  assert.deepEqual(ofHosts.sort(), ["dist/nodehost/objects-on-demand.js", ENTRY, "dist/nodehost/objects/app.js"]);
+  assert.doesNotMatch(text, /["'](@node-rs\/crc32|lmdb|snappy|fs-native-extensions)["']/);
+  const heavy = loadedAtOnce(metafile).filter((path) => /node_modules|proto\/gen|shared\/client/.test(path));
+  assert.deepEqual(heavy, [], "a module that only defines objects loads no client");
+
+  const Counter = defineObject("counter", { initial: () => ({ n: 0 }), commands: { add: ({ state }) => ++state.n } });
+  const drumline = await open({ objects: [Counter], data: await tempDir(), shards: 1, timeoutMs: HANG_MS });
+  t.after(() => drumline.close());
+  const { stdout, stderr } = await run(process.execPath, [outfile, drumline.addresses.api], ROOT);
+  assert.match(stdout, /^1 function\n.*mark drumline as external/, stderr);
+});
+
+async function bundle(outfile: string): Promise<{ metafile: Metafile; text: string }> {
+  const files = { stdin: { contents: CLIENT, resolveDir: ROOT }, absWorkingDir: ROOT, outfile };
+  const { metafile } = await build({ ...files, bundle: true, platform: "node", metafile: true, logLevel: "error" });
+  return { metafile, text: await readFile(outfile, "utf8") };
+}

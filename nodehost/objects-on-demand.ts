@@ -1,0 +1,57 @@
+/**
+ * The functions of `drumline/objects` that need much code. A module that only defines objects loads none of it, and a
+ * client no part of a host. So this file imports next to nothing but types.
+ */
+import type { HttpServer } from "../shared/access/index.js";
+import type { ConnectOptions, ObjectClient } from "../shared/client/objects/index.js";
+import { invalid } from "../shared/codec/arguments.js";
+import type { ObjectCalls } from "../shared/objects/port.js";
+import type { NodeHost } from "./host/nodehost.js";
+import type { ObjectCallsOptions } from "./objects/host.js";
+import type { ServeObjectsOptions } from "./objects/http/gateway.js";
+import type { ObjectHost } from "./objects/object-host.js";
+
+/**
+ * Connects to a running deployment, and resolves to a client for its objects. `hosts` are the gRPC addresses
+ * (`host:port`) of some of its hosts, as an array or a comma-separated string.
+ *
+ * Resolves when all shards of the keyspace are known. Rejects with DL_ERR_INVALID_ADDRESS, DL_ERR_UNREACHABLE,
+ * DL_ERR_DEPLOYMENT_MISMATCH or DL_ERR_KEYSPACE_NOT_FOUND, and with DL_ERR_SHARD_NOT_READY if the keyspace is still
+ * being created at the timeout.
+ *
+ * @example
+ * ```ts
+ * import { connect } from "drumline/objects";
+ * import { Account } from "./account.js";
+ *
+ * const drumline = await connect("10.0.0.1:7501,10.0.0.2:7501");
+ * console.log(await drumline.object(Account, "alice").deposit(100));
+ * drumline.close();
+ * ```
+ */
+export async function connect(hosts: string | readonly string[], options: ConnectOptions = {}): Promise<ObjectClient> {
+  const client = await import("../shared/client/objects/index.js");
+  return await client.connect(hosts, options);
+}
+
+/**
+ * Lets the host run the commands and queries of objects whose shards have a replica here, also those that arrive over
+ * gRPC. Call it once per host.
+ */
+export function objectCalls(host: ObjectHost, options: ObjectCallsOptions = {}): ObjectCalls {
+  return codeOf(host).objectCalls(host, options);
+}
+
+/**
+ * Serves the objects of the host's deployment over HTTP, or over HTTPS with the host's certificate and roles. Close it
+ * before the host. Rejects with DL_ERR_ADDRESS_IN_USE, DL_ERR_INVALID_ADDRESS or DL_ERR_INVALID_CONFIG.
+ */
+export async function serveObjects(host: ObjectHost, options: ServeObjectsOptions): Promise<HttpServer> {
+  return await codeOf(host).serveObjects(host, options);
+}
+
+function codeOf(host: ObjectHost): NodeHost["objectCode"] {
+  const code: NodeHost["objectCode"] | undefined = Object(host).objectCode;
+  if (code === undefined) throw invalid("the host must be a NodeHost of the same version of drumline");
+  return code;
+}

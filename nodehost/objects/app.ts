@@ -1,0 +1,79 @@
+/** The app that shards of objects run. Clients load this file, so it loads the state machines only for a replica. */
+import { errorText, OpError } from "../../shared/errors.js";
+import { LIMITS } from "../../shared/limits.js";
+import { countOf } from "../../shared/objects/collection.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
+import { HOLDS_OBJECTS } from "../../shared/objects/port.js";
+import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/types/storage.js";
+import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
+import type * as MachineCode from "./machines.js";
+
+/** Storage, cache and scheduling of an `objectApp`. */
+export interface ObjectAppOptions {
+  /** For shards that are started with `startApp`. Masters follow the storage of the keyspace. Default "memory". */
+  readonly storage?: ObjectStorage;
+  /** Memory for the objects and rows that all shards on disk have read lately, in bytes. Default 64 MiB. */
+  readonly cacheBytes?: number;
+  /** Resolves after one turn of the event loop. For simulated time. */
+  readonly giveWay?: () => Promise<void>;
+}
+
+/** Returns the app of shards that hold objects of these types. Start it on a NodeHost like any other app. */
+export function objectApp(name: string, definitions: readonly ObjectDefinition[], options: ObjectAppOptions = {}): App {
+  return appOf(name, definitionsByName(name, definitions), options, loadMachineCode);
+}
+
+/** Throws DL_ERR_APP_INVALID. */
+export function definitionsByName(
+  app: string,
+  definitions: readonly ObjectDefinition[],
+): Map<string, ObjectDefinition> {
+  const byName = new Map(definitions.map((definition) => [definition.name, definition]));
+  if (byName.size === definitions.length) return byName;
+  throw new OpError("DL_ERR_APP_INVALID", `app ${app} has two object types with the same name`);
+}
+
+/** All replicas share `definitions`. Whoever changes the map must call `redefine` of the host's objects. */
+export function appOf(
+  name: string,
+  definitions: ReadonlyMap<string, ObjectDefinition>,
+  { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes }: ObjectAppOptions,
+  load: () => Promise<Pick<typeof MachineCode, "machinesOf">>,
+): App {
+  const options = { giveWay, cacheBytes: countOf(cacheBytes, "cacheBytes") };
+  let loading: Promise<MachineCode.Machines> | undefined;
+  const machines = (): Promise<MachineCode.Machines> => {
+    loading ??= load().then(({ machinesOf }) => machinesOf(definitions, options));
+    return loading;
+  };
+  const onDisk: OnDiskStateMachineFactory = async (_, replicaId, { dataDir }) =>
+    await (await machines()).onDisk(replicaId, dataDir);
+  const app: App =
+    checkStorage(storage) === "disk"
+      ? { name, kind: "onDisk", create: onDisk }
+      : { name, kind: "concurrent", create: async (_, replicaId) => (await machines()).inMemory(replicaId) };
+  return Object.assign(app, { [HOLDS_OBJECTS]: true, [CREATE_ON_DISK]: Object.assign(onDisk, { cacheBytes }) });
+}
+
+/** True if `objectApp` made the app. @internal */
+export function isObjectApp(app: App): boolean {
+  return HOLDS_OBJECTS in app;
+}
+
+/** A bundler must not follow this import, which leads to native code. Each of them needs its own hint. */
+async function loadMachineCode(): Promise<typeof MachineCode> {
+  try {
+    return await import(
+      /* webpackIgnore: true */ /* turbopackIgnore: true */ /* @vite-ignore */ [".", "machines.js"].join("/")
+    );
+  } catch (error) {
+    const what = `objectApp cannot load its state machine: in a bundler, mark drumline as external (${errorText(error)})`;
+    throw new OpError("DL_ERR_APP_INVALID", what);
+  }
+}
+
+function nextTurn(): Promise<void> {
+  return new Promise((resolve) => {
+    setImmediate(resolve);
+  });
+}

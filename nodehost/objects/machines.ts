@@ -1,0 +1,29 @@
+/** The state machines of an `objectApp`. */
+import type { ObjectDefinition } from "../../shared/objects/define.js";
+import { oneAtATime } from "./disk-port.js";
+import type { DiskObjectMachine } from "./state/disk-machine.js";
+import { ObjectMachine } from "./state/machine.js";
+import { SlotCache } from "./table/slot-cache.js";
+
+/** Makes the state machines of one app. */
+export interface Machines {
+  inMemory(replicaId: number): ObjectMachine;
+  onDisk(replicaId: number, directory: string): Promise<DiskObjectMachine>;
+}
+
+export function machinesOf(
+  definitions: ReadonlyMap<string, ObjectDefinition>,
+  { giveWay, cacheBytes }: { readonly giveWay: () => Promise<void>; readonly cacheBytes: number },
+): Machines {
+  const cache = new SlotCache(cacheBytes);
+  // Files that were copied at the same time would need room for all their copies.
+  const inTurn = oneAtATime();
+  return {
+    inMemory: (replicaId) => new ObjectMachine(replicaId, definitions, { giveWay }),
+    async onDisk(replicaId, directory) {
+      // Loaded here because only shards on disk need it.
+      const { DiskObjectMachine } = await import("./state/disk-machine.js");
+      return new DiskObjectMachine(replicaId, definitions, { giveWay, cache, inTurn, directory });
+    },
+  };
+}

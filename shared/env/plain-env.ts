@@ -1,0 +1,75 @@
+/**
+ * The part of a real process's Env that is plain JavaScript. Clients use only this, because bundlers fail on the native
+ * code that real-env.ts names. Its timers do not keep the process alive; sockets and files do.
+ */
+import { randomBytes, randomUUID } from "node:crypto";
+import { performance } from "node:perf_hooks";
+import { type Env, pause, type Random, silentLogger, type Timers } from "./env.js";
+
+export function createPlainEnv(): Pick<Env, "now" | "wallClockMs" | "timers" | "random" | "logger"> {
+  return {
+    now: () => performance.now(),
+    wallClockMs: () => Date.now(),
+    timers: realTimers,
+    random: createRealRandom(),
+    logger: silentLogger,
+  };
+}
+
+/** Resolves after `ms`, or at once when the signal aborts. Unlike the timers of an Env, it keeps the process alive. */
+export function sleep(ms: number, signal?: AbortSignal): Promise<void> {
+  const after: Timers["after"] = (delayMs, call) => {
+    const timer = setTimeout(call, delayMs);
+    return { cancel: () => clearTimeout(timer) };
+  };
+  return pause({ after }, ms, signal);
+}
+
+/** Node fires timers with a longer delay after one millisecond. */
+const TIMER_MS_MAX = 2 ** 31 - 1;
+
+const realTimers: Timers = {
+  after(delayMs, call) {
+    let timer: NodeJS.Timeout;
+    const begin = (leftMs: number): void => {
+      const partMs = Math.min(leftMs, TIMER_MS_MAX);
+      timer = setTimeout(leftMs > partMs ? () => begin(leftMs - partMs) : call, partMs);
+      timer.unref();
+    };
+    begin(delayMs);
+    return { cancel: () => clearTimeout(timer) };
+  },
+  every(intervalMs, call) {
+    const timer = setInterval(call, intervalMs);
+    timer.unref();
+    return { cancel: () => clearInterval(timer) };
+  },
+  soon(call) {
+    const handle = setImmediate(call);
+    return { cancel: () => clearImmediate(handle) };
+  },
+};
+
+const POOL_BYTES = 4096;
+const DRAW_BYTES = 6;
+
+/** Uses a pool of random bytes, because a follower draws an election timeout at every message of the leader. */
+function createRealRandom(): Random {
+  let pool = Buffer.alloc(0);
+  let offset = 0;
+  const next = (): number => {
+    if (offset + DRAW_BYTES > pool.length) {
+      pool = randomBytes(POOL_BYTES);
+      offset = 0;
+    }
+    const drawn = pool.readUIntBE(offset, DRAW_BYTES);
+    offset += DRAW_BYTES;
+    return drawn / 2 ** 48;
+  };
+  return {
+    next,
+    int: (bound) => Math.floor(next() * bound),
+    hex: (count) => randomBytes(count).toString("hex"),
+    uuid: () => randomUUID(),
+  };
+}
