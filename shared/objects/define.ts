@@ -20,7 +20,7 @@ import type {
 } from "./definition.js";
 import { type IndexDefinitions, indexFunctionOf } from "./index-definition.js";
 import { shown } from "./order.js";
-import type { InferredFrom, NotInferred, OwnParts, SchemaTuples } from "./own-types.js";
+import type { InferredFrom, NotInferred, OwnParts, Runnable, SchemaTuples } from "./own-types.js";
 import { type ArgumentsOf, isArgumentSchema } from "./schemas.js";
 import { decodeValue, type Encoding, encodeValue, encodeWith, isPlain, type Tree } from "./value.js";
 
@@ -169,7 +169,7 @@ export function defineObject<
   Args,
   Collections,
   { [Name in keyof Indexes]: Indexes[Name] extends { readonly value: infer Value } ? Value : Indexes[Name] },
-  { readonly [Name in keyof Effects]: { readonly run: Effects[Name]["run" & keyof Effects[Name]] } },
+  { readonly [Name in keyof Effects]: { readonly run: Runnable<Effects[Name]["run" & keyof Effects[Name]]> } },
   Internal
 > {
   return checked(name, definition as never) as never;

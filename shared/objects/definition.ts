@@ -23,6 +23,12 @@ export interface QueryContext<State, Collections = unknown> {
  */
 export interface CommandContext<State, Collections = unknown> extends QueryContext<State> {
   readonly collections: CollectionsOf<Collections>;
+  /**
+   * The version of this type under which the work was stored, and so the form of its arguments: that of the command
+   * that set the timer, sent the message, asked, or started the effect. For a call it is the present version. Hosts
+   * always set it. It is optional in this type, so that a test can make a context by hand.
+   */
+  readonly from?: number;
   /** Deletes the object with its rows, alarm, timers and effects. The next command finds the initial state. */
   remove(): void;
   /**
@@ -169,7 +175,7 @@ export interface CommandContext<State, Collections = unknown> extends QueryConte
    * });
    * ```
    */
-  cancel(effect: string): void;
+  cancel?(effect: string): void;
   /**
    * Sets a durable timer: runs a command of this object once, at a time in milliseconds since 1970. It replaces an
    * earlier timer of the same name.
@@ -374,10 +380,15 @@ export interface ObjectOptions {
 
 /** First argument of an effect's `run`. */
 export interface EffectContext {
-  /** A random UUID, the same in every attempt and on every host. Give it to the other side as an idempotency key. */
+  /**
+   * A UUID, the same in every attempt and on every host, and when the timer or message that started the effect runs again
+   * after a restore. Give it to the other side as an idempotency key.
+   */
   readonly id: string;
   /** Key of the object that started the effect. */
   readonly key: string;
+  /** The version of the type that started the effect. Hosts always set it. */
+  readonly from?: number;
   /** Number of this attempt, from 1, counted over all hosts. It may exceed `attempts` after planned stops. */
   readonly attempt: number;
   /** Aborts at the timeout, at `cancel`, when the object is removed, and when the host stops or another takes over. */

@@ -33,6 +33,9 @@ export interface ObjectRecord {
   readonly state?: unknown;
   /** Time of its alarm, in milliseconds since 1970. */
   readonly wakeAt?: number;
+  /** The `version` and `seed` of its alarm, as those of a timer. */
+  readonly wakeVersion?: number;
+  readonly wakeSeed?: string;
   /** Time at which it is removed, in milliseconds since 1970. */
   readonly expireAt?: number;
   readonly timers?: readonly ObjectTimer[];
@@ -54,6 +57,10 @@ export interface ObjectTimer {
   readonly time: number;
   readonly command: string;
   readonly args: readonly unknown[];
+  /** In an export: the version of the type that set it. An import without one takes that of the object. */
+  readonly version?: number;
+  /** In an export: the ids of the effects that it starts derive from this. Default: its name and time. */
+  readonly seed?: string;
 }
 
 /** A timer on its way to or from a shard. The name "" stands for `expireAt`. */
@@ -66,8 +73,8 @@ export interface TimerPage {
 }
 
 /** Upper bound of the bytes that a timer takes in a page. */
-export function sizeOfTimer({ name, command, args }: EncodedTimer): number {
-  return args.length + 64 + 3 * (name.length + command.length);
+export function sizeOfTimer({ name, command, args, seed }: EncodedTimer): number {
+  return args.length + 64 + 3 * (name.length + command.length) + (seed === undefined ? 0 : 32 + 3 * seed.length);
 }
 
 export type EncodedRow = readonly [key: RowKey, value: Uint8Array];
@@ -120,6 +127,8 @@ export interface ExportPage {
   readonly after: string | undefined;
   /** The client can read dictionaries, holes and collections. Clients of version 0.2 cannot. */
   readonly exact?: boolean;
+  /** The client can read versions and seeds of timers and alarms. Those before version 0.4 cannot. */
+  readonly withStamps?: boolean;
 }
 
 /** An alarm, message, timer or effect that has thrown, and runs again. */
@@ -138,6 +147,8 @@ export interface FailingTask {
   readonly dueMs: number;
   /** Set if it has ended a host, and runs again only after `retry` or with other code. */
   readonly isStopped?: true;
+  /** Set if a newer version has stored it or changed its object. It runs when the hosts have that version. */
+  readonly awaitsVersion?: true;
   /**
    * Set for an effect that has failed for good and has no `failed`, so it never runs again: "refused", or the code that
    * `failed` would have got, such as "attempts".
@@ -237,8 +248,10 @@ export interface ObjectFailure extends Partial<FailureDetails> {
   readonly error: string;
   /** Number of failed runs. Absent for a call. */
   readonly failures?: number;
-  /** Time of the next run, in milliseconds since 1970. Absent for a call, and if it is stopped. */
+  /** Time of the next run, in milliseconds since 1970. Absent for a call, and if it is stopped or awaits a version. */
   readonly dueMs?: number;
+  /** Set if a newer version has stored it or changed its object. It runs when the hosts have that version. */
+  readonly awaitsVersion?: true;
   /** Set if it has ended a host, and runs again only after `retry` or with other code. */
   readonly isStopped?: true;
   /**
@@ -492,7 +505,12 @@ export const OPERATIONS = {
   /** An empty page is the last. */
   export: operation<ExportPage, readonly EncodedRecord[]>({
     role: "admin",
-    parse: fields(({ type, after, exact }) => ({ type: nameOf(type), after: text(after), exact: exact === true })),
+    parse: fields(({ type, after, exact, withStamps }) => ({
+      type: nameOf(type),
+      after: text(after),
+      exact: exact === true,
+      withStamps: withStamps === true,
+    })),
   }),
   /** The next rows of a large collection. An empty page is the last. */
   rows: operation<Followed & After<RowKey>, readonly EncodedRow[]>({
@@ -504,9 +522,13 @@ export const OPERATIONS = {
     })),
   }),
   /** The next timers of an object that has many. */
-  timers: operation<ObjectName & After, TimerPage>({
+  timers: operation<ObjectName & After & Pick<ExportPage, "withStamps">, TimerPage>({
     role: "admin",
-    parse: fields((given) => ({ ...objectNameOf(given), after: text(given["after"]) })),
+    parse: fields((given) => ({
+      ...objectNameOf(given),
+      after: text(given["after"]),
+      withStamps: given["withStamps"] === true,
+    })),
   }),
   /** Resolves to the number of objects that were written. */
   import: operation<ImportPage, number>({ role: "admin", parse: fields(importPageOf) }),

@@ -94,6 +94,7 @@ type Ask<Names, Commands> = <Target extends ObjectDefinition, Name extends keyof
  * four functions accept no call.
  */
 interface HelperContext<State, Collections> extends CommandContext<State, Collections> {
+  readonly from: number;
   start(effect: never): void;
   cancel(effect: never): void;
   schedule(name: never): void;
@@ -134,6 +135,18 @@ interface WithId {
   readonly id: string;
 }
 
+interface WithFrom {
+  /** The version of the type that started the effect. */
+  readonly from: number;
+}
+
+/** The `run` of a finished definition, which a test may call with a context that it has made by hand. */
+export type Runnable<Run> = Run extends (context: infer Context, ...args: infer Args) => infer Result
+  ? [Context] extends [WithFrom]
+    ? (context: EffectContext, ...args: Args) => Result
+    : Run
+  : Run;
+
 /** The functions of a definition that get the context of a command. */
 export interface OwnParts<
   State,
@@ -168,7 +181,10 @@ export interface OwnParts<
   readonly effects?: {
     readonly [Name in EffectName]: EffectOptions & {
       /** Does the work, at least once. A `Refusal` fails the effect at once; other errors are retried. */
-      readonly run: (context: EffectContext, ...args: Described<At<EffectArgs, Name>, "output", never[]>) => unknown;
+      readonly run: (
+        context: EffectContext & WithFrom,
+        ...args: Described<At<EffectArgs, Name>, "output", never[]>
+      ) => unknown;
       /** Runs like a command, once, with the result of `run` and the arguments of `start`. */
       done?<
         S extends Start<EffectName, At<Own, "effects">, EffectArgs>,

@@ -169,7 +169,7 @@ export class Errands {
       },
       cancel: (context: Context, name: EffectName) => {
         this.#act(context, { kind: "cancel", name });
-        context.cancel(name);
+        context.cancel?.(name);
       },
       schedule: (context: Context, name: string, afterMs: number) => {
         // Round times, so that several timers of an object are due at once.

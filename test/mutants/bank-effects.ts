@@ -14,8 +14,8 @@ const BUGS: readonly Mutant[] = [
   {
     id: "effect-id-changes",
     file: "nodehost/objects/effects/attempt.ts",
-    find: "id: this.task.label,",
-    replace: 'id: this.task.label + "+".repeat(this.number - 1),',
+    find: "id: task.label,",
+    replace: 'id: task.label + "+".repeat(this.number - 1),',
     invariant: "the attempts of an effect have different ids",
     quick: true,
     tests: ["nodehost/objects/effects/effects.test.ts"],

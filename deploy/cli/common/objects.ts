@@ -61,8 +61,9 @@ export async function showObjects(call: Call, keyspace: string): Promise<void> {
   );
 }
 
-function nextRunOf({ givenUp, isStopped, dueMs }: FailingTask): string {
+function nextRunOf({ givenUp, isStopped, awaitsVersion, dueMs }: FailingTask): string {
   if (givenUp !== undefined) return `given up (${givenUp})`;
+  if (awaitsVersion === true) return "with its version";
   return isStopped === true ? "stopped" : new Date(dueMs).toISOString();
 }
 

@@ -115,7 +115,8 @@ export function failureLines(failure: ObjectFailure, named: HostNames): string[]
     hostId && `host ${named(hostId)}`,
     caller && `caller ${caller}`,
   ];
-  const end = failure.givenUp === undefined ? "stopped" : `given up (${failure.givenUp})`;
+  const halt = failure.awaitsVersion === true ? "waits for its version" : "stopped";
+  const end = failure.givenUp === undefined ? halt : `given up (${failure.givenUp})`;
   const next = dueMs === undefined ? end : `next run ${timeText(dueMs)}`;
   const lines = [
     `${timeMs === undefined ? "" : `${timeText(timeMs)}  `}${kind}  ${type} ${JSON.stringify(key)}  ${callText(failure)}`,

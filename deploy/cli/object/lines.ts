@@ -74,7 +74,8 @@ function recordOf(line: string, place: string): ObjectRecord {
   // Blanks keep the columns in messages right. Files that were joined have byte-order marks in the middle.
   const json = line.trimEnd().replace(/^\s+/, ({ length }) => " ".repeat(length));
   const { type, key, state: given, version, wakeAt, expireAt, ...rest } = Object(valueFromJson(json, place));
-  const { timers, collections, separateRows, separateTimers, collection, rows, ...others } = rest;
+  const { timers, collections, separateRows, separateTimers, collection, rows, wakeVersion, wakeSeed, ...others } =
+    rest;
   const state = given ?? undefined;
   if (type === undefined || key === undefined || (state === undefined && rows === undefined && timers === undefined)) {
     throw invalid(`${place} lacks a type, key or state, expected ${EXAMPLE}`);
@@ -91,6 +92,8 @@ function recordOf(line: string, place: string): ObjectRecord {
     if (!Number.isSafeInteger(value ?? 0)) throw invalid(`${place}: ${name} must be a whole number`);
   }
   const data = {
+    ...(wakeVersion !== undefined && { wakeVersion }),
+    ...(wakeSeed !== undefined && { wakeSeed }),
     ...(expireAt !== undefined && { expireAt }),
     ...(timers !== undefined && { timers }),
     ...(collections !== undefined && { collections }),

@@ -15,11 +15,12 @@ import { GivenUpEffects } from "../state/given-up.js";
 import { readSentFrame } from "../state/outbox.js";
 import { PAUSE_ROW } from "../state/pause.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
+import type { Stamp } from "../state/stamp.js";
 import { bytesOfRow, readObject, type Stored } from "../state/stored-object.js";
 import { objectOf, TaskStore } from "../state/task-store.js";
 import { readTimer, TIMERS, type Timer } from "../state/timer-rows.js";
 import { RowSpool, type SpooledRow } from "./row-spool.js";
-import { encodedTimer, timerOfTask } from "./timer-transfer.js";
+import { type AlarmFields, alarmFields, encodedTimer, exportedTime, timerOfTask } from "./timer-transfer.js";
 
 type Chunks = AsyncIterable<Uint8Array>;
 
@@ -94,6 +95,8 @@ export interface StoredWork {
   readonly hasTimers: boolean;
   /** Times of the alarms, by type and key. */
   readonly alarms: ReadonlyMap<string, number>;
+  /** Their versions and seeds. */
+  readonly alarmStamps?: ReadonlyMap<string, Stamp | undefined>;
   /** The collections that have rows, by the beginning of their rows' keys. */
   readonly collections: ReadonlyMap<string, Pick<ObjectRecord, "type" | "key" | "collection">>;
 }
@@ -123,7 +126,7 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
     },
   });
   const alarms = [...tasks.all.values()].filter((task) => tasks.alarmOf(task.type, task.key) === task);
-  const times = new Map(alarms.map((task) => [objectOf(task), task.dueMs]));
+  const times = new Map(alarms.map((task) => [objectOf(task), exportedTime(task)]));
   const dueTimers = [...tasks.all.values()].flatMap((task) => timerOfTask(task) ?? []);
   return {
     types,
@@ -132,6 +135,7 @@ export async function readStoredWork(payload: Chunks): Promise<StoredWork> {
     dueTimers,
     hasTimers,
     alarms: times,
+    alarmStamps: new Map(alarms.map((task) => [objectOf(task), task.stamp])),
     collections,
   };
 }
@@ -160,8 +164,9 @@ export async function* spooledObjects(
     if (work.collections.size > 0) await readParts(payload(), { row });
     for await (const stored of objectsOf(payload())) {
       for (const object of stored) {
-        const wakeAt = work.alarms.get(objectOf(object));
-        for (const record of recordsOf(object, wakeAt, timers.get(object.refs?.incarnation ?? 0) ?? [], spool)) {
+        const alarm = alarmFields(work.alarms.get(objectOf(object)), work.alarmStamps?.get(objectOf(object)));
+        const own = (timers.get(object.refs?.incarnation ?? 0) ?? []).map((timer) => encodedTimer(timer, object));
+        for (const record of recordsOf(object, alarm, own, spool)) {
           yield [record];
         }
       }
@@ -174,7 +179,7 @@ export async function* spooledObjects(
 /** As in the export of a running shard, an object's record has the collections that fit into one page together. */
 function* recordsOf(
   { type, key, version, state, refs }: Stored,
-  wakeAt: number | undefined,
+  alarm: AlarmFields,
   timers: EncodedTimer[],
   spool: RowSpool,
 ): Iterable<ObjectRecord> {
@@ -197,7 +202,7 @@ function* recordsOf(
     key,
     version,
     state: decodeValue(encodeWith(state, "state", EXACT)),
-    ...(wakeAt !== undefined && { wakeAt }),
+    ...alarm,
     ...timerFields(first),
     ...(collections.length > 0 && { collections: Object.fromEntries(collections) }),
     ...(separateRows.length > 0 && { separateRows: Object.fromEntries(separateRows) }),
@@ -210,14 +215,11 @@ function decodeRow([key, value]: SpooledRow): Row {
 }
 
 /** All timers, by the incarnation of their object. */
-async function readTimers(
-  payload: () => Chunks,
-  { dueTimers, hasTimers }: StoredWork,
-): Promise<Map<number, EncodedTimer[]>> {
-  const timers = new Map<number, EncodedTimer[]>();
+async function readTimers(payload: () => Chunks, { dueTimers, hasTimers }: StoredWork): Promise<Map<number, Timer[]>> {
+  const timers = new Map<number, Timer[]>();
   const add = (timer: Timer): void => {
     const own = timers.get(timer.incarnation) ?? [];
-    own.push(encodedTimer(timer));
+    own.push(timer);
     timers.set(timer.incarnation, own);
   };
   for (const timer of dueTimers) add(timer);

@@ -13,9 +13,9 @@ import { failureOfGivenUp, readTaskError } from "../run/failures.js";
 import type { ReplicaPort } from "../run/replica-port.js";
 import type { GivenUp } from "../state/given-up.js";
 import { effectOf, isOfEffect, TaskKind } from "../state/task.js";
-import { isMessage, isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
+import { awaitsVersion, isMessage, isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
 import { givenUpOf, hasName } from "./task-repair.js";
-import { timerPage } from "./timer-transfer.js";
+import { exportedTime, timerPage } from "./timer-transfer.js";
 
 type Shard = Pick<ReplicaPort, "shardId" | "machine" | "time">;
 
@@ -39,7 +39,7 @@ export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["in
     if (isOfEffect(task)) effects.push(task);
   }
   const state = stored && encodeWith(stored.state, "state", EXACT);
-  const { timers, hasMore } = timerPage(machine, stored?.refs?.incarnation ?? 0, undefined, TASKS_MAX);
+  const { timers, hasMore } = timerPage(machine, stored, { limit: TASKS_MAX });
   const heads = stored?.refs?.collections ?? [];
   const indexes = stored === undefined ? {} : machine.data.valuesOf(stored);
   return {
@@ -49,7 +49,7 @@ export function inspect(shard: Shard, { type, key, withGivenUp }: Operations["in
       collections: Object.fromEntries(heads.map(({ name, size, last }) => [name, { size, last }])),
     }),
     ...(Object.keys(indexes).length > 0 && { indexes }),
-    ...(alarm && !isStopped(alarm) && { wakeAt: alarm.dueMs }),
+    ...(alarm && !isStopped(alarm) && { wakeAt: exportedTime(alarm) }),
     ...(timers.length > 0 && { timers }),
     ...(hasMore && { hasMoreTimers: true }),
     ...(effects.length > 0 && { effects: pageOf(effects).map(openEffectOf), effectCount: effects.length }),
@@ -134,7 +134,7 @@ function failureOf({ shardId }: Shard, task: Task): EncodedFailure {
     ...identityOf(task),
     ...readTaskError(task.error),
     failures,
-    ...(isStopped(task) ? { isStopped: true } : { dueMs }),
+    ...(isStopped(task) ? { isStopped: true } : awaitsVersion(task) ? { awaitsVersion: true } : { dueMs }),
   };
 }
 

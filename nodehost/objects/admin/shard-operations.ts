@@ -49,13 +49,20 @@ import type { ShardMachine } from "../state/machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
 import { isPaused, resumeEntry } from "../state/pause.js";
 import type { Stored } from "../state/stored-object.js";
-import { isStopped, objectOf, type Task } from "../state/task-store.js";
+import { awaitsVersion, isStopped, objectOf, type Task } from "../state/task-store.js";
 import type { Inbox } from "../tasks/inbox.js";
 import { aheadMs, NOTABLE_AHEAD_MS } from "../tasks/shard-clock.js";
 import { failingPage, givenUpStatus, inspect } from "./inspection.js";
 import { exportedCollections, exportedRows, importedCollections, sizesOf, stageRows } from "./row-transfer.js";
 import { repairTasks } from "./task-repair.js";
-import { importedTimers, setTimers, timerPage } from "./timer-transfer.js";
+import {
+  alarmFields,
+  exportedTime,
+  importedAlarmStamp,
+  importedTimers,
+  setTimers,
+  timerPage,
+} from "./timer-transfer.js";
 
 /** The parts of a replica that operations use. */
 export interface Operated {
@@ -119,8 +126,8 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   export: { run: (page, { machine }) => pageOf(machine, page) },
   rows: { run: (page, { machine }) => exportedRows(machine, { ...page }) },
   timers: {
-    run: ({ type, key, after }, { machine }) =>
-      timerPage(machine, machine.find(type, key)?.refs?.incarnation ?? 0, after),
+    run: ({ type, key, after, withStamps }, { machine }) =>
+      timerPage(machine, machine.find(type, key), { after, withStamps }),
   },
   import: { run: importRecords },
   checkImport: { run: async (page, request) => void (await outcomesOf(page, request)) },
@@ -288,10 +295,19 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
 function failingOf(task: Task): FailingTask {
   const { type, key, name, failures, dueMs } = task;
   const { error } = readTaskError(task.error);
-  return { type, key, name: name || "alarm", failures, error, dueMs, ...(isStopped(task) && { isStopped: true }) };
+  return {
+    type,
+    key,
+    name: name || "alarm",
+    failures,
+    error,
+    dueMs,
+    ...(isStopped(task) && { isStopped: true }),
+    ...(awaitsVersion(task) && { awaitsVersion: true }),
+  };
 }
 
-function pageOf(machine: ShardMachine, { type, after, exact }: ExportPage): EncodedRecord[] {
+function pageOf(machine: ShardMachine, { type, after, exact, withStamps = false }: ExportPage): EncodedRecord[] {
   const records: EncodedRecord[] = [];
   let bytes = 0;
   for (const key of machine.keys(type, after, PAGE.records)) {
@@ -300,12 +316,15 @@ function pageOf(machine: ShardMachine, { type, after, exact }: ExportPage): Enco
     const alarm = machine.tasks.alarmOf(type, key);
     const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
     const collections = exportedCollections(machine, stored);
-    const { timers, hasMore } = timerPage(machine, stored.refs?.incarnation ?? 0);
+    const { timers, hasMore } = timerPage(machine, stored, { withStamps });
     if (collections.length + timers.length > 0 && exact !== true) {
       const what = collections.length > 0 ? "collections" : "timers";
       throw new OpError("DL_ERR_INVALID_OPERATION", `${type} has ${what}: export it with version 0.3 or later`);
     }
-    const more = { ...(alarm && { wakeAt: alarm.dueMs }), ...(collections.length > 0 && { collections }) };
+    const more = {
+      ...alarmFields(alarm && exportedTime(alarm), withStamps ? alarm?.stamp : undefined),
+      ...(collections.length > 0 && { collections }),
+    };
     const record = {
       type,
       key,
@@ -360,8 +379,8 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
     refs: undefined,
     hash: undefined,
   };
-  const taskChanges =
-    rest["timers"] === undefined ? undefined : importedTimers(definition, rest["timers"], machine.level);
+  const imported = { definition, level: machine.level, version };
+  const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(imported, rest["timers"]);
   const data = dataOf(parts, definition, stored, rest["collections"]);
   return {
     type: definition.name,
@@ -374,6 +393,7 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
     data,
     taskChanges,
     alarmMs,
+    alarmStamp: alarmMs === null ? undefined : importedAlarmStamp(imported, rest, alarmMs),
     ...whole,
   };
 }

@@ -1,19 +1,30 @@
 /** The timers of an object for operators: pages for an export or an inspection, and those that an import sets. */
 
+import { checkStamp } from "../../../shared/client/objects/timer-transfer.js";
 import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { invalidBecause, OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { type EncodedTimer, PAGE, sizeOfTimer, type TimerPage } from "../../../shared/objects/operations.js";
+import {
+  type EncodedRecord,
+  type EncodedTimer,
+  PAGE,
+  sizeOfTimer,
+  type TimerPage,
+} from "../../../shared/objects/operations.js";
 import { checkLevel, isPlain, type Plain } from "../../../shared/objects/value.js";
+import { shardSupports } from "../../../shared/types/features.js";
 import { timeOf, timerName } from "../run/context.js";
+import { readTaskError } from "../run/failures.js";
 import { commit, type ReplicaPort } from "../run/replica-port.js";
 import type { ShardMachine } from "../state/machine.js";
 import { encodeEntry, StateChange } from "../state/outcome.js";
-import { EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
+import { type Stamp, seedOfOldTimer } from "../state/stamp.js";
+import { baseVersionOf, type Stored } from "../state/stored-object.js";
+import { ALARM, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import type { Task } from "../state/task-store.js";
+import { awaitsVersion, type Task } from "../state/task-store.js";
 import type { Timer } from "../state/timer-rows.js";
 
 const PAGE_TIMERS = 1_000;
@@ -22,15 +33,43 @@ const TRIES_MAX = 20;
 
 /** A timer that is due is a task. Undefined for the other kinds. */
 export function timerOfTask(task: Task): Timer | undefined {
-  return task.kind === TaskKind.Timer || task.kind === TaskKind.Expiry ? task : undefined;
+  return task.kind === TaskKind.Timer || task.kind === TaskKind.Expiry
+    ? { ...task, dueMs: exportedTime(task) }
+    : undefined;
 }
 
-export function encodedTimer({ label, dueMs, name, args }: Timer): EncodedTimer {
-  return { name: label, time: dueMs, command: name, args };
+/** A task that waits for its version was due when that was noticed. */
+export function exportedTime(task: Task): number {
+  return (awaitsVersion(task) ? readTaskError(task.error).timeMs : undefined) ?? task.dueMs;
 }
 
-/** The timers of an object after the one named `after`, by name, also those that are due or have failed. */
-export function timerPage(machine: ShardMachine, incarnation: number, after?: string, limit = PAGE_TIMERS): TimerPage {
+/** With `owner` it has its version and seed. Clients of 0.3 would write these into files that they refuse. */
+export function encodedTimer({ label, dueMs, name, args, stamp }: Timer, owner?: Stored): EncodedTimer {
+  const timer = { name: label, time: dueMs, command: name, args };
+  if (owner === undefined || label === EXPIRY_LABEL) return timer;
+  return { ...timer, ...(stamp ?? { version: baseVersionOf(owner) }) };
+}
+
+/** The fields of a record that its alarm makes. */
+export type AlarmFields = Pick<EncodedRecord, "wakeAt" | "wakeVersion" | "wakeSeed">;
+
+export function alarmFields(wakeAt: number | undefined, stamp: Stamp | undefined): AlarmFields {
+  if (wakeAt === undefined) return {};
+  return { wakeAt, ...(stamp && { wakeVersion: stamp.version, wakeSeed: stamp.seed }) };
+}
+
+interface TimerRange {
+  /** The name of the last timer of the page before. */
+  readonly after?: string | undefined;
+  readonly limit?: number;
+  readonly withStamps?: boolean | undefined;
+}
+
+/** The timers of an object by name, also those that are due or have failed. */
+export function timerPage(machine: ShardMachine, stored: Stored | undefined, range: TimerRange): TimerPage {
+  const { after, limit = PAGE_TIMERS, withStamps = false } = range;
+  const incarnation = stored?.refs?.incarnation ?? 0;
+  const owner = withStamps ? stored : undefined;
   if (incarnation === 0) return { timers: [], hasMore: false };
   const due = machine.tasks.ownedBy(incarnation).flatMap((task) => timerOfTask(task) ?? []);
   const all = due.filter(({ label }) => after === undefined || label > after);
@@ -38,31 +77,56 @@ export function timerPage(machine: ShardMachine, incarnation: number, after?: st
   for (const timer of machine.data.timers.of(incarnation, limit + 1, after)) {
     all.push(timer);
     if (bytes >= PAGE.bytes) break;
-    bytes += sizeOfTimer(encodedTimer(timer));
+    bytes += sizeOfTimer(encodedTimer(timer, owner));
   }
   const timers: EncodedTimer[] = [];
   bytes = 0;
   for (const timer of all.sort((a, b) => (a.label < b.label ? -1 : 1))) {
     if (timers.length === limit || bytes >= PAGE.bytes) break;
-    timers.push(encodedTimer(timer));
-    bytes += sizeOfTimer(encodedTimer(timer));
+    timers.push(encodedTimer(timer, owner));
+    bytes += sizeOfTimer(encodedTimer(timer, owner));
   }
   return { timers, hasMore: timers.length < all.length };
 }
 
+/** The shard and the object that an import writes. */
+interface Imported {
+  readonly definition: ObjectDefinition;
+  readonly level: number;
+  /** The version of the object's record, which counts for work that names none. */
+  readonly version: number;
+}
+
 /** Throws DL_ERR_INVALID_ARGUMENT. */
-export function importedTimers(
-  { name: type, commands }: ObjectDefinition,
-  given: unknown,
-  level: number,
-): TaskChange[] {
+export function importedAlarmStamp(
+  object: Imported,
+  { wakeVersion, wakeSeed }: Plain,
+  timeMs: number,
+): Stamp | undefined {
+  const given = { version: wakeVersion, seed: wakeSeed };
+  return importedStamp(object, given, seedOfOldTimer(ALARM, timeMs), `the alarm of ${object.definition.name}`);
+}
+
+function importedStamp(object: Imported, given: Plain, oldSeed: string, what: string): Stamp | undefined {
+  const { version = object.version, seed = oldSeed } = checkStamp(given["version"], given["seed"], what);
+  return shardSupports(object.level, "stamps") ? { version, seed } : undefined;
+}
+
+/** Throws DL_ERR_INVALID_ARGUMENT. */
+export function importedTimers(object: Imported, given: unknown): TaskChange[] {
+  const { definition, level } = object;
+  const { name: type, commands } = definition;
   if (!Array.isArray(given)) throw invalid(`the timers of ${type} must be an array`);
   return given.map((timer) => {
-    const { name, time, command, args } = isPlain(timer) ? timer : {};
+    const { name, time, command, args, version, seed } = isPlain(timer) ? timer : {};
     const dueMs = timeOf(time, name === EXPIRY_LABEL ? EXPIRY : "a timer");
     if (name === EXPIRY_LABEL)
       return { kind: TaskKind.Expiry, label: name, dueMs, name: EXPIRY, args: new Uint8Array(0) };
-    if (typeof command !== "string" || !Object.hasOwn(commands, command)) {
+    const label = timerName(name);
+    const stamp = importedStamp(object, { version, seed }, seedOfOldTimer(label, dueMs), `a timer of ${type}`);
+    // The export of a keyspace that was rolled back has timers that wait for commands of the newer version.
+    const isNewer = (stamp?.version ?? 0) > definition.version;
+    if (typeof command !== "string" || command === ALARM || !(isNewer || Object.hasOwn(commands, command))) {
       const names = Object.keys(commands).join(", ");
       throw invalid(`a timer of ${type} has the command ${JSON.stringify(command)}, expected one of ${names}`);
     }
@@ -70,7 +134,7 @@ export function importedTimers(
       throw invalid(`the arguments of a timer of ${type} must have at most ${LIMITS.objectCallBytesMax} bytes`);
     }
     checkLevel(args, `the arguments of a timer of ${type}`, level);
-    return { kind: TaskKind.Timer, label: timerName(name), dueMs, name: command, args };
+    return { kind: TaskKind.Timer, label, dueMs, name: command, args, stamp };
   });
 }
 
@@ -83,7 +147,8 @@ export async function setTimers(replica: ReplicaPort, fields: Plain, timeoutMs?:
     const known = [...machine.definitions.keys()].join(" or ");
     throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(String(fields["type"])) + known);
   }
-  const taskChanges = importedTimers(definition, timers, machine.level);
+  const { version } = (typeof key === "string" && machine.find(definition.name, key)) || definition;
+  const taskChanges = importedTimers({ definition, level: machine.level, version }, timers);
   if (typeof key !== "string") return;
   const nothing = { version: 0, calls: [], tasks: [], sent: [], alarmMs: undefined, size: 0, bytes: [] };
   for (let tries = 0; tries < TRIES_MAX; tries++) {

@@ -14,6 +14,8 @@ import { decodeValue } from "../../../shared/objects/value.js";
 import { type Application, failure, NO_ANSWER } from "../run/application.js";
 import type { Scope } from "../run/effect-scope.js";
 import { reasonOf } from "../run/failures.js";
+import { fromOf } from "../run/method.js";
+import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import { type Completion, unknownOutcome } from "../state/task.js";
 import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
@@ -28,7 +30,7 @@ export interface AttemptParts {
   readonly application: Application;
   readonly inside: Pick<InsideCalls, "call" | "optionsOf">;
   readonly timers: Pick<Timers, "after">;
-  readonly machine: { readonly level: number };
+  readonly machine: Pick<ShardMachine, "level" | "find" | "definitions">;
   now(): number;
   mark(task: EffectTask): void;
   /** The attempt blocks the event loop, or has just done so. */
@@ -127,9 +129,13 @@ export class Attempt implements Scope {
 
   #context(): EffectContext {
     const signal = (): AbortSignal => this.#signal();
+    const { task } = this;
+    const { machine } = this.#parts;
+    const stored = task.stamp === undefined ? machine.find(task.type, task.key) : undefined;
     return {
-      id: this.task.label,
-      key: this.task.key,
+      id: task.label,
+      key: task.key,
+      from: fromOf(task, stored, machine.definitions.get(task.type)?.version ?? 1),
       attempt: this.number,
       get signal() {
         return signal();

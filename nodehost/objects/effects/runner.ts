@@ -20,6 +20,7 @@ import type { EffectHost } from "../run/effect-host.js";
 import { LEASE_MS } from "../run/effect-lease.js";
 import { readTaskError } from "../run/failures.js";
 import type { MethodCounters } from "../run/method-counters.js";
+import { newerReason } from "../run/newer-work.js";
 import { backoffOf, namedRetryAt, pauseMs } from "../run/pauses.js";
 import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
@@ -28,7 +29,7 @@ import { type Answer, AnswerKind } from "../state/outcome.js";
 import { isPaused, PAUSE_POLL_MS } from "../state/pause.js";
 import { type Completion, CompletionKind, effectOf, TaskKind, unknownOutcome } from "../state/task.js";
 import { type Claim, effectsEntry, type Report } from "../state/task-changes.js";
-import { type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
+import { AWAITS_VERSION_MS, type EffectTask, effectNameOf, methodOf } from "../state/task-store.js";
 import { Attempt, type AttemptParts } from "./attempt.js";
 import { giveUp, trackAttempt } from "./failed-attempts.js";
 import { EffectQueue, type Turns } from "./queue.js";
@@ -364,6 +365,13 @@ export class EffectRunner {
   #claim(task: EffectTask): void {
     const effect = this.#effectOf(task);
     const { attempts, uncounted = 0 } = task;
+    const newer = newerReason(this.#replica.machine, task, undefined);
+    if (newer !== undefined) {
+      const error = this.#parts.application.failures.textOfTask(failure(newer), shardTime(this.#replica));
+      this.#reports.push({ id: task.id, attempt: attempts, retry: { dueMs: AWAITS_VERSION_MS, error } });
+      this.#warn(task, failure(newer), "an effect waits for a newer version");
+      return;
+    }
     const reason = effect
       ? this.#parts.crashGuard.blockReason(task)
       : `the module has no effect ${task.type}.${effectOf(task)}`;
@@ -431,7 +439,8 @@ export class EffectRunner {
   };
 
   #failed(task: EffectTask, attempt: number, answer: Answer, retryAfterMs = 0): void {
-    const effect = this.#effectOf(task);
+    // The limit of attempts of a newer version is not known here.
+    const effect = newerReason(this.#replica.machine, task, undefined) === undefined ? this.#effectOf(task) : undefined;
     const { attempts = Number.POSITIVE_INFINITY } = effect ?? {};
     const counted = attempt - (task.uncounted ?? 0);
     if (counted >= attempts) {

@@ -162,6 +162,7 @@ export class Application {
         random,
         warnings: this.#warnings,
         sendBlockReason,
+        ids: undefined,
         atRemoval: undefined,
         hasEnded: false,
       };
@@ -289,6 +290,7 @@ export function answered(answer: Answer): RunResult {
     indexed: undefined,
     removed: false,
     alarmMs: undefined,
+    alarmStamp: undefined,
     sent: undefined,
     sentBytes: 0,
     taskChanges: undefined,

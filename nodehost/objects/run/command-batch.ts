@@ -2,7 +2,6 @@
  * Collects consecutive commands and tasks of one object into one outcome. Each runs on the state that the one before it
  * left.
  */
-import type { Random } from "../../../shared/env/env.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import type { ObjectDefinition } from "../../../shared/objects/define.js";
@@ -13,6 +12,7 @@ import { applyChanges } from "../state/draft.js";
 import { dueExpiryOf } from "../state/expiry.js";
 import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind, type CallResult, type Outcome, StateChange } from "../state/outcome.js";
+import type { Stamp } from "../state/stamp.js";
 import type { Stored } from "../state/stored-object.js";
 import {
   type Completion,
@@ -26,7 +26,7 @@ import {
   TaskKind,
 } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
-import { bytesOf, effectNameOf, methodOf, type Task, type TaskResult } from "../state/task-store.js";
+import { AWAITS_VERSION_MS, bytesOf, effectNameOf, methodOf, type Task, type TaskResult } from "../state/task-store.js";
 import {
   type Application,
   answered,
@@ -34,7 +34,6 @@ import {
   levelBlockReason,
   NO_ANSWER,
   stateOf,
-  tooNew,
   tooOld,
   writesState,
 } from "./application.js";
@@ -44,6 +43,7 @@ import type { CrashGuard } from "./crash-guard.js";
 import { onlyDeletes } from "./deletions.js";
 import { type Budgets, FIXED_BUDGETS, heapHint } from "./heap-budgets.js";
 import type { RunResult, Subject } from "./method.js";
+import { newerReason } from "./newer-work.js";
 import { taskPauseMs } from "./pauses.js";
 import { RowDraft } from "./row-draft.js";
 
@@ -66,6 +66,7 @@ export class CommandBatch implements Subject {
   #changes: readonly Uint8Array[] = NONE;
   #stateChange: number = StateChange.None;
   #alarmMs: number | null | undefined;
+  #alarmStamp: Stamp | undefined;
   #version = 0;
   /** The state of the last run. */
   #state: Tree = NO_STATE;
@@ -170,6 +171,7 @@ export class CommandBatch implements Subject {
       this.#stateChange = StateChange.Removed;
       this.#hasState = false;
       this.#alarmMs = null;
+      this.#alarmStamp = undefined;
       this.#wasRemoved = true;
       this.#rows = undefined;
       this.#taskChanges = undefined;
@@ -178,13 +180,13 @@ export class CommandBatch implements Subject {
     } else {
       const tooLarge = writesState(result) ? this.#change(result) : undefined;
       if (tooLarge !== undefined) return tooLarge;
-      if (alarmMs !== undefined) this.#alarmMs = alarmMs;
+      if (alarmMs !== undefined) [this.#alarmMs, this.#alarmStamp] = [alarmMs, result.alarmStamp];
       if (taskChanges !== undefined) this.#taskChanges = this.#taskChanges?.concat(taskChanges) ?? taskChanges;
       this.#startedBytes += result.startedBytes;
     }
     if (sent !== undefined) for (const message of sent) this.#sent = pushed(this.#sent, message);
     // The object may be made again in this outcome, and must not get the replies of the removed one.
-    if (removed) this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one) : one));
+    if (removed) this.#sent = this.#sent.map((one) => (one.kind === TaskKind.Ask ? plainMessage(one, one.stamp) : one));
     this.#bytes += sentBytes;
     return answer;
   }
@@ -195,11 +197,9 @@ export class CommandBatch implements Subject {
     this.#bytes += CALL_BYTES + answer.value.length + answer.code.length;
   }
 
-  /** A task is done if it returned or refused. Otherwise it keeps `error`. */
-  addTask({ id, failures }: Task, answer: Answer, error: string, random: Random): void {
-    const retryMs = hasFailed(answer) ? this.now + taskPauseMs(this.#key, failures, random) : 0;
-    this.#tasks = pushed(this.#tasks, { id, retryMs, error: retryMs > 0 ? error : "" });
-    this.#bytes += CALL_BYTES + error.length;
+  addTask(task: TaskResult): void {
+    this.#tasks = pushed(this.#tasks, task);
+    this.#bytes += CALL_BYTES + task.error.length;
   }
 
   outcome(): Outcome {
@@ -214,6 +214,7 @@ export class CommandBatch implements Subject {
       tasks: this.#tasks,
       sent: this.#sent,
       alarmMs: this.#alarmMs,
+      alarmStamp: this.#alarmStamp,
       data: stateChange === StateChange.None || stateChange === StateChange.Removed ? undefined : this.#data(),
       taskChanges: this.#taskChanges,
       stateChange,
@@ -298,7 +299,8 @@ export function runTask(
   fullDisk?: Backpressure,
 ): Answer | Backpressure {
   const { application, courier } = parts;
-  const result = runMethod(task, batch, parts);
+  const newer = task.kind === TaskKind.Expiry ? undefined : newerReason(batch.machine, task, batch.stored);
+  const result = newer === undefined ? runMethod(task, batch, parts) : answered(failure(newer));
   const ofTask = senderOf(task, result.sentBytes);
   const reply = task.kind === TaskKind.Ask && !hasFailed(result.answer) ? replyTo(task, result.answer) : undefined;
   if (reply !== undefined) {
@@ -310,13 +312,14 @@ export function runTask(
   if (blocked !== undefined) return () => blockReason(blocked);
   if (fullDisk !== undefined && !batch.onlyDeletes(result)) return fullDisk;
   const answer = batch.keep(result);
-  const keepsDetails = hasFailed(answer) && shardSupports(batch.machine.level, "failureDetails");
-  batch.addTask(
-    task,
-    answer,
-    keepsDetails ? application.failures.textOfTask(answer, batch.now) : answer.code,
-    application.random,
-  );
+  const { id, key, failures } = task;
+  const { machine, now } = batch;
+  if (hasFailed(answer)) {
+    const waits = newer !== undefined && shardSupports(machine.level, "stamps");
+    const retryMs = waits ? AWAITS_VERSION_MS : now + taskPauseMs(key, failures, application.random);
+    const keepsDetails = shardSupports(machine.level, "failureDetails");
+    batch.addTask({ id, retryMs, error: keepsDetails ? application.failures.textOfTask(answer, now) : answer.code });
+  } else batch.addTask({ id, retryMs: 0, error: "" });
   return answer;
 }
 
@@ -333,8 +336,7 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
       (isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectOf(task)));
     return answered(isUnwanted ? NO_ANSWER : failure(`the module has no ${methodOf(task)}`));
   }
-  const reason =
-    crashGuard.blockReason(task) ?? tooNew(batch.stored, method.definition) ?? tooOld(batch.machine, method.definition);
+  const reason = crashGuard.blockReason(task) ?? tooOld(batch.machine, method.definition);
   if (reason !== undefined) return answered(failure(reason));
   crashGuard.begin(task);
   return application.run(method, task, batch);

@@ -13,13 +13,15 @@ import { PORTABLE, ValueWriter } from "../../../shared/objects/value.js";
 import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import type { Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
+import type { Stamp } from "../state/stamp.js";
 import { type Envelope, EXPIRY, EXPIRY_LABEL, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import { bytesOf } from "../state/task-store.js";
 import { textOf } from "./failures.js";
-import type { Invocation, Method, RunResult, Subject } from "./method.js";
+import { fromOf, type Invocation, type Method, type RunResult, type Subject } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
 import type { Warnings } from "./warnings.js";
+import { WorkIds } from "./work-ids.js";
 
 const NOTHING = new Uint8Array(0);
 /** A time before 1973 is a delay, or in seconds. A test whose clock begins before 2001 may mean it. */
@@ -39,6 +41,8 @@ export interface Running {
   readonly random: Pick<Random, "uuid">;
   readonly warnings: Pick<Warnings, "once">;
   readonly sendBlockReason: ((message: Envelope) => string | undefined) | undefined;
+  /** Made when the command creates its first work. */
+  ids: WorkIds | undefined;
   /** The changes that the command had made when it called `remove`. */
   atRemoval: Uint8Array | undefined;
   hasEnded: boolean;
@@ -54,23 +58,38 @@ export function contextOf(running: Running, collections: object): { state: unkno
 
 function commandContext(running: Running, collections: object): { state: unknown } {
   const { invocation, subject, draft } = running;
+  const { definition } = running.method;
   const context = {
     state: draft.state,
     collections,
     key: invocation.key,
     now: subject.now,
     caller: invocation.caller,
+    from: invocation.kind === undefined ? definition.version : fromOf(invocation, subject.stored, definition.version),
     remove: () => remove(running),
     wakeAt: (timeMs: unknown) => wakeAt(running, timeMs),
     send: (...given: unknown[]) => send(running, messageOf(running, "send", given)),
     ask: (reply: unknown, ...given: unknown[]) => ask(running, reply, given),
     start: (effect: unknown, ...args: unknown[]) => start(running, effect, args),
-    cancel: running.method.definition.effects === undefined ? cancelNothing : cancelOf(running),
+    cancel: definition.effects === undefined ? cancelNothing : cancelOf(running),
     schedule: (...given: unknown[]) => schedule(running, given),
     unschedule: (name: unknown) => cancel(running, "unschedule", timerName(name)),
     expireAt: (timeMs: unknown) => expireAt(running, timeMs),
   };
   return invocation.kind === TaskKind.Result ? Object.assign(context, { id: invocation.label }) : context;
+}
+
+function idsOf(running: Running): WorkIds {
+  const { invocation, random } = running;
+  running.ids ??= new WorkIds(invocation.kind === undefined ? undefined : invocation, random);
+  return running.ids;
+}
+
+/** The stamp of new work for an object of this type. Work without a name creates nothing by a seed. */
+function stampOf(running: Running, type: string, ...name: readonly string[]): Stamp | undefined {
+  const { level, definitions } = running.subject.machine;
+  if (!shardSupports(level, "stamps")) return undefined;
+  return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
 }
 
 function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
@@ -111,6 +130,7 @@ function wakeAt(running: Running, timeMs: unknown): void {
   }
   if (alarmMs !== null) warnOfDelay(running, "wakeAt", alarmMs);
   result.alarmMs = alarmMs;
+  result.alarmStamp = alarmMs === null ? undefined : stampOf(running, method.type, "wakeAt");
 }
 
 /** The time 0 is a way to say "at once". */
@@ -155,9 +175,9 @@ function ask(running: Running, reply: unknown, given: readonly unknown[]): void 
     const what = `a reply is two objects, which args.${label} of "${method.type}" can never accept`;
     throw new Mistake(`ask: ${what}: give it two schemas, or none`);
   }
-  const { type, key, name, args } = messageOf(running, "ask", given);
-  const asker = { type: method.type, key: invocation.key };
-  send(running, { kind: TaskKind.Ask, type, key, name, args, incarnation: 0, label, asker });
+  const { type, key, name, args, stamp } = messageOf(running, "ask", given);
+  const asker = { type: method.type, key: invocation.key, version: method.definition.version };
+  send(running, { kind: TaskKind.Ask, type, key, name, args, stamp, incarnation: 0, label, asker });
   result.isAwaited = true;
 }
 
@@ -167,12 +187,24 @@ function start(running: Running, given: unknown, args: readonly unknown[]): void
   checkAwaits(running, "start");
   const { effects = {} } = definition;
   const effect = ownEffect(definition, given, "start");
-  const label = running.random.uuid();
+  const label = idsOf(running).next("start", effect);
+  const stamp = stampOf(running, type);
   const schemas = effects[effect]?.args;
   const checked = schemas === undefined ? args : checkArguments(args, schemas, `start of ${type}.${effect}`);
   const bytes = encoded(checked, `the arguments of effect ${type}.${effect}`, subject.machine.level);
   const [{ key }, name] = [invocation, `${effect}.run`];
-  const task = { kind: TaskKind.Effect, type, key, name, args: bytes, incarnation: 0, label, attempts: 0, runner: 0 };
+  const task = {
+    kind: TaskKind.Effect,
+    type,
+    key,
+    name,
+    args: bytes,
+    stamp,
+    incarnation: 0,
+    label,
+    attempts: 0,
+    runner: 0,
+  };
   const startedBytes = result.startedBytes + bytesOf(task);
   const reason = subject.startBlockReason?.(task, startedBytes, invocation.kind !== undefined);
   if (reason !== undefined) throw new Mistake(`start: ${reason}; see drumline object status`);
@@ -212,7 +244,8 @@ function schedule(running: Running, [timer, timeMs, command, ...args]: readonly 
   checkSchemas(definition, name, args, "schedule of");
   const bytes = encoded(args, `the arguments of ${definition.name}.${name}`, running.subject.machine.level);
   warnOfDelay(running, "schedule", dueMs);
-  addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes }, dueMs);
+  const stamp = stampOf(running, definition.name, "schedule", label);
+  addTaskChange(running, { kind: TaskKind.Timer, label, name, args: bytes, stamp }, dueMs);
 }
 
 function expireAt(running: Running, timeMs: unknown): void {
@@ -235,7 +268,7 @@ function cancel(running: Running, what: string, label: string): void {
 
 function addTaskChange(
   running: Running,
-  { kind, label, name, args }: Omit<TaskChange, "dueMs">,
+  { kind, label, name, args, stamp }: Omit<TaskChange, "dueMs">,
   timeMs: number | null,
 ): void {
   const { invocation, subject, result } = running;
@@ -246,7 +279,7 @@ function addTaskChange(
       ? timeMs
       : Math.max(timeMs, subject.now);
   result.taskChanges ??= [];
-  result.taskChanges.push({ kind, label, dueMs, name, args });
+  result.taskChanges.push({ kind, label, dueMs, name, args, stamp });
   if (dueMs !== null) result.isAwaited = true;
 }
 
@@ -280,11 +313,8 @@ export function timerName(name: unknown): string {
   throw invalid(`the name of a timer is ${shown(name)}, expected a string of 1 to ${charsMax} characters`);
 }
 
-function messageOf(
-  { draft, subject }: Running,
-  what: string,
-  [target, key, command, ...args]: readonly unknown[],
-): Envelope {
+function messageOf(running: Running, what: string, [target, key, command, ...args]: readonly unknown[]): Envelope {
+  const { draft, subject } = running;
   draft.checkOpen();
   if (!isObjectDefinition(target)) {
     const position = what === "ask" ? "second" : "first";
@@ -298,7 +328,14 @@ function messageOf(
   const name = commandOf(target, command, what);
   checkSchemas(target, name, args, what === "ask" ? "ask of" : "send to");
   const bytes = encoded(args, `the arguments of ${type}.${name}`, subject.machine.level);
-  return { kind: TaskKind.Message, type, key, name, args: bytes };
+  return {
+    kind: TaskKind.Message,
+    type,
+    key,
+    name,
+    args: bytes,
+    stamp: stampOf(running, type, "send", type, key, name),
+  };
 }
 
 function commandOf({ name: type, commands }: ObjectDefinition, name: unknown, what: string): string {

@@ -14,6 +14,7 @@ import { repairEntry, suspectEntry } from "../state/entry.js";
 import { isStopped, methodOf, NEVER_MS, type Task } from "../state/task-store.js";
 import { BackgroundJob } from "./background-job.js";
 import type { CrashMarker, CrashRecord } from "./crash-marker.js";
+import { hasItsVersion } from "./newer-work.js";
 import { commit, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 
 /** With this many stopped tasks, the other tasks of the same method fail without running: each could end two hosts. */
@@ -46,8 +47,9 @@ export class CrashGuard {
     return this.#unreported !== undefined && shardSupports(this.#replica.machine.level, "crashReports");
   }
 
-  /** The task with the time at which this host runs it. */
+  /** The task with the time at which this host runs it. One that has waited for its version goes before later ones. */
   scheduled<Given extends Task>(task: Given): Given {
+    if (hasItsVersion(this.#replica.machine, task)) return { ...task, dueMs: 0 };
     return this.#isCorrected(task) ? { ...task, dueMs: shardTime(this.#replica) } : task;
   }
 

@@ -1,7 +1,7 @@
 /** Says what may be written while the disk is full: commands that only delete, and the entries that keep a shard going. */
 import { EXACT, encodeWith, type Tree, ValueReader } from "../../../shared/objects/value.js";
 import { applyChanges } from "../state/draft.js";
-import { EntryKind, readKind } from "../state/entry.js";
+import { EntryKind, OUTCOME_KINDS, readKind } from "../state/entry.js";
 import { type AppliedOutcome, EntryReader, StateChange } from "../state/outcome.js";
 import { writesState } from "./application.js";
 import type { RunResult } from "./method.js";
@@ -24,12 +24,6 @@ const UPKEEP_KINDS: readonly number[] = [
   EntryKind.FireNamed,
   EntryKind.Forget,
   EntryKind.Effects,
-];
-const OUTCOME_KINDS: readonly number[] = [
-  EntryKind.Outcomes,
-  EntryKind.BoundOutcomes,
-  EntryKind.DataOutcomes,
-  EntryKind.TaskOutcomes,
 ];
 
 /**

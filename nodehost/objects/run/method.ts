@@ -6,6 +6,8 @@ import { decodeValue, isPlain, type Tree } from "../../../shared/objects/value.j
 import type { Indexed } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
 import type { Answer } from "../state/outcome.js";
+import type { Stamp } from "../state/stamp.js";
+import type { Stored } from "../state/stored-object.js";
 import { ALARM, type Completion, CompletionKind, type Effect, type Envelope, TaskKind } from "../state/task.js";
 import type { TaskChange } from "../state/task-changes.js";
 import type { Task } from "../state/task-store.js";
@@ -36,6 +38,8 @@ export type Invocation =
 export interface Subject {
   readonly machine: Pick<ShardMachine, "definitions" | "level">;
   readonly now: number;
+  /** The object before the commands of this outcome. */
+  readonly stored?: Stored | undefined;
   /** The time at which the object has expired, while its overdue timers run. */
   readonly expiredMs?: number | undefined;
   /** May throw, because `initial` and `migrate` are the application's. */
@@ -58,6 +62,7 @@ export interface RunResult {
   removed: boolean;
   /** `null` clears the alarm, `undefined` leaves it. */
   alarmMs: number | null | undefined;
+  alarmStamp: Stamp | undefined;
   sent: Envelope[] | undefined;
   /** Size of its messages, timers and effects, and of the effects alone. */
   sentBytes: number;
@@ -101,6 +106,11 @@ export function methodsOf(definition: ObjectDefinition): Methods {
 /** The names of the commands and queries that callers may use. */
 export function publicNames({ commands, queries, internal = [] }: ObjectDefinition): string[] {
   return Object.keys({ ...commands, ...queries }).filter((name) => !internal.includes(name));
+}
+
+/** The version of its type under which the work was stored. Below feature level 4 only its object knows one. */
+export function fromOf({ stamp }: Task, stored: Stored | undefined, present: number): number {
+  return (stamp ?? stored)?.version || present;
 }
 
 /** The arguments after the context. Throws WrongArguments or MalformedError. */

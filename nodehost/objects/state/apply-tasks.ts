@@ -8,16 +8,21 @@
  */
 import type { Message } from "../../../shared/objects/message.js";
 import { encodeValue } from "../../../shared/objects/value.js";
+import type { Versions } from "./entry.js";
 import type { GivenUpEffects } from "./given-up.js";
 import type { Outbox, SentMessage } from "./outbox.js";
 import type { ShardData } from "./shard-data.js";
+import { type Stamp, seedOfOldTimer } from "./stamp.js";
+import { baseVersionOf, type Stored } from "./stored-object.js";
 import {
+  ALARM,
   CANCELED,
   type Completion,
   CompletionKind,
   DROPPED,
   type Envelope,
   EXPIRY_LABEL,
+  type NewTask,
   replyTo,
   resultOfEffect,
   TaskKind,
@@ -52,6 +57,13 @@ function incarnationOf({ data }: TaskState, { type, key }: Named): number | unde
   return data.tables.objects.get(type, key)?.refs?.incarnation;
 }
 
+/** Work without a stamp counts as the version that its object had at the upgrade. Old messages get no seed. */
+export function oldStampOf(task: NewTask, dueMs: number, stored: Stored | undefined, written: Versions): Stamp {
+  const version = stored === undefined ? (written.get(task.type) ?? 0) : baseVersionOf(stored);
+  if (task.kind === TaskKind.Timer) return { version, seed: seedOfOldTimer(task.label, dueMs) };
+  return { version, seed: task.kind === TaskKind.Alarm ? seedOfOldTimer(ALARM, dueMs) : "" };
+}
+
 /** True if the object of this outcome must have an incarnation, to which its tasks can belong. */
 export function needsIncarnation(taskChanges: readonly TaskChange[], sent: readonly Envelope[]): boolean {
   return taskChanges.some(({ dueMs }) => dueMs !== null) || sent.some(({ kind }) => kind === TaskKind.Ask);
@@ -62,16 +74,16 @@ export function applyTaskChanges(parts: TaskState, { type, key }: Named, taskCha
   const { data, tasks } = parts;
   const incarnation = incarnationOf(parts, { type, key }) ?? 0;
   if (incarnation === 0) return;
-  for (const { kind, label, dueMs, name, args } of taskChanges) {
+  for (const { kind, label, dueMs, name, args, stamp } of taskChanges) {
     if (kind === TaskKind.Effect) {
       if (dueMs === null) cancelEffects(parts, incarnation, name);
-      else tasks.add({ kind, type, key, name, args, incarnation, label, attempts: 0, runner: 0 }, dueMs);
+      else tasks.add({ kind, type, key, name, args, stamp, incarnation, label, attempts: 0, runner: 0 }, dueMs);
       continue;
     }
     tasks.remove(tasks.timerOf(incarnation, label)?.id ?? 0);
     if (dueMs === null) data.timers.delete(incarnation, label);
     else {
-      data.timers.set({ type, key, name, args, incarnation, label, dueMs });
+      data.timers.set({ type, key, name, args, stamp, incarnation, label, dueMs });
       parts.listener?.onTimer(dueMs);
     }
   }
@@ -107,10 +119,10 @@ export function receive(parts: TaskState, envelope: Envelope): void {
 export function fire(parts: TaskState, timeMs: number): void {
   let bytes = 0;
   for (const timer of parts.data.timers.takeDue(timeMs, FIRED.timers)) {
-    const { type, key, name, args, incarnation, label, dueMs } = timer;
+    const { type, key, name, args, stamp, incarnation, label, dueMs } = timer;
     const kind = label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
     if (incarnationOf(parts, timer) === incarnation)
-      parts.tasks.add({ kind, type, key, name, args, incarnation, label }, dueMs);
+      parts.tasks.add({ kind, type, key, name, args, stamp, incarnation, label }, dueMs);
     // The label must not count, or entries in existing logs would fire fewer timers.
     bytes += bytesOf({ key, args });
     if (bytes >= FIRED.bytes) return;

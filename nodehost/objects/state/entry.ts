@@ -23,6 +23,7 @@
  *   effects    (17) attempts of effects that a replica claims, or that have ended
  *   fireNamed  (18) makes tasks of the timers that it names: expiry.ts. It needs level 4
  *   forget     (19) takes effects that were given up off their list: given-up.ts. It needs level 4
+ *   alarms     (25) task outcomes, each also with the stamp of the alarm that it sets: outcome.ts. It needs level 4
  *   message    text type, text key, text command, bytes of the arguments
  */
 import { MalformedError } from "../../../shared/codec/bytes.js";
@@ -31,7 +32,7 @@ import { type ValueReader, ValueWriter } from "../../../shared/objects/value.js"
 import { FEATURES } from "../../../shared/types/features.js";
 import { type Hold, writeHold } from "./holds.js";
 import { type SentMessage, writeSent } from "./outbox.js";
-import { TaskKind, writeEnvelope } from "./task.js";
+import { isBare, writeEnvelope } from "./task.js";
 import type { TaskResult } from "./task-store.js";
 
 const VERSION = 1;
@@ -57,7 +58,16 @@ export const EntryKind = {
   Effects: 17,
   FireNamed: 18,
   Forget: 19,
+  AlarmOutcomes: 25,
 } as const;
+
+export const OUTCOME_KINDS: readonly number[] = [
+  EntryKind.Outcomes,
+  EntryKind.BoundOutcomes,
+  EntryKind.DataOutcomes,
+  EntryKind.TaskOutcomes,
+  EntryKind.AlarmOutcomes,
+];
 
 /** The feature level of a shard without an entry that raises it, and the later ones that this version knows. */
 export const FIRST_LEVEL: number = FEATURES.createKeyspace;
@@ -80,7 +90,7 @@ export function readKind(r: ValueReader): number {
 }
 
 export function messagesEntry(fromShardId: number, messages: readonly SentMessage[]): Uint8Array {
-  const isPlain = messages.every(({ kind }) => kind === TaskKind.Message);
+  const isPlain = messages.every(isBare);
   const w = beginEntry(isPlain ? EntryKind.Messages : EntryKind.Envelopes);
   w.varint(fromShardId).varint(messages.length);
   for (const message of messages) {

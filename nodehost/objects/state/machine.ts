@@ -25,13 +25,24 @@ import {
   applyTaskChanges,
   fire,
   needsIncarnation,
+  oldStampOf,
   receive,
   send,
   type TaskState,
 } from "./apply-tasks.js";
 import { readFill, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
-import { EntryKind, FIRST_LEVEL, LEVEL_3, LEVEL_4, readKind, readLevel, readVersions, type Versions } from "./entry.js";
+import {
+  EntryKind,
+  FIRST_LEVEL,
+  LEVEL_3,
+  LEVEL_4,
+  OUTCOME_KINDS,
+  readKind,
+  readLevel,
+  readVersions,
+  type Versions,
+} from "./entry.js";
 import { fireNamed } from "./expiry.js";
 import { GivenUpEffects, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
@@ -68,19 +79,12 @@ export interface MachineListener extends TaskListener {
   onVersions(): void;
   /** Called when there are indexes to fill, or rows to remove. */
   onMaintenanceDue(): void;
-  /** Called when a snapshot has replaced the whole state. */
+  /** Called when a snapshot has replaced the whole state, or a new level all tasks. */
   onRestored(): void;
   /** Called when a read has found the disk damaged. The machine fails at the next entry. */
   onDamaged(): void;
   onClosed(): void;
 }
-
-const OUTCOME_KINDS: readonly number[] = [
-  EntryKind.Outcomes,
-  EntryKind.BoundOutcomes,
-  EntryKind.DataOutcomes,
-  EntryKind.TaskOutcomes,
-];
 
 /** Bytes that are hashed between two turns of the event loop. */
 const SLICE_BYTES = 256 * 1024;
@@ -133,7 +137,9 @@ export abstract class ShardMachine {
     return this.#answers;
   }
 
-  get tasks(): Readonly<Omit<TaskStore, "add" | "renew" | "replace" | "remove" | "restore" | "setAlarm" | "suspect">> {
+  get tasks(): Readonly<
+    Omit<TaskStore, "add" | "renew" | "replace" | "remove" | "restore" | "setAlarm" | "suspect" | "stampAll">
+  > {
     return this.#tasks;
   }
 
@@ -193,7 +199,7 @@ export abstract class ShardMachine {
       if (kind === EntryKind.Forget) return this.#forget(r.items(() => r.varint()));
       if (kind === EntryKind.Delivered) for (const n of r.items(() => r.varint())) this.#outbox.remove(n);
       else if (kind === EntryKind.Versions) this.#announce(r.varint(), readVersions(r));
-      else if (kind === EntryKind.Level) this.#raise(readLevel(r));
+      else if (kind === EntryKind.Level) this.#applyLevel(readLevel(r));
       else if (kind === EntryKind.Hold) this.#holds = withHold(this.#holds, readHold(r));
       else if (kind === EntryKind.Rewind) this.#rewind(r.varint(), r.varint(), r.varint());
       else if (kind === EntryKind.Suspect) this.#tasks.suspect(r.varint(), r.varint());
@@ -254,6 +260,14 @@ export abstract class ShardMachine {
     if (this.#received.get(fromShardId) === last) this.#received.set(fromShardId, lower);
   }
 
+  #applyLevel(level: number): void {
+    const hadStamps = shardSupports(this.#level, "stamps");
+    this.#raise(level);
+    if (hadStamps || !shardSupports(this.#level, "stamps") || this.#tasks.all.size === 0) return;
+    this.#tasks.stampAll();
+    this.listener?.onRestored();
+  }
+
   /** A replica stops at a level that it does not know. If it skipped such entries, it could lead with a stale state. */
   #raise(level: number): void {
     if (level > LEVEL_4) {
@@ -293,7 +307,7 @@ export abstract class ShardMachine {
       const task = this.#tasks.remove(id);
       if (task !== undefined && retryMs > 0) this.#tasks.add(task, retryMs, task.failures + 1, error);
     }
-    if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs);
+    if (alarmMs !== undefined) this.#tasks.setAlarm(type, key, alarmMs, outcome.alarmStamp);
     if (taskChanges !== undefined && taskChanges.length > 0) applyTaskChanges(this.#taskState(), outcome, taskChanges);
     for (const message of sent) send(this.#taskState(), message);
     return true;
@@ -426,10 +440,15 @@ export abstract class ShardMachine {
   }
 
   #newTasks(): TaskStore {
-    return new TaskStore({
+    const listener: TaskListener = {
       onTask: (task) => this.listener?.onTask(task),
       onEffectGone: (task) => this.listener?.onEffectGone(task),
-    });
+    };
+    return new TaskStore(listener, (task, dueMs) =>
+      shardSupports(this.#level, "stamps")
+        ? oldStampOf(task, dueMs, this.find(task.type, task.key), this.#written)
+        : undefined,
+    );
   }
 
   close(): void {

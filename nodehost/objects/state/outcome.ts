@@ -5,7 +5,8 @@
  *   outcome  text type, text key, varint revision, varint version; varint count, calls; varint count, tasks; varint
  *            count, sent messages (entry.ts); varint alarm (0: as it is, 1: none, otherwise its time + 2); in an
  *            entry of data outcomes, data (data-changes.ts); in one of task outcomes, data and changes of
- *            tasks (task-changes.ts), and its sent messages are envelopes (task.ts); state
+ *            tasks (task-changes.ts), and its sent messages are envelopes (task.ts); in one of alarm outcomes also u8 1
+ *            and the stamp of the alarm (stamp.ts), or u8 0; state
  *   task     varint id, varint time of the next run (0: done), text of the failure
  *   call     text client ("": the same as before), varint number, varint latest time, varint confirmed; answer
  *   bound    a call in an entry of bound outcomes. A client that is not "" is followed by text caller and u8 1 if it is
@@ -21,7 +22,8 @@ import type { CallId, ObjectAnswer } from "../../../shared/objects/port.js";
 import type { ValueReader } from "../../../shared/objects/value.js";
 import { type DataChanges, readData, writeData } from "./data-changes.js";
 import { beginEntry, EntryKind } from "./entry.js";
-import { type Envelope, readEnvelope, readPlainMessage, TaskKind, writeEnvelope } from "./task.js";
+import { readStamp, type Stamp, writeStamp } from "./stamp.js";
+import { type Envelope, isBare, readEnvelope, readPlainMessage, writeEnvelope } from "./task.js";
 import { readTaskChange, type TaskChange, writeTaskChanges } from "./task-changes.js";
 import { readTaskResult, type TaskResult } from "./task-store.js";
 
@@ -62,6 +64,8 @@ export interface Outcome {
   readonly sent: readonly Envelope[];
   /** The new alarm. `null` clears it, `undefined` leaves it. */
   readonly alarmMs: number | null | undefined;
+  /** That of the new alarm. From feature level 4 on. */
+  readonly alarmStamp?: Stamp | undefined;
   /** From feature level 3 on, and only together with a change of the state. */
   readonly data?: DataChanges | undefined;
   /** Its timers and effects. From feature level 3 on. */
@@ -83,14 +87,19 @@ export interface AnsweredCall extends CallId, Omit<Binding, "caller"> {
   readonly index: number;
 }
 
+/** The simplest kind of entry that holds this outcome. Each has the parts of those with lower numbers. */
+function kindFor({ calls, sent, alarmStamp, data, taskChanges }: Outcome): number {
+  if (alarmStamp !== undefined) return EntryKind.AlarmOutcomes;
+  if (taskChanges !== undefined || !sent.every(isBare)) return EntryKind.TaskOutcomes;
+  if (data !== undefined) return EntryKind.DataOutcomes;
+  return calls[0]?.binding === undefined ? EntryKind.Outcomes : EntryKind.BoundOutcomes;
+}
+
 export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8Array {
-  const isBound = outcomes.some(({ calls }) => calls[0]?.binding !== undefined);
-  const hasTaskChanges = outcomes.some(
-    ({ taskChanges, sent }) => taskChanges !== undefined || sent.some(({ kind }) => kind !== TaskKind.Message),
-  );
-  const hasData = hasTaskChanges || outcomes.some(({ data }) => data !== undefined);
-  const plainKind = isBound ? EntryKind.BoundOutcomes : EntryKind.Outcomes;
-  const kind = hasTaskChanges ? EntryKind.TaskOutcomes : hasData ? EntryKind.DataOutcomes : plainKind;
+  let kind: number = EntryKind.Outcomes;
+  for (const outcome of outcomes) kind = Math.max(kind, kindFor(outcome));
+  const hasTaskChanges = kind >= EntryKind.TaskOutcomes;
+  const hasData = kind >= EntryKind.DataOutcomes;
   const w = beginEntry(kind, (outcomes.length + 1) * USUAL_OUTCOME_BYTES);
   w.varint(timeMs).varint(outcomes.length);
   let last: CallResult | undefined;
@@ -117,6 +126,8 @@ export function encodeEntry(timeMs: number, outcomes: readonly Outcome[]): Uint8
     w.varint(alarmMs === undefined ? 0 : alarmMs === null ? 1 : alarmMs + 2);
     if (hasData) writeData(w, data);
     if (hasTaskChanges) writeTaskChanges(w, taskChanges);
+    if (outcome.alarmStamp !== undefined) writeStamp(w.u8(1), outcome.alarmStamp);
+    else if (kind === EntryKind.AlarmOutcomes) w.u8(0);
     w.u8(stateChange).varint(size).blobs(bytes);
   }
   return w.finish();
@@ -128,6 +139,7 @@ export class EntryReader {
   readonly #index: number;
   readonly #hasData: boolean;
   readonly #hasTaskChanges: boolean;
+  readonly #hasAlarmStamps: boolean;
   readonly #shared: (type: string) => string;
   /** The last one that was read. Most outcomes have the same, and then need no new string. */
   #type = "";
@@ -142,8 +154,9 @@ export class EntryReader {
     this.#shared = shared;
     this.#reader = r;
     this.#caller = kind === EntryKind.Outcomes ? undefined : "";
-    this.#hasTaskChanges = kind === EntryKind.TaskOutcomes;
-    this.#hasData = this.#hasTaskChanges || kind === EntryKind.DataOutcomes;
+    this.#hasAlarmStamps = kind === EntryKind.AlarmOutcomes;
+    this.#hasTaskChanges = kind >= EntryKind.TaskOutcomes;
+    this.#hasData = kind >= EntryKind.DataOutcomes;
     this.#index = index;
     this.timeMs = r.varint();
     this.count = r.varint();
@@ -163,10 +176,25 @@ export class EntryReader {
     const alarmMs = alarm === 0 ? undefined : alarm === 1 ? null : alarm - 2;
     const data = this.#hasData ? readData(r) : undefined;
     const taskChanges = this.#hasTaskChanges ? r.list(readTaskChange) : undefined;
+    const alarmStamp = this.#hasAlarmStamps && r.u8() === 1 ? readStamp(r) : undefined;
     const stateChange = r.u8();
     const size = r.varint();
     const end = r.varint() + r.offset;
-    const outcome = { type, key, revision, version, calls, tasks, sent, alarmMs, data, taskChanges, stateChange, size };
+    const outcome = {
+      type,
+      key,
+      revision,
+      version,
+      calls,
+      tasks,
+      sent,
+      alarmMs,
+      alarmStamp,
+      data,
+      taskChanges,
+      stateChange,
+      size,
+    };
     const applied = apply(outcome, r, end);
     r.seek(end);
     return applied;

@@ -51,6 +51,11 @@ export interface CollectionHead {
   readonly last: number;
 }
 
+/** The version that counts for its rows and work that were stored without one. */
+export function baseVersionOf(stored: Stored): number {
+  return stored.version;
+}
+
 export function collectionOf(stored: Stored | undefined, name: string): CollectionHead | undefined {
   return stored?.refs?.collections.find((head) => head.name === name);
 }

@@ -1,9 +1,9 @@
 /**
  * Timers and effects in the log: the changes of tasks in an outcome (outcome.ts), and two kinds of entries.
  *
- *   changes  varint count, each a u8 kind (task.ts), text label, varint time (0: cancels the timer, otherwise
- *            its time + 1), text name of the task, bytes of the arguments. From feature level 4 on, kind 8 cancels
- *            the effects whose task has this name
+ *   changes  varint count, each a u8 kind (task.ts), possibly a stamp (stamp.ts), text label, varint time (0: cancels
+ *            the timer, otherwise its time + 1), text name of the task, bytes of the arguments. From feature level 4
+ *            on, kind 8 cancels the effects whose task has this name
  *   fire     varint time. The first timers that are due then become tasks
  *   effects  varint replica; varint count, claims; varint count, reports; from feature level 4 on possibly a stall
  *   stall    varint milliseconds, varint time until which the lease makes room for it
@@ -17,6 +17,7 @@ import { TIME_MAX_MS } from "../../../shared/objects/define.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
 import { type FinalFailure, readFinalFailure, writeFinalFailure } from "./given-up.js";
+import { readStamp, STAMPED, type Stamp, writeKind } from "./stamp.js";
 import { ALARM, type Completion, readCompletion, TaskKind, writeCompletion } from "./task.js";
 
 /** The stored kind of a change that cancels effects. It follows the numbers of `TaskKind`. */
@@ -31,6 +32,7 @@ export interface TaskChange {
   readonly dueMs: number | null;
   readonly name: string;
   readonly args: Uint8Array;
+  readonly stamp?: Stamp | undefined;
 }
 
 /** One attempt of an effect. */
@@ -65,15 +67,18 @@ export interface AttemptBatch {
 
 export function writeTaskChanges(w: ValueWriter, taskChanges: readonly TaskChange[] = []): void {
   w.varint(taskChanges.length);
-  for (const { kind, label, dueMs, name, args } of taskChanges) {
-    w.u8(kind === TaskKind.Effect && dueMs === null ? CANCEL_EFFECTS : kind).text(label);
+  for (const { kind, label, dueMs, name, args, stamp } of taskChanges) {
+    writeKind(w, kind === TaskKind.Effect && dueMs === null ? CANCEL_EFFECTS : kind, stamp).text(label);
     w.varint(dueMs === null ? 0 : dueMs + 1);
     w.text(name).blob(args);
   }
 }
 
 export function readTaskChange(r: ValueReader): TaskChange {
-  const [stored, label, time, name] = [r.u8(), r.text(), r.varint(), r.text()];
+  const first = r.u8();
+  const stored = first & ~STAMPED;
+  const stamp = stored === first ? undefined : readStamp(r);
+  const [label, time, name] = [r.text(), r.varint(), r.text()];
   const kind = stored === CANCEL_EFFECTS && time === 0 ? TaskKind.Effect : stored;
   const isKnown = kind === TaskKind.Timer || kind === TaskKind.Expiry || kind === TaskKind.Effect;
   if (!isKnown || name === ALARM || time > TIME_MAX_MS + 1) {
@@ -81,7 +86,7 @@ export function readTaskChange(r: ValueReader): TaskChange {
   }
   // The stored kind of an effect always starts one.
   const dueMs = time > 0 ? time - 1 : stored === TaskKind.Effect ? 0 : null;
-  return { kind, label, dueMs, name, args: new Uint8Array(r.blob()) };
+  return { kind, label, dueMs, name, args: new Uint8Array(r.blob()), stamp };
 }
 
 export function fireEntry(timeMs: number): Uint8Array {

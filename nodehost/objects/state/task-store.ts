@@ -10,6 +10,7 @@ import { assertNever } from "../../../shared/assert.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { EffectBudget } from "./effect-budget.js";
+import type { Stamp } from "./stamp.js";
 import {
   ALARM,
   type Effect,
@@ -52,6 +53,8 @@ export interface FailingMethod extends Pick<Message, "type" | "name"> {
 
 /** The time of a task that runs only after an operator's order or a change of its code: the last one of a Date. */
 export const NEVER_MS = 8.64e15;
+/** The time of a task that runs when a host has its version (run/newer-work.ts). */
+export const AWAITS_VERSION_MS = NEVER_MS - 2;
 const NOTHING = new Uint8Array(0);
 /** Memory of a message besides its key and arguments. */
 const MESSAGE_BYTES = 300;
@@ -64,6 +67,9 @@ export interface TaskListener {
   onEffectGone(task: Task): void;
 }
 
+/** Makes the stamp of work that was stored without one. Undefined below feature level 4. */
+export type OldStamp = (task: NewTask, dueMs: number) => Stamp | undefined;
+
 export class TaskStore {
   readonly #tasks = new Map<number, Task>();
   /** By type and key. */
@@ -73,6 +79,7 @@ export class TaskStore {
   /** Ids of the tasks that end with their object, by its incarnation. */
   readonly #owned = new Map<number, Set<number>>();
   readonly #listener: TaskListener | undefined;
+  readonly #oldStamp: OldStamp | undefined;
   readonly effectBudget = new EffectBudget();
   readonly #stopped = new Set<Task>();
   readonly #failing = new Map<string, FailingMethod>();
@@ -86,7 +93,8 @@ export class TaskStore {
   readonly errorChars = { messages: 0, effects: 0 };
   lastId = 0;
 
-  constructor(listener?: TaskListener) {
+  constructor(listener?: TaskListener, oldStamp?: OldStamp) {
+    this.#oldStamp = oldStamp;
     this.#listener = listener;
   }
 
@@ -143,9 +151,9 @@ export class TaskStore {
   }
 
   /** `null` clears the alarm. */
-  setAlarm(type: string, key: string, dueMs: number | null): void {
+  setAlarm(type: string, key: string, dueMs: number | null, stamp?: Stamp): void {
     this.remove(this.alarmOf(type, key)?.id ?? 0);
-    if (dueMs !== null) this.add({ kind: TaskKind.Alarm, type, key, name: ALARM, args: NOTHING }, dueMs);
+    if (dueMs !== null) this.add({ kind: TaskKind.Alarm, type, key, name: ALARM, args: NOTHING, stamp }, dueMs);
   }
 
   timerOf(incarnation: number, label: string): Task | undefined {
@@ -159,9 +167,18 @@ export class TaskStore {
 
   add(given: NewTask, dueMs: number, failures = 0, error = ""): void {
     this.lastId += 1;
-    const task = taskOf(given, { id: this.lastId, dueMs, failures, error });
+    const stamp = given.stamp ?? this.#oldStamp?.(given, dueMs);
+    const task = taskOf(given, { id: this.lastId, dueMs, failures, error }, stamp);
     this.#put(task);
     this.#listener?.onTask(task);
+  }
+
+  /** Call it when the shard reaches feature level 4. The listener is not told. */
+  stampAll(): void {
+    for (const old of this.#tasks.values()) {
+      this.#track(old, -1);
+      this.#put(taskOf(old, old, old.stamp ?? this.#oldStamp?.(old, old.dueMs)));
+    }
   }
 
   /** The attempt of this effect still runs. Nothing changes. */
@@ -269,7 +286,7 @@ export class TaskStore {
  * Gives every task one of two hidden classes, which keeps the code that reads tasks fast. A plain message with the name
  * `ALARM` is an alarm, because their bytes do not differ.
  */
-function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress): Task {
+function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress, stamp = given.stamp): Task {
   const { kind, type, key, name, args } = given;
   if (kind === TaskKind.Message || kind === TaskKind.Alarm) {
     return {
@@ -278,6 +295,7 @@ function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress): Task 
       key,
       name,
       args,
+      stamp,
       id,
       dueMs,
       failures,
@@ -287,7 +305,7 @@ function taskOf(given: NewTask, { id, dueMs, failures, error }: Progress): Task 
   const { incarnation, label, asker, completion, attempts, runner, uncounted }: ExtensionFields = given;
   // biome-ignore format: one line for the fields of every task, and one for those of the extensions
   return {
-    kind, type, key, name, args, id, dueMs, failures, error,
+    kind, type, key, name, args, stamp, id, dueMs, failures, error,
     incarnation, label, asker, completion, attempts, runner, uncounted,
   } as Task;
 }
@@ -314,6 +332,10 @@ export function effectNameOf(task: Pick<Message, "type" | "name">): string {
 
 export function isStopped({ dueMs, failures }: Task): boolean {
   return dueMs === NEVER_MS && failures > 0;
+}
+
+export function awaitsVersion({ dueMs, failures }: Task): boolean {
+  return dueMs === AWAITS_VERSION_MS && failures > 0;
 }
 
 /** Identifies an object within its shard. */

@@ -1,18 +1,21 @@
 /**
  * The eight kinds of tasks, and their bytes. A task is work that an object must do without a caller.
  *
- *   extension   u8 kind, varint incarnation, text label, then the fields of its kind:
- *               ask: text type and text key of the asker · reply, result: completion · effect: varint attempts,
- *               varint runner, and from feature level 4 on varint uncounted attempts, unless that is 0
+ *   extension   u8 kind, possibly a stamp (stamp.ts), varint incarnation, text label, then the fields of its kind:
+ *               ask: text type and text key of the asker, and with a stamp its varint version · reply, result:
+ *               completion · effect: varint attempts, varint runner, and from feature level 4 on varint uncounted
+ *               attempts, unless that is 0
  *   completion  u8 kind, text code, bytes of the value
  *   envelope    message (entry.ts), then an extension, or u8 0 for a plain message
  *
- * Plain messages and alarms have no extension. The other kinds need feature level 3.
+ * The extension of a plain message or an alarm ends with its stamp, and without one there is none.
+ * The other kinds need feature level 3.
  */
 import { assertNever } from "../../../shared/assert.js";
 import { MalformedError } from "../../../shared/codec/bytes.js";
 import { type Message, readMessage, writeMessage } from "../../../shared/objects/message.js";
 import { encodeValue, type ValueReader, type ValueWriter } from "../../../shared/objects/value.js";
+import { readStamp, STAMPED, type Stamp, writeKind } from "./stamp.js";
 
 /**
  * These numbers are stored, apart from that of `Alarm`: an alarm is stored as a plain message with the name `ALARM`.
@@ -40,17 +43,22 @@ export interface Completion {
   readonly value: Uint8Array;
 }
 
+interface Work extends Message {
+  /** Every task has one from feature level 4 on. Messages on their way may lack it. */
+  readonly stamp?: Stamp | undefined;
+}
+
 /** Made by `send`. */
-interface PlainMessage extends Message {
+interface PlainMessage extends Work {
   readonly kind: Kind["Message"];
 }
 
 /** Made by `wakeAt`. */
-interface Alarm extends Message {
+interface Alarm extends Work {
   readonly kind: Kind["Alarm"];
 }
 
-interface Extended<Of> extends Message {
+interface Extended<Of> extends Work {
   readonly kind: Of;
   /** The incarnation (stored-object.ts) of the object that owns the task. In an ask it is that of the asker. */
   readonly incarnation: number;
@@ -59,7 +67,8 @@ interface Extended<Of> extends Message {
 
 /** A message whose sender wants the answer. The label is the asker's command that takes the reply. */
 export interface Ask extends Extended<Kind["Ask"]> {
-  readonly asker: Pick<Message, "type" | "key">;
+  /** The version is that of the reply's stamp. */
+  readonly asker: Pick<Message, "type" | "key"> & { readonly version?: number | undefined };
 }
 
 /** Carries the answer to an ask back. The label is the key that was asked. */
@@ -97,8 +106,13 @@ export type NewTask = Envelope | Alarm | Timer | Expiry | Effect | Result;
 /** The fields of all extensions, for copies that give several kinds one hidden class. */
 export type ExtensionFields = Message & Partial<Omit<Ask, "kind"> & Omit<Reply, "kind"> & Omit<Effect, "kind">>;
 
-export function plainMessage({ type, key, name, args }: Message): PlainMessage {
-  return { kind: TaskKind.Message, type, key, name, args };
+export function plainMessage({ type, key, name, args }: Message, stamp?: Stamp): PlainMessage {
+  return { kind: TaskKind.Message, type, key, name, args, stamp };
+}
+
+/** True for a message in the form of version 0.2. */
+export function isBare({ kind, stamp }: Envelope): boolean {
+  return kind === TaskKind.Message && stamp === undefined;
 }
 
 /** The name of a task's method as people know it. */
@@ -125,15 +139,17 @@ export function unknownOutcome(code: string, text: string): Completion {
   return { kind: CompletionKind.Unknown, code, value: encodeValue(text, "an error") };
 }
 
-export function replyTo({ key: label, args, asker, incarnation, label: name }: Ask, answer: Completion): Reply {
+export function replyTo(ask: Ask, answer: Completion): Reply {
+  const { key: label, args, asker, incarnation, label: name } = ask;
+  const stamp = ask.stamp && asker.version ? { version: asker.version, seed: ask.stamp.seed } : undefined;
   const completion = { kind: answer.kind, code: answer.code, value: answer.value };
-  return { kind: TaskKind.Reply, type: asker.type, key: asker.key, name, args, incarnation, label, completion };
+  return { kind: TaskKind.Reply, type: asker.type, key: asker.key, name, args, stamp, incarnation, label, completion };
 }
 
 export function resultOfEffect(effect: Effect, completion: Completion): Result {
-  const { type, key, args, incarnation, label } = effect;
+  const { type, key, args, stamp, incarnation, label } = effect;
   const name = `${effectOf(effect)}.${completion.kind === CompletionKind.Returned ? "done" : "failed"}`;
-  return { kind: TaskKind.Result, type, key, name, args, incarnation, label, completion };
+  return { kind: TaskKind.Result, type, key, name, args, stamp, incarnation, label, completion };
 }
 
 export function writeCompletion(w: ValueWriter, { kind, code, value }: Completion): ValueWriter {
@@ -146,13 +162,16 @@ export function readCompletion(r: ValueReader): Completion {
   return { kind, code: r.text(), value: new Uint8Array(r.blob()) };
 }
 
-/** Writes nothing for a plain message or an alarm, so that their frames in a snapshot keep the form of version 0.2. */
+/** Writes nothing for a plain message or an alarm without a stamp, so that their frames keep the form of 0.2. */
 export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
-  if (task.kind === TaskKind.Message || task.kind === TaskKind.Alarm) return w;
-  w.u8(task.kind).varint(task.incarnation).text(task.label);
+  const { stamp } = task;
+  if (task.kind === TaskKind.Message || task.kind === TaskKind.Alarm)
+    return stamp === undefined ? w : writeKind(w, TaskKind.Message, stamp);
+  writeKind(w, task.kind, stamp).varint(task.incarnation).text(task.label);
   switch (task.kind) {
     case TaskKind.Ask:
-      return w.text(task.asker.type).text(task.asker.key);
+      w.text(task.asker.type).text(task.asker.key);
+      return stamp === undefined ? w : w.varint(task.asker.version ?? 0);
     case TaskKind.Reply:
     case TaskKind.Result:
       return writeCompletion(w, task.completion);
@@ -169,24 +188,28 @@ export function writeExtension(w: ValueWriter, task: NewTask): ValueWriter {
 
 /** Reads the extension of this message, or the u8 0 of a plain one. */
 export function readExtension(r: ValueReader, message: Message): NewTask {
-  const kind = r.u8();
-  if (kind === TaskKind.Message) return plainMessage(message);
+  const stored = r.u8();
+  const kind = stored & ~STAMPED;
+  const stamp = kind === stored ? undefined : readStamp(r);
+  if (kind === TaskKind.Message) return plainMessage(message, stamp);
   const { type, key, name, args } = message;
   const [incarnation, label] = [r.varint(), r.text()];
   switch (kind) {
-    case TaskKind.Ask:
-      return { kind, type, key, name, args, incarnation, label, asker: { type: r.text(), key: r.text() } };
+    case TaskKind.Ask: {
+      const asker = { type: r.text(), key: r.text(), version: stamp && r.varint() };
+      return { kind, type, key, name, args, stamp, incarnation, label, asker };
+    }
     case TaskKind.Reply:
     case TaskKind.Result:
-      return { kind, type, key, name, args, incarnation, label, completion: readCompletion(r) };
+      return { kind, type, key, name, args, stamp, incarnation, label, completion: readCompletion(r) };
     case TaskKind.Effect: {
       // An effect is never sent, so its extension ends the frame of a snapshot.
       const [attempts, runner, uncounted] = [r.varint(), r.varint(), r.isAtEnd ? undefined : r.varint()];
-      return { kind, type, key, name, args, incarnation, label, attempts, runner, uncounted };
+      return { kind, type, key, name, args, stamp, incarnation, label, attempts, runner, uncounted };
     }
     case TaskKind.Timer:
     case TaskKind.Expiry:
-      return { kind, type, key, name, args, incarnation, label };
+      return { kind, type, key, name, args, stamp, incarnation, label };
     default:
       throw new MalformedError(`unknown kind ${kind} of a task`);
   }
@@ -194,7 +217,7 @@ export function readExtension(r: ValueReader, message: Message): NewTask {
 
 export function writeEnvelope(w: ValueWriter, envelope: Envelope): ValueWriter {
   writeMessage(w, envelope);
-  return envelope.kind === TaskKind.Message ? w.u8(TaskKind.Message) : writeExtension(w, envelope);
+  return isBare(envelope) ? w.u8(TaskKind.Message) : writeExtension(w, envelope);
 }
 
 export function readPlainMessage(r: ValueReader): Envelope {

@@ -40,7 +40,7 @@ export class Inbox {
     if (kind === EntryKind.Envelopes) await demandLevel(this.#replica);
     else if (kind !== EntryKind.Messages && kind !== EntryKind.Rewind)
       throw invalid(`a delivery must hold messages, but is an entry of kind ${kind}`);
-    if (!shardSupports(machine.level, "dates") && carriesDate(entry)) await demandLevel(this.#replica, {}, LEVEL_4);
+    if (machine.level < LEVEL_4 && needsLevel4(entry)) await demandLevel(this.#replica, {}, LEVEL_4);
     const from = r.varint();
     if (kind === EntryKind.Rewind) await commit(this.#replica, entry);
     else if (r.varint() > 0) await this.#store(entry);
@@ -93,13 +93,16 @@ export class Inbox {
   }
 }
 
-function carriesDate(entry: Uint8Array): boolean {
+function needsLevel4(entry: Uint8Array): boolean {
   const r = new ValueReader(entry);
   const kind = readKind(r);
   if (kind === EntryKind.Rewind) return false;
   r.varint();
   const messages = r.items(kind === EntryKind.Messages ? readSent : readSentEnvelope);
   return messages.some(
-    (one) => holdsDate(one.args) || (one.kind === TaskKind.Reply && holdsDate(one.completion.value)),
+    (one) =>
+      one.stamp !== undefined ||
+      holdsDate(one.args) ||
+      (one.kind === TaskKind.Reply && holdsDate(one.completion.value)),
   );
 }

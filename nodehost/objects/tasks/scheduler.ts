@@ -157,8 +157,8 @@ export class Scheduler {
     waiting.clear();
     expirer.dropParked();
     const heaps = { timed: new TaskHeap([]), arrived: new TaskHeap([]) };
-    const own = [...tasks.all.values()].filter((task) => !isEffect(task)).map((task) => crashGuard.scheduled(task));
-    for (const task of own) heapOf(heaps, task).push(task);
+    const own = [...tasks.all.values()].filter((task) => !isEffect(task));
+    for (const task of own) heapOf(heaps, task).push(crashGuard.scheduled(task));
     this.#timerMs = data.timers.firstDueMs;
     // An expiry may have waited for effects, and runs no code that could end a host.
     const isOverdue = ({ kind, dueMs }: Task): boolean => kind !== TaskKind.Expiry && dueMs < now - OVERDUE_MS;

@@ -12,7 +12,7 @@ export type RecordKind = "object" | "rows" | "timers";
 
 const PARTS = ["timers", "collections", "separateRows", "separateTimers"];
 const FIELDS: Readonly<Record<RecordKind, readonly string[]>> = {
-  object: ["type", "key", "state", "version", "wakeAt", "expireAt", ...PARTS],
+  object: ["type", "key", "state", "version", "wakeAt", "wakeVersion", "wakeSeed", "expireAt", ...PARTS],
   rows: ["type", "key", "collection", "rows"],
   timers: ["type", "key", "timers"],
 };

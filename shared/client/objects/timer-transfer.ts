@@ -19,6 +19,8 @@ import type { ShardId } from "../../types/ids.js";
 import { checksumOf } from "./fingerprints.js";
 import { isGiven, leftOver, nameOf, wrongCount } from "./record-kinds.js";
 
+const TIMER_FIELDS = ["name", "time", "command", "args", "version", "seed"];
+
 /** The fields of a record or an inspection that these timers make. */
 export function timerFields(encoded: readonly EncodedTimer[] = []): Pick<ObjectRecord, "timers" | "expireAt"> {
   const expiry = encoded.find(({ name }) => name === "");
@@ -35,7 +37,7 @@ export async function* timerRecords(
   { type, key, timers = [], hasMoreTimers }: EncodedRecord,
 ): AsyncGenerator<ObjectRecord> {
   for (let page: TimerPage = { timers, hasMore: hasMoreTimers === true }; page.hasMore; ) {
-    page = await operate(shardId, "timers", { type, key, after: page.timers.at(-1)?.name });
+    page = await operate(shardId, "timers", { type, key, after: page.timers.at(-1)?.name, withStamps: true });
     if (page.timers.length > 0) yield { type, key, ...timerFields(page.timers) };
   }
 }
@@ -88,7 +90,7 @@ export class TimerImport {
       // A host of version 0.2 would ignore the timers in a record, but refuses this call. One of 0.3 would store a Date
       // in the bytes of the arguments unread, but refuses it in a field of the call.
       const dated = holdsDate(timer.args) ? { decoded: decodeValue(timer.args) } : undefined;
-      const kind = `${shardId} ${record.type} ${dated !== undefined} ${timer.command}`;
+      const kind = `${shardId} ${record.type} ${dated !== undefined} ${timer.version} ${timer.command}`;
       const check = { type: record.type, timers: [timer], ...dated };
       if (!this.#accepted.has(kind)) await this.#operate(shardId, "setTimers", check);
       this.#accepted.add(kind);
@@ -124,7 +126,7 @@ function encodeTimers(record: ObjectRecord): EncodedTimer[] {
 }
 
 function encodeTimer(timer: unknown, what: string): EncodedTimer {
-  const { name, time, command, args: given } = optionsOf(timer, what, ["name", "time", "command", "args"]);
+  const { name, time, command, args: given, version, seed } = optionsOf(timer, what, TIMER_FIELDS);
   const args = given ?? [];
   const charsMax = LIMITS.objectOrderedCharsMax;
   if (typeof name !== "string" || name === "" || name.length > charsMax || !name.isWellFormed()) {
@@ -135,7 +137,19 @@ function encodeTimer(timer: unknown, what: string): EncodedTimer {
   if (bytes.length > LIMITS.objectCallBytesMax) {
     throw invalid(`the arguments of ${what} have ${bytes.length} bytes, at most ${LIMITS.objectCallBytesMax}`);
   }
-  return { name, time: timeOf(time, `the time of ${what}`), command, args: bytes };
+  return { name, time: timeOf(time, `the time of ${what}`), command, args: bytes, ...checkStamp(version, seed, what) };
+}
+
+/** The version and seed of a timer or alarm, as far as they are given. Throws DL_ERR_INVALID_ARGUMENT. */
+export function checkStamp(version: unknown, seed: unknown, what: string): Pick<ObjectTimer, "version" | "seed"> {
+  const stamp: { version?: number; seed?: string } = {};
+  if (typeof version === "number" && Number.isSafeInteger(version) && version >= 1) stamp.version = version;
+  else if (isGiven(version))
+    throw invalid(`the version of ${what} is ${shown(version)}, expected a whole number from 1`);
+  if (typeof seed === "string" && seed.length <= LIMITS.objectSeedCharsMax && seed.isWellFormed()) stamp.seed = seed;
+  else if (isGiven(seed))
+    throw invalid(`the seed of ${what} is ${shown(seed)}, expected the string that the export wrote, or none`);
+  return stamp;
 }
 
 function timeOf(time: unknown, what: string): number {

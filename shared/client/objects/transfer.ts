@@ -23,7 +23,7 @@ import { checksumOf, Fingerprints } from "./fingerprints.js";
 import { ignoredFields, kindOf, nameOf, reworded, type Warn } from "./record-kinds.js";
 import { lostRows, type Replacement } from "./replaced-rows.js";
 import { RowImport, recordsOf } from "./row-transfer.js";
-import { TimerImport } from "./timer-transfer.js";
+import { checkStamp, TimerImport } from "./timer-transfer.js";
 
 export type { Operate };
 
@@ -65,7 +65,12 @@ export async function* exportShard(
   for (const type of types.sort()) {
     let after: string | undefined;
     do {
-      const page: readonly EncodedRecord[] = await operate(shardId, "export", { type, after, exact: true });
+      const page: readonly EncodedRecord[] = await operate(shardId, "export", {
+        type,
+        after,
+        exact: true,
+        withStamps: true,
+      });
       for (const record of page) yield* recordsOf(operate, shardId, record);
       after = page.at(-1)?.key;
     } while (after !== undefined);
@@ -369,7 +374,13 @@ function encodeRecord(given: ObjectRecord): EncodedRecord {
   }
   const exact = encodeWith(value, "state", EXACT);
   const states = Buffer.compare(exact, state) === 0 ? { state } : { state, exact };
-  return { type, key, ...states, ...(version !== null && { version }), ...(wakeAt !== null && { wakeAt }) };
+  const { version: wakeVersion, seed: wakeSeed } = checkStamp(
+    given.wakeVersion,
+    given.wakeSeed,
+    `the alarm of ${what}`,
+  );
+  const alarm = wakeAt !== null && { wakeAt, ...(wakeVersion && { wakeVersion }), ...(wakeSeed && { wakeSeed }) };
+  return { type, key, ...states, ...(version !== null && { version }), ...alarm };
 }
 
 function isInvalid(error: unknown): boolean {

@@ -1,0 +1,167 @@
+/** Work that one version has stored meets the code of another: `from`, and waiting after a rollback. */
+import assert from "node:assert/strict";
+import { test } from "node:test";
+import { defineObject } from "../../../shared/objects/define.js";
+import { ObjectShards } from "../../../test/kit/object-shards.js";
+
+const Other = defineObject("till", { initial: () => ({}), commands: { note(_, _what: string) {} } });
+const KINDS = ["alarm", "ask", "done", "message", "reply", "run", "timer"];
+
+/** `ran` gets what has run: its kind, `from`, and the version of the code. */
+function tills(level = 4) {
+  const ran: string[] = [];
+  const provider = { isUp: false };
+  const versionOf = (version: number) =>
+    defineObject("till", {
+      version,
+      initial: () => ({ touched: 0 }),
+      commands: {
+        begin({ schedule, wakeAt, send, ask, start, now }) {
+          schedule("t", now + 5_000, "note", "timer");
+          wakeAt(now + 5_000);
+          send(Other, "2b", "note", "message");
+          ask("replied", Other, "2b", "note", "ask");
+          start("pay");
+        },
+        tell: ({ send }, key: string, what: string) => void send(Other, key, "note", what),
+        touch: ({ state, from }) => {
+          state.touched += 1;
+          return from;
+        },
+        note: ({ from }, what: string) => void ran.push(`${what} ${from} ${version}`),
+        replied: ({ from }) => void ran.push(`reply ${from} ${version}`),
+      },
+      alarm: ({ from }) => void ran.push(`alarm ${from} ${version}`),
+      effects: {
+        pay: {
+          retry: { maxMs: 1_000 },
+          async run({ from }) {
+            if (!provider.isUp) throw new Error("down");
+            ran.push(`run ${from} ${version}`);
+          },
+          done: ({ from }) => void ran.push(`done ${from} ${version}`),
+        },
+      },
+    });
+  const shards = new ObjectShards([versionOf(1)]);
+  shards.level = level;
+  return {
+    shards,
+    async deploy(version: number, shardIds = [1, 2]) {
+      shards.definitions = [versionOf(version)];
+      for (const shardId of shardIds) await shards.restart(shardId);
+    },
+    /** Stores work of every kind, none of which can run yet. */
+    async begin() {
+      shards.away.add(2);
+      await shards.call("a", "begin");
+    },
+    async take(ms = 20_000) {
+      shards.away.clear();
+      provider.isUp = true;
+      await shards.world.run(ms);
+      return ran.splice(0);
+    },
+  };
+}
+
+test("all work knows the version that stored it, also after its object was migrated twice", async () => {
+  const { shards, deploy, begin, take } = tills();
+  await begin();
+  for (const version of [2, 3]) {
+    await deploy(version);
+    assert.equal(await shards.call("a", "touch"), version);
+  }
+  assert.deepEqual(
+    (await take()).sort(),
+    KINDS.map((kind) => `${kind} 1 3`),
+  );
+});
+
+test("work of 0.3 counts as the version that its object had at the upgrade", async () => {
+  const { shards, deploy, begin, take } = tills(3);
+  await deploy(2);
+  await shards.call("2b", "touch");
+  await begin();
+  shards.level = 4;
+  await deploy(3);
+  await shards.call("a", "touch");
+  await deploy(4);
+  await shards.call("a", "touch");
+  assert.deepEqual(
+    (await take()).sort(),
+    KINDS.map((kind) => `${kind} 2 4`),
+  );
+});
+
+test("after a rollback, newer work is listed, is not tried again, and runs when its version is back", async () => {
+  const { shards, deploy, begin, take } = tills();
+  await deploy(2);
+  await begin();
+  await deploy(1);
+  assert.deepEqual(await take(), []);
+  const listed = async () => {
+    const pages = [await shards.operate(1, "failing", {}), await shards.operate(2, "failing", {})];
+    return pages.flatMap(({ failing }) => failing);
+  };
+  const waiting = await listed();
+  assert.deepEqual(waiting.map(({ kind }) => kind).sort(), ["alarm", "effect", "message", "message", "timer"]);
+  for (const task of waiting) {
+    assert.equal(task.awaitsVersion, true);
+    assert.equal(task.dueMs, undefined);
+    assert.match(task.error, /version 2 stored this till\..*deploy version 2 or later, or use object drop/);
+  }
+  await deploy(1);
+  assert.deepEqual(await take(7_200_000), []);
+  assert.deepEqual(await listed(), waiting);
+
+  const [record] = await shards.operate(1, "export", { type: "till", after: undefined, exact: true, withStamps: true });
+  for (const timeMs of [record?.wakeAt, record?.timers?.[0]?.time]) assert.ok(Number(timeMs) < shards.now);
+
+  await deploy(3);
+  assert.deepEqual(
+    (await take(500)).sort(),
+    KINDS.map((kind) => `${kind} 2 3`),
+  );
+  assert.deepEqual(await listed(), []);
+});
+
+test("messages that wait for their version keep their order, and hold up no older work", async () => {
+  const { shards, deploy, take } = tills();
+  shards.machine(2);
+  await deploy(2, [1]);
+  for (const what of ["first", "second", "third"]) {
+    await shards.call("a", "tell", ["2b", what]);
+    assert.deepEqual(await take(3_000), []);
+  }
+  await shards.call("2c", "tell", ["2b", "older"]);
+  assert.deepEqual(await take(), ["older 1 1"]);
+  await shards.operate(2, "amend", { action: "retry", dryRun: false });
+  assert.deepEqual(await take(), []);
+  await deploy(2, [2]);
+  await shards.call("a", "tell", ["2b", "fourth"]);
+  assert.deepEqual(await take(), ["first 2 2", "second 2 2", "third 2 2", "fourth 2 2"]);
+});
+
+test("old work waits for the version that has changed its object", async () => {
+  const { shards, deploy, take } = tills();
+  await deploy(2);
+  await shards.call("2b", "touch");
+  await deploy(1);
+  await shards.call("a", "tell", ["2b", "old"]);
+  assert.deepEqual(await take(), []);
+  assert.equal((await shards.operate(2, "status", undefined)).failing[0]?.awaitsVersion, true);
+  await deploy(2);
+  assert.deepEqual(await take(500), ["old 1 2"]);
+});
+
+test("a message with a stamp waits until the shard of its target may store it", async () => {
+  const { shards, take } = tills();
+  let level = 3;
+  shards.levelOf = (shardId) => (shardId === 1 ? 4 : level);
+  await shards.call("a", "tell", ["2b", "new"]);
+  assert.deepEqual(await take(), []);
+  assert.equal(shards.machine(2).level, 3);
+  level = 4;
+  assert.deepEqual(await take(), ["new 1 1"]);
+});

@@ -1,0 +1,43 @@
+/**
+ * The ids of effects, and the seeds of timers, alarms and messages. Those that a call creates are random. Those that a
+ * task creates derive from the task's seed, so a timer that fires again after a restore starts effects with the same ids,
+ * however many timers, messages and effects lie in between.
+ *
+ * The input of the hash must never change: a backup of one release is restored under another.
+ */
+import { createHash } from "node:crypto";
+import type { Random } from "../../../shared/env/env.js";
+import { TaskKind } from "../state/task.js";
+import type { Task } from "../state/task-store.js";
+
+export class WorkIds {
+  readonly #task: Task | undefined;
+  readonly #random: Pick<Random, "uuid">;
+  /** Each name counts by itself, so a run that creates one more timer than before changes the id of no effect. */
+  #ordinals: Map<string, number> | undefined;
+
+  /** For one run of this task, or of a call. */
+  constructor(task: Task | undefined, random: Pick<Random, "uuid">) {
+    this.#task = task;
+    this.#random = random;
+  }
+
+  /** `name` tells the work from the other work of this run, such as `["start", "charge"]`. */
+  next(...name: readonly string[]): string {
+    const task = this.#task;
+    const seed = task?.stamp && (task.kind === TaskKind.Result ? task.label : task.stamp.seed);
+    if (task === undefined || !seed) return this.#random.uuid();
+    // A reply has the seed of its ask, and `done` that of `failed`.
+    const input = JSON.stringify([seed, task.kind, task.type, task.key, task.name, ...name]);
+    this.#ordinals ??= new Map();
+    const ordinal = this.#ordinals.get(input) ?? 0;
+    this.#ordinals.set(input, ordinal + 1);
+    return uuidOf(createHash("sha256").update(`${input}${ordinal}`).digest("hex"));
+  }
+}
+
+/** It has the form of version 4, like the random ones, because some providers check that. */
+function uuidOf(hex: string): string {
+  const variant = "89ab".charAt(Number.parseInt(hex.charAt(16), 16) % 4);
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-4${hex.slice(13, 16)}-${variant}${hex.slice(17, 20)}-${hex.slice(20, 32)}`;
+}
