@@ -4,7 +4,7 @@
  */
 
 export type { ConnectOptions, ObjectClient } from "../shared/client/objects/index.js";
-export type { ObjectOptions } from "../shared/client/objects/object-options.js";
+export type { ClientFollowOptions, HandleOptions, ObjectOptions } from "../shared/client/objects/object-options.js";
 export type { ImportCounts, ImportOptions } from "../shared/client/objects/transfer.js";
 export type { ErrorHandler, ErrorSource } from "../shared/env/error-tracker.js";
 export type { Attachment, WebServer } from "../shared/gateway/attach.js";
@@ -29,7 +29,7 @@ export {
   type QueryContext,
   Refusal,
 } from "../shared/objects/define.js";
-export type { Asked, EffectContext, EffectError, Reply } from "../shared/objects/definition.js";
+export type { Asked, AuthorizeContext, EffectContext, EffectError, Reply } from "../shared/objects/definition.js";
 export type { FindOptions, Hit } from "../shared/objects/find.js";
 export type { CursorRow, FollowOptions } from "../shared/objects/follow.js";
 export { valueFromJson, valueToJson } from "../shared/objects/json.js";

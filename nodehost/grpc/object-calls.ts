@@ -41,6 +41,7 @@ export type ObjectCallOnWire = Sent<{
   callId: IdOnWire;
   caller: string;
   needsSchema: boolean;
+  isFromServer: boolean;
   timeoutMs: number;
 }>;
 export type ObjectListOnWire = Sent<{
@@ -108,7 +109,9 @@ export class ObjectService {
       needsSchema,
     };
     const admitted =
-      typeForBrowser(call.type) !== undefined ? ofBrowser({ ...call, caller: request.caller ?? "" }, metadata) : call;
+      typeForBrowser(call.type) !== undefined
+        ? ofUser({ ...call, caller: request.caller ?? "", isFromServer: request.isFromServer === true }, metadata)
+        : call;
     const { value, refusal, index } = await this.#objects().call(admitted, optionsOf(request, limit));
     const { leaderReplicaId, leaderTerm } = this.#leaderOf(shardId);
     return { value, refusal: refusal ?? "", index, leaderReplicaId, leaderTerm };
@@ -171,10 +174,9 @@ export class ObjectService {
     }
     const named = decodeWatchQuery(query);
     if (typeForBrowser(named.type) !== undefined) {
-      return this.#objects().watch(shardId, encodeWatchQuery(ofBrowser(named, metadata)), {
-        ...options,
-        needsAuthorize: true,
-      });
+      const admitted = ofUser(named, metadata);
+      const needsAuthorize = admitted.needsAuthorize === true;
+      return this.#objects().watch(shardId, encodeWatchQuery(admitted), { ...options, needsAuthorize });
     }
     return this.#objects().watch(shardId, query, { ...options, callerOf: (named) => this.#callerOf(metadata, named) });
   }
@@ -208,14 +210,15 @@ function demandRoleFor(request: ObjectCallOnWire, metadata: Metadata): void {
   if (role !== "data") demandRole(metadata, role, `${request.name} of objects`);
 }
 
-/** Returns the call that a web server makes for a browser. Throws unless the server may name callers. */
-function ofBrowser<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
+/** Returns the call that a web server makes in the name of a user. Throws unless the server may name callers. */
+function ofUser<Call extends Omit<ObjectCall, "shardId">>(call: Call, metadata: Metadata): Call {
   demandRole(metadata, "web", BROWSER_CALL);
   const type = typeForBrowser(call.type) ?? call.type;
   if (!call.caller || (isOperationCall({ type }) && !operationSpec(call.name)?.isOpenToBrowsers)) {
     throw invalid("a call for a page needs a caller, and an object or a collection");
   }
-  return { ...call, type, needsSchema: true, needsAuthorize: true };
+  const isOfPage = call.isFromServer !== true;
+  return { ...call, type, needsSchema: isOfPage || call.needsSchema, needsAuthorize: isOfPage };
 }
 
 export function holdsObjects(host: Pick<HostCalls, "machineOf">, shardId: number): boolean {

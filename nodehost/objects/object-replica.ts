@@ -10,7 +10,7 @@ import { type ErrorCode, invalidBecause, OpError } from "../../shared/errors.js"
 import { LIMITS } from "../../shared/limits.js";
 import { checkKey, type ObjectDefinition } from "../../shared/objects/define.js";
 import type { FindRequest } from "../../shared/objects/find.js";
-import type { Followed } from "../../shared/objects/follow.js";
+import type { PageRequest } from "../../shared/objects/follow.js";
 import type { Delay } from "../../shared/objects/operations.js";
 import { OPERATIONS } from "../../shared/objects/operations.js";
 import type {
@@ -22,24 +22,19 @@ import type {
   ObjectWatchOptions,
 } from "../../shared/objects/port.js";
 import { isOperationCall } from "../../shared/objects/port.js";
-import { encodeValue } from "../../shared/objects/value.js";
+import { encodeValue, type Tree } from "../../shared/objects/value.js";
 import { decodeWatchQuery, encodeWatchAnswer } from "../../shared/objects/watch-codec.js";
 import type { ShardId } from "../../shared/types/ids.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
 import type { CallOptions } from "../api/call-options.js";
 import { type Operated, runOperation } from "./admin/shard-operations.js";
-import {
-  checkFollowed,
-  followedPage,
-  foundPage,
-  type HasExpired,
-  keyPage,
-  tailOf,
-  unknownMember,
-} from "./data-reads.js";
+import { foundPage, type HasExpired, keyPage, unknownMember } from "./data-reads.js";
 import { InsideCalls } from "./effects/inside-calls.js";
 import { EffectRunner } from "./effects/runner.js";
+import { FollowRead } from "./follow-reads.js";
+import { runGuarded } from "./guarded-command.js";
 import { type ShardFigures, ShardGauge } from "./metrics/shard-figures.js";
+import { Rights, readOnly } from "./rights.js";
 import { type MethodNames, UnknownMethod } from "./rollout.js";
 import { type Application, AuthorizeFailure, stateOf, tooNew } from "./run/application.js";
 import { WaitList } from "./run/backpressure.js";
@@ -70,11 +65,18 @@ const NO_ARGUMENTS = encodeValue([], "arguments");
 type Call = Omit<MethodCall, "shardId">;
 type Called = Pick<Call, "type" | "key" | "origin">;
 
+/** A call that may run, unless the state refuses it. */
+interface Admission {
+  readonly method: Method;
+  /** False if `authorize` must still be asked, on the state that the call uses. */
+  readonly isDecided: boolean;
+}
+
 /** The calls of a batch that may run, by their positions. */
 interface Admitted {
   readonly batch: CallBatch;
   readonly options: CallOptions;
-  readonly methods: (Method | undefined)[];
+  readonly admissions: (Admission | undefined)[];
   readonly commands: number[];
   readonly queries: number[];
 }
@@ -97,6 +99,7 @@ export class ObjectReplica {
   readonly shardId: ShardId;
   readonly #replica: ReplicaPort;
   readonly #application: Application;
+  readonly #rights: Rights;
   readonly #election: RunnerElection;
   readonly #clock: ShardClock;
   readonly #executor: Executor;
@@ -115,6 +118,7 @@ export class ObjectReplica {
   constructor(replica: ReplicaPort, application: Application, onClosed: () => void, marker?: CrashMarker) {
     this.#replica = replica;
     this.#application = application;
+    this.#rights = new Rights(application);
     this.shardId = replica.shardId;
     this.#counters = new MethodCounters(application.countsKeys);
     this.#election = new RunnerElection(replica, () => {
@@ -234,13 +238,14 @@ export class ObjectReplica {
     const { calls, timeoutMs } = batch;
     const options = timeoutMs === undefined ? {} : { timeoutMs };
     const { objects } = this.#replica.machine.data.tables;
-    const admitted: Admitted = { batch, options, methods: [], commands: [], queries: [] };
+    const admitted: Admitted = { batch, options, admissions: [], commands: [], queries: [] };
     for (const call of calls) {
-      const position = admitted.methods.push(undefined) - 1;
+      const position = admitted.admissions.push(undefined) - 1;
       try {
-        const method = this.#admit(call);
+        const admission = this.#admit(call);
+        const { method } = admission;
         const cold = objects.prefetch(call.type, call.key);
-        admitted.methods[position] = method;
+        admitted.admissions[position] = admission;
         if (cold === undefined) (method.kind === "query" ? admitted.queries : admitted.commands).push(position);
         else this.#runWhenWarm(cold, admitted, position);
       } catch (error) {
@@ -252,7 +257,7 @@ export class ObjectReplica {
   }
 
   #runWhenWarm(cold: Promise<void>, admitted: Admitted, position: number): void {
-    const isQuery = admitted.methods[position]?.kind === "query";
+    const isQuery = admitted.admissions[position]?.method.kind === "query";
     cold.then(
       () => this.#runAll({ ...admitted, commands: isQuery ? [] : [position], queries: isQuery ? [position] : [] }),
       (error: unknown) => admitted.batch.fail(position, error),
@@ -272,11 +277,19 @@ export class ObjectReplica {
     }
   }
 
-  #commandAll({ batch, options, methods, commands }: Admitted): void {
+  #commandAll({ batch, options, admissions, commands }: Admitted): void {
     const arrival = this.#executor.arrival(batch, options);
     for (const position of commands) {
       try {
-        this.#executor.add(at(batch.calls, position), at(methods, position), arrival, position);
+        const call = at(batch.calls, position);
+        const { method, isDecided } = at(admissions, position);
+        if (isDecided) this.#executor.add(call, method, arrival, position);
+        else {
+          this.#guarded(call, method, options).then(
+            (answer) => batch.answer(position, answer),
+            (error: unknown) => batch.fail(position, error),
+          );
+        }
       } catch (error) {
         batch.fail(position, error);
       }
@@ -284,7 +297,7 @@ export class ObjectReplica {
   }
 
   /** Never rejects. */
-  async #queryAll({ batch, options, methods, queries }: Admitted): Promise<void> {
+  async #queryAll({ batch, options, admissions, queries }: Admitted): Promise<void> {
     const arrivedMs = this.#replica.env.now();
     let held: ReadonlySet<number> | undefined;
     try {
@@ -295,7 +308,7 @@ export class ObjectReplica {
       return;
     }
     const answer = (position: number): ObjectAnswer =>
-      this.#readNow((machine) => this.#query(machine, at(batch.calls, position), at(methods, position), arrivedMs));
+      this.#readNow((machine) => this.#query(machine, at(batch.calls, position), at(admissions, position), arrivedMs));
     if (held === undefined) return await batch.lookUp(queries, answer);
     for (const position of held) {
       this.#expiryWaits.wait(at(batch.calls, position), options).then(
@@ -313,24 +326,68 @@ export class ObjectReplica {
   }
 
   #callObject(call: MethodCall, options: CallOptions, isInside: boolean): Promise<ObjectAnswer> {
-    const method = this.#admit(call, isInside);
+    const admission = this.#admit(call, isInside);
     // A read that waits for the disk on this thread would stall all shards of the host.
     const cold = this.#replica.machine.data.tables.objects.prefetch(call.type, call.key);
-    return cold === undefined ? this.#run(call, method, options) : cold.then(() => this.#run(call, method, options));
+    return cold === undefined
+      ? this.#run(call, admission, options)
+      : cold.then(() => this.#run(call, admission, options));
   }
 
-  #run(call: MethodCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
+  #run(call: MethodCall, admission: Admission, options: CallOptions): Promise<ObjectAnswer> {
+    const { method, isDecided } = admission;
     if (method.kind === "query") {
       const arrivedMs = this.#replica.env.now();
-      return this.#read(options, (machine) => this.#query(machine, call, method, arrivedMs), call);
+      return this.#read(options, (machine) => this.#query(machine, call, admission, arrivedMs), call);
     }
+    return isDecided ? this.#command(call, method, options) : this.#guarded(call, method, options);
+  }
+
+  #command(call: MethodCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
     if (this.#election.check()) return this.#executor.command(call, method, options);
     return this.#election.catchUp(options).then(() => this.#executor.command(call, method, options));
   }
 
+  /** Runs a command if `authorize` allows it on the state that it finds. */
+  #guarded(call: MethodCall, method: Method, options: CallOptions): Promise<ObjectAnswer> {
+    const { definition } = method;
+    const confirm = (machine: ShardMachine): void => {
+      const stored = machine.find(call.type, call.key);
+      // The executor ends both of these without `authorize`.
+      if (this.#wasAnswered(call) || tooNew(stored, definition) !== undefined) return;
+      this.#demand(call, method, () => stateOf(stored, definition, machine.level));
+    };
+    return runGuarded(options, this.#replica.env, {
+      allows: (subject) =>
+        this.#rights.allows(
+          definition,
+          call,
+          readOnly(() => subject.state(definition)),
+        ),
+      run: (guard, limit) => this.#command({ ...call, guard }, method, limit),
+      confirm: (limit) => this.#read(limit, confirm, call),
+    });
+  }
+
+  /** True if this replica has the answer of an earlier attempt of the command. */
+  #wasAnswered({ id, caller = "" }: Call): boolean {
+    if (id === undefined) return false;
+    const { answers } = this.#replica.machine;
+    const known =
+      answers.find(id, caller) ?? (id.alias ? answers.find({ ...id, client: id.alias }, caller) : undefined);
+    return typeof known === "object";
+  }
+
   list({ type, after, limit, caller }: ObjectListing, options: CallOptions): Promise<readonly string[]> {
-    this.#application.authorize(this.#definition(type), caller, "", "keys");
+    this.admitListing(type, caller);
     return this.#keys(type, after, Math.min(limit, LIMITS.objectListMax), options);
+  }
+
+  /** Throws unless the caller may learn the keys of a type. */
+  admitListing(type: string, caller: string | undefined): void {
+    const definition = this.#definition(type);
+    const initial = readOnly(() => stateOf(undefined, definition, this.#replica.machine.level));
+    this.#rights.demand(definition, { caller, key: "", name: "keys" }, initial);
   }
 
   /** Clients take a page that is not full for the last. */
@@ -350,7 +407,7 @@ export class ObjectReplica {
     return this.#expiryWaits.isNeeded ? (key) => this.#expiryWaits.holdsRead({ type, key }) : undefined;
   }
 
-  /** The query runs again only when its own object has changed. */
+  /** The query runs again only when its own object has changed, and so does an `authorize` that uses the state. */
   watch(
     query: Uint8Array,
     { callerOf, needsAuthorize, ...options }: ObjectWatchOptions,
@@ -359,14 +416,15 @@ export class ObjectReplica {
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
     if (isOperationCall(call) && call.name === "follow") {
       const followed = OPERATIONS.follow.parse(call.args);
-      this.#admitReader(followed, call);
-      const tail = (machine: ShardMachine) => encodeValue(tailOf(machine, followed), "follow");
+      const read = this.#admitReader(followed, call);
+      const tail = (machine: ShardMachine) => encodeValue(read.tail(machine), "follow");
       return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
     }
-    const method = this.#admit(call);
+    const admission = this.#admit(call);
+    const { method } = admission;
     if (method.kind !== "query")
       throw invalidBecause("isCommand", `${PHRASES.isCommand(method.what)}, expected a query to watch`);
-    return this.#watch(call, options, (machine) => this.#query(machine, call, method, this.#replica.env.now()));
+    return this.#watch(call, options, (machine) => this.#query(machine, call, admission, this.#replica.env.now()));
   }
 
   #watch(
@@ -438,7 +496,7 @@ export class ObjectReplica {
   async #find(first: FindRequest, { caller }: Call, options: CallOptions): Promise<ObjectAnswer> {
     const { type, query: name } = first;
     const definition = this.#definition(type);
-    this.#application.authorize(definition, caller, "", "keys");
+    this.admitListing(type, caller);
     if (name !== undefined && !Object.hasOwn(definition.queries, name)) {
       throw unknownMember(type, "query", name, definition.queries);
     }
@@ -457,20 +515,18 @@ export class ObjectReplica {
     }
   }
 
-  #follow(followed: Followed & { readonly after: number }, call: Call, options: CallOptions): Promise<ObjectAnswer> {
-    this.#admitReader(followed, call);
+  #follow(followed: PageRequest, call: Call, options: CallOptions): Promise<ObjectAnswer> {
+    const read = this.#admitReader(followed, call);
     const page = (machine: ShardMachine): ObjectAnswer => {
-      return { value: encodeValue(followedPage(machine, followed), "follow"), index: machine.index };
+      return { value: encodeValue(read.page(machine), "follow"), index: machine.index };
     };
     return this.#read(options, page, { type: followed.type, key: followed.key });
   }
 
-  /** Throws unless the caller may follow the collection. */
-  #admitReader(followed: Followed, { caller, needsAuthorize }: Call): void {
+  #admitReader(followed: PageRequest, call: Call): FollowRead {
     const definition = this.#definition(followed.type);
-    if (needsAuthorize === true) demandAuthorize(definition);
-    checkFollowed(definition, followed.collection);
-    this.#application.authorize(definition, caller, followed.key, followed.collection);
+    if (call.needsAuthorize === true) demandAuthorize(definition);
+    return new FollowRead(this.#rights, definition, followed, call);
   }
 
   *#delays(): Iterable<Delay> {
@@ -495,8 +551,8 @@ export class ObjectReplica {
     );
   }
 
-  /** Returns the method of a call that may run. A call from inside is an effect's, and needs no permission. */
-  #admit(call: Call, isInside = false): Method {
+  /** Throws unless the call may run. A call from inside is an effect's, and needs no permission. */
+  #admit(call: Call, isInside = false): Admission {
     const { type, key, name, args, needsSchema } = call;
     checkKey(key);
     const definition = this.#definition(type, name);
@@ -520,21 +576,36 @@ export class ObjectReplica {
       throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
     }
     if (call.needsAuthorize === true) demandAuthorize(definition);
-    if (!isInside) this.#authorize(call, method);
-    if (needsSchema !== true || method.schemas !== undefined) return method;
-    if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return method;
+    const admission = { method, isDecided: isInside || this.#admits(call, method) };
+    if (needsSchema !== true || method.schemas !== undefined) return admission;
+    if (method.kind === "query" && Buffer.compare(args, NO_ARGUMENTS) === 0) return admission;
     throw invalid(`${method.what} cannot be called over HTTP without schemas: add args: { ${name}: […] } to ${type}`);
   }
 
-  #authorize(call: Call, method: Method): void {
+  #admits(call: Call, method: Method): boolean {
     try {
-      this.#application.authorize(method.definition, call.caller, call.key, call.name);
+      return this.#rights.admits(method.definition, call);
     } catch (error) {
-      const hasFailed = error instanceof AuthorizeFailure;
-      this.#counters.count(method, call.key, hasFailed ? AnswerKind.Failed : AnswerKind.WrongArguments, 0);
-      if (hasFailed) this.#application.failures.remember(this.shardId, call, error.answer, shardTime(this.#replica));
-      throw error;
+      // The command has run, so its caller must not be told that it was rejected.
+      if (method.kind === "command" && this.#wasAnswered(call)) return false;
+      throw this.#counted(error, call, method);
     }
+  }
+
+  #demand(call: Call, method: Method, state: () => Tree): void {
+    try {
+      this.#rights.demand(method.definition, call, readOnly(state));
+    } catch (error) {
+      throw this.#counted(error, call, method);
+    }
+  }
+
+  /** Counts a refusal or failure of `authorize`, and returns it. */
+  #counted(error: unknown, call: Call, method: Method): unknown {
+    const hasFailed = error instanceof AuthorizeFailure;
+    this.#counters.count(method, call.key, hasFailed ? AnswerKind.Failed : AnswerKind.WrongArguments, 0);
+    if (hasFailed) this.#application.failures.remember(this.shardId, call, error.answer, shardTime(this.#replica));
+    return error;
   }
 
   /** With `object`, it waits if that has expired. */
@@ -555,14 +626,16 @@ export class ObjectReplica {
     return answer;
   }
 
-  #query(machine: ShardMachine, call: Call, method: Method, arrivedMs: number): ObjectAnswer {
+  #query(machine: ShardMachine, call: Call, { method, isDecided }: Admission, arrivedMs: number): ObjectAnswer {
     const stored = machine.find(call.type, call.key);
     if (call.origin !== undefined && call.origin.incarnation !== stored?.refs?.incarnation) throw removedError(call);
-    const state = () => stateOf(stored, method.definition, machine.level);
+    let made: Tree | undefined;
+    const state = (): Tree => (made ??= stateOf(stored, method.definition, machine.level));
     const subject = { machine, now: shardTime(this.#replica), state, rows: () => new RowDraft(machine.data, stored) };
     const refusal = tooNew(stored, method.definition);
     // DL_ERR_VERSION makes the client try the other replicas.
     if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    if (!isDecided) this.#demand(call, method, state);
     const { answer } = this.#application.run(method, call, subject);
     this.#counters.count(method, call.key, answer.kind, this.#replica.env.now() - arrivedMs);
     if (answer.kind === AnswerKind.Failed) this.#application.failures.remember(this.shardId, call, answer, subject.now);

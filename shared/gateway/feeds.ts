@@ -5,12 +5,23 @@
  *
  * Invariants: a reader gets rows of a feed only after a read of its own, and only rows appended since then. Its
  * position is never before the feed's, so it misses none. Only its own read decides that its object was replaced.
+ *
+ * If `authorize` uses the state, pages have a stamp. The feed then names its readers in each request, and a reader gets
+ * a page only if the host has allowed it on the state of that page. Only its own read tells a reader that it is refused.
  */
 import type { Rows } from "../browser/protocol.js";
 import { pause } from "../env/env.js";
-import { OpError } from "../errors.js";
+import { isOpError, OpError } from "../errors.js";
 import type { Position } from "../objects/cursor.js";
-import { type Followed, type FollowedPage, pageAt, type Tail, tailQueryOf } from "../objects/follow.js";
+import {
+  type Followed,
+  type FollowedPage,
+  PAGE_READERS_MAX,
+  pageAt,
+  type Readers,
+  type Tail,
+  tailQueryOf,
+} from "../objects/follow.js";
 import { returnedBy } from "../objects/handle.js";
 import { encodeValue } from "../objects/value.js";
 import { decodeWatchAnswer } from "../objects/watch-codec.js";
@@ -29,6 +40,8 @@ export interface Reader {
   readonly caller: string;
   readonly position: Position;
   readonly outlet: Outlet;
+  /** Of the state on which the caller was last allowed. */
+  stamp?: string | undefined;
 }
 
 export class Feeds {
@@ -54,6 +67,7 @@ export class Feeds {
         outlet.send({ kind: "rows", id: outlet.id, value, born, upTo: position.after, object: "removed" });
         return;
       }
+      reader.stamp = page.stamp;
       // The browser must know all of its position, to go on from there after a lost connection.
       const appears = position.untilRemoved === true && page.exists && hasExisted !== true;
       if (page.rows.length > 0 || born !== position.born || last !== undefined || appears) {
@@ -77,6 +91,22 @@ function advance({ position, outlet }: Reader, { born, upTo }: FollowedPage, val
   position.born ||= born;
   position.after = Math.max(position.after, upTo);
   return { kind: "rows", id: outlet.id, value, born: position.born, upTo: position.after };
+}
+
+/** A page, and the readers for whom it was asked. */
+interface Delivery {
+  readonly page: FollowedPage;
+  readonly readers: readonly Reader[];
+}
+
+function isRefused(error: unknown): boolean {
+  return isOpError(error) && error.code === "DL_ERR_NOT_AUTHORIZED";
+}
+
+function namesOf(readers: readonly Reader[]): Readers {
+  const names = new Map<string, Set<string>>();
+  for (const { caller, stamp = "" } of readers) names.set(stamp, (names.get(stamp) ?? new Set<string>()).add(caller));
+  return new Map([...names].map(([stamp, callers]) => [stamp, [...callers]]));
 }
 
 /** One upstream for the end of one collection. It begins with its first reader, and ends with its last. */
@@ -115,16 +145,16 @@ class Feed implements Position {
       outlet.signal.addEventListener("abort", leave);
       outlet.authorizeAgain = leave;
       this.#readers.set(reader, release);
-      if (this.#readers.size === 1) void this.#run(reader.caller);
+      if (this.#readers.size === 1) void this.#run();
     });
   }
 
-  async #run(caller: string): Promise<void> {
+  async #run(): Promise<void> {
     const { stats } = this.#context.monitor;
     let failure: OpError | undefined;
     stats.upstreams += 1;
     try {
-      await this.#read(caller);
+      await this.#read();
     } catch (error) {
       // The error may concern only the caller whose name was used. Each reader finds its own when it asks again.
       failure = new OpError("DL_ERR_SHARD_NOT_READY", `the shared read of a collection failed: ${error}`);
@@ -133,22 +163,70 @@ class Feed implements Position {
     for (const release of this.#readers.values()) release(failure);
   }
 
-  /** Returns when the collection is gone or replaced. */
-  async #read(firstCaller: string): Promise<void> {
-    const { route } = this.#context;
-    const { signal } = this.#ending;
-    for await (const { value, index } of route.as(firstCaller).watch(tailQueryOf(this.#followed), signal)) {
-      const tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
-      if (!this.#sees(tail)) return;
-      while (this.after < tail.last) {
-        const [reader] = this.#readers.keys();
-        if (reader === undefined) return;
-        const page = await route.as(reader.caller).page({ ...this.#followed, after: this.after }, signal);
-        if (!this.#sees(page)) return;
-        await this.#broadcast(page);
+  /** Returns when the collection is gone or replaced, or no reader is left. */
+  async #read(): Promise<void> {
+    for (let [first] = this.#readers.keys(); first !== undefined; [first] = this.#readers.keys()) {
+      const { caller } = first;
+      try {
+        return await this.#watchAs(caller);
+      } catch (error) {
+        if (!isRefused(error)) throw error;
+        this.#release([...this.#readers.keys()].filter((reader) => reader.caller === caller));
+        // Others may have lost their right with this one, and a watch in each name would take a round trip for each.
+        if (!(await this.#readNext())) return;
       }
     }
+  }
+
+  async #watchAs(caller: string): Promise<void> {
+    const query = tailQueryOf({ ...this.#followed, namesReaders: true });
+    for await (const { value, index } of this.#context.route.as(caller).watch(query, this.#ending.signal)) {
+      const tail = returnedBy(decodeWatchAnswer(value, index)) as Tail;
+      if (!this.#sees(tail)) return;
+      // A reader who has lost its right learns that without a new row.
+      let isDue = tail.stamp !== undefined && [...this.#readers.keys()].some(({ stamp }) => stamp !== tail.stamp);
+      for (; isDue || this.after < tail.last; isDue = false) if (!(await this.#readNext())) return;
+    }
     throw new OpError("DL_ERR_CLOSED");
+  }
+
+  /** Brings the next page to the readers. False if the collection is gone or replaced, or no reader is left. */
+  async #readNext(): Promise<boolean> {
+    const readers = [...this.#readers.keys()];
+    const isNamed = readers.some(({ stamp }) => stamp !== undefined);
+    const size = isNamed ? PAGE_READERS_MAX : readers.length;
+    const groups: Reader[][] = [];
+    for (let at = 0; at < readers.length; at += size) groups.push(readers.slice(at, at + size));
+    const read = await Promise.all(groups.map((group) => this.#pageFor(group, isNamed)));
+    const deliveries = read.filter((delivery) => delivery !== undefined);
+    if (!deliveries.every(({ page }) => this.#sees(page))) return false;
+    await this.#broadcast(deliveries);
+    return this.#readers.size > 0;
+  }
+
+  /** Releases the readers that the host refuses. Undefined if it has given no page. */
+  async #pageFor(group: readonly Reader[], isNamed: boolean): Promise<Delivery | undefined> {
+    const caller = group[0]?.caller ?? "";
+    const request = { ...this.#followed, after: this.after, ...(isNamed && { readers: namesOf(group) }) };
+    let page: FollowedPage;
+    try {
+      page = await this.#context.route.as(caller).page(request, this.#ending.signal);
+    } catch (error) {
+      if (!isRefused(error)) throw error;
+      this.#release(isNamed ? group : group.filter((reader) => reader.caller === caller));
+      return undefined;
+    }
+    const { stamp, refused } = page;
+    // The host has not asked for these readers: it is older than 0.4, or its `authorize` has begun to use the state.
+    const isUnchecked = refused === undefined && (isNamed || stamp !== undefined);
+    const names = new Set(refused);
+    this.#release(isUnchecked ? group : group.filter((reader) => names.has(reader.caller)));
+    for (const reader of group) if (this.#readers.has(reader)) reader.stamp = stamp;
+    return { page, readers: group };
+  }
+
+  #release(readers: readonly Reader[]): void {
+    for (const reader of readers) this.#readers.get(reader)?.();
   }
 
   /**
@@ -170,23 +248,28 @@ class Feed implements Position {
    * A large feed takes at most half of the web server's time. Rows that are appended during its pause leave together,
    * which costs the server and the browsers hardly more than one row.
    */
-  async #broadcast(page: FollowedPage): Promise<void> {
+  async #broadcast(deliveries: readonly Delivery[]): Promise<void> {
     const { now, timers } = this.#context.env;
     const beganMs = now();
-    this.#deliver(page);
+    const from = this.after;
+    for (const delivery of deliveries) this.#deliver(delivery, from);
+    if (deliveries.length > 0) this.after = Math.min(...deliveries.map(({ page }) => page.upTo));
+    // The next page is also for those who have joined during this read.
+    for (const { position } of this.#readers.keys()) this.after = Math.min(this.after, position.after);
     // The frames are written before this.
     await new Promise<void>((resolve) => void timers.soon(resolve));
     const tookMs = now() - beganMs;
     if (tookMs > NOTABLE_MS) await pause(timers, Math.min(tookMs, PAUSE_MAX_MS), this.#ending.signal);
   }
 
-  #deliver(page: FollowedPage): void {
+  #deliver({ page, readers }: Delivery, from: number): void {
     const all = encodeValue(page.rows, "rows");
-    const from = this.after;
     /** By the id that a browser has given its `follow`. Pages that run the same code choose the same. */
     const frames = new Map<number, Uint8Array>();
-    this.after = page.upTo;
-    for (const [reader, release] of this.#readers) {
+    // Without a stamp, the read of its own that each reader has made holds for every state.
+    for (const reader of page.stamp === undefined ? this.#readers.keys() : readers) {
+      const release = this.#readers.get(reader);
+      if (release === undefined || reader.stamp !== page.stamp) continue;
       const { outlet, position } = reader;
       const { after } = position;
       if (after >= page.upTo) continue;

@@ -4,7 +4,7 @@
  *
  * Invariant: the first answer of a watch is a linearizable read that has passed `authorize`. So each browser that joins
  * replaces the upstream by a new one, for all its readers, and so does each check of a login: hosts ask `authorize`
- * only when a watch begins.
+ * again only if it uses the state, and it may rest on something else.
  */
 import { createHash } from "node:crypto";
 import { OpError } from "../errors.js";

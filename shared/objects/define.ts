@@ -8,6 +8,7 @@ import { detailOf, errorText, isOpError } from "../errors.js";
 import { LIMITS } from "../limits.js";
 import { type OlderValue, optionsOf } from "./collection.js";
 import type {
+  AuthorizeContext,
   CollectionDefinitions,
   CommandContext,
   Hooks,
@@ -119,9 +120,19 @@ export function defineObject<
   name: string,
   definition:
     | SchemaTuples<Flag>
-    | (Omit<Hooks<State, Collections>, "alarm" | "migrate"> & {
+    | (Omit<Hooks<State, Collections>, "alarm" | "authorize" | "migrate"> & {
         /** Converts a state that the older version `from` has written, and returns the new one. */
         migrate?(state: OlderValue, from: number, object: { readonly key: string }): NoInfer<State>;
+        /**
+         * Returns true if the caller may call this command or query, or follow the collection of this name. `keys`,
+         * `find` and `exists` ask with key "", name "keys" and the initial state.
+         */
+        authorize?(
+          caller: string | undefined,
+          key: string,
+          name: string,
+          context: AuthorizeContext<NoInfer<State>>,
+        ): boolean;
         /** Schemas of the arguments, by command or query: `{ deposit: [Number] }`. Hosts check every call with them. */
         readonly args?: Args;
         /** Ordered maps of any size that belong to each object: `{ messages: collection<Message>() }`. */

@@ -246,10 +246,24 @@ export interface Hooks<State, Collections = unknown> {
   /** Upgrades a state that the older version `from` has written, and returns the new one. */
   migrate?(state: never, from: number): NoInfer<State>;
   /**
-   * Returns true if the caller may call this command or query, or follow the collection of this name. `keys` and `find`
-   * ask with key "" and name "keys".
+   * Returns true if the caller may call this command or query, or follow the collection of this name. `keys`, `find` and
+   * `exists` ask with key "" and name "keys". Hosts always pass `context`.
    */
-  authorize?(caller: string | undefined, key: string, name: string): boolean;
+  authorize?(
+    caller: string | undefined,
+    key: string,
+    name: string,
+    context?: AuthorizeContext<NoInfer<State>>,
+  ): boolean;
+}
+
+/** The fourth argument of `authorize`. */
+export interface AuthorizeContext<State> {
+  /**
+   * The state that the command, answer or rows would come from, read-only. It is the initial state for an object that
+   * does not exist, and for `keys`, `find` and `exists`.
+   */
+  readonly state: State;
 }
 
 /** A type of object, as `defineObject` returns it. Its argument needs only `initial` and `commands`. */

@@ -63,15 +63,29 @@ export interface Tail {
   readonly born: number;
   /** The last key that `append` has used. */
   readonly last: number;
+  /** Names the state on which `authorize` was asked. Only a web server gets it, and only if `authorize` uses the state. */
+  readonly stamp?: string;
 }
+
+/** The users of a shared stream, by the stamp of the state on which they were last allowed. "" stands for none. */
+export type Readers = ReadonlyMap<string, readonly string[]>;
+
+/** Maximum number of readers in one request. A host asks `authorize` for all of them in one step. */
+export const PAGE_READERS_MAX = 1_000;
 
 /** Asks for the rows after a key, or with `last` for those from so many rows before the end. */
 export interface PageRequest extends Followed {
   readonly after: number;
   readonly last?: number | undefined;
+  /** `authorize` is asked for these in place of the caller. It fails only if none is allowed. Hosts before 0.4 ignore it. */
+  readonly readers?: Readers;
+  /** In a web server's watch of the end: it gives `readers` whenever it has seen a stamp. Those before 0.4 do not. */
+  readonly namesReaders?: true;
 }
 
 export interface FollowedPage extends Tail {
+  /** Those of `readers` who must not get the page. */
+  readonly refused?: readonly string[];
   readonly rows: readonly (readonly [key: number, value: Uint8Array])[];
   /** The page has all rows after the key `after`, up to the key `upTo`. Hosts before 0.4 leave `after` out. */
   readonly after?: number;
@@ -87,9 +101,9 @@ export interface FollowTransport {
 /** The first position of a reader, with the signal that ends it. */
 export type Start = Position & { readonly signal?: AbortSignal | undefined };
 
-/** Throws DL_ERR_INVALID_ARGUMENT. */
-export function positionOf(options: unknown = {}): Start {
-  const given = optionsOf(options, "follow", FOLLOW_OPTIONS);
+/** `others` are the names of options that the caller reads by itself. Throws DL_ERR_INVALID_ARGUMENT. */
+export function positionOf(options: unknown = {}, others: readonly string[] = []): Start {
+  const given = optionsOf(options, "follow", [...FOLLOW_OPTIONS, ...others]);
   return { ...startOf(given), signal: (given as FollowOptions).signal };
 }
 
@@ -103,7 +117,7 @@ export interface FollowHooks {
 }
 
 /** The query whose answers are the `Tail` of a collection. */
-export function tailQueryOf(followed: Followed): Message {
+export function tailQueryOf(followed: Followed & Pick<PageRequest, "namesReaders">): Message {
   return { type: OPERATION_TYPE, key: followed.key, name: "follow", args: encodeValue(followed, "follow") };
 }
 

@@ -52,6 +52,8 @@ export interface ObjectCall {
   readonly needsSchema?: boolean | undefined;
   /** Refuses types without `authorize`. */
   readonly needsAuthorize?: boolean | undefined;
+  /** With `BROWSER_MARK`: the web server's own code makes the call, so it needs no schemas and no `authorize`. @internal */
+  readonly isFromServer?: boolean | undefined;
 }
 
 /** The answer to a call. Everything it depends on is committed. */
@@ -125,10 +127,13 @@ export interface ObjectCalls {
 export const OPERATION_TYPE = "";
 
 /**
- * Stands before the type of a call or watch that a web server makes for a browser. The sender needs role web, and names
- * the caller. No type has this character, so hosts of version 0.2 refuse the call.
+ * Stands before the type of a call or watch that a web server makes in the name of a user. The sender needs role web,
+ * and names the caller. No type has this character, so hosts of version 0.2 refuse the call.
  */
 export const BROWSER_MARK = "@";
+
+/** Maximum length of the name of a user. */
+export const CALLER_CHARS_MAX = 256;
 
 /** True if the call is for an operation on the shard, and not for an object. */
 export function isOperationCall({ type }: Pick<ObjectCall, "type">): boolean {

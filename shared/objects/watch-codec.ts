@@ -1,7 +1,8 @@
 /**
  * A watched query of an object, and its answers, as the bytes that the gRPC call Watch carries.
  *
- *   query   text type, text key, text name, bytes of the arguments, text caller, u8 needs schema
+ *   query   text type, text key, text name, bytes of the arguments, text caller, u8 1 if it needs a schema, 2 if it is
+ *           from a web server's own code, which hosts before 0.4 read as 0
  *   answer  text code of the refusal ("": the query returned), bytes of the value
  */
 import { invalid } from "../codec/arguments.js";
@@ -12,16 +13,26 @@ import { ValueReader, ValueWriter } from "./value.js";
 
 type Query = Omit<ObjectCall, "shardId" | "id">;
 
+const NEEDS_SCHEMA = 1;
+const FROM_SERVER = 2;
+
 export function encodeWatchQuery(query: Query): Uint8Array {
-  const { caller = "", needsSchema = false } = query;
-  return writeMessage(new ValueWriter(), query).text(caller).u8(Number(needsSchema)).finish();
+  const { caller = "", needsSchema = false, isFromServer = false } = query;
+  const origin = needsSchema ? NEEDS_SCHEMA : isFromServer ? FROM_SERVER : 0;
+  return writeMessage(new ValueWriter(), query).text(caller).u8(origin).finish();
 }
 
 /** Throws DL_ERR_INVALID_ARGUMENT. */
 export function decodeWatchQuery(bytes: Uint8Array): Query {
   const r = new ValueReader(bytes);
   try {
-    return { ...readMessage(r), caller: r.text() || undefined, needsSchema: r.u8() === 1 };
+    const [message, caller, origin] = [readMessage(r), r.text() || undefined, r.u8()];
+    return {
+      ...message,
+      caller,
+      needsSchema: origin === NEEDS_SCHEMA,
+      ...(origin === FROM_SERVER && { isFromServer: true }),
+    };
   } catch (error) {
     throw error instanceof MalformedError ? invalid("this shard holds objects: watch one of their queries") : error;
   }

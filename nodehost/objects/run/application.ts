@@ -114,20 +114,27 @@ export class Application {
     return methods;
   }
 
-  /** Throws DL_ERR_NOT_AUTHORIZED, or DL_ERR_COMMAND_FAILED if `authorize` throws. */
-  authorize(definition: ObjectDefinition, caller: string | undefined, key: string, name: string): void {
-    if (definition.authorize === undefined) return;
+  /** Returns the verdict, or the exception for `authorizeFailure`. rights.ts decides when to ask. */
+  authorize(
+    definition: ObjectDefinition,
+    { caller, key, name }: { readonly caller?: string | undefined; readonly key: string; readonly name: string },
+    context: { readonly state: Tree },
+  ): boolean | { readonly thrown: unknown } {
+    if (definition.authorize === undefined) return true;
     const what = `${definition.name}.authorize`;
     this.#options.watchdog?.begin(what);
     try {
-      if (atOnce(definition.authorize(caller, key, name), what) === true) return;
-    } catch (error) {
-      if (!isRefusal(error)) throw new AuthorizeFailure(this.failed(error, what, key, { logs: this.#logsCalls }));
+      return atOnce(definition.authorize(caller, key, name, context), what) === true;
+    } catch (thrown) {
+      return isRefusal(thrown) ? false : { thrown };
     } finally {
       this.#options.watchdog?.end();
     }
-    const who = caller ?? "callers without a name";
-    throw new OpError("DL_ERR_NOT_AUTHORIZED", `${what} refuses ${name} of ${JSON.stringify(key)} to ${who}`);
+  }
+
+  /** Logs the exception. */
+  authorizeFailure({ name }: ObjectDefinition, key: string, thrown: unknown): AuthorizeFailure {
+    return new AuthorizeFailure(this.failed(thrown, `${name}.authorize`, key, { logs: this.#logsCalls }));
   }
 
   /** `sendBlockReason` says why there is no room for a message. */

@@ -29,7 +29,7 @@ import { type Backpressure, Sender } from "./backpressure.js";
 import { CommandBatch, hasFailed, runTask, type TaskParts } from "./command-batch.js";
 import { type ExpiryGate, expiredText } from "./expiry-gate.js";
 import { heapHint } from "./heap-budgets.js";
-import type { Method } from "./method.js";
+import type { Method, Subject } from "./method.js";
 import type { MethodCounters } from "./method-counters.js";
 import { appliedOf, OWN_REQUEST, type ReplicaPort, shardTime } from "./replica-port.js";
 import type { RunnerElection } from "./runner-election.js";
@@ -54,7 +54,11 @@ const DONE: ObjectAnswer = { value: new Uint8Array(0), index: 0 };
 const REMOVED: Answer = { kind: AnswerKind.Failed, code: "", value: DONE.value };
 
 /** A call of a command or query. That of an effect to its own object has an origin. */
-export type MethodCall = ObjectCall & { readonly origin?: Origin | undefined };
+export type MethodCall = ObjectCall & {
+  readonly origin?: Origin | undefined;
+  /** Asked just before a command runs. Its error ends the call at once, although the state may not be committed. */
+  readonly guard?: ((subject: Pick<Subject, "state">) => OpError | undefined) | undefined;
+};
 
 /** The answer to an effect that calls its own object after that was removed. */
 export function removedError({ type, key }: Pick<Message, "type" | "key">): OpError {
@@ -404,6 +408,8 @@ export class Executor {
   #runCommand({ call, id, method, binding }: Command, batch: CommandBatch, pending: Pending): Answer | undefined {
     // It is not stored, so that a later object can use the same idempotency key.
     if (call.origin !== undefined && call.origin.incarnation !== batch.incarnation) return REMOVED;
+    const refusal = call.guard?.(batch);
+    if (refusal !== undefined) return void this.#settle(pending, refusal);
     const result = this.#application.run(method, call, batch, this.#sendBlockReason);
     if (this.#fullDisk !== undefined && !batch.onlyDeletes(result))
       return void this.#settle(pending, this.#fullDisk.refuse());

@@ -203,7 +203,9 @@ export class CallBlock {
 /** The call of an object as a message of its own. */
 export function objectCallOf(call: ObjectCall, limit: CallLimit): NonNullable<Question["objectCall"]> {
   const { shardId, type, key, name, args, id: callId = null, caller = null, needsSchema = null } = call;
-  return { shardId, type, key, name, args, callId, caller, needsSchema, timeoutMs: limit.hostMs ?? limit.timeoutMs };
+  const isFromServer = call.isFromServer ?? null;
+  const timeoutMs = limit.hostMs ?? limit.timeoutMs;
+  return { shardId, type, key, name, args, callId, caller, needsSchema, isFromServer, timeoutMs };
 }
 
 type LeaderOnWire = { readonly leaderReplicaId?: number | null; readonly leaderTerm?: number | null };

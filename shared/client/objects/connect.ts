@@ -20,13 +20,7 @@ import {
   type ObjectWatch,
 } from "../../objects/define.js";
 import { type FindOptions, findIn, type Hit, type IndexName } from "../../objects/find.js";
-import {
-  type CollectionName,
-  type FollowedRow,
-  type FollowOptions,
-  followIn,
-  positionOf,
-} from "../../objects/follow.js";
+import { type CollectionName, type FollowedRow, followIn, positionOf } from "../../objects/follow.js";
 import { type HandleTransport, handleOf } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
 import type {
@@ -47,10 +41,11 @@ import type { WatchedValue } from "../../types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
 import { CallIds } from "./call-ids.js";
 import { finders, follower } from "./data-calls.js";
+import { isListed } from "./exists.js";
 import { namesOf } from "./idempotency-key.js";
 import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
-import { checkObjectOptions, type ObjectOptions } from "./object-options.js";
-import { Route, routeAs } from "./route.js";
+import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
+import { explain, followerAs, Route, routeAs, routeFor } from "./route.js";
 import { SlotMap } from "./slot-map.js";
 import {
   exportShard,
@@ -171,19 +166,43 @@ export class ObjectClient {
   object<Definition extends ObjectDefinition>(
     type: string | Definition,
     key: string,
-    options?: ObjectOptions,
+    options?: HandleOptions,
   ): ObjectHandle<Definition> {
     if (typeof options !== "object" || options === null) {
       if (options !== undefined)
         this.#check.ignores("the third argument of object, which is not an object with options");
       return handleOf(nameOf(type), key, this.#transport);
     }
-    const checked = checkObjectOptions(options);
-    const { signal, timeoutMs } = checked;
+    const checked = checkHandleOptions(options);
+    const { signal, timeoutMs, caller } = checked;
+    const route = caller === undefined ? this.#route : routeFor(caller, this.#shards, this.#timeoutMs);
     return handleOf(nameOf(type), key, {
-      call: (message) => this.#callWith(message, checked),
-      watch: (of, query, left) => this.#watch(of, query, signal ? AbortSignal.any([signal, left]) : left, timeoutMs),
+      call: (message) => this.#callWith(route, message, checked).catch(explain),
+      watch: (of, query, left) =>
+        this.#watch(of, query, signal ? AbortSignal.any([signal, left]) : left, { route, timeoutMs }),
     });
+  }
+
+  /**
+   * Resolves to true if `keys` would yield this key: a command has stored the object, and it is neither removed nor
+   * expired. It is a linearizable read that creates nothing. `authorize` is asked as for `keys`.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * if (!(await drumline.exists(Account, "alice"))) console.log("no such account");
+   * ```
+   */
+  async exists(type: string | ObjectDefinition, key: string, options?: ClientCallOptions): Promise<boolean> {
+    checkKey(key);
+    this.#check.names(options, CALL_OPTIONS);
+    const { timeoutMs = this.#timeoutMs, signal } = options ?? {};
+    const limit = { timeoutMs, ...(signal === undefined ? {} : { signal }) };
+    const shardId = await this.#shardOf(key);
+    return await isListed(key, (range) => this.#shards.listObjects({ shardId, type: nameOf(type), ...range }, limit));
   }
 
   /**
@@ -267,7 +286,7 @@ export class ObjectClient {
    * one, without a gap or a repeat. The collection needs `follow: true`.
    *
    * Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To go on
-   * later, give the `cursor` of the last row as `after`.
+   * later, give the `cursor` of the last row as `after`. With `caller` it reads in the name of a user, as `object` does.
    *
    * @example
    * ```ts
@@ -284,11 +303,16 @@ export class ObjectClient {
     type: Definition | string,
     key: string,
     collection: Name,
-    options?: FollowOptions<number | string>,
+    options?: ClientFollowOptions,
   ): ObjectWatch<FollowedRow<Definition, Name>> {
     const followed = { type: typeof type === "string" ? type : type.name, key, collection };
-    const transport = follower(this.#route, (of) => this.#shardOf(of));
-    const rows = followIn(transport, followed, positionOf(options), { hasEnded: () => this.#isClosed });
+    const caller = callerIn(options);
+    const shardOf = (of: string) => this.#shardOf(of);
+    const transport =
+      caller === undefined
+        ? follower(this.#route, shardOf)
+        : followerAs(routeFor(caller, this.#shards, this.#timeoutMs), shardOf);
+    const rows = followIn(transport, followed, positionOf(options, ["caller"]), { hasEnded: () => this.#isClosed });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
@@ -491,25 +515,27 @@ export class ObjectClient {
     return this.#shardOf(message.key).then((shardId) => this.#route.command(this.#ids, shardId, message));
   }
 
-  async #callWith(message: Message, options: ObjectOptions): Promise<ObjectAnswer> {
-    const { idempotencyKey, signal, timeoutMs = this.#timeoutMs } = options;
+  async #callWith(route: Route, message: Message, options: HandleOptions): Promise<ObjectAnswer> {
+    const { idempotencyKey, signal, timeoutMs = this.#timeoutMs, caller } = options;
     const shardId = await this.#shardOf(message.key);
-    if (idempotencyKey === undefined) return await this.#route.command(this.#ids, shardId, message, options);
-    this.#identity ??= { caller: await askCaller(this.#shards, shardId, { timeoutMs, ...(signal && { signal }) }) };
-    const names = namesOf({ ...message, ...this.#identity }, [idempotencyKey]);
-    return await this.#route.command(this.#ids, shardId, message, { timeoutMs, signal, names });
+    if (idempotencyKey === undefined) return await route.command(this.#ids, shardId, message, options);
+    if (caller === undefined) {
+      this.#identity ??= { caller: await askCaller(this.#shards, shardId, { timeoutMs, ...(signal && { signal }) }) };
+    }
+    const names = namesOf({ ...message, caller: caller ?? this.#identity?.caller }, [idempotencyKey]);
+    return await route.command(this.#ids, shardId, message, { timeoutMs, signal, names });
   }
 
   async *#watch(
     key: string,
     query: Uint8Array,
     signal: AbortSignal,
-    timeoutMs?: number,
+    { route = this.#route, timeoutMs }: { readonly route?: Route; readonly timeoutMs?: number | undefined } = {},
   ): AsyncGenerator<WatchedValue<unknown>> {
     try {
-      yield* this.#route.watch(await this.#shardOf(key), query, signal, timeoutMs);
+      yield* route.watch(await this.#shardOf(key), query, signal, timeoutMs);
     } catch (error) {
-      if (!this.#isClosed) throw error;
+      if (!this.#isClosed) explain(error);
     }
   }
 

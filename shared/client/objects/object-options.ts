@@ -3,16 +3,35 @@
 import { invalid } from "../../codec/arguments.js";
 import { optionsOf } from "../../objects/collection.js";
 import type { ObjectOptions } from "../../objects/definition.js";
+import type { FollowOptions } from "../../objects/follow.js";
 import { shown } from "../../objects/order.js";
+import { CALLER_CHARS_MAX } from "../../objects/port.js";
 
 export type { ObjectOptions };
+
+/** Options for all calls of the handle that a client's `object` returns. */
+export interface HandleOptions extends ObjectOptions {
+  /**
+   * Makes the calls and watches in the name of this user, whom `authorize` and the context get as `caller`. The client
+   * needs role web, which that of `open` has. `undefined` is refused: leave the option out to call in the client's name.
+   */
+  readonly caller?: string;
+}
+
+/** Options of a client's `follow`. */
+export interface ClientFollowOptions extends FollowOptions<number | string> {
+  /** Reads in the name of this user, as {@link HandleOptions} describes. */
+  readonly caller?: string;
+}
+
+const NAMES = ["idempotencyKey", "signal", "timeoutMs"];
 
 /** Node fires timers with a longer delay at once. */
 const TIMEOUT_MAX_MS = 2 ** 31 - 1;
 
 /** Throws DL_ERR_INVALID_ARGUMENT, also for an unknown option: with a misspelt key a command could run twice. */
-export function checkObjectOptions(options: ObjectOptions): ObjectOptions {
-  const { idempotencyKey, signal, timeoutMs } = optionsOf(options, "object", ["idempotencyKey", "signal", "timeoutMs"]);
+export function checkObjectOptions(options: ObjectOptions, names = NAMES): ObjectOptions {
+  const { idempotencyKey, signal, timeoutMs } = optionsOf(options, "object", names);
   if (idempotencyKey !== undefined && (typeof idempotencyKey !== "string" || ["", '""'].includes(idempotencyKey))) {
     throw invalid(`idempotencyKey is ${shown(idempotencyKey)}, expected a string such as a new UUID for each command`);
   }
@@ -23,4 +42,25 @@ export function checkObjectOptions(options: ObjectOptions): ObjectOptions {
     throw invalid(`timeoutMs is ${shown(timeoutMs)}, expected milliseconds from 1 to ${TIMEOUT_MAX_MS}`);
   }
   return { ...options, timeoutMs: options.timeoutMs && Math.ceil(options.timeoutMs) };
+}
+
+/** The same for a client, which also takes `caller`. */
+export function checkHandleOptions(options: HandleOptions): HandleOptions {
+  const checked = checkObjectOptions(options, [...NAMES, "caller"]);
+  callerIn(options);
+  return checked;
+}
+
+/**
+ * Returns the option `caller` of `object` or `follow`. Throws DL_ERR_INVALID_ARGUMENT, also if it is there and undefined:
+ * a visitor without a login would get the rights of the server.
+ */
+export function callerIn(options: unknown): string | undefined {
+  if (typeof options !== "object" || options === null || !("caller" in options)) return undefined;
+  const { caller } = options;
+  if (typeof caller === "string" && caller !== "" && caller.length <= CALLER_CHARS_MAX && caller.isWellFormed()) {
+    return caller;
+  }
+  const expected = `a user's name of 1 to ${CALLER_CHARS_MAX} characters`;
+  throw invalid(`caller is ${shown(caller)}, expected ${expected}; leave it out to call in the name of this client`);
 }

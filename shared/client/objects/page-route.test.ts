@@ -13,7 +13,7 @@ import { LIMITS } from "../../limits.js";
 import { BROWSER_MARK } from "../../objects/port.js";
 import { decodeValue, encodeValue } from "../../objects/value.js";
 import { ShardClient } from "../index.js";
-import { routeAs } from "./route.js";
+import { explain, routeAs, routeFor } from "./route.js";
 
 const NO_ARGUMENTS = encodeValue([], "arguments");
 const ANSWER_BYTES = 60_000;
@@ -60,9 +60,17 @@ test("only the roles web and admin may name callers, and that opens no operation
     const room = pageOf(t, (await attached(t, drumline)).url, "ann").object<typeof Room>("room", "a");
     assert.deepEqual([await room.me(), (await room.watch("me").next()).value], ["ann", "ann"]);
     assert.equal(await drumline.object(Room, "a").me(), drumline === own ? undefined : "server");
+    const asBob = drumline.object(Room, "a", { caller: "bob" });
+    assert.deepEqual([await asBob.me(), (await asBob.watch("me").next()).value], ["bob", "bob"]);
   }
   for (const role of ["data", "operate"]) {
-    const { url, log } = await attached(t, await connectWith(withToken(role)));
+    const client = await connectWith(withToken(role));
+    const { url, log } = await attached(t, client);
+    const asAnn = client.object(Room, "a", { caller: "ann" });
+    const follow = () => client.follow("room", "a", "rows", { caller: "ann" }).next();
+    for (const call of [() => asAnn.add(), () => asAnn.me(), () => asAnn.watch("me").next(), follow]) {
+      await assert.rejects(call, { code: "DL_ERR_PERMISSION_DENIED", message: /needs role web/ });
+    }
     const room = pageOf(t, url, "ann").object<typeof Room>("room", "a");
     const denied = { code: "DL_ERR_PERMISSION_DENIED", message: "the caller does not have the required role" };
     await assert.rejects(room.add(), denied);
@@ -118,7 +126,91 @@ test("a host of version 0.2 runs no call of a page", async (t) => {
     refused,
   );
   await assert.rejects(route.page({ type: "room", key: "a", collection: "rows", after: 0 }, limit.signal), refused);
+  await assert.rejects(routeFor("ann", shards, HANG_MS).send(1, call, idOf(2), limit).catch(explain), refused);
   assert.equal(await add(3), 2);
+});
+
+function defineCart({ defineObject, collection }: typeof today) {
+  return defineObject("cart", {
+    initial: () => ({}),
+    collections: { items: collection<string>({ follow: true }) },
+    args: { add: [String] },
+    authorize: (caller, key, name) => (name === "keys" ? caller === undefined : caller === key),
+    commands: {
+      add: ({ collections, caller }, item) => collections.items.append(`${item} of ${caller}`),
+      empty: ({ remove }) => remove(),
+      expire: ({ expireAt, now }) => expireAt(now),
+    },
+    queries: { size: ({ collections }) => collections.items.size },
+  });
+}
+const Cart = defineCart(today);
+
+test("a server calls, watches and follows in the name of its user, and needs no schemas for that", async (t) => {
+  const Plain = today.defineObject("plain", {
+    initial: () => ({ count: 0 }),
+    internal: ["reset"],
+    commands: { add: ({ state, caller }, _note: string) => `${caller} ${++state.count}`, reset() {} },
+    queries: { times: ({ state, caller }, factor: number) => `${caller} ${state.count * factor}` },
+  });
+  const drumline = await open({ objects: [Cart, Plain, Room], data: await tempDir(), shards: 2, timeoutMs: HANG_MS });
+  t.after(() => drumline.close());
+  const refused = { code: "DL_ERR_NOT_AUTHORIZED" };
+  await drumline.object(Cart, "ann", { caller: "ann" }).add("tea");
+  const rowFor = (caller: string) => drumline.follow(Cart, "ann", "items", { caller }).next();
+  assert.equal((await rowFor("ann")).value.value, "tea of ann");
+  await assert.rejects(rowFor("eve"), refused);
+  await assert.rejects(drumline.object(Cart, "ann", { caller: "eve" }).watch("size").next(), refused);
+  await assert.rejects(drumline.object(Cart, "ann").size(), refused);
+
+  const add = (caller: string) => drumline.object(Plain, "a", { caller, idempotencyKey: "1" }).add("");
+  assert.deepEqual([await add("ann"), await add("bob"), await add("ann")], ["ann 1", "bob 2", "ann 1"]);
+  const plain = drumline.object(Plain, "a", { caller: "ann" });
+  assert.equal((await plain.watch("times", 5).next()).value, "ann 10");
+  await assert.rejects(Reflect.get(plain, "reset")(), refused);
+  for (const caller of [undefined, null, "", 7, "x".repeat(257), "\ud800"] as string[]) {
+    const wrong = { code: "DL_ERR_INVALID_ARGUMENT", message: /caller is .*expected a user's name/ };
+    assert.throws(() => drumline.object(Plain, "a", { caller }), wrong);
+    assert.throws(() => drumline.follow(Cart, "ann", "items", { caller }), wrong);
+  }
+});
+
+test("exists knows of stored objects only, and is authorized like keys", async (t) => {
+  const Closed = today.defineObject("closed", { initial: () => ({}), commands: {}, authorize: (_, key) => key !== "" });
+  const drumline = await open({ objects: [Cart, Closed], data: await tempDir(), shards: 2, timeoutMs: HANG_MS });
+  t.after(() => drumline.close());
+  const cart = drumline.object(Cart, "ann", { caller: "ann" });
+  for (const end of [cart.empty, cart.expire]) {
+    await cart.size();
+    assert.equal(await drumline.exists(Cart, "ann"), false);
+    await cart.add("tea");
+    const found = await Promise.all(["ann", "an", "anna", ""].map((key) => drumline.exists("cart", key)));
+    assert.deepEqual(found, [true, false, false, false]);
+    await end();
+    assert.equal(await drumline.exists(Cart, "ann"), false);
+  }
+  await assert.rejects(drumline.exists(Closed, "a"), { code: "DL_ERR_NOT_AUTHORIZED", message: /refuses keys of ""/ });
+  await assert.rejects(drumline.exists("kart", "a"), /there is no object "kart"/);
+});
+
+test("hosts of version 0.3 answer exists, and hold a call in a user's name to the rules for pages", async (t) => {
+  const old = await oldBuild("ef507d80");
+  const objects = [defineCart(await old.objects())];
+  const hosts = await (await old.server()).open({ objects, data: await tempDir(), shards: 1, timeoutMs: HANG_MS });
+  t.after(() => hosts.close());
+  const drumline = await today.connect(hosts.addresses.api, { timeoutMs: HANG_MS });
+  const { url } = await attached(t, drumline, { types: [Cart] });
+  const cart = drumline.object(Cart, "ann", { caller: "ann" });
+  const onPage = pageOf(t, url, "ann").follow("cart", "ann", "items");
+  for (const item of ["tea", "jam"]) {
+    await cart.add(item);
+    assert.equal((await onPage.next()).value.value, `${item} of ann`);
+  }
+  assert.equal((await cart.watch("size").next()).value, 2);
+  assert.equal((await drumline.follow(Cart, "ann", "items", { caller: "ann" }).next()).value.value, "tea of ann");
+  await assert.rejects(cart.empty(), /without schemas/);
+  await assert.rejects(drumline.object(Cart, "ann", { caller: "eve" }).size(), { code: "DL_ERR_NOT_AUTHORIZED" });
+  assert.deepEqual([await drumline.exists(Cart, "ann"), await drumline.exists(Cart, "bob")], [true, false]);
 });
 
 test("a page that never confirms its answers is refused, and other users are not", async (t) => {

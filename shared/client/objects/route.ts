@@ -4,8 +4,10 @@
  */
 import { isOpError, OpError } from "../../errors.js";
 import type { CallerRoute } from "../../gateway/route.js";
+import type { FollowTransport } from "../../objects/follow.js";
 import type { Message } from "../../objects/message.js";
 import { BROWSER_MARK, type CallId, type ObjectAnswer, type ObjectCall } from "../../objects/port.js";
+import { decodeWatchQuery, encodeWatchQuery } from "../../objects/watch-codec.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import type { ClientCallOptions, ShardClient } from "../index.js";
@@ -19,6 +21,7 @@ interface Sender {
   readonly needsSchema?: true;
   /** Stands before each type. */
   readonly mark?: typeof BROWSER_MARK;
+  readonly isFromServer?: true;
 }
 
 type Shards = Pick<ShardClient, "callObject" | "sendObjectCall" | "watch">;
@@ -40,6 +43,7 @@ export class Route implements DataRoute {
   readonly #timeoutMs: number;
   readonly #needsSchema: true | undefined;
   readonly #mark: string;
+  readonly #isFromServer: true | undefined;
 
   constructor(shards: Shards, timeoutMs: number, sender: Sender = {}) {
     this.caller = sender.caller;
@@ -47,6 +51,7 @@ export class Route implements DataRoute {
     this.#timeoutMs = timeoutMs;
     this.#needsSchema = sender.needsSchema;
     this.#mark = sender.mark ?? "";
+    this.#isFromServer = sender.isFromServer;
   }
 
   /** Makes all attempts of a call with one id. Without an id it cannot run a command. */
@@ -65,6 +70,7 @@ export class Route implements DataRoute {
       id,
       caller: this.caller,
       needsSchema: this.#needsSchema,
+      isFromServer: this.#isFromServer,
     };
   }
 
@@ -94,7 +100,13 @@ export class Route implements DataRoute {
     signal: AbortSignal,
     timeoutMs = this.#timeoutMs,
   ): AsyncIterable<WatchedValue<unknown>> {
-    return this.#shards.watch(shardId, query, { timeoutMs, signal });
+    return this.#shards.watch(shardId, this.#mark === "" ? query : this.#marked(query), { timeoutMs, signal });
+  }
+
+  #marked(bytes: Uint8Array): Uint8Array {
+    const query = decodeWatchQuery(bytes);
+    const type = this.#mark + query.type;
+    return encodeWatchQuery({ ...query, type, caller: this.caller, isFromServer: this.#isFromServer });
   }
 }
 
@@ -115,13 +127,25 @@ export interface BrowserLinks {
  */
 export function routeAs(caller: string, { shards, timeoutMs, shardOf }: BrowserLinks): CallerRoute {
   const route = new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK });
-  const { page, watch } = follower(route, shardOf);
   return {
     call: async (message, id, limit) => await route.send(await shardOf(message.key), message, id, limit).catch(explain),
+    ...followerAs(route, shardOf),
+  };
+}
+
+/** The route of `object(type, key, { caller })`. Give its errors to `explain`. */
+export function routeFor(caller: string, shards: Shards, timeoutMs: number): Route {
+  return new Route(shards, timeoutMs, { caller, mark: BROWSER_MARK, isFromServer: true });
+}
+
+/** Like `follower`, for a route that names a user. */
+export function followerAs(route: Route, shardOf: BrowserLinks["shardOf"]): FollowTransport {
+  const { page, watch } = follower(route, shardOf);
+  return {
     page: (request, signal) => page(request, signal).catch(explain),
     async *watch(query, signal) {
       try {
-        yield* watch({ ...query, type: BROWSER_MARK + query.type }, signal);
+        yield* watch(query, signal);
       } catch (error) {
         explain(error);
       }
@@ -129,7 +153,10 @@ export function routeAs(caller: string, { shards, timeoutMs, shardOf }: BrowserL
   };
 }
 
-function explain(error: unknown): never {
+/** Throws the error of a call in the name of a user, with the true reason if the host is too old for that. */
+export function explain(error: unknown): never {
   if (!isOpError(error) || error.reason !== "browsersUnsupported") throw error;
-  throw new OpError("DL_ERR_VERSION", "pages need hosts of version 0.3 or later", { outcome: error.outcome });
+  throw new OpError("DL_ERR_VERSION", "pages and the option caller need hosts of version 0.3 or later", {
+    outcome: error.outcome,
+  });
 }

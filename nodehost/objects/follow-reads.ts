@@ -1,0 +1,105 @@
+/**
+ * Answers the two reads of `follow`, a page of rows and the end of a collection, to those whom `authorize` allows.
+ *
+ * Invariant: a web server reads a page once for many users (shared/gateway/feeds.ts). If the state decides who may
+ * follow, it learns with each page who of them must not get it. A web server that would not ask gets no shared stream.
+ */
+import { invalid } from "../../shared/codec/arguments.js";
+import { OpError } from "../../shared/errors.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
+import {
+  type Followed,
+  type FollowedPage,
+  PAGE_READERS_MAX,
+  type PageRequest,
+  type Readers,
+  type Tail,
+} from "../../shared/objects/follow.js";
+import type { ObjectCall } from "../../shared/objects/port.js";
+import { checkFollowed, followedPage, tailOf } from "./data-reads.js";
+import { type Question, type Rights, readOnly } from "./rights.js";
+import { stateOf, tooNew } from "./run/application.js";
+import type { ShardMachine } from "./state/machine.js";
+
+type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
+
+/** One request for a page, or one watch of the end. */
+export class FollowRead {
+  readonly #rights: Rights;
+  readonly #definition: ObjectDefinition;
+  readonly #request: PageRequest;
+  readonly #question: Question;
+  readonly #isOfGateway: boolean;
+  readonly #isAdmitted: boolean;
+  /** Stamp of the state on which the caller was last allowed. */
+  #allowedAt: string | undefined;
+
+  /** Throws if the request is wrong, or is refused whatever the state is. */
+  constructor(rights: Rights, definition: ObjectDefinition, request: PageRequest, { caller, needsAuthorize }: Sender) {
+    checkFollowed(definition, request.collection);
+    this.#rights = rights;
+    this.#definition = definition;
+    this.#request = request;
+    this.#question = { caller, key: request.key, name: request.collection };
+    this.#isOfGateway = needsAuthorize === true;
+    if (request.readers !== undefined) checkReaders(request.readers, this.#isOfGateway);
+    this.#isAdmitted = request.readers === undefined && rights.admits(definition, this.#question);
+  }
+
+  tail(machine: ShardMachine): Tail {
+    const stamp = this.#authorize(machine);
+    if (stamp !== undefined && this.#request.namesReaders !== true) {
+      const what = `${this.#definition.name}.authorize uses the state, so pages can share a stream of its rows`;
+      throw invalid(`${what} only on a web server of version 0.4 or later: upgrade drumline there`);
+    }
+    return { ...tailOf(machine, this.#request), ...(stamp !== undefined && { stamp }) };
+  }
+
+  page(machine: ShardMachine): FollowedPage {
+    const { readers } = this.#request;
+    if (readers !== undefined) return this.#pageFor(readers, machine);
+    const stamp = this.#authorize(machine);
+    return { ...followedPage(machine, this.#request), ...(stamp !== undefined && { stamp }) };
+  }
+
+  #pageFor(readers: Readers, machine: ShardMachine): FollowedPage {
+    const { stamp, context } = this.#stateIn(machine);
+    const isRefused = (caller: string): boolean =>
+      !this.#rights.allows(this.#definition, { ...this.#question, caller }, context);
+    const refused = [...readers].flatMap(([known, names]) => (known === stamp ? [] : names.filter(isRefused)));
+    if (refused.length < countOf(readers)) return { ...followedPage(machine, this.#request), stamp, refused };
+    throw new OpError("DL_ERR_NOT_AUTHORIZED", `${this.#definition.name}.authorize refuses all readers of a stream`);
+  }
+
+  /** Throws unless the caller is allowed. Returns a stamp to a web server, if that may change with the state. */
+  #authorize(machine: ShardMachine): string | undefined {
+    if (this.#isAdmitted && !this.#rights.usesState(this.#definition)) return undefined;
+    const { stamp, context } = this.#stateIn(machine);
+    if (stamp !== this.#allowedAt) this.#rights.demand(this.#definition, this.#question, context);
+    this.#allowedAt = stamp;
+    return this.#isOfGateway ? stamp : undefined;
+  }
+
+  #stateIn(machine: ShardMachine) {
+    const definition = this.#definition;
+    const { type, key }: Followed = this.#request;
+    const stored = machine.find(type, key);
+    const refusal = tooNew(stored, definition);
+    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    const context = readOnly(() => stateOf(stored, definition, machine.level));
+    return { stamp: this.#rights.stampOf(definition, stored), context };
+  }
+}
+
+function countOf(readers: Readers): number {
+  return [...readers.values()].reduce((sum, names) => sum + names.length, 0);
+}
+
+/** The answer tells who has a right, so only a sender that may name callers can ask. */
+function checkReaders(readers: unknown, isOfGateway: boolean): void {
+  if (!isOfGateway) throw invalid("only a web server that serves pages can name the readers of follow");
+  const areNames = (names: unknown): boolean =>
+    Array.isArray(names) && [...names].every((name) => typeof name === "string" && name !== "");
+  if (readers instanceof Map && [...readers.values()].every(areNames) && countOf(readers) <= PAGE_READERS_MAX) return;
+  throw invalid(`the readers of follow must be a map with lists of names, at most ${PAGE_READERS_MAX} in all`);
+}

@@ -1,0 +1,101 @@
+/**
+ * Decides when `authorize` is asked, and on which state.
+ *
+ * One that does not use the state is asked once, when the call arrives, before any read or queue. One that does is asked
+ * in the same synchronous step that runs the command or makes the answer, on the state of that step.
+ *
+ * Invariants: a refusal writes nothing to the log. A refusal that depends on the state rests on a linearizable read, or
+ * on the state that a watch has reached.
+ */
+import { OpError } from "../../shared/errors.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
+import type { AuthorizeContext } from "../../shared/objects/definition.js";
+import type { Tree } from "../../shared/objects/value.js";
+import type { Application } from "./run/application.js";
+import { Draft } from "./state/draft.js";
+import type { Stored } from "./state/stored-object.js";
+
+/** The first three arguments of `authorize`. */
+export interface Question {
+  readonly caller?: string | undefined;
+  readonly key: string;
+  readonly name: string;
+}
+
+type Verdict = ReturnType<Application["authorize"]>;
+
+/** The last argument of `authorize`. It makes the state, which may run `initial` or `migrate`, only if that is read. */
+export function readOnly(state: () => Tree): AuthorizeContext<Tree> {
+  let draft: Draft | undefined;
+  return {
+    get state() {
+      draft ??= new Draft(state(), false, "authorize");
+      return draft.state;
+    },
+  };
+}
+
+export class Rights {
+  readonly #application: Application;
+  /** Types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper does. */
+  readonly #readers = new Set<ObjectDefinition>();
+  readonly #stamps = new WeakMap<object, string>();
+  /** Stands for the state while there is none. */
+  readonly #probe: AuthorizeContext<Tree>;
+  #probes = 0;
+
+  constructor(application: Application) {
+    this.#application = application;
+    this.#probe = readOnly(() => {
+      this.#probes += 1;
+      throw new Error("the state is not read yet: authorize will be asked again with it");
+    });
+  }
+
+  usesState(definition: ObjectDefinition): boolean {
+    return (definition.authorize?.length ?? 0) > 3 || this.#readers.has(definition);
+  }
+
+  /** Returns true if the caller is allowed whatever the state is, and false if the state decides. Throws as `demand`. */
+  admits(definition: ObjectDefinition, question: Question): boolean {
+    if (definition.authorize === undefined) return true;
+    if (this.usesState(definition)) return false;
+    const probes = this.#probes;
+    const verdict = this.#application.authorize(definition, question, this.#probe);
+    // The verdict counts for nothing, even if `authorize` has caught the error of the probe.
+    if (this.#probes !== probes) {
+      this.#readers.add(definition);
+      return false;
+    }
+    if (verdict !== true) throw this.#errorOf(verdict, definition, question);
+    return true;
+  }
+
+  /** Throws DL_ERR_NOT_AUTHORIZED, or DL_ERR_COMMAND_FAILED if `authorize` throws. */
+  demand(definition: ObjectDefinition, question: Question, context: AuthorizeContext<Tree>): void {
+    const verdict = this.#application.authorize(definition, question, context);
+    if (verdict !== true) throw this.#errorOf(verdict, definition, question);
+  }
+
+  /** Reports no exception. Whoever gets a no must go on to `demand`, which does. */
+  allows(definition: ObjectDefinition, question: Question, context: AuthorizeContext<Tree>): boolean {
+    return this.#application.authorize(definition, question, context) === true;
+  }
+
+  /**
+   * Names the state of an object, so that a yes can be kept until that changes. A command that changes only rows keeps
+   * the stamp. It is random, so it tells nothing about the state, and no other replica or process has the same.
+   */
+  stampOf(definition: ObjectDefinition, stored: Stored | undefined): string {
+    const state = stored?.state ?? definition;
+    const stamp = this.#stamps.get(state) ?? this.#application.random.uuid();
+    this.#stamps.set(state, stamp);
+    return stamp;
+  }
+
+  #errorOf(verdict: Exclude<Verdict, true>, definition: ObjectDefinition, { caller, key, name }: Question): OpError {
+    if (verdict !== false) return this.#application.authorizeFailure(definition, key, verdict.thrown);
+    const what = `${name} of ${JSON.stringify(key)} to ${caller ?? "callers without a name"}`;
+    return new OpError("DL_ERR_NOT_AUTHORIZED", `${definition.name}.authorize refuses ${what}`);
+  }
+}
