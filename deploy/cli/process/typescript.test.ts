@@ -5,6 +5,7 @@ import { createRequire } from "node:module";
 import { join } from "node:path";
 import { test } from "node:test";
 import { pathToFileURL } from "node:url";
+import { runInNewContext } from "node:vm";
 import { isObjectApp, Refusal } from "../../../nodehost/objects.js";
 import { createProject, type ProjectFiles } from "../../../test/kit/project.js";
 import { loadApps } from "./apps.js";
@@ -104,6 +105,83 @@ test("each file knows its own place, and stack traces name its lines", async () 
   assert.deepEqual(found["place"], [pathToFileURL(part).href, lib, lib, part, pathToFileURL(join(lib, "x")).href]);
   assert.deepEqual([found["computed"], found["byUrl"], found["usual"]], [1, 1, [2, "its own"]]);
   assert.ok(String(found["stack"]).includes(`${part}:4:`), String(found["stack"]).slice(0, 1_000));
+});
+
+test("tsconfig.json counts for imported files, and their default imports of compiled packages work", async () => {
+  const { values } = await load({
+    "package.json": { type: "module" },
+    "tsconfig.json": { compilerOptions: { experimentalDecorators: true, useDefineForClassFields: false } },
+    "app.ts": 'export * from "./part.js";',
+    "part.ts": `import named, { one } from "named"; import two from "defaulted";
+      const mark = (target: object, key: string) => void Reflect.set(target, "marked", key);
+      class Item { unset?: number; @mark sell() {} }
+      export const values = [Reflect.get(new Item(), "marked"), Object.keys(new Item()), named.one, one, two];`,
+    "node_modules/named/package.json": {},
+    "node_modules/defaulted/package.json": {},
+    "node_modules/named/index.js": "exports.__esModule = true; exports.one = 1;",
+    "node_modules/defaulted/index.js": "exports.__esModule = true; exports.default = 2;",
+  });
+  assert.deepEqual(values, ["sell", [], 1, 1, 2]);
+});
+
+test("export * passes on the exports of packages, also through other files", async () => {
+  const exported = await load({
+    "app.ts": 'export * from "./index.js"; export * from "common"; export const own = 1, both = "own";',
+    "index.ts": 'export * from "modern"; export * from "./inner.js";',
+    "inner.ts": 'export * from "deep";',
+    "node_modules/common/index.js": "exports.common = 2; exports.both = 0;",
+    "node_modules/deep/index.js": "exports.deep = 4;",
+    "node_modules/modern/package.json": { type: "module", main: "index.js" },
+    "node_modules/modern/index.js": "export const modern = 3; export default 0;",
+  });
+  assert.deepEqual(exported, { own: 1, both: "own", common: 2, modern: 3, deep: 4 });
+});
+
+test("the files of a CommonJS project have module, and none of them is the main one", async () => {
+  const directory = await createProject({
+    "package.json": {},
+    "app.ts": `import { place } from "./lib/part"; import "./lib/script"; import "./lib/typed"; import "./lib/guarded";
+      import { own } from "./lib/own";
+      export const values = [require.main === module, !module.parent, own, ...place];`,
+    "lib/part.ts": 'export const place = [module.filename, require.resolve("./near.json")];',
+    "lib/script.ts": 'import "node:os"; if (require.main === module) throw new Error("main"); module.exports = 1;',
+    "lib/typed.ts": 'export interface Shape {} if (require.main === module) throw new Error("main");',
+    "lib/guarded.ts": 'export const a = 1; if (typeof module !== "undefined") module.exports = { a };',
+    "lib/own.ts": 'const module = "its own"; export const own = module;',
+    "lib/near.json": "1",
+    "mixed.ts": "export const a = 1; module.exports.b = 2;",
+  });
+  const { values }: Record<string, unknown> = { ...(await importTypeScript(join(directory, "app.ts"))) };
+  assert.deepEqual(values, [false, false, "its own", join(directory, "lib/part.ts"), join(directory, "lib/near.json")]);
+  await assert.rejects(importTypeScript(join(directory, "mixed.ts")), /mixed\.ts has both export and module\.exports/);
+});
+
+test("functions and classes keep their names and places, and run from their text", async () => {
+  const line = "export const stackOf = (inner = () => 0, more = () => 1) => [inner, more, new Error().stack][2];";
+  const { inPage, names, stackOf } = await load({
+    "app.ts": `${line}
+      import { Item as Other } from "./other.js";
+      class Item {}
+      export const names = [Item.name, Other.name];
+      export function inPage() {
+        const arrow = (): number => 1;
+        function plain() {}
+        class Item {}
+        return [arrow.name, plain.name, Item.name, "__name("].join();
+      }`,
+    "other.ts": "export class Item {}",
+  });
+  assert.deepEqual([names, runInNewContext(`(${inPage})()`)], [["Item", "Item"], "arrow,plain,Item,__name("]);
+  assert.match((stackOf as () => string)(), new RegExp(`app\\.ts:1:${line.indexOf("new Error") + 1}\\)`));
+});
+
+test("a project that asks for the types of decorated members is warned", async (t) => {
+  const warning = t.mock.method(process, "emitWarning", () => {});
+  await load({
+    "tsconfig.json": { compilerOptions: { experimentalDecorators: true, emitDecoratorMetadata: true } },
+    "app.ts": "const mark = () => {}; export class Item { @mark sell() {} }",
+  });
+  assert.match(String(warning.mock.calls[0]?.arguments[0]), /emitDecoratorMetadata in .* has no effect/);
 });
 
 test("hosts load objects from TypeScript, also behind JavaScript, and name the place of a mistake", async () => {

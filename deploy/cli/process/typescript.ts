@@ -8,7 +8,7 @@
 import { channel } from "node:diagnostics_channel";
 import { existsSync, readFileSync, realpathSync } from "node:fs";
 import Module, { createRequire, register } from "node:module";
-import { dirname, extname, join, relative, resolve } from "node:path";
+import { dirname, join, relative, resolve } from "node:path";
 import { fileURLToPath, pathToFileURL } from "node:url";
 import {
   build,
@@ -19,11 +19,20 @@ import {
   type Plugin,
   type PluginBuild,
   stop,
+  transform,
 } from "esbuild";
+import { inlineNames } from "./inline-names.js";
 import { isOwnFile, isTypeScript, nearestFile, SOURCE_CHANNEL } from "./project-files.js";
 
 /** Namespace of the modules that stand for a package which is loaded by `require`. */
 const REQUIRED = "required";
+/**
+ * Namespace of the modules through which other files than the entry import such a package. Their default export is
+ * `exports.default` if a compiler has written one, and otherwise `module.exports`.
+ */
+const IMPORTED = "imported";
+/** Name of the module in memory that imports the entry. */
+const FRONT = "drumline-front.mjs";
 const ERRORS_MAX = 10;
 
 /** Node has it from 22.15 on. */
@@ -36,6 +45,13 @@ const require = __drumlineModule.createRequire(${JSON.stringify(entry)});
 function __drumlineMetaOf(url, filename, dirname) {
   const resolve = (name) => (name.startsWith(".") ? new URL(name, url).href : import.meta.resolve(name));
   return { url, filename, dirname, resolve };
+}
+function __drumlineModuleOf(filename, path) {
+  const refuse = () => {
+    throw new Error(filename + " has both export and module.exports, which a bundle cannot combine: use one of them");
+  };
+  const module = { id: filename, filename, path, parent: {}, require: __drumlineModule.createRequire(filename) };
+  return Object.defineProperty(module, "exports", { get: refuse, set: refuse });
 }`;
 }
 
@@ -54,7 +70,7 @@ export async function importTypeScript(path: string): Promise<object> {
     register(`data:text/javascript;base64,${Buffer.from(code).toString("base64")}`);
   }
   try {
-    return await import(url);
+    return (await import(url)).exported;
   } finally {
     hooks?.deregister();
   }
@@ -70,7 +86,8 @@ async function bundle(entry: string): Promise<string> {
   const folder = dirname(entry);
   try {
     const { outputFiles } = await build({
-      entryPoints: [entry],
+      // An ES module has a fixed list of exports, which would lack those of `export *` from a package.
+      stdin: { contents: `export * as exported from ${JSON.stringify(entry)};`, resolveDir: folder, sourcefile: FRONT },
       absWorkingDir: folder,
       outfile: "bundle.js",
       write: false,
@@ -85,16 +102,22 @@ async function bundle(entry: string): Promise<string> {
       ignoreAnnotations: true,
       define: {
         "import.meta": "__drumlineMeta",
+        "require.resolve": "__drumlineRequire.resolve",
         __filename: "__drumlineMeta.filename",
         __dirname: "__drumlineMeta.dirname",
       },
       banner: { js: preludeOf(entry) },
-      sourcemap: "inline",
+      sourcemap: "external",
       sourcesContent: false,
       logLevel: "silent",
-      plugins: [projectPlugin()],
+      plugins: [projectPlugin(entry)],
     });
-    return outputFiles[0]?.text ?? "";
+    const textOf = (ending: string): string => outputFiles.find(({ path }) => path.endsWith(ending))?.text ?? "";
+    warnOfMetadata(folder, textOf(".js"));
+    const map = JSON.parse(textOf(".map"));
+    const { code, mappings } = inlineNames({ code: textOf(".js"), mappings: map.mappings });
+    const encoded = Buffer.from(JSON.stringify({ ...map, mappings })).toString("base64");
+    return `${code}//# sourceMappingURL=data:application/json;base64,${encoded}\n`;
   } catch (error) {
     const errors: readonly Message[] | undefined = Object(error).errors;
     if (errors === undefined) throw error;
@@ -109,33 +132,48 @@ async function bundle(entry: string): Promise<string> {
   }
 }
 
+/** Only a compiler that knows the types can write them. */
+function warnOfMetadata(folder: string, code: string): void {
+  const settings = nearestFile(folder, "tsconfig.json");
+  if (settings === undefined || !code.includes("__decorateClass(")) return;
+  if (!/^[^/\n]*"emitDecoratorMetadata"\s*:\s*true/m.test(readFileSync(settings, "utf8"))) return;
+  const text = `emitDecoratorMetadata in ${settings} has no effect: if a library needs it, give the file that tsc writes`;
+  process.emitWarning(text, "DrumlineWarning");
+}
+
 function textOfMessage({ location, text }: Message, folder: string): string {
   if (location === null) return text;
   return `${relative(".", resolve(folder, location.file))}:${location.line}:${location.column + 1}: ${text}`;
 }
 
-function projectPlugin(): Plugin {
+function projectPlugin(entry: string): Plugin {
   return {
     name: "drumline",
     setup(builder) {
       builder.onResolve({ filter: /./, namespace: REQUIRED }, ({ path }) => ({ path, external: true }));
-      builder.onResolve({ filter: /./, namespace: "file" }, (args) => locate(builder, args));
+      builder.onResolve({ filter: /./, namespace: "file" }, (args) => locate(builder, args, entry));
       builder.onLoad({ filter: /./, namespace: REQUIRED }, ({ path }) => ({
         contents: `module.exports = require(${JSON.stringify(path)});`,
       }));
+      builder.onResolve({ filter: /./, namespace: IMPORTED }, ({ path }) => ({ path, namespace: REQUIRED }));
+      builder.onLoad({ filter: /./, namespace: IMPORTED }, ({ path }) => {
+        const name = JSON.stringify(path);
+        return { contents: `export * from ${name}; import own from ${name}; export default own ?? require(${name});` };
+      });
       builder.onLoad({ filter: /./, namespace: "file" }, ({ path }) => load(path));
     },
   };
 }
 
 /** Undefined leaves the import to esbuild, which bundles the file or reports that it is missing. */
-async function locate(builder: PluginBuild, args: OnResolveArgs): Promise<OnResolveResult | undefined> {
+async function locate(builder: PluginBuild, args: OnResolveArgs, entry: string): Promise<OnResolveResult | undefined> {
   const { path: name, importer, resolveDir, kind, pluginData } = args;
-  if (kind === "entry-point" || pluginData === builder) return undefined;
+  if (pluginData === builder) return undefined;
   const wanted = name.startsWith("file:") ? fileURLToPath(name) : name;
   const { path, external } = await builder.resolve(wanted, { importer, resolveDir, kind, pluginData: builder });
   if (path === "" || external) return undefined;
-  if (isTypeScript(path)) return { path };
+  // esbuild applies tsconfig.json only to the files that it has found itself.
+  if (isTypeScript(path)) return wanted === name ? undefined : { path };
   if (!isLoadedByNode(path, name, importer)) {
     // A compiled file beside its source may be out of date.
     const source = path.replace(/js$/, "ts");
@@ -143,7 +181,7 @@ async function locate(builder: PluginBuild, args: OnResolveArgs): Promise<OnReso
   }
   // Node finds only some of the names that a CommonJS module exports. `require` gets all.
   if (!kind.startsWith("require") && isEsModule(path)) return { path: pathToFileURL(path).href, external: true };
-  return kind === "require-resolve" ? { path, external: true } : { path, namespace: REQUIRED };
+  return { path, namespace: kind.startsWith("require") || importer === entry ? REQUIRED : IMPORTED };
 }
 
 /** True for installed packages, also linked ones, for native code and for Drumline. */
@@ -155,19 +193,41 @@ function isLoadedByNode(path: string, name: string, importer: string): boolean {
 }
 
 function isEsModule(path: string): boolean {
-  if (extname(path) !== ".js") return extname(path) === ".mjs";
+  if (!/\.[jt]sx?$/.test(path)) return /\.m[jt]s$/.test(path);
   const manifest = nearestFile(dirname(path), "package.json");
   return manifest !== undefined && /"type"\s*:\s*"module"/.test(readFileSync(manifest, "utf8"));
 }
 
 /** Gives a file that asks for its own place the one that it has in the project. */
-function load(path: string): OnLoadResult | undefined {
+async function load(path: string): Promise<OnLoadResult | undefined> {
   channel(SOURCE_CHANNEL).publish(path);
   if (!/\.[cm]?[jt]sx?$/.test(path)) return undefined;
   const text = readFileSync(path, "utf8");
-  if (!/import\s*\.\s*meta|__dirname|__filename/.test(text)) return undefined;
-  const place = JSON.stringify([pathToFileURL(path).href, path, dirname(path)]);
+  const place = JSON.stringify([path, dirname(path)]);
+  let variables = "";
+  if (/import\s*\.\s*meta|__dirname|__filename/.test(text))
+    variables += `var __drumlineMeta = __drumlineMetaOf(${JSON.stringify(pathToFileURL(path).href)}, ...${place}); `;
+  if (/require\s*\.\s*resolve/.test(text))
+    variables += `var __drumlineRequire = __drumlineModule.createRequire(${JSON.stringify(path)}); `;
+  if (await lacksModule(path, text)) variables += `var module = __drumlineModuleOf(...${place}); `;
   // No line is added, so that the numbers stay right.
-  const contents = `var __drumlineMeta = __drumlineMetaOf(...${place}); ${text.replace(/^\ufeff?#!/, "//")}`;
-  return { contents, loader: "default" };
+  return variables === "" ? undefined : { contents: variables + text.replace(/^\ufeff?#!/, "//"), loader: "default" };
+}
+
+/**
+ * True if the file relies on `module`, which tsc gives to every file of a CommonJS project, and esbuild only to those
+ * without `export`. A file that asks for `typeof module` does not rely on it.
+ */
+async function lacksModule(path: string, text: string): Promise<boolean> {
+  if (!isTypeScript(path) || !/\bmodule\b/.test(text) || isEsModule(path)) return false;
+  const { code } = await transform(text, {
+    loader: path.endsWith("x") ? "tsx" : "ts",
+    define: { module: "__drumlineFree" },
+    tsconfigRaw: { compilerOptions: { experimentalDecorators: true } },
+    // The bundler reports the error, with its place.
+  }).catch(() => ({ code: "" }));
+  // An exported type counts for the bundler, but is not in the code.
+  const hasTypes = /\bexport\s+(type|interface|declare)\b/.test(text) && !code.includes("__drumlineFree.exports");
+  const hasExport = hasTypes || /^export /m.test(code);
+  return hasExport && code.includes("__drumlineFree") && !code.includes("typeof __drumlineFree");
 }
