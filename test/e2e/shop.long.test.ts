@@ -165,8 +165,7 @@ test("a shop and its effects on real processes", async (t) => {
   symlinkSync(join(ROOT, "node_modules", "zod"), join(project, "node_modules", "zod"));
   const deployment = await MixedDeployment.start(t, MAIN, limit, {
     modules: ["shop.mjs", "rogue.mjs"].map((file) => join(project, file)),
-    // Effects may take a quarter of the heap, and each counts as if it had failed.
-    nodeFlags: ["--max-old-space-size=1024", "--expose-gc"],
+    nodeFlags: ["--max-old-space-size=256", "--expose-gc"],
   });
   const { control } = deployment;
   const open = async (keyspace: string, app: string, shards: number, storage: "memory" | "disk") => {

@@ -10,6 +10,7 @@
  * A replica that is stopped on purpose hands its attempts back. One that was removed from the shard cannot write to its
  * log any more, so the runner does that for it.
  */
+import { cut } from "../../../shared/codec/thrown.js";
 import type { TimerHandle } from "../../../shared/env/env.js";
 import type { EffectDefinition } from "../../../shared/objects/definition.js";
 import { shardSupports } from "../../../shared/types/features.js";
@@ -43,6 +44,7 @@ const ENTRY_BYTES = 512 * 1024;
 const REPORT_BYTES = 100;
 /** No effect is taken from the queue while this many reports wait. Those that cannot run need no slot. */
 const REPORTS_MAX = 4_096;
+const SHORT_ERROR_CHARS = 100;
 const STALE_TASKS = 1_024;
 /** How long a stop waits for its last reports. The shard may have lost its quorum. */
 const HAND_BACK_MS = 1_500;
@@ -449,7 +451,9 @@ export class EffectRunner {
       return;
     }
     const now = shardTime(this.#replica);
-    const error = this.#parts.application.failures.textOfTask(answer, now);
+    const error = this.#isShortOfHeap(task)
+      ? cut(answer.code, SHORT_ERROR_CHARS)
+      : this.#parts.application.failures.textOfTask(answer, now);
     const { random } = this.#parts.application;
     const dueMs =
       retryAfterMs > 0
@@ -458,6 +462,12 @@ export class EffectRunner {
     this.#reports.push({ id: task.id, attempt, retry: { dueMs, error } });
     trackAttempt(this.#parts.application.failures, { task, attempt, answer }, false);
     this.#warn(task, answer, "an effect failed, and runs again later");
+  }
+
+  /** When a provider goes down, all its effects fail, and their whole errors can take more than the effects do. */
+  #isShortOfHeap(task: EffectTask): boolean {
+    const { budgets, machine } = this.#replica;
+    return budgets.hostFullness("effects") > 1 && machine.tasks.effectBudget.isLarge(effectNameOf(task));
   }
 
   #conclude(task: EffectTask, attempt: number, completion: Completion, answer: Answer): void {

@@ -6,6 +6,7 @@ import { runInNewContext } from "node:vm";
 import { defineObject } from "../../../shared/objects/define.js";
 import type { ShardBudget } from "../../../shared/types/object-reports.js";
 import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { readTaskError } from "./failures.js";
 import { HeapBudgets, heapBytesOf } from "./heap-budgets.js";
 
 const MIB = 1024 * 1024;
@@ -19,10 +20,12 @@ const down = (): never => {
   throw new TypeError("fetch failed", { cause: new Error("connect ECONNREFUSED 127.0.0.1:443") });
 };
 
+const provider = { call: (): Promise<void> => new Promise(() => {}) };
+
 const Job = defineObject("job", {
   initial: () => ({}),
   commands: {
-    begin({ start }, effect: "hang" | "other" | "fail", count: number) {
+    begin({ start }, effect: "hang" | "other" | "fail" | "late", count: number) {
       for (let n = 0; n < count; n++) start(effect, n);
     },
     post({ send }, to: string, count: number) {
@@ -36,6 +39,7 @@ const Job = defineObject("job", {
   effects: {
     hang: { run: (_, _n: number) => new Promise(() => {}) },
     other: { run: (_, _n: number) => new Promise(() => {}) },
+    late: { timeoutMs: 10, run: (_, _n: number) => provider.call() },
     // The virtual clock keeps a canceled timer until its time.
     fail: { timeoutMs: 10, run: (_, _n: number) => down() },
   },
@@ -62,19 +66,44 @@ function open(heapBytes: number) {
     const id = { client: n.toString(16).padStart(43, "0"), number: 1, latestMs: shards.now + 300_000, confirmed: 0 };
     return shards.call(key, "nothing", [], { id });
   };
-  return { shards, heap, used, flood, keyed };
+  /** Lets time pass, so that the host adds up its shards again instead of estimating. */
+  const begin = (key: string, effect: string, count: number) =>
+    shards.call(key, "begin", [effect, count]).then(() => shards.world.run(20));
+  return { shards, heap, used, flood, keyed, begin };
 }
 
 test("effects that fill the host are refused by object, then by name, and other work goes on", async () => {
   const { shards, used, flood } = open(32 * MIB);
   assert.match(await flood((n) => shards.call(`${1 + (n % 4)}`, "begin", ["hang", 100])), /this object .* heap/);
-  assert.ok(used("effects") > 5 * MIB && used("effects") < 8 * MIB, `${used("effects")}`);
+  assert.ok(used("effects") > 11 * MIB && used("effects") < 13 * MIB, `${used("effects")}`);
   assert.ok((shards.replica().figures()?.budgets.effects ?? 0) > 0.95, "the alert fires");
+  await shards.call("1-innocent", "begin", ["other", 1000]);
   assert.match(await flood((n) => shards.call(`${1 + (n % 4)}-${n}`, "begin", ["hang", 4])), /this name .* heap/);
   await shards.call("1-small", "begin", ["other", 1]);
-  assert.ok(used("effects") < 12 * MIB, `${used("effects")}`);
+  assert.ok(used("effects") < 15 * MIB, `${used("effects")}`);
   await shards.call("1", "nothing");
   await shards.call("5", "begin", ["hang", 1]);
+});
+
+test("a heap of 256 MiB of which 80 are in use holds 100,000 effects", async () => {
+  const { heap, begin } = open(256 * MIB);
+  heap.collected(80 * MIB);
+  for (let n = 0; n < 100; n++) await begin("1", "hang", 1000);
+  await begin("1-innocent", "other", 1000);
+});
+
+test("effects that fill the host and then fail keep short errors, and others keep theirs whole", async (t) => {
+  const { shards, used, flood, begin } = open(12 * MIB);
+  assert.match(await flood((n) => begin(`1-${n}`, "late", 200)), /this name .* heap/);
+  await shards.call("1-innocent", "begin", ["fail", 1]);
+  const before = used("effects");
+  t.mock.method(provider, "call", () => Promise.reject(new Error("x".repeat(1_000))));
+  const tasks = () => [...shards.machine(1).tasks.all.values()];
+  while (tasks().some(({ error }) => !/xxx|fetch/.test(error))) await shards.world.run(500);
+  assert.ok(used("effects") < 1.25 * before, `${used("effects")}, ${before} before`);
+  const innocent = tasks().find(({ key }) => key === "1-innocent");
+  assert.match(readTaskError(innocent?.error ?? "").text ?? "", /ECONNREFUSED/);
+  shards.machine(1).close();
 });
 
 test("commands that run before any is applied do not pass the budget together", async () => {
@@ -89,7 +118,7 @@ test("the budget shrinks when the application's own data fills the heap, and gro
   const { shards, heap, used, flood } = open(32 * MIB);
   heap.collected(22 * MIB);
   assert.match(await flood(() => shards.call("1", "begin", ["hang", 100])), HINT);
-  assert.ok(used("effects") < 2 * MIB, `${used("effects")}`);
+  assert.ok(used("effects") < 3 * MIB, `${used("effects")}`);
   heap.collected(4 * MIB);
   await shards.call("1", "begin", ["hang", 100]);
 });
@@ -112,6 +141,7 @@ test("a budget counts what its items take of the real heap", async () => {
   const ITEMS = 4_000;
   const fills: Record<string, (host: ReturnType<typeof open>, n: number) => Promise<unknown>> = {
     effects: ({ shards }, n) => shards.send(`1-${n}`, "begin", ["fail", 1]),
+    "effects of one object": ({ shards }) => shards.send("1", "begin", ["hang", 1]),
     outbox: ({ shards }, n) => shards.send("1", "post", [`9-${n}`, 1]),
     failed: ({ shards }, n) => shards.send("2", "post", [`1-${n}`, 1]),
     answers: ({ shards }, n) => {
@@ -129,7 +159,7 @@ test("a budget counts what its items take of the real heap", async () => {
         await host.shards.world.until(Promise.all(Array.from({ length: 100 }, (_, at) => fill(host, n + at))));
       await host.shards.world.run(2_000);
       collect();
-      sizes.push([process.memoryUsage().heapUsed, host.used(kind as ShardBudget)]);
+      sizes.push([process.memoryUsage().heapUsed, host.used(kind.split(" ")[0] as ShardBudget)]);
     }
     const [real = 0, counted = 0] = [0, 1].map((at) => ((sizes[1]?.[at] ?? 0) - (sizes[0]?.[at] ?? 0)) / ITEMS);
     assert.ok(real < 1.25 * counted && counted < 2 * real, `${kind}: ${real} bytes each, counted as ${counted}`);

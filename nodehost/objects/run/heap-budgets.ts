@@ -19,16 +19,22 @@ type Holder = Pick<ShardMachine, "tasks" | "outbox" | "answers">;
 interface Kind {
   /** The budget of a shard whose host has room. */
   readonly bytesMax: number;
-  /** The host's budget, as a part of the free heap. Work is refused altogether only at two or three times a budget. */
+  /** The host's budget, as a part of the free heap. */
   readonly share: number;
+  /**
+   * A shard refuses all work only at two or three times its budget, which a large share has no room for. Above the
+   * host's budget, its shards therefore get full this many times as fast as the host. Default: 1.
+   */
+  readonly slope?: number;
   /** What counts against the budget of the shard. */
   bytes(machine: Holder): number;
   /** What the items take of the heap besides that. heap-budgets.test.ts measures it. */
   extraBytes(machine: Holder): number;
 }
 
-/** An effect counts as if it had failed already, because all of them do when their provider goes down. */
-const EFFECT_EXTRA_BYTES = 1_000;
+const EFFECT_EXTRA_BYTES = 150;
+/** For each object that has effects: its entries in the task store, the budget and the queue. */
+const EFFECT_USER_BYTES = 600;
 const MESSAGE_EXTRA_BYTES = 300;
 const CLIENT_EXTRA_BYTES = 400;
 
@@ -59,9 +65,12 @@ const KINDS: Readonly<Record<ShardBudget, Kind>> = {
   },
   effects: {
     bytesMax: LIMITS.shardEffectsBytesMax,
-    share: 1 / 4,
+    // The last effect is refused at 1.5 budgets. If all of them fail then, their short errors still fit into the room.
+    share: 0.45,
+    slope: 3,
     bytes: ({ tasks }) => tasks.effectBudget.bytes,
-    extraBytes: ({ tasks }) => tasks.effects * EFFECT_EXTRA_BYTES + tasks.errorChars.effects,
+    extraBytes: ({ tasks }) =>
+      tasks.effects * EFFECT_EXTRA_BYTES + tasks.effectBudget.users * EFFECT_USER_BYTES + tasks.errorChars.effects,
   },
 };
 
@@ -71,7 +80,7 @@ const USABLE_SHARE = 0.85;
 const SHARE_MIN = 1 / 64;
 /** A shard keeps this part of an even share, so that it still takes some work while another one fills the host. */
 const EVEN_SHARE_MIN = 1 / 4;
-/** An effect takes about this many times its counted size. */
+/** An effect takes up to this many times its counted size. */
 const PROPOSED_FACTOR = 3;
 /** Adding up all shards for each command would cost too much. */
 const SUMS_MS = 20;
@@ -162,7 +171,8 @@ export class HeapBudgets {
     const hostBytesMax = this.#hostBytesMax(kind);
     const used = this.#used(kind);
     const least = (EVEN_SHARE_MIN * hostBytesMax) / Math.max(1, this.#machines.size);
-    const bytes = used <= hostBytesMax ? ownBytes + hostBytesMax - used : (hostBytesMax * ownBytes) / used;
+    const fullness = 1 + (KINDS[kind].slope ?? 1) * (used / hostBytesMax - 1);
+    const bytes = used <= hostBytesMax ? ownBytes + hostBytesMax - used : ownBytes / fullness;
     return Math.min(KINDS[kind].bytesMax, Math.max(least, bytes));
   }
 

@@ -5,8 +5,9 @@
  */
 import { LIMITS } from "../../../shared/limits.js";
 
-/** Above the budget, an object or an effect with more than this part of it is refused. */
-const OBJECT_SHARE = 1 / 128;
+/** Above the budget, a larger object is refused. This does not shrink with the budget, so that small users go last. */
+const LARGE_BYTES = 1024 * 1024;
+/** Further above, an effect with more than this part of the budget is refused. */
 const EFFECT_SHARE = 1 / 4;
 /** No further attempt begins for an object or an effect with more results than this. */
 const OBJECT_RESULTS_BYTES = 8 * 1024 * 1024;
@@ -32,6 +33,15 @@ export class EffectBudget {
     return this.#bytes;
   }
 
+  /** Number of the objects and of the names that have effects. */
+  get users(): number {
+    return this.#used.size;
+  }
+
+  isLarge(effect: string): boolean {
+    return (this.#used.get(effect)?.bytes ?? 0) > LARGE_BYTES;
+  }
+
   /** Negative sizes give memory back. */
   charge(incarnation: number, effect: string, bytes: number, resultBytes: number): void {
     this.#bytes += bytes;
@@ -44,12 +54,12 @@ export class EffectBudget {
     const factor = room.isTask ? TASK_FACTOR : 1;
     const ofObject = (this.#used.get(incarnation)?.bytes ?? 0) + bytes;
     const fullness = (this.#bytes + room.proposedBytes + bytes) / (factor * room.bytesMax);
-    if (ofObject > (fullness > 1 ? OBJECT_SHARE * room.bytesMax : factor * LIMITS.objectEffectsBytesMax)) {
+    if (ofObject > (fullness > 1 ? LARGE_BYTES : factor * LIMITS.objectEffectsBytesMax)) {
       return "too many effects of this object are unfinished";
     }
     if (fullness > 2) return "too many effects of this shard are unfinished";
-    const isLarge = fullness > 1.5 && (this.#used.get(effect)?.bytes ?? 0) > EFFECT_SHARE * room.bytesMax;
-    return isLarge ? "too many effects of this name are unfinished" : undefined;
+    const isLargest = fullness > 1.5 && (this.#used.get(effect)?.bytes ?? 0) > EFFECT_SHARE * room.bytesMax;
+    return isLargest ? "too many effects of this name are unfinished" : undefined;
   }
 
   /** True if the results of this object or effect are piling up, for example because `done` throws. */
