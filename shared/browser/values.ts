@@ -5,10 +5,8 @@
 import { invalid } from "../codec/arguments.js";
 import { OpError } from "../errors.js";
 import { isBytes } from "../kinds.js";
+import * as TAG from "./tags.js";
 
-const [UNDEFINED, NULL, FALSE, TRUE, NUMBER, INTEGER, NEGATIVE_INTEGER, TEXT, TEXT_16] = [0, 1, 2, 3, 4, 5, 6, 7, 8];
-const [BYTES, BIGINT, NEGATIVE_BIGINT, ARRAY, OBJECT, MAP, SET, DICTIONARY, HOLE] = [9, 10, 11, 12, 13, 14, 15, 16, 17];
-const DATE = 18;
 const DEPTH_MAX = 100;
 const SHORT_TEXT = 12;
 /** Far above every limit of a message. It ends the encoding of parts that repeat each other. */
@@ -52,15 +50,15 @@ class Writer {
   }
 
   value(value: unknown): void {
-    if (value === undefined || value === null) this.#put([value === null ? NULL : UNDEFINED]);
-    else if (typeof value === "boolean") this.#put([value ? TRUE : FALSE]);
+    if (value === undefined || value === null) this.#put([value === null ? TAG.NULL : TAG.UNDEFINED]);
+    else if (typeof value === "boolean") this.#put([value ? TAG.TRUE : TAG.FALSE]);
     else if (typeof value === "number") this.#number(value);
     else if (typeof value === "string") this.#string(value);
     else if (typeof value === "bigint") {
-      this.#put([value < 0n ? NEGATIVE_BIGINT : BIGINT]).#blob(
+      this.#put([value < 0n ? TAG.NEGATIVE_BIGINT : TAG.BIGINT]).#blob(
         encoder.encode((value < 0n ? -value : value).toString(16)),
       );
-    } else if (isBytes(value)) this.#put([BYTES]).#blob(value);
+    } else if (isBytes(value)) this.#put([TAG.BYTES]).#blob(value);
     else if (typeof value !== "object") this.#refuse(`is a ${typeof value}: ${ALLOWED}`);
     else if (Object.prototype.toString.call(value) === "[object Date]") this.#date(Date.prototype.getTime.call(value));
     else this.#container(value);
@@ -68,26 +66,26 @@ class Writer {
 
   #date(timeMs: number): void {
     if (Number.isNaN(timeMs)) this.#refuse("is an invalid Date: use a valid one, or null");
-    this.#put([DATE]).#number(timeMs);
+    this.#put([TAG.DATE]).#number(timeMs);
   }
 
   #number(value: number): void {
     if (!Number.isFinite(value)) this.#refuse(`is ${value}: ${ALLOWED}`);
     if (Number.isSafeInteger(value) && !Object.is(value, -0)) {
-      this.#put([value < 0 ? NEGATIVE_INTEGER : INTEGER]).#varint(Math.abs(value));
+      this.#put([value < 0 ? TAG.NEGATIVE_INTEGER : TAG.INTEGER]).#varint(Math.abs(value));
       return;
     }
     const bytes = new Uint8Array(8);
     new DataView(bytes.buffer).setFloat64(0, value, true);
-    this.#put([NUMBER]).#put(bytes);
+    this.#put([TAG.NUMBER]).#put(bytes);
   }
 
   #string(value: string): void {
     if (!HALF_SURROGATE.test(value)) {
-      this.#put([TEXT]).#blob(encoder.encode(value));
+      this.#put([TAG.TEXT]).#blob(encoder.encode(value));
       return;
     }
-    this.#put([TEXT_16]).#varint(2 * value.length);
+    this.#put([TAG.TEXT_16]).#varint(2 * value.length);
     for (let i = 0; i < value.length; i++) this.#put([value.charCodeAt(i) & 0xff, value.charCodeAt(i) >> 8]);
   }
 
@@ -98,18 +96,18 @@ class Writer {
     const prototype = Object.getPrototypeOf(value);
     if (Array.isArray(value) || kind === "[object Set]") {
       const items = Array.isArray(value) ? value : [...(value as Set<unknown>)];
-      this.#put([items === value ? ARRAY : SET]).#varint(items.length);
+      this.#put([items === value ? TAG.ARRAY : TAG.SET]).#varint(items.length);
       for (const [index, item] of items.entries()) this.#part(index, item);
     } else if (kind === "[object Map]") {
       const map = value as Map<unknown, unknown>;
-      this.#put([MAP]).#varint(map.size);
+      this.#put([TAG.MAP]).#varint(map.size);
       for (const [key, item] of map) this.#part(key, key).#part(key, item);
     } else if (
       prototype === null ||
       (Object.getPrototypeOf(prototype) === null && prototype.constructor?.name === "Object")
     ) {
       const entries = Object.entries(value);
-      this.#put([OBJECT]).#varint(entries.length);
+      this.#put([TAG.OBJECT]).#varint(entries.length);
       for (const [key, item] of entries) {
         if (key === "__proto__" || HALF_SURROGATE.test(key))
           this.#refuse(`has the forbidden key ${JSON.stringify(key)}`);
@@ -167,24 +165,25 @@ class Reader {
 
   value(): unknown {
     const tag = this.#byte();
-    if (tag === UNDEFINED) return undefined;
-    if (tag === NULL) return null;
-    if (tag === FALSE || tag === TRUE) return tag === TRUE;
-    if (tag === NUMBER) return new DataView(this.#bytes.buffer, this.#take(8).byteOffset).getFloat64(0, true);
-    if (tag === INTEGER) return this.#varint();
-    if (tag === NEGATIVE_INTEGER) return -this.#varint();
-    if (tag === TEXT) return this.#text();
-    if (tag === TEXT_16) return this.#text16();
-    if (tag === BYTES)
+    if (tag === TAG.UNDEFINED) return undefined;
+    if (tag === TAG.NULL) return null;
+    if (tag === TAG.FALSE || tag === TAG.TRUE) return tag === TAG.TRUE;
+    if (tag === TAG.NUMBER) return new DataView(this.#bytes.buffer, this.#take(8).byteOffset).getFloat64(0, true);
+    if (tag === TAG.INTEGER) return this.#varint();
+    if (tag === TAG.NEGATIVE_INTEGER) return -this.#varint();
+    if (tag === TAG.TEXT) return this.#text();
+    if (tag === TAG.TEXT_16) return this.#text16();
+    if (tag === TAG.BYTES)
       return this.#makesViews ? this.#take(this.#varint()) : new Uint8Array(this.#take(this.#varint()));
-    if (tag === BIGINT) return BigInt(`0x${this.#text()}`);
-    if (tag === NEGATIVE_BIGINT) return -BigInt(`0x${this.#text()}`);
-    if (tag === DATE) return this.#date();
-    if (tag === ARRAY) return this.#array();
-    if (tag === SET) return new Set(this.#array());
-    if (tag === MAP) return new Map(Array.from({ length: this.#varint() }, () => [this.value(), this.value()]));
-    if (tag !== OBJECT && tag !== DICTIONARY) throw new OpError("DL_ERR_MALFORMED", `tag ${tag} of a value is unknown`);
-    const record: Record<string, unknown> = tag === OBJECT ? {} : Object.create(null);
+    if (tag === TAG.BIGINT) return BigInt(`0x${this.#text()}`);
+    if (tag === TAG.NEGATIVE_BIGINT) return -BigInt(`0x${this.#text()}`);
+    if (tag === TAG.DATE) return this.#date();
+    if (tag === TAG.ARRAY) return this.#array();
+    if (tag === TAG.SET) return new Set(this.#array());
+    if (tag === TAG.MAP) return new Map(Array.from({ length: this.#varint() }, () => [this.value(), this.value()]));
+    if (tag !== TAG.OBJECT && tag !== TAG.DICTIONARY)
+      throw new OpError("DL_ERR_MALFORMED", `tag ${tag} of a value is unknown`);
+    const record: Record<string, unknown> = tag === TAG.OBJECT ? {} : Object.create(null);
     for (let left = this.#varint(); left > 0; left--) {
       const key = this.#text();
       if (key === "__proto__") throw new OpError("DL_ERR_MALFORMED", "a value has the key __proto__");
@@ -201,7 +200,7 @@ class Reader {
   #array(): unknown[] {
     const list = new Array<unknown>(this.#varint());
     for (let index = 0; index < list.length; index++) {
-      if (this.#bytes[this.#at] === HOLE) this.#at += 1;
+      if (this.#bytes[this.#at] === TAG.HOLE) this.#at += 1;
       else list[index] = this.value();
     }
     return list;

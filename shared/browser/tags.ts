@@ -1,0 +1,20 @@
+/** The first byte of each encoded value. Bundlers inline the constants of a file without imports, which saves bytes. */
+export const UNDEFINED = 0;
+export const NULL = 1;
+export const FALSE = 2;
+export const TRUE = 3;
+export const NUMBER = 4;
+export const INTEGER = 5;
+export const NEGATIVE_INTEGER = 6;
+export const TEXT = 7;
+export const TEXT_16 = 8;
+export const BYTES = 9;
+export const BIGINT = 10;
+export const NEGATIVE_BIGINT = 11;
+export const ARRAY = 12;
+export const OBJECT = 13;
+export const MAP = 14;
+export const SET = 15;
+export const DICTIONARY = 16;
+export const HOLE = 17;
+export const DATE = 18;
