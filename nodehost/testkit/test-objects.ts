@@ -4,15 +4,21 @@
  */
 import { once } from "node:events";
 import { setImmediate as nextTurn } from "node:timers/promises";
+import { CALL_OPTIONS, OptionCheck } from "../../shared/access/option-check.js";
+import type { ClientCallOptions } from "../../shared/client/index.js";
+import { Administration } from "../../shared/client/objects/administration.js";
 import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
 import { namesOf } from "../../shared/client/objects/idempotency-key.js";
+import type { ObjectClient } from "../../shared/client/objects/object-client.js";
 import { checkObjectOptions, type ObjectOptions } from "../../shared/client/objects/object-options.js";
-import { exportShard, type ImportTarget, importRecords } from "../../shared/client/objects/transfer.js";
+import type { ImportCounts, ImportOptions } from "../../shared/client/objects/transfer.js";
 import { invalid, mismatch } from "../../shared/codec/arguments.js";
 import { silentLogger, type TimerHandle } from "../../shared/env/env.js";
-import { OpError } from "../../shared/errors.js";
+import { errorText, OpError } from "../../shared/errors.js";
+import { type Attachment, attach, type WebServer } from "../../shared/gateway/attach.js";
+import type { AttachOptions } from "../../shared/gateway/options.js";
 import { LIMITS } from "../../shared/limits.js";
-import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../shared/objects/define.js";
+import { checkKey, type ObjectDefinition, type ObjectHandle, type ObjectWatch } from "../../shared/objects/define.js";
 import type { EffectContext, EffectDefinition } from "../../shared/objects/definition.js";
 import { type FindOptions, findIn, type Hit, type IndexName } from "../../shared/objects/find.js";
 import {
@@ -26,16 +32,14 @@ import { handleOf } from "../../shared/objects/handle.js";
 import {
   type FailingTask,
   type ObjectRecord,
-  type Operate,
-  type Operations,
-  operationCall,
+  type ObjectShardStatus,
+  operateWith,
 } from "../../shared/objects/operations.js";
 import type { IndexInput } from "../../shared/objects/order.js";
-import type { CallId } from "../../shared/objects/port.js";
+import type { CallId, ObjectAnswer, ObjectCall, ObjectWatchOptions } from "../../shared/objects/port.js";
 import { checkKeysOptions, type OnSlip, Slips, splitCaller } from "../../shared/objects/slips.js";
-import { decodeValue } from "../../shared/objects/value.js";
 import { UNCHANGED, type WatchedValue } from "../../shared/types/watched-value.js";
-import { statusOf } from "../objects/admin/shard-operations.js";
+import { runOnHost, statusOf } from "../objects/admin/shard-operations.js";
 import { ObjectReplica } from "../objects/object-replica.js";
 import { Application } from "../objects/run/application.js";
 import type { EffectHost } from "../objects/run/effect-host.js";
@@ -43,12 +47,18 @@ import { FIXED_BUDGETS } from "../objects/run/heap-budgets.js";
 import type { ReplicaPort } from "../objects/run/replica-port.js";
 import { LEVEL_4, levelEntry } from "../objects/state/entry.js";
 import { ObjectMachine } from "../objects/state/machine.js";
+import { keysBothWays } from "./test-keys.js";
+import { pageRoute } from "./test-pages.js";
 
 const SHARD = 1;
 const LATEST_MS = 60_000;
 /** Alarms and messages that write this many entries without a call of the test are taken for an endless loop. */
 const ENTRIES_MAX = 100_000;
 const NO_TIMER: TimerHandle = { cancel() {} };
+
+function nameOf(type: ObjectDefinition | string): string {
+  return typeof type === "string" ? type : type.name;
+}
 
 /** A function with the arguments and the result of an effect's `run`. */
 type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: infer Args) => infer Result }
@@ -60,6 +70,8 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
  *
  * A call resolves when the messages that it caused have run, too. So have the effects that wait for nothing, with their
  * `done` or `failed`.
+ *
+ * It is an {@link ObjectClient}, so code that takes the result of `connect` or `open` runs on it too.
  *
  * @example
  * ```ts
@@ -75,14 +87,18 @@ type RunOf<Effect> = Effect extends { readonly run: (context: never, ...args: in
  * assert.equal(await alice.balance(), 100);
  * ```
  */
-export class TestObjects {
+export class TestObjects extends Administration implements ObjectClient {
   readonly #machine: ObjectMachine;
   readonly #replica: ObjectReplica;
+  readonly #application: Application;
   readonly #effects: EffectHost;
   readonly #replaced = new Map<string, EffectDefinition["run"]>();
   /** The timeouts of running effects. */
   readonly #timeouts = new Set<{ readonly dueMs: number; readonly call: () => void }>();
   readonly #slips = new Slips();
+  readonly #check = new OptionCheck("TestObjects");
+  readonly #attachments = new Set<Attachment>();
+  readonly #closing = new AbortController();
   readonly #changes = new EventTarget();
   /** The replica has taken over. Before that it would take an alarm in the past for the cause of a crash, and pause. */
   readonly #started = nextTurn();
@@ -95,6 +111,15 @@ export class TestObjects {
 
   /** `nowMs` is the first time that commands see, in milliseconds since 1970. */
   constructor(definitions: readonly ObjectDefinition[], nowMs = Date.UTC(2030, 0, 1)) {
+    const callObject = (call: ObjectCall) => this.#operate(call);
+    const shards = { callObject, host: () => ({ callObject }) };
+    super({
+      links: () => ({ registry: { addressesOf: () => ["test"] }, shards, timeoutMs: LATEST_MS }),
+      shardIds: async () => [SHARD],
+      shardOf: async () => SHARD,
+      command: callObject,
+      call: callObject,
+    });
     // An iterator has `map` too, and works.
     if (typeof definitions?.map !== "function") {
       throw invalid("TestObjects needs an array, as in new TestObjects([Account])");
@@ -111,6 +136,7 @@ export class TestObjects {
       { random, logger: silentLogger },
       { showErrors: true, checksLateRows: true, effects },
     );
+    this.#application = application;
     this.#effects = application.effects;
     this.#nowMs = nowMs;
     this.#machine = new ObjectMachine(1, byName, { giveWay: async () => {} });
@@ -189,27 +215,51 @@ export class TestObjects {
    * In place of the name it takes the options of a client, with `caller` among them. No call runs into `timeoutMs`.
    */
   object<Definition extends ObjectDefinition>(
-    definition: Definition,
+    definition: Definition | string,
     key: string,
     options?: string | (ObjectOptions & { readonly caller?: string | undefined }),
   ): ObjectHandle<Definition> {
     const { caller, ...others } = typeof options === "object" && options !== null ? options : { caller: options };
     const { idempotencyKey, signal } = checkObjectOptions(others);
-    return handleOf(definition.name, key, {
+    return handleOf(nameOf(definition), key, {
       call: async (call) => {
-        await this.#started;
-        if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
-        this.#resume();
-        const id = this.#idOf({ ...call, caller }, idempotencyKey);
-        try {
-          return await this.#replica.call({ ...call, shardId: SHARD, id, caller }, {});
-        } finally {
-          await this.#settled();
-        }
+        await this.#ready(signal);
+        return await this.#settling({
+          ...call,
+          shardId: SHARD,
+          id: this.#idOf({ ...call, caller }, idempotencyKey),
+          caller,
+        });
       },
       watch: (_, query, left) =>
-        this.#replica.watch(query, { signal: signal ? AbortSignal.any([signal, left]) : left, callerOf: () => caller }),
+        this.#watchUntilClosed(query, signal ? [signal, left] : [left], { callerOf: () => caller }),
     });
+  }
+
+  /** Rejects if no call may begin. */
+  async #ready(signal?: AbortSignal): Promise<void> {
+    await this.#started;
+    this.#checkOpen();
+    if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
+  }
+
+  #checkOpen(): void {
+    if (this.#closing.signal.aborted)
+      throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+  }
+
+  /** Makes a call, and waits for the work that it causes. */
+  async #settling(call: ObjectCall): Promise<ObjectAnswer> {
+    this.#resume();
+    try {
+      return await this.#replica.call(call, {});
+    } finally {
+      await this.#settled();
+    }
+  }
+
+  #watchUntilClosed(query: Uint8Array, signals: readonly AbortSignal[], options?: ObjectWatchOptions) {
+    return this.#replica.watch(query, { ...options, signal: AbortSignal.any([...signals, this.#closing.signal]) });
   }
 
   #idOf(call: Parameters<typeof namesOf>[0], idempotencyKey: string | undefined): CallId {
@@ -221,25 +271,47 @@ export class TestObjects {
     return { client: "test", number: this.#number, latestMs: this.#nowMs + LATEST_MS, confirmed: 0 };
   }
 
-  /** Keys of all existing objects of a type, sorted. */
+  /** Keys of all existing objects of a type, sorted. It does not ask `authorize`. */
   keys(definition: ObjectDefinition): readonly string[];
-  keys(definition: ObjectDefinition, options?: unknown): readonly string[] {
-    if (options !== undefined) checkKeysOptions(options, [], this.#slips.at(this.keys));
-    const hasExpired = this.#replica.hasExpired(definition.name);
-    return this.#machine.keys(definition.name, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
+  /** The same for `for await`, as a client yields them. It warns if `authorize` would refuse that client. */
+  keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
+  keys(definition: string | ObjectDefinition, options?: ClientCallOptions): readonly string[] | AsyncGenerator<string> {
+    const onSlip = this.#slips.at(this.keys);
+    checkKeysOptions(options, Object.keys(CALL_OPTIONS), onSlip);
+    const type = nameOf(definition);
+    const hasExpired = this.#replica.hasExpired(type);
+    const keys = this.#machine.keys(type, undefined, Number.MAX_SAFE_INTEGER).filter((key) => !hasExpired?.(key));
+    return keysBothWays(keys, async () => {
+      await this.#ready(options?.signal);
+      try {
+        this.#replica.admitListing(type, undefined);
+      } catch (error) {
+        onSlip(`TestObjects yields the keys of ${type}, but a client without a name would fail: ${errorText(error)}`);
+      }
+    });
+  }
+
+  /** Resolves to true if the object exists. `authorize` is asked as for a client without a name. */
+  async exists(definition: string | ObjectDefinition, key: string, options?: ClientCallOptions): Promise<boolean> {
+    checkKey(key);
+    this.#check.names(options);
+    await this.#ready(options?.signal);
+    const type = nameOf(definition);
+    this.#replica.admitListing(type, undefined);
+    return this.#machine.find(type, key) !== undefined && this.#replica.hasExpired(type)?.(key) !== true;
   }
 
   /** Yields objects by their values in an index, as a client's `find` does for `options.caller`. */
   find<
     Definition extends ObjectDefinition,
-    Name extends IndexName<Definition>,
+    Name extends IndexName<Definition> = IndexName<Definition>,
     Query extends (keyof Definition["queries"] & string) | undefined = undefined,
   >(
-    definition: Definition,
+    definition: Definition | string,
     index: Name,
     options: FindOptions<Query, IndexInput> & { readonly caller?: string | undefined } = {},
   ): AsyncGenerator<Hit<Definition, Name, Query>> {
-    const hits = this.#find({ type: definition.name, index }, options, this.#slips.at(this.find));
+    const hits = this.#find({ type: nameOf(definition), index }, options, this.#slips.at(this.find));
     return hits as AsyncGenerator<Hit<Definition, Name, Query>>;
   }
 
@@ -250,42 +322,76 @@ export class TestObjects {
   }
 
   /** Yields the appended rows of a collection, as a client's `follow` does for `options.caller`. */
-  follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition>>(
-    definition: Definition,
+  follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
+    definition: Definition | string,
     key: string,
     collection: Name,
     options: FollowOptions<number | string> & { readonly caller?: string | undefined } = {},
   ): ObjectWatch<FollowedRow<Definition, Name>> {
     const { caller, others } = splitCaller(options, this.#slips.at(this.follow));
     const transport = follower(this.#route(caller), async () => SHARD);
-    const rows = followIn(transport, { type: definition.name, key, collection }, positionOf(others));
+    const rows = followIn(transport, { type: nameOf(definition), key, collection }, positionOf(others), {
+      hasEnded: () => this.#closing.signal.aborted,
+    });
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
-  /** Yields all objects with their rows, as a client's `export` does. */
-  export(): AsyncGenerator<ObjectRecord> {
-    return exportShard(this.#operate, SHARD, undefined);
-  }
-
   /** Stores objects as they are, for example states of an older version for a test of `migrate`. */
-  async import(objects: Iterable<ObjectRecord>): Promise<void> {
-    await this.#started;
+  override import(objects: Iterable<ObjectRecord>): Promise<void>;
+  /** The same with the options and the result of a client's `import`, but `replace` is true by default. */
+  override import(
+    objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
+    options?: ImportOptions,
+  ): Promise<ImportCounts>;
+  override async import(
+    objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
+    options?: ImportOptions,
+  ): Promise<unknown> {
+    await this.#ready();
     this.#resume();
-    const write: ImportTarget["write"] = (shardId, records) =>
-      this.#operate(shardId, "import", { records, replace: true });
-    await importRecords(objects, { shardOf: async () => SHARD, write, operate: this.#operate }, { replace: true });
+    return await super.import(objects, { ...options, replace: options?.replace ?? true });
   }
 
-  readonly #operate: Operate = async (shardId, name, argument) => {
-    const { value } = await this.#replica.call(operationCall(shardId, name, argument), {});
-    return decodeValue(value) as Operations[typeof name][1];
-  };
+  /** Resolves to the status of the one shard that has all objects. */
+  async status(): Promise<ObjectShardStatus[]> {
+    return [await operateWith((call) => this.#operate(call))(SHARD, "status", undefined)];
+  }
+
+  /** Serves these objects to pages, as a client's `attach` does. Heartbeats and checks of logins use real time. */
+  attach(server: WebServer, options: AttachOptions): Attachment {
+    this.#checkOpen();
+    const route = pageRoute(SHARD, {
+      time: () => this.#nowMs,
+      call: (call) => this.#ready().then(() => this.#settling(call)),
+      watch: (query, signal) => this.#watchUntilClosed(query, [signal], { needsAuthorize: true }),
+    });
+    const attachment = attach(server, options, route, () => this.#attachments.delete(attachment));
+    this.#attachments.add(attachment);
+    return attachment;
+  }
+
+  /** Ends watches and the connections of pages, and makes later calls fail. `advance` and `failing` go on working. */
+  close(): void {
+    this.#closing.abort();
+    for (const attachment of this.#attachments) void attachment.close();
+  }
+
+  async #operate(call: ObjectCall): Promise<ObjectAnswer> {
+    await this.#ready();
+    // After `retry`, the tasks run again.
+    if (call.name === "amend") return await this.#settling(call);
+    const host = { application: this.#application, methodsOf: () => this.#replica.methodNames() };
+    return runOnHost(host, call) ?? (await this.#replica.call(call, {}));
+  }
 
   #route(caller: string | undefined): DataRoute {
     return {
       caller,
-      call: (call) => this.#replica.call(call, {}),
-      watch: (_, query, signal) => this.#replica.watch(query, { signal }),
+      call: (call) => {
+        this.#checkOpen();
+        return this.#replica.call(call, {});
+      },
+      watch: (_, query, signal) => this.#watchUntilClosed(query, [signal]),
     };
   }
 

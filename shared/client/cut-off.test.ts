@@ -19,7 +19,7 @@ import { decodeWatchAnswer, encodeWatchQuery } from "../objects/watch-codec.js";
 import { Connection } from "./hosts/connection.js";
 import { HostLink } from "./hosts/host-link.js";
 import { HostClient, ShardClient } from "./index.js";
-import { ObjectClient } from "./objects/connect.js";
+import { KeyspaceClient } from "./objects/connect.js";
 import { SlotMap } from "./objects/slot-map.js";
 
 const PATIENT = { timeoutMs: HANG_MS };
@@ -74,7 +74,7 @@ describe("a client that is cut off", { concurrency: true }, () => {
     it(`needs only one host, which has no replica, ${isSecure ? "with" : "without"} certificates`, async (t) => {
       const world = await CutHosts.open(t, Room, isSecure ? { mutualTls } : {});
       const registry = await world.registry(isSecure ? certificateOf("ann") : {});
-      const drumline = closing(t, new ObjectClient(registry, new SlotMap(registry, "main"), HANG_MS, isSecure));
+      const drumline = closing(t, new KeyspaceClient(registry, new SlotMap(registry, "main"), HANG_MS, isSecure));
       const shards = closing(t, new ShardClient(registry));
       await drumline.ready();
       const room = drumline.object(Room, "k");

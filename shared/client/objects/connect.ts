@@ -5,7 +5,6 @@
 
 import { Access, type ClientAccess } from "../../access/index.js";
 import { CALL_OPTIONS, OptionCheck } from "../../access/option-check.js";
-import { invalid } from "../../codec/arguments.js";
 import { isApiAddress, splitList } from "../../codec/host-port.js";
 import type { Names } from "../../codec/option-names.js";
 import { slotOf } from "../../codec/slots.js";
@@ -23,38 +22,23 @@ import { type FindOptions, findIn, type Hit, type IndexName } from "../../object
 import { type CollectionName, type FollowedRow, followIn, positionOf } from "../../objects/follow.js";
 import { type HandleTransport, handleOf } from "../../objects/handle.js";
 import type { Message } from "../../objects/message.js";
-import type {
-  AmendedCounts,
-  FailureReport,
-  ObjectInspection,
-  RepairedPage,
-  TaskRepair,
-  TaskSelection,
-} from "../../objects/operations.js";
-import { type ObjectRecord, type ObjectShardStatus, operateWith, operationCall } from "../../objects/operations.js";
+import { type ObjectShardStatus, type Operate, operateWith } from "../../objects/operations.js";
 import type { IndexInput } from "../../objects/order.js";
 import type { ObjectAnswer } from "../../objects/port.js";
 import { checkKeysOptions, type OnSlip, Slips } from "../../objects/slips.js";
-import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
 import type { WatchedValue } from "../../types/watched-value.js";
 import { type ClientCallOptions, ShardClient, ShardRegistry } from "../index.js";
+import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
 import { finders, follower } from "./data-calls.js";
 import { isListed } from "./exists.js";
 import { namesOf } from "./idempotency-key.js";
-import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
+import { type Links, sendOperation } from "./inspect.js";
+import type { ObjectClient } from "./object-client.js";
 import { type ClientFollowOptions, callerIn, checkHandleOptions, type HandleOptions } from "./object-options.js";
 import { explain, followerAs, Route, routeAs, routeFor } from "./route.js";
 import { SlotMap } from "./slot-map.js";
-import {
-  exportShard,
-  type ImportCounts,
-  type ImportOptions,
-  type ImportTarget,
-  importRecords,
-  type Operate,
-} from "./transfer.js";
 
 const DEFAULT_TIMEOUT_MS = 10_000;
 /** Keys in one page of a listing. */
@@ -80,7 +64,7 @@ export async function connect(hosts: string | readonly string[], options: Connec
     throw new OpError("DL_ERR_INVALID_ADDRESS", `host is ${JSON.stringify(wrong)}, expected host:port`);
   }
   const registry = await ShardRegistry.open(addresses, new Access({ tls, token }), { timeoutMs });
-  const client = new ObjectClient(registry, new SlotMap(registry, keyspace), timeoutMs, tls !== undefined);
+  const client = new KeyspaceClient(registry, new SlotMap(registry, keyspace), timeoutMs, tls !== undefined);
   try {
     await client.ready();
     return client;
@@ -108,8 +92,8 @@ async function askCaller(shards: ShardClient, shardId: ShardId, limit: ClientCal
   }
 }
 
-/** A client for the objects of one keyspace. Made by `connect`; one is enough for a whole process. */
-export class ObjectClient {
+/** The client that reaches objects over gRPC. */
+export class KeyspaceClient extends Administration implements ObjectClient {
   readonly #registry: ShardRegistry;
   readonly #slots: SlotMap;
   readonly #shards: ShardClient;
@@ -126,6 +110,13 @@ export class ObjectClient {
 
   /** @internal */
   constructor(registry: ShardRegistry, slots: SlotMap, timeoutMs: number, isNamed = false) {
+    super({
+      links: () => this.#links,
+      shardIds: () => this.#shardIds(),
+      shardOf: (key) => this.#shardOf(key),
+      command: (call) => this.#route.command(this.#ids, call.shardId, call),
+      call: (call) => this.#route.call(call),
+    });
     this.#identity = isNamed ? undefined : { caller: undefined };
     this.#registry = registry;
     this.#slots = slots;
@@ -141,28 +132,6 @@ export class ObjectClient {
     await this.#shardIds();
   }
 
-  /**
-   * Returns the handle (a typed stub) of one object, whose commands and queries are asynchronous methods. This call
-   * sends nothing: an object exists from its first command on.
-   *
-   * `type` is its definition. A program that does not load the definition gives the name instead, and the type for the
-   * compiler: `object<typeof Account>("account", "alice")`.
-   *
-   * A method rejects with the `Refusal` that the object threw, or with an OpError. Each command is applied once,
-   * although it may be sent to several hosts. Only after outcome `unknown` may it have been applied or not.
-   *
-   * @example
-   * ```ts
-   * import type { ObjectClient } from "drumline/objects";
-   * import { Account } from "./account.js";
-   *
-   * declare const drumline: ObjectClient; // from connect() or open()
-   * const alice = drumline.object(Account, "alice");
-   * await alice.deposit(100); // a command
-   * console.log(await alice.balance()); // a query
-   * await drumline.object(Account, "alice", { idempotencyKey: "order-17" }).withdraw(30); // safe to repeat
-   * ```
-   */
   object<Definition extends ObjectDefinition>(
     type: string | Definition,
     key: string,
@@ -183,19 +152,6 @@ export class ObjectClient {
     });
   }
 
-  /**
-   * Resolves to true if `keys` would yield this key: a command has stored the object, and it is neither removed nor
-   * expired. It is a linearizable read that creates nothing. `authorize` is asked as for `keys`.
-   *
-   * @example
-   * ```ts
-   * import type { ObjectClient } from "drumline/objects";
-   * import { Account } from "./account.js";
-   *
-   * declare const drumline: ObjectClient; // from connect() or open()
-   * if (!(await drumline.exists(Account, "alice"))) console.log("no such account");
-   * ```
-   */
   async exists(type: string | ObjectDefinition, key: string, options?: ClientCallOptions): Promise<boolean> {
     checkKey(key);
     this.#check.names(options, CALL_OPTIONS);
@@ -205,10 +161,6 @@ export class ObjectClient {
     return await isListed(key, (range) => this.#shards.listObjects({ shardId, type: nameOf(type), ...range }, limit));
   }
 
-  /**
-   * Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. Listing a
-   * type that the module no longer has needs role admin.
-   */
   keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string> {
     if (options !== undefined) checkKeysOptions(options, Object.keys(CALL_OPTIONS), this.#slips.at(this.keys));
     return this.#keys(definition, options);
@@ -244,24 +196,6 @@ export class ObjectClient {
     }
   }
 
-  /**
-   * Queries a secondary index: yields the objects of a type in the order of their index values, and then of their keys.
-   * `type` is the definition, or its name.
-   *
-   * Each page of a shard is a linearizable read, so an object that changes meanwhile may be missing or come twice.
-   * Fails with DL_ERR_INDEX_NOT_READY while the index is being built.
-   *
-   * @example
-   * ```ts
-   * import type { ObjectClient } from "drumline/objects";
-   * import { Account } from "./account.js";
-   *
-   * declare const drumline: ObjectClient; // from connect() or open()
-   * for await (const { key, value } of drumline.find(Account, "byBalance", { from: 1_000, limit: 10 })) {
-   *   console.log(key, value);
-   * }
-   * ```
-   */
   find<
     Definition extends ObjectDefinition,
     Name extends IndexName<Definition> = IndexName<Definition>,
@@ -281,24 +215,6 @@ export class ObjectClient {
     yield* findIn(shards, { type: typeof type === "string" ? type : type.name, index }, options, onSlip);
   }
 
-  /**
-   * Subscribes to a collection as to a log: yields its appended rows in order, first the stored ones and then each new
-   * one, without a gap or a repeat. The collection needs `follow: true`.
-   *
-   * Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To go on
-   * later, give the `cursor` of the last row as `after`. With `caller` it reads in the name of a user, as `object` does.
-   *
-   * @example
-   * ```ts
-   * import type { ObjectClient } from "drumline/objects";
-   * import { Room } from "./room.js";
-   *
-   * declare const drumline: ObjectClient; // from connect() or open()
-   * for await (const { key, value } of drumline.follow(Room, "lobby", "messages", { after: 120 })) {
-   *   console.log(key, value.text);
-   * }
-   * ```
-   */
   follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
     type: Definition | string,
     key: string,
@@ -316,25 +232,6 @@ export class ObjectClient {
     return rows as ObjectWatch<FollowedRow<Definition, Name>>;
   }
 
-  /**
-   * Adds a WebSocket gateway to the application's own web server, through which web pages call, watch and follow
-   * objects with `drumline/browser`.
-   *
-   * Each call is made in the name that `authenticate` returns, for which this client needs role web. Throws
-   * DL_ERR_INVALID_ARGUMENT.
-   *
-   * @example
-   * ```ts
-   * import { createServer, type IncomingMessage } from "node:http";
-   * import type { ObjectClient } from "drumline/objects";
-   * import { Room } from "./room.js";
-   *
-   * declare const drumline: ObjectClient; // from connect() or open()
-   * declare function userNameOf(request: IncomingMessage): Promise<string | undefined>; // your login
-   * const server = createServer().listen(8080);
-   * drumline.attach(server, { path: "/objects", types: [Room], authenticate: userNameOf });
-   * ```
-   */
   attach(server: WebServer, options: AttachOptions): Attachment {
     if (this.#isClosed) throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
     const links = { shards: this.#shards, timeoutMs: this.#timeoutMs, shardOf: (key: string) => this.#shardOf(key) };
@@ -344,7 +241,6 @@ export class ObjectClient {
     return attachment;
   }
 
-  /** Resolves to the objects, alarms, messages and versions of each shard. Needs role operate. */
   async status(): Promise<ObjectShardStatus[]> {
     return await Promise.all(
       (await this.#shardIds()).map(async (shardId) => {
@@ -359,135 +255,6 @@ export class ObjectClient {
     );
   }
 
-  /**
-   * Resolves to one object as it is stored, with its alarm and its waiting and failing messages. It runs no code of the
-   * application. Needs role admin.
-   */
-  async inspect(type: string, key: string): Promise<ObjectInspection> {
-    checkKey(key);
-    return await inspectObject(this.#operate, await this.#shardOf(key), { type, key });
-  }
-
-  /**
-   * Resolves to the alarms and messages that fail, and the calls that have failed lately, with their exceptions and
-   * arguments. Needs role admin.
-   */
-  async errors(selection: TaskSelection = {}): Promise<FailureReport> {
-    this.#check.names(selection, { type: true, key: true, name: true });
-    const { type, key, name } = selection;
-    if (key !== undefined) checkKey(key);
-    const shardIds = key === undefined ? await this.#shardIds() : [await this.#shardOf(key)];
-    return await findFailures(this.#links, this.#operate, shardIds, { type, key, name });
-  }
-
-  /** Yields all objects, or those of one type. They are read page by page, not at one moment. Needs role admin. */
-  async *export(type?: string): AsyncGenerator<ObjectRecord> {
-    for (const shardId of await this.#shardIds()) yield* exportShard(this.#operate, shardId, type);
-  }
-
-  /**
-   * Creates objects with these states, rows and alarms. Existing ones stay, unless `replace` is set. An array is checked
-   * completely before anything is written; for other sources, call with `dryRun` first. An error names the record and
-   * the number of objects written. Needs role admin.
-   */
-  import(
-    objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
-    options?: ImportOptions,
-  ): Promise<ImportCounts> {
-    this.#check.names(options, { replace: true, dryRun: true, placeOf: true, onWarning: true });
-    const replace = options?.replace === true;
-    if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
-    const write: ImportTarget["write"] = async (shardId, records) => {
-      const call = operationCall(shardId, "import", { records, replace });
-      // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
-      const { value } = await this.#route.command(this.#ids, shardId, call);
-      return Number(decodeValue(value));
-    };
-    return importRecords(
-      objects,
-      {
-        shardOf: (key) => this.#shardOf(key),
-        write,
-        operate: this.#operate,
-        operateOnce: operateWith((call) => this.#route.call(call)),
-      },
-      options ?? {},
-    );
-  }
-
-  /** Runs failing alarms and messages again now, and resolves to their number. Needs role admin. */
-  async retry(selection: TaskSelection = {}, options?: { readonly dryRun?: boolean }): Promise<number> {
-    return (await this.#amend(selection, "retry", options)).tasks;
-  }
-
-  /**
-   * Discards failing alarms and messages permanently, and resolves to their number. With `waiting` it also discards
-   * messages that have arrived and not run yet. With `givenUp` it only clears the list of effects that were given up.
-   * Needs role admin.
-   */
-  async drop(
-    selection: TaskSelection & { readonly type: string },
-    options?: { readonly waiting?: boolean; readonly givenUp?: boolean; readonly dryRun?: boolean },
-  ): Promise<number> {
-    const { givenUp, ...others } = options ?? {};
-    if (givenUp === true) {
-      if (others.waiting === true) throw invalid("drop takes either waiting or givenUp");
-      return (await this.#amend(selection, "dropGivenUp", others)).tasks;
-    }
-    return (await this.#amend(selection, others.waiting === true ? "dropAll" : "drop", others)).tasks;
-  }
-
-  /**
-   * Removes one object, or all of a type, with their alarms and the messages that have arrived for them. It runs no
-   * code of the application, so it works if the type is gone or its `migrate` throws. Needs role admin.
-   */
-  async remove(
-    target: { readonly type: string; readonly key: string } | { readonly type: string; readonly all: true },
-    options?: { readonly dryRun?: boolean },
-  ): Promise<AmendedCounts> {
-    const key = "key" in target ? target.key : undefined;
-    if ((key === undefined) !== ("all" in target && target.all === true)) {
-      throw invalid("remove needs either a key, or all: true");
-    }
-    return await this.#amend({ type: target.type, key }, "remove", options);
-  }
-
-  /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
-  async *storedKeys(type: string, prefix = ""): AsyncGenerator<string> {
-    for (const shardId of await this.#shardIds()) {
-      let after: string | undefined;
-      do {
-        const keys: readonly string[] = await this.#operate(shardId, "keys", { type, after, prefix });
-        yield* keys;
-        after = keys.at(-1);
-      } while (after !== undefined);
-    }
-  }
-
-  async #amend(
-    selection: TaskSelection,
-    action: TaskRepair["action"],
-    options: { readonly dryRun?: boolean; readonly waiting?: boolean } = {},
-  ): Promise<AmendedCounts> {
-    const { type, key, name, ...otherFields } = selection;
-    const { dryRun = false, waiting: _, ...otherOptions } = options;
-    // With a misspelt field the order would discard more than was meant.
-    const [field] = Object.keys({ ...otherFields, ...otherOptions });
-    if (field !== undefined) throw invalid(`"${field}" is not an option of ${action}`);
-    const counts = { tasks: 0, objects: 0 };
-    for (const shardId of key === undefined ? await this.#shardIds() : [await this.#shardOf(key)]) {
-      let from: TaskRepair["from"];
-      do {
-        const page: RepairedPage = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
-        counts.tasks += page.tasks;
-        counts.objects += page.objects;
-        from = page.next;
-      } while (from !== undefined);
-    }
-    return counts;
-  }
-
-  /** Closes all connections, also those of pages. Open calls end with outcome `unknown`, and the loops of watches end. */
   close(): void {
     this.#isClosed = true;
     for (const attachment of this.#attachments) void attachment.close();

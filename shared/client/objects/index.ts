@@ -1,2 +1,3 @@
 /** Exports of this folder: the client of replicated objects. */
-export { type ConnectOptions, connect, ObjectClient } from "./connect.js";
+export { type ConnectOptions, connect } from "./connect.js";
+export type { ObjectClient } from "./object-client.js";

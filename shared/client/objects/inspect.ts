@@ -12,14 +12,18 @@ import {
 import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
 import { decodeValue } from "../../objects/value.js";
 import type { ShardId } from "../../types/ids.js";
-import type { ShardClient, ShardRegistry } from "../index.js";
+import type { ShardRegistry } from "../index.js";
 import { timerFields } from "./timer-transfer.js";
 import type { Operate } from "./transfer.js";
+
+interface Caller {
+  callObject(call: ObjectCall, limit: { readonly timeoutMs: number }): Promise<ObjectAnswer>;
+}
 
 /** The connections of a client. */
 export interface Links {
   readonly registry: Pick<ShardRegistry, "addressesOf">;
-  readonly shards: Pick<ShardClient, "callObject" | "host">;
+  readonly shards: Caller & { host(address: string): Caller };
   readonly timeoutMs: number;
 }
 

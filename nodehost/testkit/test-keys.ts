@@ -1,0 +1,17 @@
+/** The result of `TestObjects.keys`: tests read it as an array, and code that was written for a client as a generator. */
+
+/** `begin` runs before the generator's first key. Its methods are not enumerable, so the array still equals a plain one. */
+export function keysBothWays(keys: string[], begin: () => Promise<void>): readonly string[] {
+  async function* read(): AsyncGenerator<string, void> {
+    await begin();
+    yield* keys.values();
+  }
+  const generator = read();
+  return Object.defineProperties(keys, {
+    next: { value: () => generator.next() },
+    return: { value: () => generator.return() },
+    throw: { value: (error: unknown) => generator.throw(error) },
+    // Each loop begins anew, as it does over an array.
+    [Symbol.asyncIterator]: { value: read },
+  });
+}

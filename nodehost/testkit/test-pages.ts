@@ -1,0 +1,30 @@
+/** Connects the pages of `TestObjects.attach` to its replica, with the demands that a host makes of a page's call. */
+import { follower } from "../../shared/client/objects/data-calls.js";
+import type { BrowserRoute } from "../../shared/gateway/route.js";
+import type { ObjectAnswer, ObjectCall } from "../../shared/objects/port.js";
+import { encodeWatchQuery } from "../../shared/objects/watch-codec.js";
+import type { ShardId } from "../../shared/types/ids.js";
+import type { WatchedValue } from "../../shared/types/watched-value.js";
+
+interface Shard {
+  time(): number;
+  call(call: ObjectCall): Promise<ObjectAnswer>;
+  /** Refuses types without `authorize`. */
+  watch(query: Uint8Array, signal: AbortSignal): AsyncIterable<WatchedValue<unknown>>;
+}
+
+export function pageRoute(shardId: ShardId, shard: Shard): BrowserRoute {
+  return {
+    time: shard.time,
+    as(caller) {
+      const ofPage = { caller, needsSchema: true, needsAuthorize: true };
+      const call = (given: ObjectCall) => shard.call({ ...given, ...ofPage });
+      const { page } = follower({ call, watch: (_, query, signal) => shard.watch(query, signal) }, async () => shardId);
+      return {
+        call: ({ type, key, name, args }, id) => call({ shardId, type, key, name, args, id }),
+        page,
+        watch: (query, signal) => shard.watch(encodeWatchQuery({ ...query, ...ofPage }), signal),
+      };
+    },
+  };
+}

@@ -1,0 +1,153 @@
+/** The methods of an `ObjectClient` that need role admin. They are the same over gRPC and in `TestObjects`. */
+import { OptionCheck } from "../../access/option-check.js";
+import { invalid } from "../../codec/arguments.js";
+import { checkKey } from "../../objects/define.js";
+import {
+  type AmendedCounts,
+  type FailureReport,
+  type ObjectInspection,
+  type ObjectRecord,
+  operateWith,
+  operationCall,
+  type RepairedPage,
+  type TaskRepair,
+  type TaskSelection,
+} from "../../objects/operations.js";
+import type { ObjectAnswer, ObjectCall } from "../../objects/port.js";
+import { decodeValue } from "../../objects/value.js";
+import type { ShardId } from "../../types/ids.js";
+import { findFailures, inspectObject, type Links, sendOperation } from "./inspect.js";
+import {
+  exportShard,
+  type ImportCounts,
+  type ImportOptions,
+  type ImportTarget,
+  importRecords,
+  type Operate,
+} from "./transfer.js";
+
+/** How the shards of one keyspace are reached. */
+export interface AdministrationParts {
+  links(): Links;
+  shardIds(): Promise<readonly ShardId[]>;
+  shardOf(key: string): Promise<ShardId>;
+  /** Sends an operation with a call id. */
+  command(call: ObjectCall): Promise<ObjectAnswer>;
+  /** Sends an operation, and asks no other replica if the host is too old for it. */
+  call(call: ObjectCall): Promise<ObjectAnswer>;
+}
+
+export class Administration {
+  readonly #parts: AdministrationParts;
+  readonly #check = new OptionCheck("ObjectClient");
+  readonly #operate: Operate = operateWith((call) => sendOperation(this.#parts.links(), call));
+
+  /** @internal */
+  constructor(parts: AdministrationParts) {
+    this.#parts = parts;
+  }
+
+  async inspect(type: string, key: string): Promise<ObjectInspection> {
+    checkKey(key);
+    return await inspectObject(this.#operate, await this.#parts.shardOf(key), { type, key });
+  }
+
+  async errors(selection: TaskSelection = {}): Promise<FailureReport> {
+    this.#check.names(selection, { type: true, key: true, name: true });
+    const { type, key, name } = selection;
+    if (key !== undefined) checkKey(key);
+    const shardIds = key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)];
+    return await findFailures(this.#parts.links(), this.#operate, shardIds, { type, key, name });
+  }
+
+  async *export(type?: string): AsyncGenerator<ObjectRecord> {
+    for (const shardId of await this.#parts.shardIds()) yield* exportShard(this.#operate, shardId, type);
+  }
+
+  import(
+    objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>,
+    options?: ImportOptions,
+  ): Promise<ImportCounts> {
+    this.#check.names(options, { replace: true, dryRun: true, placeOf: true, onWarning: true });
+    const replace = options?.replace === true;
+    if (options?.replace && !replace) this.#check.ignores("replace, which is neither true nor false");
+    const write: ImportTarget["write"] = async (shardId, records) => {
+      const call = operationCall(shardId, "import", { records, replace });
+      // With an id, a page that is sent again cannot overwrite what a command has written since the first attempt.
+      const { value } = await this.#parts.command(call);
+      return Number(decodeValue(value));
+    };
+    return importRecords(
+      objects,
+      {
+        shardOf: (key) => this.#parts.shardOf(key),
+        write,
+        operate: this.#operate,
+        operateOnce: operateWith((call) => this.#parts.call(call)),
+      },
+      options ?? {},
+    );
+  }
+
+  async retry(selection: TaskSelection = {}, options?: { readonly dryRun?: boolean }): Promise<number> {
+    return (await this.#amend(selection, "retry", options)).tasks;
+  }
+
+  async drop(
+    selection: TaskSelection & { readonly type: string },
+    options?: { readonly waiting?: boolean; readonly givenUp?: boolean; readonly dryRun?: boolean },
+  ): Promise<number> {
+    const { givenUp, ...others } = options ?? {};
+    if (givenUp === true) {
+      if (others.waiting === true) throw invalid("drop takes either waiting or givenUp");
+      return (await this.#amend(selection, "dropGivenUp", others)).tasks;
+    }
+    return (await this.#amend(selection, others.waiting === true ? "dropAll" : "drop", others)).tasks;
+  }
+
+  async remove(
+    target: { readonly type: string; readonly key: string } | { readonly type: string; readonly all: true },
+    options?: { readonly dryRun?: boolean },
+  ): Promise<AmendedCounts> {
+    const key = "key" in target ? target.key : undefined;
+    if ((key === undefined) !== ("all" in target && target.all === true)) {
+      throw invalid("remove needs either a key, or all: true");
+    }
+    return await this.#amend({ type: target.type, key }, "remove", options);
+  }
+
+  /** @internal */
+  async *storedKeys(type: string, prefix = ""): AsyncGenerator<string> {
+    for (const shardId of await this.#parts.shardIds()) {
+      let after: string | undefined;
+      do {
+        const keys: readonly string[] = await this.#operate(shardId, "keys", { type, after, prefix });
+        yield* keys;
+        after = keys.at(-1);
+      } while (after !== undefined);
+    }
+  }
+
+  async #amend(
+    selection: TaskSelection,
+    action: TaskRepair["action"],
+    options: { readonly dryRun?: boolean; readonly waiting?: boolean } = {},
+  ): Promise<AmendedCounts> {
+    const { type, key, name, ...otherFields } = selection;
+    const { dryRun = false, waiting: _, ...otherOptions } = options;
+    // With a misspelt field the order would discard more than was meant.
+    const [field] = Object.keys({ ...otherFields, ...otherOptions });
+    if (field !== undefined) throw invalid(`"${field}" is not an option of ${action}`);
+    const counts = { tasks: 0, objects: 0 };
+    for (const shardId of key === undefined ? await this.#parts.shardIds() : [await this.#parts.shardOf(key)]) {
+      let from: TaskRepair["from"];
+      do {
+        const page: RepairedPage = await this.#operate(shardId, "amend", { type, key, name, action, dryRun, from });
+        counts.tasks += page.tasks;
+        counts.objects += page.objects;
+        from = page.next;
+      } while (from !== undefined);
+    }
+    return counts;
+  }
+}

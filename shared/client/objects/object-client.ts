@@ -1,0 +1,200 @@
+/** The interface of a client of objects. `connect` and `open` return one, and `TestObjects` is one. */
+import type { Attachment, WebServer } from "../../gateway/attach.js";
+import type { AttachOptions } from "../../gateway/options.js";
+import type { ObjectDefinition, ObjectHandle, ObjectWatch } from "../../objects/define.js";
+import type { FindOptions, Hit, IndexName } from "../../objects/find.js";
+import type { CollectionName, FollowedRow } from "../../objects/follow.js";
+import type {
+  AmendedCounts,
+  FailureReport,
+  ObjectInspection,
+  ObjectRecord,
+  ObjectShardStatus,
+  TaskSelection,
+} from "../../objects/operations.js";
+import type { IndexInput } from "../../objects/order.js";
+import type { ClientCallOptions } from "../index.js";
+import type { ClientFollowOptions, HandleOptions } from "./object-options.js";
+import type { ImportCounts, ImportOptions } from "./transfer.js";
+
+/**
+ * A client for the objects of one keyspace. Made by `connect`; one is enough for a whole process. In a test,
+ * `TestObjects` takes its place.
+ */
+export interface ObjectClient {
+  /**
+   * Returns the handle (a typed stub) of one object, whose commands and queries are asynchronous methods. This call
+   * sends nothing: an object exists from its first command on.
+   *
+   * `type` is its definition. A program that does not load the definition gives the name instead, and the type for the
+   * compiler: `object<typeof Account>("account", "alice")`.
+   *
+   * A method rejects with the `Refusal` that the object threw, or with an OpError. Each command is applied once,
+   * although it may be sent to several hosts. Only after outcome `unknown` may it have been applied or not.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * const alice = drumline.object(Account, "alice");
+   * await alice.deposit(100); // a command
+   * console.log(await alice.balance()); // a query
+   * await drumline.object(Account, "alice", { idempotencyKey: "order-17" }).withdraw(30); // safe to repeat
+   * ```
+   */
+  object<Definition extends ObjectDefinition>(
+    type: string | Definition,
+    key: string,
+    options?: HandleOptions,
+  ): ObjectHandle<Definition>;
+
+  /**
+   * Resolves to true if `keys` would yield this key: a command has stored the object, and it is neither removed nor
+   * expired. It is a linearizable read that creates nothing. `authorize` is asked as for `keys`.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * if (!(await drumline.exists(Account, "alice"))) console.log("no such account");
+   * ```
+   */
+  exists(type: string | ObjectDefinition, key: string, options?: ClientCallOptions): Promise<boolean>;
+
+  /**
+   * Yields the keys of all objects of a type. An object that is created or deleted meanwhile may be missing. Listing a
+   * type that the module no longer has needs role admin.
+   */
+  keys(definition: string | ObjectDefinition, options?: ClientCallOptions): AsyncGenerator<string>;
+
+  /**
+   * Queries a secondary index: yields the objects of a type in the order of their index values, and then of their keys.
+   * `type` is the definition, or its name.
+   *
+   * Each page of a shard is a linearizable read, so an object that changes meanwhile may be missing or come twice.
+   * Fails with DL_ERR_INDEX_NOT_READY while the index is being built.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Account } from "./account.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * for await (const { key, value } of drumline.find(Account, "byBalance", { from: 1_000, limit: 10 })) {
+   *   console.log(key, value);
+   * }
+   * ```
+   */
+  find<
+    Definition extends ObjectDefinition,
+    Name extends IndexName<Definition> = IndexName<Definition>,
+    Query extends (keyof Definition["queries"] & string) | undefined = undefined,
+  >(
+    type: Definition | string,
+    index: Name,
+    options?: FindOptions<Query, IndexInput>,
+  ): AsyncGenerator<Hit<Definition, Name, Query>>;
+
+  /**
+   * Subscribes to a collection as to a log: yields its appended rows in order, first the stored ones and then each new
+   * one, without a gap or a repeat. The collection needs `follow: true`.
+   *
+   * Deleted rows are left out. Fails with DL_ERR_OBJECT_REPLACED if the object was removed and created again. To go on
+   * later, give the `cursor` of the last row as `after`. With `caller` it reads in the name of a user, as `object` does.
+   *
+   * @example
+   * ```ts
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Room } from "./room.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * for await (const { key, value } of drumline.follow(Room, "lobby", "messages", { after: 120 })) {
+   *   console.log(key, value.text);
+   * }
+   * ```
+   */
+  follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(
+    type: Definition | string,
+    key: string,
+    collection: Name,
+    options?: ClientFollowOptions,
+  ): ObjectWatch<FollowedRow<Definition, Name>>;
+
+  /**
+   * Adds a WebSocket gateway to the application's own web server, through which web pages call, watch and follow
+   * objects with `drumline/browser`.
+   *
+   * Each call is made in the name that `authenticate` returns, for which this client needs role web. Throws
+   * DL_ERR_INVALID_ARGUMENT.
+   *
+   * @example
+   * ```ts
+   * import { createServer, type IncomingMessage } from "node:http";
+   * import type { ObjectClient } from "drumline/objects";
+   * import { Room } from "./room.js";
+   *
+   * declare const drumline: ObjectClient; // from connect() or open()
+   * declare function userNameOf(request: IncomingMessage): Promise<string | undefined>; // your login
+   * const server = createServer().listen(8080);
+   * drumline.attach(server, { path: "/objects", types: [Room], authenticate: userNameOf });
+   * ```
+   */
+  attach(server: WebServer, options: AttachOptions): Attachment;
+
+  /** Resolves to the objects, alarms, messages and versions of each shard. Needs role operate. */
+  status(): Promise<ObjectShardStatus[]>;
+
+  /**
+   * Resolves to one object as it is stored, with its alarm and its waiting and failing messages. It runs no code of the
+   * application. Needs role admin.
+   */
+  inspect(type: string, key: string): Promise<ObjectInspection>;
+
+  /**
+   * Resolves to the alarms and messages that fail, and the calls that have failed lately, with their exceptions and
+   * arguments. Needs role admin.
+   */
+  errors(selection?: TaskSelection): Promise<FailureReport>;
+
+  /** Yields all objects, or those of one type. They are read page by page, not at one moment. Needs role admin. */
+  export(type?: string): AsyncGenerator<ObjectRecord>;
+
+  /**
+   * Creates objects with these states, rows and alarms. Existing ones stay, unless `replace` is set. An array is checked
+   * completely before anything is written; for other sources, call with `dryRun` first. An error names the record and
+   * the number of objects written. Needs role admin.
+   */
+  import(objects: AsyncIterable<ObjectRecord> | Iterable<ObjectRecord>, options?: ImportOptions): Promise<ImportCounts>;
+
+  /** Runs failing alarms and messages again now, and resolves to their number. Needs role admin. */
+  retry(selection?: TaskSelection, options?: { readonly dryRun?: boolean }): Promise<number>;
+
+  /**
+   * Discards failing alarms and messages permanently, and resolves to their number. With `waiting` it also discards
+   * messages that have arrived and not run yet. With `givenUp` it only clears the list of effects that were given up.
+   * Needs role admin.
+   */
+  drop(
+    selection: TaskSelection & { readonly type: string },
+    options?: { readonly waiting?: boolean; readonly givenUp?: boolean; readonly dryRun?: boolean },
+  ): Promise<number>;
+
+  /**
+   * Removes one object, or all of a type, with their alarms and the messages that have arrived for them. It runs no
+   * code of the application, so it works if the type is gone or its `migrate` throws. Needs role admin.
+   */
+  remove(
+    target: { readonly type: string; readonly key: string } | { readonly type: string; readonly all: true },
+    options?: { readonly dryRun?: boolean },
+  ): Promise<AmendedCounts>;
+
+  /** Like `keys`, but without the definition of the type and its `authorize`. Needs role admin. @internal */
+  storedKeys(type: string, prefix?: string): AsyncGenerator<string>;
+
+  /** Closes all connections, also those of pages. Open calls end with outcome `unknown`, and the loops of watches end. */
+  close(): void;
+}
