@@ -2,10 +2,8 @@
 export {};
 
 const EXAMPLES = [
-  "hello-world",
   "multigroup",
   "on-disk-kv",
-  "optimistic-locking",
   "lock-service",
   "replicated-cron",
   "worker-threads",

@@ -14,7 +14,7 @@ import { existsSync, readFileSync, writeFileSync } from "node:fs";
 import { join } from "node:path";
 import { pathToFileURL } from "node:url";
 import problemOfNode from "../node-version.cjs";
-import { build, Failure, npmCommand, root } from "./build.mjs";
+import { build, buildPackage, Failure, npmCommand, root } from "./build.mjs";
 import { withProgress } from "./progress.mjs";
 
 // All child processes inherit this; deploy/command.cjs gives the reason.
@@ -69,7 +69,7 @@ async function main(verb, args) {
   checkNode();
   checkPlatform();
   if (verb === "prepare") {
-    if (hasTools()) await withProgress(() => install().then(() => build()));
+    if (hasTools()) await withProgress(() => install().then(buildPackage));
     return 0;
   }
   await install();

@@ -20,6 +20,10 @@ export const root = resolve(fileURLToPath(import.meta.url), "..", "..", "..");
 const SOURCE_FOLDERS = ["shared", "nodehost", "master", "deploy", "test", "examples"];
 const GEN_STAMP = join(root, "proto", "gen", ".stamp");
 const DIST_STAMP = join(root, "dist", ".stamp");
+const BUILD_INFO = join(root, "dist", ".tsbuildinfo");
+
+/** What tsc compiles. `package` leaves out the tests and the type check, and gives the same output for the rest. */
+const PROJECTS = { all: "tsconfig.json", package: "deploy/build/tsconfig.package.json" };
 
 /** An error that the user must correct: shown as one line, without a stack trace. */
 export class Failure extends Error {
@@ -32,7 +36,16 @@ export class Failure extends Error {
 /** Runs the steps that are out of date. `onlyGen` stops after proto/gen. Throws a Failure. */
 export async function build(options = {}) {
   await buildGen(options.force === true);
-  if (options.onlyGen !== true) await buildDist(options.force === true);
+  if (options.onlyGen !== true) await buildDist("all", options.force === true);
+}
+
+/**
+ * Builds what an installed package needs. A checkout that was built with its tests stays that way, because tsc's record of
+ * that build is only right if nothing else writes to dist.
+ */
+export async function buildPackage() {
+  await buildGen(false);
+  await buildDist(existsSync(BUILD_INFO) ? "all" : "package", false);
 }
 
 /** All files with one of the endings in the given folders, as sorted paths relative to the root. */
@@ -72,7 +85,7 @@ async function buildGen(force) {
   const messages = `drumline-${stamp.slice(0, 16)}`;
   const pbjs = ["-t", "static-module", "-w", "esm", "-r", messages, "--force-number", "--no-service", "--no-verify"];
   await run("protobufjs-cli/bin/pbjs", [...pbjs, "--no-delimited", "--no-typeurl", "-o", js, ...protos]);
-  useNumbers(js);
+  forceNumbers(js);
   await run("protobufjs-cli/bin/pbts", ["-o", join(fresh, "drumline.d.ts"), js]);
   dropComments(js);
   writeFileSync(join(fresh, ".stamp"), stamp);
@@ -92,7 +105,7 @@ function oneOfSetter(names) {
  * `long` is installed. Generated code reads `$util.Long`, so it gets its own `$util` without Long; the global one of
  * protobufjs belongs to the application.
  */
-function useNumbers(path) {
+function forceNumbers(path) {
   const text = readFileSync(path, "utf8");
   const parts = text.split("$util = $protobuf.util;");
   if (parts.length !== 2) throw new Failure("pbjs writes another form of code than the one that build.mjs knows");
@@ -108,15 +121,15 @@ function dropComments(path) {
   writeFileSync(path, readFileSync(path, "utf8").replace(/^ *\/\*\*[\s\S]*?\*\/\n|^ +/gm, ""));
 }
 
-async function buildDist(force) {
+async function buildDist(scope, force) {
   const sources = listFiles(SOURCE_FOLDERS, ".ts");
-  const settings = ["tsconfig.json", "package.json", "node_modules/typescript-native/package.json"];
-  const stamp = `${statHash(sources)} ${contentHash(settings)} ${readStamp(GEN_STAMP)}`;
+  const settings = ["tsconfig.json", PROJECTS[scope], "package.json", "node_modules/typescript-native/package.json"];
+  const stamp = `${scope} ${statHash(sources)} ${contentHash(settings)} ${readStamp(GEN_STAMP)}`;
   if (!force && readStamp(DIST_STAMP) === stamp) return;
-  say(`compiling ${sources.length} files`);
+  say(scope === "all" ? `compiling ${sources.length} files` : "compiling the package, without its tests");
   rmSync(DIST_STAMP, { force: true });
   removeOrphans(new Set(sources));
-  await run("typescript-native/bin/tsc", ["-p", "."]);
+  await run("typescript-native/bin/tsc", ["-p", PROJECTS[scope]]);
   await bundleBrowserClient();
   writeFileSync(DIST_STAMP, stamp);
 }
@@ -139,7 +152,7 @@ function removeOrphans(sources) {
     removed += 1;
   }
   // tsc would otherwise assume that the removed files still exist.
-  if (removed > 0) rmSync(join(root, "dist", ".tsbuildinfo"), { force: true });
+  if (removed > 0) rmSync(BUILD_INFO, { force: true });
 }
 
 function contentHash(paths) {

@@ -9,7 +9,7 @@ function openAgent(t: TestContext) {
   const start = (stream: (typeof streams)[number]): void => void streams.push(stream);
   const model = t.mock.method(globalThis, "fetch", async () => new Response(new ReadableStream({ start })));
   const objects = new TestObjects([Conversation]);
-  const conversation = objects.object(Conversation, "alice", "alice");
+  const conversation = objects.object(Conversation, "alice", { caller: "alice" });
   /** Sends an event byte by byte, so that lines and characters are split. */
   const send = async (attempt: number, content: string): Promise<void> => {
     const data = content === "[DONE]" ? content : JSON.stringify({ choices: [{ delta: { content } }] });

@@ -10,9 +10,9 @@ import { agentServer } from "./server.js";
 process.env["MODEL_URL"] ??= await listen(modelStandIn());
 
 await withObjects("agent/objects", async (drumline) => {
-  await drumline.object(Conversation, "guest").ask("What is a quorum?");
+  await drumline.object(Conversation, "guest", { caller: "guest" }).ask("What is a quorum?");
   let draft = "";
-  for await (const { value } of drumline.follow(Conversation, "guest", "log")) {
+  for await (const { value } of drumline.follow(Conversation, "guest", "log", { caller: "guest" })) {
     if (value.role === "restart" && draft !== "") console.log(`an attempt broke off after: ${draft}`);
     draft = value.role === "piece" ? draft + value.content : "";
     if (value.role === "piece") console.log(`so far: ${draft}`);

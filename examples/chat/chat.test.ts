@@ -5,7 +5,10 @@ import { Room, Session, User } from "./objects.js";
 
 test("a user is present until the page has been silent for 70 seconds", async () => {
   const objects = new TestObjects([Room]);
-  const [ann, bob] = [objects.object(Room, "lobby", "ann"), objects.object(Room, "lobby", "bob")];
+  const [ann, bob] = [
+    objects.object(Room, "lobby", { caller: "ann" }),
+    objects.object(Room, "lobby", { caller: "bob" }),
+  ];
   await ann.here();
   await bob.here();
   await objects.advance(60_000);

@@ -3,7 +3,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 import { listen, stay, withObjects } from "../deployment.js";
 import { Order, Stock } from "./objects.js";
 import { PaymentsStandIn } from "./payments-stand-in.js";
-import { shopServer } from "./server.js";
+import { restock, shopServer } from "./server.js";
 
 const payments = new PaymentsStandIn();
 process.env["PAYMENTS_URL"] = await listen(payments.server);
@@ -12,7 +12,7 @@ await withObjects("shop/objects", async (drumline, deployment) => {
   const url = await listen(shopServer(drumline));
   const place = async (id: string, count: number, card: string): Promise<void> => {
     const body = JSON.stringify([[["tea", count]], card, 600_000]);
-    const response = await fetch(`${url}/${id}`, { method: "PUT", body });
+    const response = await fetch(`${url}/orders/${id}`, { method: "PUT", body });
     if (!response.ok) throw new Error(await response.text());
   };
   const report = async (id: string): Promise<void> => {
@@ -24,13 +24,15 @@ await withObjects("shop/objects", async (drumline, deployment) => {
     }
   };
   const tea = drumline.object(Stock, "tea");
-  await tea.supply(10, 250);
+  await restock(drumline);
 
   // This customer cancels after the card was charged, and before the shop has heard of it.
   await place("changed-mind", 1, "silent");
   while (payments.paidFor("changed-mind") === 0) await sleep(100);
-  console.log(`the page lists the open order: ${(await (await fetch(url)).text()).includes("changed-mind")}`);
-  await fetch(`${url}/changed-mind`, { method: "DELETE" });
+  console.log(
+    `the page lists the open order: ${(await (await fetch(`${url}/orders?open`)).text()).includes("changed-mind")}`,
+  );
+  await fetch(`${url}/orders/changed-mind`, { method: "DELETE" });
   payments.breakSilence();
 
   deployment.kill(deployment.addresses[0] ?? "");

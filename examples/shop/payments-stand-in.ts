@@ -6,6 +6,7 @@
  * - `flaky` gets status 503 at the first request.
  * - `slow` is charged after two seconds.
  * - `dropped` is charged, and the connection of the first request breaks.
+ * - `hanging` is charged, and no request is ever answered.
  * - `silent` is charged, and no request is answered until `breakSilence`.
  */
 import { once, setMaxListeners } from "node:events";
@@ -61,6 +62,7 @@ export class PaymentsStandIn {
     if (charge.card === "declined" || this.reversed.has(id)) return response.writeHead(402).end();
     this.charges.set(id, charge);
     if (charge.card === "dropped" && isFirst) return response.destroy();
+    if (charge.card === "hanging") return undefined;
     if (charge.card === "silent" && !this.#speaks.signal.aborted) await once(this.#speaks.signal, "abort");
     return response.end();
   }

@@ -1,28 +1,50 @@
-/** The web server of the shop. A real one puts its login before these routes. */
+/** The web server of the shop. Its routes change things, and pages only watch. A real one puts its login before both. */
+import { randomUUID } from "node:crypto";
 import { createServer, type IncomingMessage, type Server } from "node:http";
 import { json } from "node:stream/consumers";
 import { isRefusal, type ObjectClient } from "drumline/objects";
-import { Order } from "./objects.js";
+import { Order, Stock } from "./objects.js";
+import { PAGE, PRODUCTS } from "./page.js";
 
 export function shopServer(drumline: ObjectClient): Server {
-  return createServer((request, response) => {
+  const server = createServer((request, response) => {
+    if (request.url === "/") return void response.setHeader("content-type", "text/html; charset=utf-8").end(PAGE);
+    const send = (status: number, type: string, body: string): void =>
+      void response.writeHead(status, { "content-type": type }).end(body);
     answer(drumline, request).then(
-      (html) => response.writeHead(200, { "content-type": "text/html; charset=utf-8" }).end(html),
-      (error) => response.writeHead(isRefusal(error) ? 409 : 500, { "content-type": "text/plain" }).end(String(error)),
+      (value) =>
+        value === undefined
+          ? send(404, "text/plain", "not found")
+          : send(200, "application/json", JSON.stringify(value)),
+      (error) => send(isRefusal(error) ? 409 : 500, "text/plain", error.message),
     );
   });
+  drumline.attach(server, { path: "/objects", types: [Order, Stock], authenticate: () => `visitor:${randomUUID()}` });
+  return server;
 }
 
-/** `PUT /ID` places an order, `DELETE /ID` cancels it, and `GET /` lists the oldest open ones. */
-async function answer(drumline: ObjectClient, request: IncomingMessage): Promise<string> {
-  const order = drumline.object(Order, decodeURIComponent(request.url ?? "").slice(1));
-  if (request.method === "PUT") await order.place(...((await json(request)) as Parameters<typeof order.place>));
-  if (request.method === "DELETE") await order.cancel("by the customer");
-  if (request.method !== "GET") return "";
-  let rows = "";
-  for await (const { key, value, answer } of drumline.find(Order, "open", { limit: 100, query: "get" })) {
-    const name = key.replace(/[<&]/g, (character) => `&#${character.charCodeAt(0)};`);
-    rows += `<tr><td>${name}<td>${new Date(value).toISOString()}<td>${(answer.cents / 100).toFixed(2)}`;
-  }
-  return `<!doctype html><title>Shop</title><h1>Open orders</h1><table><tr><th>order<th>since<th>amount${rows}</table>`;
+/** Adds ten of each product. */
+export async function restock(drumline: ObjectClient): Promise<void> {
+  for (const [sku, cents] of Object.entries(PRODUCTS)) await drumline.object(Stock, sku).supply(10, cents);
+}
+
+/** Resolves to undefined if there is no such route or order. */
+async function answer(drumline: ObjectClient, request: IncomingMessage): Promise<unknown> {
+  const route = `${request.method} ${request.url}`;
+  if (route === "GET /orders") return await newestOrders(drumline, "placed");
+  if (route === "GET /orders?open") return await newestOrders(drumline, "open");
+  if (route === "POST /stock") return await restock(drumline).then(() => true);
+  const [, method, id] = /^(PUT|DELETE) \/orders\/([\w-]+)$/.exec(route) ?? [];
+  if (id === undefined) return undefined;
+  const order = drumline.object(Order, id);
+  if (method === "PUT") await order.place(...((await json(request)) as Parameters<typeof order.place>));
+  else if (await drumline.exists(Order, id)) await order.cancel("by the customer");
+  else return undefined;
+  return true;
+}
+
+async function newestOrders(drumline: ObjectClient, index: "placed" | "open"): Promise<string[]> {
+  const ids: string[] = [];
+  for await (const { key } of drumline.find(Order, index, { reverse: true, limit: 20 })) ids.push(key);
+  return ids;
 }

@@ -20,15 +20,8 @@ import "../../examples/shop/shop.test.js";
 
 /** Lines that must be printed, in this order. */
 const SHOWS: Readonly<Record<string, readonly RegExp[]>> = {
-  "hello-world": [
-    /^replica [123] leads$/,
-    /^"world" is line 2$/,
-    /^host three reads \[ 'hello', 'world' \]$/,
-    /^host two has /,
-  ],
   multigroup: [/^shards led by each host: 10, 10, 10$/, /^30 shards, sum of each: 200$/],
   "on-disk-kv": [/^500 puts; key 42 is value 442$/, /^after a restart host three reads value 442$/],
-  "optimistic-locking": [/^counter is 60 at version 60/, /^\d+ changes were refused/],
   "lock-service": [/her page is printed$/, /^bob must wait: true$/, /bob's page is printed, her late page is refused$/],
   chat: [/^here: ann, bob$/, /^bob reads ann: hello$/, /^bob in ann's own room: DL_ERR_NOT_AUTHORIZED$/],
   shop: [

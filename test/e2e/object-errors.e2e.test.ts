@@ -127,7 +127,9 @@ test("a failing message is seen everywhere, and runs once after the fix", async 
     const complaints: unknown[] = [];
     page.on("pageerror", (error) => complaints.push(error)).setDefaultTimeout(HANG_MS);
     await page.goto(`http://${master.httpAddress}/`);
+    await page.locator(".notes code", { hasText: "drumline object errors main" }).waitFor();
     await page.getByRole("link", { name: "Keyspace main" }).click();
+    await page.locator(".verdict code", { hasText: "drumline object errors main" }).waitFor();
     await page
       .locator('[data-key="failing"]')
       .getByRole("row", { name: /invoice\.issue.*1/ })

@@ -6,9 +6,12 @@ import { test } from "node:test";
 import { tempDir } from "../kit/temp.js";
 import { copyCheckout, npm, run, tryPackage } from "./pack.js";
 
-test("npm installs a clone from its git address, and builds it", async () => {
+test("npm installs a clone from its git address, and builds it without its tests", async () => {
   const [clone, folder] = [await tempDir(), await tempDir()];
   copyCheckout(clone);
+  // An install must not spend its time on the tests, so it does not notice these.
+  for (const name of ["test/kit/broken.ts", "shared/broken.test.ts"])
+    writeFileSync(path.join(clone, name), "not { code");
   const author = ["-c", "user.name=test", "-c", "user.email=test@localhost"];
   for (const args of [
     ["init", "--quiet"],

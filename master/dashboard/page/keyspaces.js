@@ -8,12 +8,15 @@ export const keyspacesPage = {
   questions: ({ params }) => [
     params.has("name") ? `keyspaces?${new URLSearchParams({ name: params.get("name") })}` : "keyspaces",
   ],
-  title: (_where, { keyspace }) => (keyspace === undefined ? "Keyspaces" : `Keyspace ${keyspace.name}`),
+  title: (_where, { keyspace }) => (keyspace === undefined ? "Objects" : `Objects in ${keyspace.name}`),
   unknown: "The leading master has version 0.2, which knows nothing about the objects of keyspaces.",
   render(_where, { keyspaces, more, keyspace, names }) {
     if (keyspace === undefined) {
       const command = h("code", {}, "drumline keyspace create");
-      return [h("h1", {}, "Keyspaces"), h("p", { class: "quiet" }, "There is none yet: ", command, " makes one.")];
+      return [
+        h("h1", {}, "Objects"),
+        h("p", { class: "quiet" }, "Objects live in a keyspace, and there is none yet: ", command, " makes one."),
+      ];
     }
     return [
       keyspaces.length > 1 && tabs(keyspaces, keyspace, more),
@@ -38,12 +41,20 @@ const rounded = (value) => number(value < 10 ? Number(value.toPrecision(2)) : Ma
 const timeText = (ms) => (ms < 1_000 ? `${rounded(ms)}\u00a0ms` : `${rounded(ms / 1_000)}\u00a0s`);
 const nameOf = ({ type, method }) => h("span", {}, h("span", { class: "quiet" }, type, method && "."), method);
 
+/** Which command explains the problems of a keyspace. */
+function nextStep(name) {
+  const command = (verb) => h("code", {}, `drumline object ${verb} ${name}`);
+  return ["Run ", command("errors"), " to see what failed and why, or ", command("status"), " to see what waits."];
+}
+
 /** The problems of all keyspaces, for the overview; false if there are none. */
 export function objectProblems(keyspaces, names) {
   const lines = keyspaces.flatMap(({ name, problems }) =>
     problems.map((text) => h("li", {}, h("a", { href: pageOf(name) }, `Keyspace ${name}`), ": ", linked(text, names))),
   );
-  return lines.length > 0 && h("section", { class: "notes warn" }, h("h2", {}, "Objects"), h("ul", {}, lines));
+  if (lines.length === 0) return false;
+  const step = h("p", {}, nextStep(keyspaces.length === 1 ? keyspaces[0].name : "KEYSPACE"));
+  return h("section", { class: "notes warn" }, h("h2", {}, "Objects"), h("ul", {}, lines), step);
 }
 
 function tabs(keyspaces, shown, more) {
@@ -66,8 +77,9 @@ function verdict({ name, app, shards, shardsReported, problems }, names) {
     h(
       "div",
       {},
-      h("h1", {}, `Keyspace ${name} `, h("small", {}, `app ${app}, ${plural(shards, "shard")}`)),
+      h("h1", {}, `Objects in ${name} `, h("small", {}, `app ${app}, ${plural(shards, "shard")}`)),
       problems.map(sentence),
+      problems.length > 0 && h("p", {}, nextStep(name)),
       level === "ok" && h("p", {}, "Nothing is failing, and nothing is overdue."),
       missing > 0 && h("p", {}, `The figures lack ${plural(missing, "shard")}: ${why}.`),
     ),
@@ -91,10 +103,12 @@ function tiles({ objects, alarms, timers, effects, perSecond, messages, failing,
     tile("Messages that wait", number(messages), note(waits || "none is overdue")),
     effects > 0 && tile("Unfinished effects", number(effects), note("they run, or wait for an attempt")),
     tile(
-      "Fullest budget",
+      "Nearest limit",
       `${number(budget.percent)} %`,
       bar(budget.percent / 100, `${budget.percent} % used`, budget.percent >= FULL_PERCENT ? "bad" : ""),
-      budget.percent > 0 ? note(`${budget.text}, `, shardLink(budget.shardId)) : note("for answers and messages"),
+      budget.percent > 0
+        ? note(`of the room for ${budget.text}, `, shardLink(budget.shardId))
+        : note("of the room for answers, messages and effects"),
     ),
   );
 }
@@ -109,11 +123,10 @@ function failingWork({ name, failingMethods }) {
       row.stopped > 0 && pill("bad", `${number(row.stopped)} stopped after ending hosts`),
     ],
   ]);
-  const command = (verb) => h("code", {}, `drumline object ${verb} ${name}`);
   return [
     h("h2", {}, "Failing tasks"),
     table(["Method", "Failing", "Next run"], rows),
-    quiet(command("errors"), " shows errors and arguments. After a fix, ", command("retry"), " runs them at once."),
+    quiet("After a fix, ", h("code", {}, `drumline object retry ${name}`), " runs them at once."),
   ];
 }
 
