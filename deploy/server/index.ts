@@ -1,13 +1,17 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
+import { warn } from "../../nodehost/api/warn.js";
 import { appOf, definitionsByName } from "../../nodehost/objects/app.js";
 import * as machineCode from "../../nodehost/objects/machines.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
 import { inEmptyContext } from "../../shared/env/empty-context.js";
+import type { ErrorHandler } from "../../shared/env/error-tracker.js";
 import { createFallbackLogger } from "../../shared/env/fallback-logger.js";
 import { createRealEnv } from "../../shared/env/real-env.js";
+import type { ObjectDefinition } from "../../shared/objects/define.js";
 import { MAIN } from "./names.js";
-import { checkOptions, type OpenDeploymentOptions } from "./open-options.js";
-import { securityOf } from "./settings.js";
+import { checkOptions, fixedChanges, type OpenDeploymentOptions } from "./open-options.js";
+import { openOrReuse, type Running } from "./reuse.js";
+import { type SingleSettings, securityOf } from "./settings.js";
 import { type SingleAddresses, startSingle } from "./single.js";
 
 export type { OpenDeploymentOptions, OpenSettings } from "./open-options.js";
@@ -36,8 +40,8 @@ export interface OpenDeployment extends ObjectClient {
  * The first start creates the keyspace `main`. Every shard has one voter: an acknowledged call survives a crash, but
  * not the loss of the disk. The directory can later grow to several machines.
  *
- * Rejects with DL_ERR_DIRECTORY_LOCKED if the directory is in use, DL_ERR_INVALID_CONFIG, DL_ERR_APP_INVALID,
- * DL_ERR_ADDRESS_IN_USE, or an error of the storage.
+ * Rejects with DL_ERR_DIRECTORY_LOCKED if the directory is in use (but see `reuse`), DL_ERR_INVALID_CONFIG,
+ * DL_ERR_APP_INVALID, DL_ERR_ADDRESS_IN_USE, or an error of the storage.
  *
  * @example
  * ```ts
@@ -51,46 +55,76 @@ export interface OpenDeployment extends ObjectClient {
  */
 export async function open(options: OpenDeploymentOptions): Promise<OpenDeployment> {
   // The deployment outlives its caller, which may be the first request of a web server.
-  return await inEmptyContext(() => openDeployment(options));
+  return await inEmptyContext(async () => {
+    const settings = await checkOptions(options);
+    return await openOrReuse(settings.data, options, (onClosed) => openDeployment(options, settings, onClosed));
+  });
 }
 
-async function openDeployment(options: OpenDeploymentOptions): Promise<OpenDeployment> {
-  const settings = await checkOptions(options);
+async function openDeployment(
+  options: OpenDeploymentOptions,
+  settings: SingleSettings,
+  onClosed: () => void,
+): Promise<Running<OpenDeployment>> {
   const {
     shards,
     logger = createFallbackLogger(createRealEnv().now),
     commandLimitMs,
     timeoutMs,
     effectsFinishMs = EFFECTS_FINISH_MS,
-    onError,
-    onFatal = throwUncaught,
   } = options;
+  // `reuse` replaces these. The handlers are code of the application, as the definitions are.
+  const definitions = definitionsOf(options);
+  let latest = options;
+  const onError: ErrorHandler | undefined = options.onError && ((...args) => latest.onError?.(...args));
   const isPrivate = settings.ports === undefined && settings.objectsPort === undefined;
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
   const single = await startSingle({
     settings,
-    apps: [appOf(MAIN, definitionsByName(MAIN, [...new Set(options.objects)]), {}, async () => machineCode)],
+    apps: [appOf(MAIN, definitions, {}, async () => machineCode)],
     calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,
     storage: options.storage,
     logger,
-    onFatal,
+    onFatal: (error) => (latest.onFatal ?? throwUncaught)(error),
   });
   const { addresses } = single;
   const access = { keyspace: MAIN, tls: securityOf(settings)?.mutualTls };
   try {
     const client = await connect([addresses.api], { ...access, ...(timeoutMs === undefined ? {} : { timeoutMs }) });
     const closeClient = client.close.bind(client);
+    let closing: Promise<void> | undefined;
     const close = (): Promise<void> => {
       closeClient();
-      return single.close();
+      closing ??= single.close().finally(onClosed);
+      return closing;
     };
-    return Object.assign(client, { addresses, close, [Symbol.asyncDispose]: close });
+    const update = (next: OpenDeploymentOptions): void => {
+      if (replaceAll(definitions, definitionsOf(next))) inEmptyContext(single.redefine);
+      const fixed = fixedChanges(options, next).join(", ");
+      if (fixed !== "" && fixed !== fixedChanges(options, latest).join(", "))
+        warn(logger, {}, `reuse cannot change ${fixed} of the running deployment: restart the process for that`);
+      latest = next;
+    };
+    const opened = Object.assign(client, { addresses, close, [Symbol.asyncDispose]: close });
+    return { client: opened, update, closing: () => closing };
   } catch (error) {
     await single.close().catch(() => {});
     throw error;
   }
+}
+
+function definitionsOf({ objects }: OpenDeploymentOptions): Map<string, ObjectDefinition> {
+  return definitionsByName(MAIN, [...new Set(objects)]);
+}
+
+/** Returns false if the maps were equal. */
+function replaceAll<Value>(map: Map<string, Value>, next: ReadonlyMap<string, Value>): boolean {
+  if (map.size === next.size && [...next].every(([key, value]) => map.get(key) === value)) return false;
+  map.clear();
+  for (const [key, value] of next) map.set(key, value);
+  return true;
 }
 
 function throwUncaught(error: unknown): void {

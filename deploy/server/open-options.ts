@@ -1,6 +1,7 @@
 /** The options of `open`, and their checks. */
 
 import { resolve } from "node:path";
+import { isDeepStrictEqual } from "node:util";
 import type { Names } from "../../shared/codec/option-names.js";
 import { unknownFields } from "../../shared/codec/option-names.js";
 import { tlsFilesIn } from "../../shared/config/tls-directory.js";
@@ -53,6 +54,11 @@ export interface OpenDeploymentOptions extends OpenSettings {
   readonly objects: readonly ObjectDefinition[];
   /** Directory for all data. It is created if it is missing. Only one process can use it at a time. */
   readonly data: string;
+  /**
+   * If this process has the directory open already, resolves to that deployment, which runs these `objects` from then
+   * on. For frameworks that evaluate a module again after an edit. Default false.
+   */
+  readonly reuse?: boolean | undefined;
   /** Number of shards, 1 to 1,024. It is fixed at the first start. Default 12, which suits three machines. */
   readonly shards?: number | undefined;
   /** Where the objects are kept beside the log. It is fixed at the first start. Default "memory". */
@@ -103,6 +109,7 @@ const OPTIONS: Names<OpenDeploymentOptions> = {
   ...{
     objects: true,
     data: true,
+    reuse: true,
     shards: true,
     storage: true,
     commandLimitMs: true,
@@ -140,6 +147,17 @@ export async function checkOptions(options: OpenDeploymentOptions): Promise<Sing
   return { ...settings, ...files, tokenFile, data: resolve(options.data) };
 }
 
+/** The options in which a later `open` differs from the first, and that a running deployment cannot take over. */
+export function fixedChanges(first: OpenDeploymentOptions, later: OpenDeploymentOptions): string[] {
+  return (Object.keys(OPTIONS) as (keyof OpenDeploymentOptions)[]).filter((key) => {
+    if (key === "objects" || key === "data" || key === "reuse" || key === "onFatal") return false;
+    if (key === "onError") return first.onError === undefined && later.onError !== undefined;
+    // Each evaluation of a module makes another logger.
+    if (key === "logger") return (first.logger === undefined) !== (later.logger === undefined);
+    return !isDeepStrictEqual(first[key], later[key]);
+  });
+}
+
 function problemsOf(options: OpenDeploymentOptions): string[] {
   const problems = unknownFields("", options, OPTIONS).map(({ name, meant }) => {
     return `${name} is not an option${meant === undefined ? "" : `, did you mean ${meant}?`}`;
@@ -162,6 +180,7 @@ function problemsOf(options: OpenDeploymentOptions): string[] {
   integer("effectsFinishMs", 0, TIMER_MS_MAX);
   integer("timeoutMs", 1, TIMER_MS_MAX);
   expect("showErrors", "true or false", (value) => typeof value === "boolean");
+  expect("reuse", "true or false", (value) => typeof value === "boolean");
   expect("onError", "a function", (value) => typeof value === "function");
   expect("onFatal", "a function", (value) => typeof value === "function");
   const methods = ["debug", "info", "warn", "error", "child"];

@@ -76,6 +76,8 @@ export interface Single {
   readonly deploymentId: number;
   readonly hostId: string;
   readonly env: Env;
+  /** Call it after a change of the definitions of objects. */
+  readonly redefine: () => void;
   /** Idempotent. */
   close(): Promise<void>;
 }
@@ -195,7 +197,8 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
   const backup = directory === undefined ? undefined : { directory, expression, keep, mastersOnly: false };
   const schedules = new Schedules(env, master, { backup, scrub, balance: undefined });
   plain.cleanup.add("schedules", async () => schedules.close());
-  return { addresses: { api: host.apiAddress, admin, http, objects }, deploymentId, hostId: host.hostId, env };
+  const addresses = { api: host.apiAddress, admin, http, objects };
+  return { addresses, deploymentId, hostId: host.hostId, env, redefine: () => host.objects?.redefine?.() };
 }
 
 /** Opened first and closed last, so that the process is "alive" while it loads its data. */

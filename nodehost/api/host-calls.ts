@@ -81,6 +81,8 @@ export interface AttachedObjects extends ObjectCalls {
   /** For the host's next report to the masters. */
   reports?(): readonly KeyspaceReport[];
   metrics?(): readonly MetricFamily[];
+  /** Call it after the definitions of an app were replaced in their map. */
+  redefine?(): void;
   /** Begins no more effects, and resolves when those that run have ended. Undefined if none runs. */
   finishEffects?(timeoutMs: number): Promise<void> | undefined;
   /** Hands back the attempts of effects of a replica that is about to stop. Undefined if it has none. */

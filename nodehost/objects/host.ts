@@ -232,6 +232,10 @@ class HostObjects implements ObjectCalls {
     return withdrawals.length === 0 ? undefined : Promise.all(withdrawals);
   }
 
+  redefine(): void {
+    for (const replica of this.#replicas.values()) replica.redefine();
+  }
+
   reports(): readonly KeyspaceReport[] {
     return this.#replicas.size === 0 ? [] : this.#meter.reports();
   }

@@ -207,17 +207,26 @@ export class ObjectReplica {
       onDamaged: () => replica.env.timers.soon(() => void commit(replica, encodeEntry(0, [])).catch(() => {})),
       onMaintenanceDue: () => this.#maintenance.job.wake(),
       onVersions: () => this.review(),
-      onRestored: () => {
-        this.#scheduler.reset();
-        this.#courier.reset();
-        this.#effects.reset();
-        this.review();
-      },
+      onRestored: () => this.#readAgain(),
       onClosed: () => {
         this.close("DL_ERR_SHARD_CLOSED");
         onClosed();
       },
     };
+  }
+
+  #readAgain(): void {
+    this.#scheduler.reset();
+    this.#courier.reset();
+    this.#effects.reset();
+    this.review();
+  }
+
+  /** Call it when the definitions were replaced. Tasks that waited for other code run now. */
+  redefine(): void {
+    this.#crashGuard.redefine();
+    this.#effects.redefine();
+    this.#readAgain();
   }
 
   /** Decides again whether this replica runs the commands. Call it after each change of the leader. */
@@ -416,15 +425,27 @@ export class ObjectReplica {
     const call = callerOf === undefined ? named : { ...named, caller: callerOf(named.caller) };
     if (isOperationCall(call) && call.name === "follow") {
       const followed = OPERATIONS.follow.parse(call.args);
-      const read = this.#admitReader(followed, call);
-      const tail = (machine: ShardMachine) => encodeValue(read.tail(machine), "follow");
+      const read = this.#perDefinition(followed.type, () => this.#admitReader(followed, call));
+      const tail = (machine: ShardMachine) => encodeValue(read().tail(machine), "follow");
       return this.#watch(followed, options, (machine) => ({ value: tail(machine), index: machine.index }));
     }
-    const admission = this.#admit(call);
-    const { method } = admission;
-    if (method.kind !== "query")
-      throw invalidBecause("isCommand", `${PHRASES.isCommand(method.what)}, expected a query to watch`);
-    return this.#watch(call, options, (machine) => this.#query(machine, call, admission, this.#replica.env.now()));
+    const admission = this.#perDefinition(call.type, () => {
+      const admitted = this.#admit(call);
+      const { kind, what } = admitted.method;
+      if (kind !== "query") throw invalidBecause("isCommand", `${PHRASES.isCommand(what)}, expected a query to watch`);
+      return admitted;
+    });
+    return this.#watch(call, options, (machine) => this.#query(machine, call, admission(), this.#replica.env.now()));
+  }
+
+  /** Calls `admit` now, and again when the result is needed after the definition of the type was replaced. */
+  #perDefinition<T>(type: string, admit: () => T): () => T {
+    const { definitions } = this.#replica.machine;
+    let [admitted, definition] = [admit(), definitions.get(type)];
+    return () => {
+      if (definitions.get(type) !== definition) [admitted, definition] = [admit(), definitions.get(type)];
+      return admitted;
+    };
   }
 
   #watch(

@@ -106,10 +106,7 @@ export class EffectRunner {
       onBlocks: (attempt) => this.stalls.blame(attempt),
       onEnded: this.#onEnded,
     };
-    for (const [type, { effects = {} }] of replica.machine.definitions) {
-      for (const [name, { concurrency }] of Object.entries(effects))
-        if (concurrency !== undefined) this.#concurrency.set(`${type} ${name}`, concurrency);
-    }
+    this.redefine();
     this.job = new BackgroundJob(replica, "effects of objects cannot begin, or their results wait", () => this.#step());
   }
 
@@ -137,6 +134,15 @@ export class EffectRunner {
     this.#heardMs.delete(id);
     // Results that had piled up may have held effects back.
     if (this.#queue?.isWaiting === true) this.job.wake();
+  }
+
+  /** Call it when the definitions were replaced. Attempts that run keep their code. */
+  redefine(): void {
+    this.#concurrency.clear();
+    for (const [type, { effects = {} }] of this.#replica.machine.definitions) {
+      for (const [name, { concurrency }] of Object.entries(effects))
+        if (concurrency !== undefined) this.#concurrency.set(`${type} ${name}`, concurrency);
+    }
   }
 
   /** Reads all effects from the machine again at the next step. */

@@ -47,6 +47,11 @@ export class CrashGuard {
     return this.#unreported !== undefined && shardSupports(this.#replica.machine.level, "crashReports");
   }
 
+  /** Call it when the definitions were replaced. */
+  redefine(): void {
+    this.#codes.clear();
+  }
+
   /** The task with the time at which this host runs it. One that has waited for its version goes before later ones. */
   scheduled<Given extends Task>(task: Given): Given {
     if (hasItsVersion(this.#replica.machine, task)) return { ...task, dueMs: 0 };

@@ -9,6 +9,7 @@
  * The commands of an object that has expired are set aside until it is gone, or its overdue work has moved the expiry.
  */
 
+import { invalid } from "../../../shared/codec/arguments.js";
 import { PHRASES } from "../../../shared/codec/older-peers.js";
 import { type ErrorCode, invalidBecause, isOpError, OpError } from "../../../shared/errors.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
@@ -69,7 +70,8 @@ export function removedError({ type, key }: Pick<Message, "type" | "key">): OpEr
 interface Command {
   readonly call: MethodCall;
   readonly id: CallId;
-  readonly method: Method;
+  /** Changes if its definition is replaced while the command waits. */
+  method: Method;
   readonly binding: Binding;
 }
 
@@ -377,6 +379,13 @@ export class Executor {
   #knownResult(command: Command, { machine, now, stored }: CommandBatch): ObjectAnswer | OpError | undefined {
     const known = storedResult(machine.answers, command, command.method.what, now);
     if (known !== undefined) return known;
+    // One batch has one state, so it must not run two versions of the code.
+    const definition = machine.definitions.get(command.method.type);
+    if (definition !== command.method.definition) {
+      const method = definition && this.#parts.application.methods(definition).named.get(command.method.name);
+      if (method?.kind !== "command") return invalid(`${command.method.what} is no longer a command`);
+      command.method = method;
+    }
     const refusal = tooNew(stored, command.method.definition) ?? tooOld(machine, command.method.definition);
     return refusal === undefined ? this.#shortage(command, now) : new OpError("DL_ERR_INVALID_OPERATION", refusal);
   }

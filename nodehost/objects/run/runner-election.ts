@@ -33,7 +33,6 @@ export const WITHDRAW_MS = LINGER_MS + OWN_REQUEST.timeoutMs;
 
 export class RunnerElection {
   readonly #replica: ReplicaPort;
-  readonly #own: Versions;
   readonly #job: BackgroundJob;
   readonly #onChange: () => void;
   /** The machine has everything that was committed before this term. */
@@ -50,8 +49,11 @@ export class RunnerElection {
   constructor(replica: ReplicaPort, onChange: () => void) {
     this.#replica = replica;
     this.#onChange = onChange;
-    this.#own = new Map([...replica.machine.definitions].map(([type, { version }]) => [type, version]));
     this.#job = new BackgroundJob(replica, "the versions of objects cannot be announced", () => this.#step());
+  }
+
+  get #own(): Versions {
+    return new Map([...this.#replica.machine.definitions].map(([type, { version }]) => [type, version]));
   }
 
   /** Call it after each change of the leader or of the shard's versions. */
