@@ -31,6 +31,7 @@ import {
   whyIncomplete,
 } from "./main-keyspace.js";
 import { MAIN, SINGLE_RAFT_ADDRESS } from "./names.js";
+import { newerObjectWarnings } from "./newer-objects.js";
 import { noNetwork } from "./no-network.js";
 import { type FullSettings, portOf, SINGLE_PORTS, type SingleSettings, securityOf, withDefaults } from "./settings.js";
 import type { Started } from "./single-http.js";
@@ -188,7 +189,7 @@ async function startParts(plain: Context): Promise<Omit<Single, "close">> {
     const next = "drumline serve starts on this directory all the same, for the commands that repair it";
     throw new OpError("DL_ERR_SHARD_NOT_READY", [...problems, next].join("; "));
   }
-  for (const text of problems) warn(env.logger, {}, text);
+  for (const text of [...problems, ...newerObjectWarnings(starting)]) warn(env.logger, {}, text);
   const objects = await openObjectsPort(host, settings, (close) => plain.cleanup.add("port of objects", close));
   const readiness = host.watchReadiness();
   started.notReady = () =>

@@ -1,11 +1,18 @@
 /** Random programs on states, collections and indexes give the same results as plain Maps and arrays. */
 import assert from "node:assert/strict";
 import { type TestContext, test } from "node:test";
+import { isDeepStrictEqual } from "node:util";
+import { exportShard } from "../../shared/client/objects/transfer.js";
+import { findIn } from "../../shared/objects/find.js";
 import { all, boxOf, DataModel, type Subject } from "../../test/kit/data-model.js";
 import { ObjectHosts, SHARDS } from "../../test/kit/object-hosts.js";
+import { ObjectShards } from "../../test/kit/object-shards.js";
 import { volume } from "../../test/kit/volume.js";
+import { eventually } from "../../test/kit/wait.js";
 import { type Collection, collection, defineObject, type ObjectStorage } from "../objects.js";
 import { TestObjects } from "../testkit/test-objects.js";
+import { indexStatusOf } from "./state/index-status.js";
+import type { ShardMachine } from "./state/machine.js";
 
 const Box = boxOf(1);
 
@@ -66,10 +73,90 @@ async function withFaults(t: TestContext, storage: ObjectStorage): Promise<void>
   await model.checkAll(objects);
   await objects.settle();
   const [a, b] = SHARDS.map((shardId) => objects.machines([shardId])[0]?.data ?? assert.fail());
-  assert.deepEqual([a?.indexes.get("box")?.version, b?.indexes.get("box")?.version], [2, 2]);
+  assert.deepEqual([a?.indexSets.all.get("box")?.version, b?.indexSets.all.get("box")?.version], [2, 2]);
   const sum = (name: "rows" | "entries"): number => (a?.rowCounts()[name] ?? 0) + (b?.rowCounts()[name] ?? 0);
   assert.deepEqual({ rows: sum("rows"), entries: sum("entries") }, model.counts(), "nothing is left over");
 }
+
+/** True once the shards have done what a release asks of them, and count what the model counts. */
+function hasReleased(machines: readonly ShardMachine[], model: DataModel): boolean {
+  const statuses = machines.flatMap(indexStatusOf);
+  const leftOut: Record<string, number> = {};
+  for (const { name, failed } of statuses.flatMap(({ each = [] }) => each))
+    leftOut[name] = (leftOut[name] ?? 0) + failed;
+  const newer = machines.flatMap((machine) => machine.newerObjects()).reduce((sum, [, count]) => sum + count, 0);
+  const { version, modulus } = model.release;
+  const isDeclared = statuses.every((status) => status.version === version && status.each?.[0]?.version === modulus);
+  return (
+    isDeclared && statuses.every(({ isReady }) => isReady) && isDeepStrictEqual({ newer, leftOut }, model.refused())
+  );
+}
+
+test("a shard agrees with the model through releases and rollbacks, and so does an import of its export", async () => {
+  for (let seed = 1; seed <= volume(4, 100); seed++) {
+    const model = new DataModel(seed);
+    const releases = [model.release];
+    // It begins at feature level 3.
+    const shards = new ObjectShards([Box]);
+    const subject: Subject = {
+      call: (key, name, ...args) => shards.call(key, name, args),
+      find: (index, options) =>
+        all(findIn([(request) => shards.operate(1, "find", request)], { type: "box", index }, options)),
+      keys: async () => shards.machine().keys("box", undefined, 100),
+    };
+    let rankStart: string | undefined;
+    for (let step = 0; step < 14; step++) {
+      for (let round = model.random.int(8); round > 0; round--) {
+        await model.runPrograms(subject, 1, false);
+        await model.checkFind(subject);
+      }
+      shards.level = 4;
+      await shards.world.when("the release is done", () => hasReleased([shards.machine()], model));
+      releases.push(model.deploy(model.drawRelease(releases)));
+      shards.definitions = [boxOf(model.release)];
+      await shards.restart();
+      await shards.world.when("the release is done", () => hasReleased([shards.machine()], model));
+      await model.checkAll(subject);
+      const start = shards
+        .machine()
+        .data.indexesOf("box")
+        .find(({ name }) => name === "rank")?.start;
+      rankStart ??= start;
+      assert.equal(start, rankStart, "the unchanged index is never filled again");
+      await shards.world.when("the garbage is gone", () => !shards.machine().data.hasGarbage);
+      assert.deepEqual(shards.machine().data.rowCounts(), model.counts());
+      if (model.refused().newer > 0) continue;
+      const copy = new TestObjects(shards.definitions);
+      await copy.import(await all(exportShard((...call) => shards.operate(...call), 1, undefined)));
+      await model.checkAll(subjectOf(copy));
+    }
+  }
+});
+
+test("three hosts on disk agree with the model through rolling releases and rollbacks", async (t) => {
+  const objects = await ObjectHosts.open(t, Box, "disk");
+  const model = new DataModel(2);
+  const releases = [model.release];
+  const planned = [{ version: 2, modulus: 2, hasPlain: true, migrates: true }, model.release];
+  let refusals = 0;
+  for (let step = 0; step < volume(3, 20); step++) {
+    for (let round = 0; round < 4; round++) await model.runPrograms(objects, 3, false);
+    const ranks = await objects.find("rank", {}, { waits: false });
+    releases.push(model.deploy(planned[step] ?? model.drawRelease(releases)));
+    objects.definition = boxOf(model.release);
+    for (const i of [0, 1, 2]) {
+      await objects.restart(i);
+      assert.deepEqual(await objects.find("rank", {}, { waits: false }), ranks, "the unchanged index answers");
+    }
+    await eventually("the release is done", () =>
+      [0, 1, 2].every((i) => hasReleased(objects.machines().slice(2 * i, 2 * i + 2), model)),
+    );
+    await model.checkAll(objects);
+    refusals += model.refused().newer;
+  }
+  await objects.settle();
+  assert.ok(refusals > 0, "the rollback has met changed objects");
+});
 
 test("follow has no gap and no repeat while each host in turn is restarted", async (t) => {
   const Room = defineObject("room", {

@@ -10,11 +10,16 @@ import type { Followed, FollowedPage, PageRequest, Tail } from "../../shared/obj
 import { PAGE } from "../../shared/objects/operations.js";
 import { decodeIndexValue, decodeRowKey, encodeRowKey, justAfter } from "../../shared/objects/order.js";
 import type { ObjectAnswer } from "../../shared/objects/port.js";
+import { decodeValue } from "../../shared/objects/value.js";
 import { shardSupports } from "../../shared/types/features.js";
 import { keyBeforeLast } from "./last-rows.js";
+import { type Application, tooNew } from "./run/application.js";
+import { isInUse } from "./run/declarations.js";
+import { hasMigrate } from "./run/row-migration.js";
+import type { StoredIndex } from "./state/index-sets.js";
 import type { ShardMachine } from "./state/machine.js";
-import type { IndexState } from "./state/shard-data.js";
-import { bytesOfRow, collectionOf } from "./state/stored-object.js";
+import { valueOfRow, versionOfRow } from "./state/row-version.js";
+import { baseVersionOf, bytesOfRow, collectionOf } from "./state/stored-object.js";
 
 const PAGE_ROWS = 1_000;
 /** Objects that one read looks at while some may have expired. No page of `find` is larger. */
@@ -45,7 +50,28 @@ export function tailOf(machine: ShardMachine, { type, key, collection }: Followe
   return { exists: stored !== undefined, born, last };
 }
 
-export function followedPage(machine: ShardMachine, followed: PageRequest): FollowedPage {
+/** Returns a function that gives the value of a stored row in the form of this host's version. */
+function rowReader(
+  machine: ShardMachine,
+  followed: Followed,
+  application: Application,
+): (key: number, row: string) => Uint8Array {
+  const stored = machine.find(followed.type, followed.key);
+  const definition = machine.definitions.get(followed.type);
+  return (key, row) => {
+    const bytes = bytesOfRow(valueOfRow(row));
+    if (stored === undefined || definition === undefined) return bytes;
+    const from = versionOfRow(row, baseVersionOf(stored));
+    // DL_ERR_VERSION makes the client try the other replicas.
+    const refusal = from > definition.version ? tooNew(stored, definition) : undefined;
+    if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
+    if (from === definition.version || !hasMigrate(definition, followed.collection)) return bytes;
+    return application.migratedRow(definition, followed, { key, value: decodeValue(bytes), from });
+  };
+}
+
+export function followedPage(machine: ShardMachine, followed: PageRequest, application: Application): FollowedPage {
+  const read = rowReader(machine, followed, application);
   const { data } = machine;
   const tail = tailOf(machine, followed);
   const id = collectionOf(machine.find(followed.type, followed.key), followed.collection)?.id ?? 0;
@@ -57,8 +83,9 @@ export function followedPage(machine: ShardMachine, followed: PageRequest): Foll
   for (const encoded of data.rowKeys(id, range, PAGE_ROWS)) {
     const key = Number(decodeRowKey(encoded));
     const row = Number.isInteger(key) ? data.row(id, encoded) : undefined;
-    if (row !== undefined) rows.push([key, bytesOfRow(row)]);
-    bytes += row?.length ?? 0;
+    const value = row === undefined ? undefined : read(key, row);
+    if (value !== undefined) rows.push([key, value]);
+    bytes += Math.max(row?.length ?? 0, value?.length ?? 0);
     seen += 1;
     if (bytes >= PAGE.bytes || seen === PAGE_ROWS) return { ...tail, rows, after, upTo: Math.floor(key) };
   }
@@ -91,8 +118,9 @@ export function foundPage(
   { answerOf, hasExpired }: { answerOf: ((key: string) => ObjectAnswer) | undefined; hasExpired: HasExpired },
 ): FoundPage | { readonly next: FindRequest } {
   const state = filledIndex(machine, definition, request.index);
+  const version = state && { version: `version ${state.version} of ${state.isPlain ? definition.name : "the index"}` };
   const scan = (count: number) => {
-    const stored = state === undefined ? [] : machine.data.places(state, request.index, request, count);
+    const stored = state === undefined ? [] : machine.data.places(state, request, count);
     const isLive = (place: string): boolean => hasExpired?.(decodeIndexValue(place).rest) !== true;
     return { places: firstOf(stored, request.limit, isLive), last: stored.at(-1), hasMore: stored.length === count };
   };
@@ -106,7 +134,8 @@ export function foundPage(
     return {
       found: [],
       isLast: true,
-      near: sides.flatMap((side) => machine.data.places(state, request.index, side, 1)),
+      near: sides.flatMap((side) => machine.data.places(state, side, 1)),
+      ...version,
     };
   }
   const found: FoundPlace[] = [];
@@ -118,7 +147,7 @@ export function foundPage(
     found.push(hit);
     if (hit.error !== undefined) break;
   }
-  return { found, isLast: found.length === places.length && places.length < request.limit && !hasMore };
+  return { found, isLast: found.length === places.length && places.length < request.limit && !hasMore, ...version };
 }
 
 function answered(place: string, answerOf: (key: string) => ObjectAnswer): FoundPlace {
@@ -136,22 +165,23 @@ function answered(place: string, answerOf: (key: string) => ObjectAnswer): Found
  * Undefined if the shard has no objects of the type. During an upgrade the shard's indexes count, and not those of this
  * host's code, because they are the ones that the commands keep up to date.
  */
-function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): IndexState | undefined {
+function filledIndex(machine: ShardMachine, definition: ObjectDefinition, name: string): StoredIndex | undefined {
   const { name: type, indexes = {} } = definition;
-  const stored = machine.data.indexes.get(type);
-  const state = stored?.names.includes(name) === true ? stored : undefined;
-  if (state !== undefined && state.next === undefined) return state;
-  if (state === undefined && !Object.hasOwn(indexes, name)) {
-    throw unknownMember(type, "index", name, indexes);
-  }
+  const stored = machine.data.indexesOf(type).find((index) => index.name === name);
+  // Right after a restart with other code, the runner has not dropped the old values yet.
+  const isStale =
+    stored !== undefined && shardSupports(machine.level, "indexVersions") && !isInUse(machine, type, stored);
+  const index = isStale ? undefined : stored;
+  if (index === undefined && !Object.hasOwn(indexes, name)) throw unknownMember(type, "index", name, indexes);
   const count = machine.counts().get(type) ?? 0;
   if (count === 0) return undefined;
+  if (index?.isReady === true) return index;
   const waits = !shardSupports(machine.level, "indexes")
     ? "all hosts and masters have version 0.3"
     : "all hosts have the code with this index";
   const progress =
-    state === undefined
+    index === undefined
       ? `it is filled when ${waits}`
-      : `a shard has filled it for ${Math.min(state.filled, count)} of its ${count} objects`;
+      : `a shard has filled it for ${Math.min(index.filled, count)} of its ${count} objects`;
   throw new OpError("DL_ERR_INDEX_NOT_READY", `${type}.${name}: ${progress}`);
 }

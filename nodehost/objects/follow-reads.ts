@@ -18,7 +18,7 @@ import {
 import type { ObjectCall } from "../../shared/objects/port.js";
 import { checkFollowed, followedPage, tailOf } from "./data-reads.js";
 import { type Question, type Rights, readOnly } from "./rights.js";
-import { stateOf, tooNew } from "./run/application.js";
+import { type Application, stateOf, tooNew } from "./run/application.js";
 import type { ShardMachine } from "./state/machine.js";
 
 type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
@@ -26,6 +26,7 @@ type Sender = Pick<ObjectCall, "caller" | "needsAuthorize">;
 /** One request for a page, or one watch of the end. */
 export class FollowRead {
   readonly #rights: Rights;
+  readonly #application: Application;
   readonly #definition: ObjectDefinition;
   readonly #request: PageRequest;
   readonly #question: Question;
@@ -35,9 +36,15 @@ export class FollowRead {
   #allowedAt: string | undefined;
 
   /** Throws if the request is wrong, or is refused whatever the state is. */
-  constructor(rights: Rights, definition: ObjectDefinition, request: PageRequest, { caller, needsAuthorize }: Sender) {
+  constructor(
+    { rights, application }: { rights: Rights; application: Application },
+    definition: ObjectDefinition,
+    request: PageRequest,
+    { caller, needsAuthorize }: Sender,
+  ) {
     checkFollowed(definition, request.collection);
     this.#rights = rights;
+    this.#application = application;
     this.#definition = definition;
     this.#request = request;
     this.#question = { caller, key: request.key, name: request.collection };
@@ -59,7 +66,7 @@ export class FollowRead {
     const { readers } = this.#request;
     if (readers !== undefined) return this.#pageFor(readers, machine);
     const stamp = this.#authorize(machine);
-    return { ...followedPage(machine, this.#request), ...(stamp !== undefined && { stamp }) };
+    return { ...followedPage(machine, this.#request, this.#application), ...(stamp !== undefined && { stamp }) };
   }
 
   #pageFor(readers: Readers, machine: ShardMachine): FollowedPage {
@@ -67,7 +74,8 @@ export class FollowRead {
     const isRefused = (caller: string): boolean =>
       !this.#rights.allows(this.#definition, { ...this.#question, caller }, context);
     const refused = [...readers].flatMap(([known, names]) => (known === stamp ? [] : names.filter(isRefused)));
-    if (refused.length < countOf(readers)) return { ...followedPage(machine, this.#request), stamp, refused };
+    if (refused.length < countOf(readers))
+      return { ...followedPage(machine, this.#request, this.#application), stamp, refused };
     throw new OpError("DL_ERR_NOT_AUTHORIZED", `${this.#definition.name}.authorize refuses all readers of a stream`);
   }
 

@@ -547,7 +547,7 @@ export class ObjectReplica {
   #admitReader(followed: PageRequest, call: Call): FollowRead {
     const definition = this.#definition(followed.type);
     if (call.needsAuthorize === true) demandAuthorize(definition);
-    return new FollowRead(this.#rights, definition, followed, call);
+    return new FollowRead({ rights: this.#rights, application: this.#application }, definition, followed, call);
   }
 
   *#delays(): Iterable<Delay> {

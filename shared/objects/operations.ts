@@ -77,11 +77,12 @@ export function sizeOfTimer({ name, command, args, seed }: EncodedTimer): number
   return args.length + 64 + 3 * (name.length + command.length) + (seed === undefined ? 0 : 32 + 3 * seed.length);
 }
 
-export type EncodedRow = readonly [key: RowKey, value: Uint8Array];
+/** Without a version it has that of its object. */
+export type EncodedRow = readonly [key: RowKey, value: Uint8Array, version?: number];
 
 /** Upper bound of the bytes that a row takes in a page. */
-export function sizeOfRow([key, value]: EncodedRow): number {
-  return value.length + 32 + (typeof key === "string" ? 3 * key.length : 0);
+export function sizeOfRow([key, value, version]: EncodedRow): number {
+  return value.length + (version === undefined ? 32 : 42) + (typeof key === "string" ? 3 * key.length : 0);
 }
 
 export interface EncodedCollection {
@@ -127,7 +128,7 @@ export interface ExportPage {
   readonly after: string | undefined;
   /** The client can read dictionaries, holes and collections. Clients of version 0.2 cannot. */
   readonly exact?: boolean;
-  /** The client can read versions and seeds of timers and alarms. Those before version 0.4 cannot. */
+  /** The client can read versions and seeds of timers and alarms, and versions of rows. Those before version 0.4 cannot. */
   readonly withStamps?: boolean;
 }
 
@@ -169,7 +170,7 @@ export interface Delay {
 /** The indexes of one type in one shard. */
 export interface IndexStatus {
   readonly type: string;
-  /** Version of the definition that they belong to. */
+  /** Version of the definition that has declared them. */
   readonly version: number;
   /** Names of the indexes. */
   readonly names: readonly string[];
@@ -177,10 +178,19 @@ export interface IndexStatus {
   readonly isReady: boolean;
   /** Number of objects that the build has visited. */
   readonly filled: number;
-  /** Number of objects that it has left out because `migrate` or an index function threw. */
+  /** Number of objects that are left out because `migrate` or an index function threw, in the index that has the most. */
   readonly failed: number;
   /** The error of the first of these. */
   readonly error: string;
+  /** The same for each index, with its own version if it has one. Absent below feature level 4. */
+  readonly each?: readonly {
+    readonly name: string;
+    readonly version?: number;
+    readonly isReady: boolean;
+    readonly filled: number;
+    readonly failed: number;
+    readonly error: string;
+  }[];
 }
 
 /** The objects of one shard, and their open work. */
@@ -203,6 +213,8 @@ export interface ObjectShardStatus {
   readonly isPaused?: true;
   /** The highest version that has written a state, by type. */
   readonly written: Readonly<Record<string, number>>;
+  /** Number of objects that are refused because a newer version than the hosts' wrote them, by type. Absent if none. */
+  readonly newer?: Readonly<Record<string, number>>;
   /** The versions that the code of each replica has, by replica id and type. */
   readonly versions: Readonly<Record<string, Readonly<Record<string, number>>>>;
   readonly failingCount: number;
@@ -512,13 +524,14 @@ export const OPERATIONS = {
       withStamps: withStamps === true,
     })),
   }),
-  /** The next rows of a large collection. An empty page is the last. */
-  rows: operation<Followed & After<RowKey>, readonly EncodedRow[]>({
+  /** The next rows of a large collection. An empty page is the last. `version` is that in the object's record. */
+  rows: operation<Followed & After<RowKey> & { readonly version?: number | undefined }, readonly EncodedRow[]>({
     role: "admin",
     parse: fields((given) => ({
       ...objectNameOf(given),
       collection: nameOf(given["collection"]),
       after: given["after"] as RowKey | undefined,
+      version: given["version"] === undefined ? undefined : countOf(given["version"], "version"),
     })),
   }),
   /** The next timers of an object that has many. */
@@ -539,19 +552,24 @@ export const OPERATIONS = {
     role: "admin",
     parse: fields(({ objects }) => ({ objects: pageOf(objects).map((one) => objectNameOf(Object(one))) })),
   }),
-  /** Stores rows for an object that an import writes later. Parts count from 0. */
+  /**
+   * Stores rows for an object that an import writes later. Parts count from 0. With `rowVersion` it checks that rows may
+   * have this version, and resolves to true. Hosts before 0.4 ignore that, and the versions of rows.
+   */
   stage: operation<
     Omit<Followed, "key"> &
       Pick<EncodedCollection, "isRetired"> & {
         readonly id: string;
         readonly part: number;
         readonly rows: readonly EncodedRow[];
+        readonly rowVersion?: unknown;
       },
-    undefined
+    true | undefined
   >({
     role: "admin",
     level: 3,
-    parse: fields(({ type, collection, id, part = 0, rows, isRetired }) => ({
+    parse: fields(({ type, collection, id, part = 0, rows, isRetired, rowVersion }) => ({
+      rowVersion,
       type: nameOf(type),
       collection: nameOf(collection),
       ...(isRetired === true && { isRetired }),

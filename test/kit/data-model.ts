@@ -50,18 +50,51 @@ function perform(step: Step, state: State, rows: Rows, remove: () => void): unkn
   }
 }
 
-const INDEXES = {
-  rank: (state: State) => state.rank,
-  count: (state: State) => state.count % 3,
-};
+/** One build of the type. */
+export interface Release {
+  readonly version: number;
+  /** The version of the index `count`, and the divisor of its values. */
+  readonly modulus: number;
+  /** It has the index `version`, a plain function whose values are new in each version. */
+  readonly hasPlain: boolean;
+  /** `map` converts older rows. */
+  readonly migrates: boolean;
+}
 
-/** Later versions have the same indexes, so each upgrade fills them again. */
-export function boxOf(version: number) {
+function releaseOf(version: number): Release {
+  return { version, modulus: 3, hasPlain: false, migrates: false };
+}
+
+/** `rank` is the same in all releases. */
+function indexesOf({ version, modulus, hasPlain }: Release) {
+  return {
+    rank: { version: 1, value: (state: State) => state.rank },
+    count: { version: modulus, value: (state: State) => state.count % modulus },
+    ...(hasPlain && { version: (state: State) => state.count + 100 * version }),
+  };
+}
+
+/** The indexes of a release by name. Those with the same `id` have the same values. */
+function modelIndexes(release: Release): Map<string, { id: string; value: (state: State) => IndexValue | undefined }> {
+  const indexes = Object.entries(indexesOf(release)).map(([name, index]) => {
+    const { version, value } = typeof index === "function" ? { version: release.version, value: index } : index;
+    return [name, { id: `${name} ${version}`, value }] as const;
+  });
+  return new Map(indexes);
+}
+
+function converted(value: unknown, from: number, key: RowKey): unknown {
+  return { value, from, key };
+}
+
+/** A number stands for a release that differs from the first in nothing but its version. */
+export function boxOf(given: number | Release) {
+  const release = typeof given === "number" ? releaseOf(given) : given;
   return defineObject("box", {
-    version,
+    version: release.version,
     initial: (): State => ({ rank: undefined, count: 0 }),
-    collections: { log: collection({ follow: true }), map: collection() },
-    indexes: INDEXES,
+    collections: { log: collection({ follow: true }), map: collection(release.migrates ? { migrate: converted } : {}) },
+    indexes: indexesOf(release),
     commands: {
       run: ({ state, collections, remove }, steps: Step[]) =>
         steps.map((step) => perform(step, state, collections, remove)),
@@ -90,7 +123,8 @@ function begins(value: IndexValue, prefix: IndexValue): boolean {
 }
 
 class ModelCollection implements Collection {
-  rows = new Map<RowKey, unknown>();
+  rows = new Map<RowKey, { readonly value: unknown; readonly version: number }>();
+  reader = { version: 1, migrates: false };
   last = 0;
   changes = 0;
 
@@ -99,11 +133,13 @@ class ModelCollection implements Collection {
   }
 
   get(key: RowKey): unknown {
-    return this.rows.get(key);
+    const row = this.rows.get(key);
+    const isOlder = row !== undefined && this.reader.migrates && row.version < this.reader.version;
+    return isOlder ? converted(row.value, row.version, key) : row?.value;
   }
 
   set(key: RowKey, value: unknown): void {
-    this.rows.set(key, value);
+    this.rows.set(key, { value, version: this.reader.version });
     this.changes += 1;
     if (typeof key === "number") this.last = Math.max(this.last, Math.floor(key));
   }
@@ -132,12 +168,13 @@ class ModelCollection implements Collection {
     return (reverse === true ? keys.reverse() : keys).slice(0, limit).map((key) => ({ key, value: this.get(key) }));
   }
 
-  copy(): ModelCollection {
-    return Object.assign(new ModelCollection(), { rows: new Map(this.rows), last: this.last });
+  copy(reader: ModelCollection["reader"]): ModelCollection {
+    return Object.assign(new ModelCollection(), { rows: new Map(this.rows), last: this.last, reader });
   }
 }
 
 interface ModelObject {
+  readonly version: number;
   readonly state: State;
   readonly rows: Record<Name, ModelCollection>;
 }
@@ -171,9 +208,50 @@ const TEXTS = [
 export class DataModel {
   readonly random: ReturnType<typeof seededRandom>;
   readonly #objects = new Map<string, ModelObject>();
+  #release = releaseOf(1);
+  /** The objects that each index leaves out because a newer version wrote them, by the id of the index. */
+  #leftOut = new Map<string, readonly string[]>([...modelIndexes(this.#release).values()].map(({ id }) => [id, []]));
 
   constructor(seed: number) {
     this.random = seededRandom(seed);
+  }
+
+  /** Draws the next build: an earlier one, or a new one that may change the type, an index, or both. */
+  drawRelease(earlier: readonly Release[]): Release {
+    const highest = Math.max(...earlier.map(({ version }) => version));
+    const version = this.#pick([highest, highest + 1, highest + 1]);
+    const modulus = this.#pick([this.#release.modulus, 2 + this.random.int(4)]);
+    const fresh = { version, modulus, hasPlain: this.random.int(2) === 0, migrates: version > 1 };
+    return this.random.int(3) === 0 ? this.#pick(earlier.slice(-3)) : fresh;
+  }
+
+  /** From now on the objects have this code. */
+  deploy(release: Release): Release {
+    this.#release = release;
+    const newer = this.#newer();
+    const leftOut = [...modelIndexes(this.#release).values()].map(({ id }) => {
+      return [id, newer.filter((key) => this.#leftOut.get(id)?.includes(key) ?? true)] as const;
+    });
+    this.#leftOut = new Map(leftOut);
+    return release;
+  }
+
+  get release(): Release {
+    return this.#release;
+  }
+
+  /** The number of objects that a newer version wrote, and of those that each index leaves out. */
+  refused(): { newer: number; leftOut: Record<string, number> } {
+    const leftOut = [...modelIndexes(this.#release)].map(([name, { id }]) => [name, this.#leftOut.get(id)?.length]);
+    return { newer: this.#newer().length, leftOut: Object.fromEntries(leftOut) };
+  }
+
+  #newer(): string[] {
+    return [...this.#objects].flatMap(([key, { version }]) => (version > this.#release.version ? [key] : []));
+  }
+
+  #rowsOf({ rows }: ModelObject): ModelObject["rows"] {
+    return { log: rows.log.copy({ ...this.#release, migrates: false }), map: rows.map.copy(this.#release) };
   }
 
   /** Runs programs at the same time, and compares their answers. With `isOrdered` several may share an object. */
@@ -183,6 +261,7 @@ export class DataModel {
       const steps = Array.from({ length: 1 + this.random.int(6) }, () => this.#step());
       const end = this.random.int(25);
       if (end < 3) steps.push({ op: end === 0 ? "remove" : "refuse" });
+      if (this.#newer().includes(key)) return await assert.rejects(subject.call(key, "run", steps), /wrote box/);
       const expected = this.#run(key, steps);
       const refused = (error: unknown) => (isRefusal(error, "refused") ? "refused" : Promise.reject(error));
       assert.deepEqual(await subject.call(key, "run", steps).catch(refused), expected, JSON.stringify(steps));
@@ -191,7 +270,7 @@ export class DataModel {
   }
 
   async checkFind(subject: Subject): Promise<void> {
-    const index = this.#pick(["rank", "rank", "count"] as const);
+    const index = this.#pick(["rank", ...modelIndexes(this.#release).keys()]);
     const maybe = <T>(value: T): T | undefined => (this.random.int(4) === 0 ? value : undefined);
     const all = this.#find(index, {});
     const options = {
@@ -202,46 +281,50 @@ export class DataModel {
       reverse: this.random.int(2) === 0,
       limit: maybe(this.random.int(5)),
       after: maybe({ key: this.#pick(KEYS), value: all.length > 0 ? this.#pick(all).value : 0 }),
-      query: maybe("count"),
+      query: this.#newer().length === 0 ? maybe("count") : undefined,
     };
     assert.deepEqual(await subject.find(index, options), this.#find(index, options), JSON.stringify(options));
   }
 
   async checkAll(subject: Subject): Promise<void> {
     assert.deepEqual(await subject.keys(), [...this.#objects.keys()].sort());
-    for (const key of KEYS) {
-      const { state, rows } = this.#objects.get(key) ?? newObject();
+    for (const key of KEYS.filter((one) => !this.#newer().includes(one))) {
+      const object = this.#objects.get(key) ?? newObject();
+      const [{ state }, rows] = [object, this.#rowsOf(object)];
       const expected = [state.rank, ...NAMES.map((name) => rows[name].list({ limit: 10_000 }))];
       assert.deepEqual(await subject.call(key, "all"), expected);
     }
-    for (const index of ["rank", "count"] as const)
+    for (const index of modelIndexes(this.#release).keys())
       assert.deepEqual(await subject.find(index, {}), this.#find(index, {}));
   }
 
   /** The rows and index entries that a table holds when all garbage is gone. */
   counts(): { rows: number; entries: number } {
     const rows = [...this.#objects.values()].reduce((sum, { rows: { log, map } }) => sum + log.size + map.size, 0);
-    return { rows, entries: this.#find("rank", {}).length + this.#objects.size };
+    const hits = [...modelIndexes(this.#release).keys()].flatMap((index) => this.#find(index, {}));
+    return { rows, entries: hits.length + [...this.#leftOut.values()].flat().length };
   }
 
   #run(key: string, steps: readonly Step[]): unknown {
-    const { state: before, rows: old } = this.#objects.get(key) ?? newObject();
-    const [state, rows] = [{ ...before }, { log: old.log.copy(), map: old.map.copy() }];
+    const object = this.#objects.get(key) ?? newObject();
+    const before = object.state;
+    const [state, rows] = [{ ...before }, this.#rowsOf(object)];
     if (steps.at(-1)?.op === "refuse") return "refused";
     const results = steps.map((step) => perform(step, state, rows, () => {}));
     if (steps.at(-1)?.op === "remove") this.#objects.delete(key);
     else if (state.count > before.count || rows.log.changes + rows.map.changes > 0)
-      this.#objects.set(key, { state, rows });
+      this.#objects.set(key, { version: this.#release.version, state, rows });
     return results;
   }
 
-  #find(index: keyof typeof INDEXES, options: FindOptions): { key: string; value: IndexValue }[] {
+  #find(index: string, options: FindOptions): { key: string; value: IndexValue }[] {
     const { equals, from, to, prefix, reverse, limit, after, query } = options;
     const order = (a: { key: string; value: IndexValue }, b: typeof a): number =>
       (compare(a.value, b.value) || compare(a.key, b.key)) * (reverse === true ? -1 : 1);
+    const { id, value: valueIn } = modelIndexes(this.#release).get(index) ?? assert.fail(index);
     return [...this.#objects]
       .flatMap(([key, { state }]) => {
-        const value = INDEXES[index](state);
+        const value = this.#leftOut.get(id)?.includes(key) === true ? undefined : valueIn(state);
         return value === undefined ? [] : { key, value, ...(query !== undefined && { answer: state.count }) };
       })
       .filter(({ value }) => compare(value, equals ?? value) === 0 && (prefix === undefined || begins(value, prefix)))
@@ -286,7 +369,11 @@ export class DataModel {
 }
 
 function newObject(): ModelObject {
-  return { state: { rank: undefined, count: 0 }, rows: { log: new ModelCollection(), map: new ModelCollection() } };
+  return {
+    version: 0,
+    state: { rank: undefined, count: 0 },
+    rows: { log: new ModelCollection(), map: new ModelCollection() },
+  };
 }
 
 export async function all<T>(items: AsyncIterable<T>): Promise<T[]> {

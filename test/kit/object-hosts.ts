@@ -14,8 +14,8 @@ import {
 } from "../../nodehost/objects.js";
 import { ShardClient } from "../../shared/client/index.js";
 import { type DataRoute, finders, follower } from "../../shared/client/objects/data-calls.js";
+import { roundsWithin } from "../../shared/client/objects/find-wait.js";
 import { slotOf } from "../../shared/codec/slots.js";
-import { isOpError } from "../../shared/errors.js";
 import { findIn } from "../../shared/objects/find.js";
 import { followIn, positionOf } from "../../shared/objects/follow.js";
 import { returnedBy } from "../../shared/objects/handle.js";
@@ -108,16 +108,10 @@ export class ObjectHosts implements Subject {
     return returnedBy(await this.#route.call(call));
   }
 
-  /** Waits while the index is filled. */
-  async find(index: string, options: unknown): Promise<unknown[]> {
-    const hits = () => all(findIn(finders(this.#route, SHARDS), { type: this.definition.name, index }, options));
-    const { found, error } = await eventually<{ found?: unknown[]; error?: unknown }>("the index is filled", () =>
-      hits().then(
-        (list) => ({ found: list }),
-        (thrown) => (isOpError(thrown) && thrown.code === "DL_ERR_INDEX_NOT_READY" ? undefined : { error: thrown }),
-      ),
-    );
-    return found ?? Promise.reject(error);
+  /** `waits`: while the index is filled, as a client does. */
+  find(index: string, options: unknown, { waits = true } = {}): Promise<unknown[]> {
+    const target = { type: this.definition.name, index, rounds: roundsWithin(waits ? HANG_MS : 0) };
+    return all(findIn(finders(this.#route, SHARDS), target, options));
   }
 
   follow(key: string, collection: string) {

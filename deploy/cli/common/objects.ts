@@ -77,6 +77,10 @@ export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
   if (timers + effects > 0) lines.push(`timers: ${timers}; unfinished effects: ${effects}`);
   const givenUp = sum(shards.map((shard) => shard.givenUpCount ?? 0));
   if (givenUp > 0) lines.push(`effects given up: ${givenUp}`);
+  for (const type of new Set(shards.flatMap(({ newer = {} }) => Object.keys(newer)))) {
+    const count = sum(shards.map(({ newer = {} }) => (Object.hasOwn(newer, type) ? (newer[type] ?? 0) : 0)));
+    lines.push(`objects of ${type} that a newer version has changed, and the hosts refuse: ${count}`);
+  }
   for (const type of new Set(shards.flatMap(({ indexes = [] }) => indexes.map((index) => index.type)))) {
     const parts = shards.map(({ objects, indexes }) => {
       const index = indexes?.find((one) => one.type === type);
@@ -86,11 +90,18 @@ export function dataLines(shards: readonly ObjectShardStatus[]): string[] {
     const names = [...new Set(parts.flatMap((part) => part.names ?? []))].join(", ");
     const progress = `${sum(parts.map(({ filled }) => filled))} of ${sum(parts.map(({ count }) => count))} objects`;
     const isReady = parts.every((part) => part.isReady ?? part.count === 0);
-    lines.push(`indexes of ${type} (${names}): ${isReady ? "ready" : `filled for ${progress}`}`);
-    const failed = sum(parts.map((part) => part.failed ?? 0));
-    const first = parts.find(({ error }) => error)?.error;
-    if (failed > 0)
-      lines.push(`  the fill has left out ${failed} objects whose values could not be calculated, first ${first}`);
+    const each = parts.flatMap((part) => part.each ?? []);
+    const filling = [...new Set(each.flatMap((index) => (index.isReady ? [] : index.name)))].join(", ");
+    lines.push(`indexes of ${type} (${names}): ${isReady ? "ready" : `${filling} filled for ${progress}`.trimStart()}`);
+    const together = parts.flatMap((part) => (part.each === undefined ? { ...part, name: "the fill" } : []));
+    const failing = [...together, ...each].filter(({ failed = 0 }) => failed > 0);
+    for (const name of new Set(failing.map((index) => index.name))) {
+      const own = failing.filter((index) => index.name === name);
+      const failed = sum(own.map((index) => index.failed ?? 0));
+      lines.push(
+        `  ${name} has left out ${failed} objects whose values could not be calculated, first ${own[0]?.error}`,
+      );
+    }
   }
   return lines;
 }

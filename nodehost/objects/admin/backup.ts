@@ -14,9 +14,10 @@ import { Answers } from "../state/answers.js";
 import { GivenUpEffects } from "../state/given-up.js";
 import { readSentFrame } from "../state/outbox.js";
 import { PAUSE_ROW } from "../state/pause.js";
+import { valueOfRow, versionOfRow } from "../state/row-version.js";
 import { readHead, readRow, readSnapshot, type SnapshotParts, writeHead } from "../state/snapshot.js";
 import type { Stamp } from "../state/stamp.js";
-import { bytesOfRow, readObject, type Stored } from "../state/stored-object.js";
+import { baseVersionOf, bytesOfRow, readObject, type Stored } from "../state/stored-object.js";
 import { objectOf, TaskStore } from "../state/task-store.js";
 import { readTimer, TIMERS, type Timer } from "../state/timer-rows.js";
 import { RowSpool, type SpooledRow } from "./row-spool.js";
@@ -178,11 +179,13 @@ export async function* spooledObjects(
 
 /** As in the export of a running shard, an object's record has the collections that fit into one page together. */
 function* recordsOf(
-  { type, key, version, state, refs }: Stored,
+  stored: Stored,
   alarm: AlarmFields,
   timers: EncodedTimer[],
   spool: RowSpool,
 ): Iterable<ObjectRecord> {
+  const { type, key, version, state, refs } = stored;
+  const decodeRow = (row: SpooledRow) => rowOf(row, stored);
   const [first = [], ...others] = pagesOf(timers);
   for (const page of others) yield { type, key, ...timerFields(page) };
   const collections: [string, { last: number; rows: Row[] }][] = [];
@@ -210,8 +213,10 @@ function* recordsOf(
   };
 }
 
-function decodeRow([key, value]: SpooledRow): Row {
-  return { key: decodeRowKey(key), value: decodeValue(bytesOfRow(value)) };
+function rowOf([key, text]: SpooledRow, owner: Stored): Row {
+  const row = { key: decodeRowKey(key), value: decodeValue(bytesOfRow(valueOfRow(text))) };
+  const version = versionOfRow(text, baseVersionOf(owner));
+  return version === owner.version ? row : { ...row, version };
 }
 
 /** All timers, by the incarnation of their object. */

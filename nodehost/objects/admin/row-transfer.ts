@@ -13,23 +13,35 @@ import {
   type CollectionSizes,
   type EncodedCollection,
   type EncodedRow,
+  type Operations,
   PAGE,
   sizeOfRow,
 } from "../../../shared/objects/operations.js";
 import { decodeRowKey, encodeRowKey, justAfter, shown } from "../../../shared/objects/order.js";
 import { checkLevel, decodeValue, isPlain, type Plain } from "../../../shared/objects/value.js";
+import { levelNeeded, shardSupports } from "../../../shared/types/features.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { type CollectionChange, type RowChange, stageEntry } from "../state/data-changes.js";
 import type { ShardMachine } from "../state/machine.js";
-import { bytesOfRow, collectionOf, latin1Of, type Stored } from "../state/stored-object.js";
+import { valueOfRow, versionOfRow, withVersion } from "../state/row-version.js";
+import {
+  baseVersionOf,
+  bytesOfRow,
+  type CollectionHead,
+  collectionOf,
+  latin1Of,
+  type Stored,
+} from "../state/stored-object.js";
 
 const PAGE_ROWS = 4_096;
 
 /** The collections of an object, with the rows of those that fit into one page together. */
-export function exportedCollections(machine: ShardMachine, stored: Stored): EncodedCollection[] {
+export function exportedCollections(machine: ShardMachine, stored: Stored, withVersions: boolean): EncodedCollection[] {
+  const version = withVersions ? stored.version : undefined;
   let bytes = 0;
   return (stored.refs?.collections ?? []).map(({ name, id, size, last }) => {
-    const rows = size > PAGE_ROWS || bytes >= PAGE.bytes ? [] : pageOfRows(machine, id, "");
+    const rows =
+      size > PAGE_ROWS || bytes >= PAGE.bytes ? [] : pageOfRows(machine, stored, { name, id }, { from: "", version });
     bytes += rows.reduce((sum, row) => sum + sizeOfRow(row), 0);
     return rows.length === size && bytes < PAGE.bytes ? { name, last, rows } : { name, last, rows: [], isLarge: true };
   });
@@ -39,17 +51,35 @@ export function sizesOf(stored: Stored | undefined): CollectionSizes {
   return (stored?.refs?.collections ?? []).map(({ name, size }) => [name, size]);
 }
 
-export function exportedRows(machine: ShardMachine, { type, key, collection, after }: Plain): EncodedRow[] {
-  const head = collectionOf(machine.find(String(type), String(key)), String(collection));
+export function exportedRows(
+  machine: ShardMachine,
+  { type, key, collection, after, version }: Operations["rows"][0],
+): EncodedRow[] {
+  const stored = machine.find(type, key);
+  const head = collectionOf(stored, collection);
   const from = after === undefined ? "" : justAfter(encodeRowKey(after, "after"));
-  return head === undefined ? [] : pageOfRows(machine, head.id, from);
+  return stored === undefined || head === undefined ? [] : pageOfRows(machine, stored, head, { from, version });
 }
 
-function pageOfRows({ data }: ShardMachine, id: number, from: string): EncodedRow[] {
+/** Rows of `version` need not name it. A client before 0.4 gives none, and would lose those of all rows. */
+function pageOfRows(
+  { data, definitions }: ShardMachine,
+  stored: Stored,
+  { name, id }: Pick<CollectionHead, "name" | "id">,
+  { from, version }: { readonly from: string; readonly version: number | undefined },
+): EncodedRow[] {
+  const migrates = definitions.get(stored.type)?.collections?.[name]?.migrate !== undefined;
   const rows: EncodedRow[] = [];
   let bytes = 0;
   for (const key of data.rowKeys(id, { from }, PAGE_ROWS)) {
-    const row: EncodedRow = [decodeRowKey(key), bytesOfRow(data.row(id, key) ?? "")];
+    const text = data.row(id, key) ?? "";
+    const own = versionOfRow(text, baseVersionOf(stored));
+    if (version === undefined && migrates && own !== stored.version) {
+      const what = `${stored.type}.${name} has rows that migrate must convert`;
+      throw new OpError("DL_ERR_INVALID_OPERATION", `${what}: export it with Drumline 0.4 or later`);
+    }
+    const bare = [decodeRowKey(key), bytesOfRow(valueOfRow(text))] as const;
+    const row: EncodedRow = own === (version ?? own) ? bare : [...bare, own];
     rows.push(row);
     bytes += sizeOfRow(row);
     if (bytes >= PAGE.bytes) break;
@@ -58,22 +88,26 @@ function pageOfRows({ data }: ShardMachine, id: number, from: string): EncodedRo
 }
 
 /** Without rows it only checks that the type has the collection. */
-export async function stageRows(replica: ReplicaPort, fields: Plain, timeoutMs: number | undefined): Promise<void> {
+export async function stageRows(
+  replica: ReplicaPort,
+  fields: Plain,
+  timeoutMs: number | undefined,
+): Promise<true | undefined> {
   const { definitions } = replica.machine;
   const type = String(fields["type"]);
   const definition = definitions.get(type);
   if (definition === undefined) {
     throw invalidBecause("unknownRecordType", PHRASES.unknownRecordType(type) + [...definitions.keys()].join(" or "));
   }
-  const rows = changesOf(
-    fields["rows"],
-    checkedName(definition, fields["collection"], fields["isRetired"]),
-    replica.machine.level,
-  );
-  if (rows.length === 0) return;
+  const name = checkedName(definition, fields["collection"], fields["isRetired"]);
+  const { level } = replica.machine;
+  const rows = changesOf(definition, fields["rows"], name, level);
+  if (fields["rowVersion"] !== undefined) checkedVersion(definition, fields["rowVersion"], name, level);
+  if (rows.length === 0) return fields["rowVersion"] === undefined ? undefined : true;
   const [id, part] = [String(fields["id"]), countOf(fields["part"], "part")];
   const timeMs = replica.knowsTime() ? shardTime(replica) : replica.machine.answers.timeMs;
   await commit(replica, stageEntry({ timeMs, id, part, rows }), timeoutMs);
+  return undefined;
 }
 
 export function importedCollections(
@@ -90,7 +124,7 @@ export function importedCollections(
       isCleared: true,
       last: countOf(last, `last of ${name}`),
       staged: isPlain(staged) ? { id: stagedId(staged["id"]), parts: countOf(staged["parts"], "parts") } : undefined,
-      rows: changesOf(rows, name, level),
+      rows: changesOf(definition, rows, name, level),
     };
   });
 }
@@ -109,14 +143,24 @@ function checkedName({ name: type, collections = {} }: ObjectDefinition, name: u
   throw invalid(`${type} has no collection ${JSON.stringify(name)}, expected ${names}`);
 }
 
-function changesOf(rows: unknown, name: string, level: number): RowChange[] {
+function checkedVersion({ version: highest }: ObjectDefinition, version: unknown, name: string, level: number): number {
+  if (!shardSupports(level, "rowVersions")) {
+    throw new OpError("DL_ERR_VERSION", levelNeeded(`a row of ${name} with a version`, "rowVersions"));
+  }
+  if (typeof version === "number" && Number.isInteger(version) && version >= 1 && version <= highest) return version;
+  throw invalid(`a row of ${name} has version ${shown(version)}, expected 1 to ${highest}, which the hosts have`);
+}
+
+function changesOf(definition: ObjectDefinition, rows: unknown, name: string, level: number): RowChange[] {
   if (!Array.isArray(rows)) throw invalid(`the rows of ${name} must be an array`);
   return rows.map((row) => {
-    const [key, value] = Array.isArray(row) ? row : [];
+    const [key, value, version] = Array.isArray(row) ? row : [];
     if (!(value instanceof Uint8Array) || decodeValue(value) === undefined)
       throw invalid(`a row of ${name} has no value`);
     checkLevel(value, `a row of ${name}`, level);
-    if (value.length <= LIMITS.objectRowBytesMax) return [encodeRowKey(key, `a key of ${name}`), latin1Of(value)];
+    const text = latin1Of(value);
+    const stored = version === undefined ? text : withVersion(text, checkedVersion(definition, version, name, level));
+    if (value.length <= LIMITS.objectRowBytesMax) return [encodeRowKey(key, `a key of ${name}`), stored];
     const what = `a row of ${name} has ${value.length} bytes, at most ${LIMITS.objectRowBytesMax}`;
     throw new OpError("DL_ERR_PAYLOAD_TOO_BIG", what);
   });

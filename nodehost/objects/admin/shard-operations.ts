@@ -15,7 +15,6 @@ import {
   type ExportPage,
   type FailingTask,
   type ImportPage,
-  type IndexStatus,
   type ObjectShardStatus,
   OPERATIONS,
   type OperationName,
@@ -33,18 +32,21 @@ import {
   encodeWith,
   isExactAt,
   isPlain,
+  type Plain,
   PORTABLE,
 } from "../../../shared/objects/value.js";
 import { shardSupports } from "../../../shared/types/features.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { type Application, stateOf, tooOld } from "../run/application.js";
 import { alarmOf } from "../run/context.js";
+import { declarationOf, versionsOfTypes } from "../run/declarations.js";
 import { readTaskError } from "../run/failures.js";
 import { commit, demandLevel, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import { bindingOf, checkId, storedResult } from "../state/answers.js";
-import { type DataChanges, sweepEntry } from "../state/data-changes.js";
+import { type DataChanges, LEFT_OUT, sweepEntry } from "../state/data-changes.js";
 import { holdEntry } from "../state/entry.js";
 import { type Hold, HoldState } from "../state/holds.js";
+import { indexStatusOf } from "../state/index-status.js";
 import type { ShardMachine } from "../state/machine.js";
 import { AnswerKind, encodeEntry, type Outcome, StateChange } from "../state/outcome.js";
 import { isPaused, resumeEntry } from "../state/pause.js";
@@ -132,7 +134,7 @@ const HANDLERS: { readonly [Name in Handled]: Handler<Operations[Name][0], Opera
   import: { run: importRecords },
   checkImport: { run: async (page, request) => void (await outcomesOf(page, request)) },
   sizes: { run: ({ objects }, { machine }) => objects.map(({ type, key }) => sizesOf(machine.find(type, key))) },
-  stage: { run: async (rows, { replica, options }) => void (await stageRows(replica, rows, options.timeoutMs)) },
+  stage: { run: (rows, { replica, options }) => stageRows(replica, rows, options.timeoutMs) },
   setTimers: {
     run: async (timers, { replica, options }) => void (await setTimers(replica, timers, options.timeoutMs)),
   },
@@ -259,12 +261,14 @@ function stagedOf(outcomes: readonly Outcome[]): { readonly id: string; readonly
   return outcomes.flatMap(({ data }) => data?.collections.flatMap(({ staged }) => staged ?? []) ?? []);
 }
 
-function dataStatusOf({ data }: ShardMachine): Pick<ObjectShardStatus, "rows" | "indexes"> {
-  const { rows } = data.rowCounts();
-  const indexes = [...data.indexes].map(([type, { version, names, next, filled, failed, error }]): IndexStatus => {
-    return { type, version, names, isReady: next === undefined, filled, failed, error };
-  });
-  return { ...(rows > 0 && { rows }), ...(indexes.length > 0 && { indexes }) };
+function dataStatusOf(machine: ShardMachine): Pick<ObjectShardStatus, "rows" | "indexes" | "newer"> {
+  const { rows } = machine.data.rowCounts();
+  const [indexes, newer] = [indexStatusOf(machine), machine.newerObjects()];
+  return {
+    ...(rows > 0 && { rows }),
+    ...(indexes.length > 0 && { indexes }),
+    ...(newer.length > 0 && { newer: Object.fromEntries(newer) }),
+  };
 }
 
 export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time">): ObjectShardStatus {
@@ -285,7 +289,9 @@ export function statusOf(shard: Pick<ReplicaPort, "shardId" | "machine" | "time"
     ...(tasks.effects > 0 && { effects: tasks.effects }),
     ...(isPaused(machine) && { isPaused: true }),
     written: Object.fromEntries(written),
-    versions: Object.fromEntries([...announced].map(([id, { versions }]) => [id, Object.fromEntries(versions)])),
+    versions: Object.fromEntries(
+      [...announced].map(([id, { versions }]) => [id, Object.fromEntries(versionsOfTypes(versions))]),
+    ),
     failingCount: failing.length,
     failing: failing.slice(0, FAILING_MAX).map(failingOf),
     ...givenUpStatus(shard),
@@ -315,7 +321,7 @@ function pageOf(machine: ShardMachine, { type, after, exact, withStamps = false 
     if (stored === undefined || bytes >= PAGE.bytes) break;
     const alarm = machine.tasks.alarmOf(type, key);
     const state = exact === true ? encodeWith(stored.state, "state", EXACT) : encodeValue(stored.state, "state");
-    const collections = exportedCollections(machine, stored);
+    const collections = exportedCollections(machine, stored, withStamps);
     const { timers, hasMore } = timerPage(machine, stored, { withStamps });
     if (collections.length + timers.length > 0 && exact !== true) {
       const what = collections.length > 0 ? "collections" : "timers";
@@ -381,7 +387,7 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
   };
   const imported = { definition, level: machine.level, version };
   const taskChanges = rest["timers"] === undefined ? undefined : importedTimers(imported, rest["timers"]);
-  const data = dataOf(parts, definition, stored, rest["collections"]);
+  const data = dataOf(parts, definition, stored, rest);
   return {
     type: definition.name,
     key,
@@ -398,23 +404,30 @@ function outcomeOf(parts: Operated, record: unknown, replace: boolean): Outcome 
   };
 }
 
-/** The rows and index values of an imported object, which replace all that it had. */
+/**
+ * The rows and index values of an imported object, which replace all that it had. A record with a version comes from an
+ * export, where an index may have left it out already. So it is left out again instead of being refused.
+ */
 function dataOf(
   { replica: { machine }, application }: Operated,
   definition: ObjectDefinition,
   stored: Stored,
-  given: unknown,
+  record: Plain,
 ): DataChanges | undefined {
   if (!shardSupports(machine.level, "collections")) return undefined;
   const { type, key } = stored;
   const refusal = tooOld(machine, definition);
   if (refusal !== undefined) throw new OpError("DL_ERR_VERSION", refusal);
-  const collections = importedCollections(definition, machine.level, given);
-  const hasIndexes = definition.indexes !== undefined || machine.data.indexes.has(type);
+  const collections = importedCollections(definition, machine.level, record["collections"]);
+  const hasIndexes = definition.indexes !== undefined || machine.data.indexesOf(type).length > 0;
   if (!hasIndexes && collections.length === 0 && machine.find(type, key)?.refs === undefined) return undefined;
-  const indexed = hasIndexes
-    ? application.indexed(definition, key, () => stateOf(stored, definition, machine.level))
-    : undefined;
-  if (typeof indexed === "string") throw invalid(`${type} ${JSON.stringify(key)} cannot be indexed: ${indexed}`);
-  return { isReset: true, collections, indexed };
+  if (!hasIndexes) return { isReset: true, collections, indexed: undefined };
+  const declaration = declarationOf(definition, machine.level);
+  const state = () => stateOf(stored, definition, machine.level);
+  const values = application.indexValues(definition, { key, state, reports: true }, declaration.names);
+  const reason = values.find((value) => value.startsWith(LEFT_OUT))?.slice(LEFT_OUT.length);
+  if (reason !== undefined && (record["version"] === undefined || !shardSupports(machine.level, "indexVersions"))) {
+    throw invalid(`${type} ${JSON.stringify(key)} cannot be indexed: ${reason}`);
+  }
+  return { isReset: true, collections, indexed: { ...declaration, values } };
 }

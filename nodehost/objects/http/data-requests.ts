@@ -1,6 +1,7 @@
 /** `find` and `follow` over HTTP. Their options are the one argument of the request. */
 
 import { type DataRoute, finders, follower } from "../../../shared/client/objects/data-calls.js";
+import { roundsWithin } from "../../../shared/client/objects/find-wait.js";
 import { invalid } from "../../../shared/codec/arguments.js";
 import { OpError } from "../../../shared/errors.js";
 import { LIMITS } from "../../../shared/limits.js";
@@ -38,7 +39,7 @@ function optionsIn({ args }: ObjectCall): unknown {
 /** Resolves to the list of hits. */
 export async function findJson(
   route: DataRoute,
-  shardIds: readonly ShardId[],
+  { shardIds, timeoutMs }: { readonly shardIds: readonly ShardId[]; readonly timeoutMs: number },
   call: ObjectCall,
   onSlip: OnSlip,
 ): Promise<string> {
@@ -46,7 +47,8 @@ export async function findJson(
   countOf(Object(options).limit, "limit of find", LIMITS.objectListMax);
   const hits: string[] = [];
   let chars = 0;
-  for await (const hit of findIn(finders(route, shardIds), { type: call.type, index: call.name }, options, onSlip)) {
+  const target = { type: call.type, index: call.name, rounds: roundsWithin(timeoutMs) };
+  for await (const hit of findIn(finders(route, shardIds), target, options, onSlip)) {
     const json = valueToJson("answer" in hit ? { ...hit, answer: hit.answer ?? null } : hit);
     chars += json.length;
     if (chars > FOUND_CHARS_MAX) {

@@ -225,7 +225,9 @@ class Gateway {
     }
     if (watch === undefined) {
       const shardIds = await slots.allWithin(keyspace, this.#timeoutMs);
-      const json = await findJson(route, shardIds, call, (slip) => addWarning(response, slip));
+      const json = await findJson(route, { shardIds, timeoutMs: this.#timeoutMs }, call, (slip) =>
+        addWarning(response, slip),
+      );
       this.#send(exchange, { status: 200, json });
       return;
     }

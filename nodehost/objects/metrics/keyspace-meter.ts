@@ -49,6 +49,7 @@ export interface LedShards {
   rows: number;
   unfilled: number;
   leftOut: number;
+  newer: number;
   alarms: number;
   messages: number;
   timers: number;
@@ -215,6 +216,7 @@ function noShards(): LedShards {
     rows: 0,
     unfilled: 0,
     leftOut: 0,
+    newer: 0,
     alarms: 0,
     messages: 0,
     timers: 0,
@@ -231,6 +233,7 @@ function addShard(led: LedShards, shardId: ShardId, figures: ShardFigures): void
   led.rows += figures.rows;
   led.unfilled += figures.unfilled;
   led.leftOut += figures.leftOut;
+  led.newer += figures.newer;
   led.alarms += figures.alarms;
   led.messages += figures.messages;
   led.timers += figures.timers;

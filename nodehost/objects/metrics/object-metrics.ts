@@ -15,7 +15,12 @@ const DATA_GAUGES = [
   [
     "object_index_left_out",
     "leftOut",
-    "Objects that the last fill of indexes left out because they threw, by keyspace",
+    "Objects that an index leaves out because their value could not be calculated, by keyspace",
+  ],
+  [
+    "objects_newer",
+    "newer",
+    "Objects that are refused because a newer version than the hosts' wrote them, by keyspace",
   ],
   ["object_timers", "timers", "Timers and times of expiry that are set, by keyspace"],
   ["object_effects", "effects", "Effects that wait or run, or whose done or failed has not run yet, by keyspace"],

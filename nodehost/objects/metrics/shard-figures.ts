@@ -7,6 +7,7 @@ import type { FailingCounts, MethodName, ShardBudget } from "../../../shared/typ
 import type { EffectRunner } from "../effects/runner.js";
 import type { WaitList } from "../run/backpressure.js";
 import { type ReplicaPort, shardTime } from "../run/replica-port.js";
+import { indexStatusOf } from "../state/index-status.js";
 import { sentAtMs } from "../state/outbox.js";
 import { isPaused } from "../state/pause.js";
 import { shownName } from "../state/task.js";
@@ -20,6 +21,8 @@ export interface ShardFigures {
   /** Objects that the fill of indexes has not reached yet, and those that it has left out. */
   readonly unfilled: number;
   readonly leftOut: number;
+  /** Objects that are refused because a newer version wrote them. */
+  readonly newer: number;
   readonly alarms: number;
   readonly messages: number;
   readonly timers: number;
@@ -67,8 +70,8 @@ export class ShardGauge {
     const objects = machine.counts();
     let unfilled = 0;
     let leftOut = 0;
-    for (const [type, { next, filled, failed }] of machine.data.indexes) {
-      if (next !== undefined) unfilled += Math.max(1, (objects.get(type) ?? 0) - filled);
+    for (const { type, isReady, filled, failed } of indexStatusOf(machine)) {
+      if (!isReady) unfilled += Math.max(1, (objects.get(type) ?? 0) - filled);
       leftOut += failed;
     }
     return {
@@ -76,6 +79,7 @@ export class ShardGauge {
       rows: machine.data.rowCounts().rows,
       unfilled,
       leftOut,
+      newer: machine.newerObjects().reduce((sum, [, count]) => sum + count, 0),
       alarms: tasks.alarms,
       messages: tasks.messages + outbox.all.size,
       timers: machine.data.timers.count + tasks.timers,

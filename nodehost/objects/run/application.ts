@@ -13,12 +13,13 @@ import { isError } from "../../../shared/kinds.js";
 import { NONE, pushed } from "../../../shared/lazy-list.js";
 import { LIMITS } from "../../../shared/limits.js";
 import { isRefusal, type ObjectDefinition, type Refusal, storedForm } from "../../../shared/objects/define.js";
+import type { Followed } from "../../../shared/objects/follow.js";
 import { encodeIndexValue } from "../../../shared/objects/order.js";
 import { isPromised, WrongArguments } from "../../../shared/objects/schemas.js";
 import { copyValue, EXACT, encodeWith, isExactAt, type Tree, ValueWriter } from "../../../shared/objects/value.js";
 import { placeOf } from "../../../shared/objects/value-kinds.js";
 import { FEATURE_LEVEL, levelNeeded, shardSupports } from "../../../shared/types/features.js";
-import type { Declaration, Indexed } from "../state/data-changes.js";
+import { type Declaration, type Indexed, LEFT_OUT } from "../state/data-changes.js";
 import { applyChanges, Draft } from "../state/draft.js";
 import { Mistake } from "../state/draft-part.js";
 import type { ShardMachine } from "../state/machine.js";
@@ -26,6 +27,7 @@ import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
 import { collectionsOf } from "./collections.js";
 import { contextOf, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, within } from "./context.js";
+import { declarationOf } from "./declarations.js";
 import { EffectHost, type EffectHostOptions } from "./effect-host.js";
 import { detailsOf, ERROR_CHARS_MAX, Failures, reasonOf, textOf } from "./failures.js";
 import {
@@ -38,6 +40,7 @@ import {
   type Subject,
 } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
+import { checkKeepsRowVersions, migratedRow, type OlderRow } from "./row-migration.js";
 import { RowSlips } from "./row-slips.js";
 import { Warnings } from "./warnings.js";
 import type { Watchdog } from "./watchdog.js";
@@ -85,7 +88,7 @@ export class Application {
   readonly countsKeys: boolean;
   readonly effects: EffectHost;
   readonly random: Env["random"];
-  readonly #warnings: Warnings;
+  readonly warnings: Warnings;
   readonly #env: Pick<Env, "random" | "logger">;
   readonly #options: ApplicationOptions;
   readonly #slips: RowSlips;
@@ -93,13 +96,14 @@ export class Application {
   /** Runs of each query; -1 once it was found to change the state. */
   readonly #queryRuns = new Map<Method, number>();
   readonly #methods = new Map<ObjectDefinition, Methods>();
+  readonly #declarations = new Map<ObjectDefinition, { readonly level: number; readonly declaration: Declaration }>();
 
   constructor(env: Pick<Env, "random" | "logger">, options: ApplicationOptions) {
     this.#env = env;
     this.#options = options;
     this.#slips = new RowSlips(env.logger, options.checksLateRows === true);
     this.random = env.random;
-    this.#warnings = new Warnings(env.logger);
+    this.warnings = new Warnings(env.logger);
     this.failures = new Failures(options.hostId ?? "", options.onError);
     this.effects = new EffectHost(options.effects ?? {});
     this.countsKeys = options.countsKeys === true;
@@ -167,7 +171,7 @@ export class Application {
         rows,
         result,
         random,
-        warnings: this.#warnings,
+        warnings: this.warnings,
         sendBlockReason,
         ids: undefined,
         atRemoval: undefined,
@@ -188,9 +192,12 @@ export class Application {
       if (kind === "query") this.#checkQuery(method, draft);
       else result.changes = finalChanges(context.state, running, this.#writer);
       result.rowBytes = rows?.bytes ?? 0;
+      if (rows !== undefined && !shardSupports(level, "rowVersions") && writesState(result)) {
+        checkKeepsRowVersions(rows.stored, method.definition);
+      }
       if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && writesState(result)) {
         const next = result.changes === undefined ? state : applyChanges(state, result.changes);
-        result.indexed = indexedOf(method.definition, next);
+        result.indexed = this.#indexedOf(method.definition, next, level);
       }
       return result;
     } catch (error) {
@@ -203,19 +210,60 @@ export class Application {
     }
   }
 
-  /** The index values of a state that no command has written, or the text of the failure. */
-  indexed(definition: ObjectDefinition, key: string, state: () => Tree): Indexed | string {
-    const what = `${definition.name}.indexes`;
-    this.#options.watchdog?.begin(what);
+  /**
+   * The values in these indexes of a state that no command has written. One that cannot be calculated is `LEFT_OUT` and
+   * the reason. With `reports` that is also logged.
+   */
+  indexValues(
+    definition: ObjectDefinition,
+    { key, state, reports }: { readonly key: string; readonly state: () => Tree; readonly reports: boolean },
+    names: readonly string[],
+  ): string[] {
+    const type = definition.name;
+    const leftOut = (error: unknown, what: string): string => {
+      const answer = this.failed(error, what, key, { logs: reports });
+      if (reports) this.failures.track(answer, { kind: "index", type, key });
+      return LEFT_OUT + (answer.code || what);
+    };
+    this.#options.watchdog?.begin(`${type}.indexes`);
     try {
-      return indexedOf(definition, state());
+      const tree = state();
+      return names.map((name) => {
+        try {
+          return indexValueOf(definition, name, tree);
+        } catch (error) {
+          return leftOut(error, `${type}.indexes.${name}`);
+        }
+      });
     } catch (error) {
-      const answer = this.failed(error, what, key);
-      this.failures.track(answer, { kind: "index", type: definition.name, key });
-      return answer.code || what;
+      const value = leftOut(error, `${type}.migrate`);
+      return names.map(() => value);
     } finally {
       this.#options.watchdog?.end();
     }
+  }
+
+  /** Converts a row for `follow`. Throws DL_ERR_COMMAND_FAILED. */
+  migratedRow(definition: ObjectDefinition, { key, collection }: Followed, row: OlderRow): Uint8Array {
+    const what = `${definition.name}.${collection}.migrate`;
+    this.#options.watchdog?.begin(what);
+    try {
+      return migratedRow(definition, collection, row);
+    } catch (error) {
+      throw new OpError("DL_ERR_COMMAND_FAILED", this.failed(error, what, key, { logs: this.#logsCalls }).code);
+    } finally {
+      this.#options.watchdog?.end();
+    }
+  }
+
+  #indexedOf(definition: ObjectDefinition, state: Tree, level: number): Indexed {
+    let known = this.#declarations.get(definition);
+    if (known?.level !== level) {
+      known = { level, declaration: declarationOf(definition, level) };
+      this.#declarations.set(definition, known);
+    }
+    const { version, names, versions } = known.declaration;
+    return { version, names, versions, values: names.map((name) => indexValueOf(definition, name, state)) };
   }
 
   /** A query that changes a Map is not refused, because its answer is right if it only sorts a list there, for example. */
@@ -311,20 +359,13 @@ export function writesState({ removed, changes, rowBytes, alarmMs, isAwaited }: 
   return !removed && (changes !== undefined || rowBytes > 0 || isAwaited || typeof alarmMs === "number");
 }
 
-export function declarationOf({ version, indexes = {} }: ObjectDefinition): Declaration {
-  return { version, names: Object.keys(indexes).sort() };
-}
-
-function indexedOf(definition: ObjectDefinition, state: Tree): Indexed {
-  const { version, names } = declarationOf(definition);
-  const values = names.map((name) => {
-    const what = `the value of index ${definition.name}.${name}`;
-    const draft = new Draft(state, false, "an index function");
-    const value = atOnce(definition.indexes?.[name]?.(draft.state as never), what);
-    draft.checkDates();
-    return value === undefined ? "" : encodeIndexValue(value, what);
-  });
-  return { version, names, values };
+/** The encoded value of a state in one index, or "" if it has none. Throws what the application throws. */
+export function indexValueOf(definition: ObjectDefinition, name: string, state: Tree): string {
+  const what = `the value of index ${definition.name}.${name}`;
+  const draft = new Draft(state, false, "an index function");
+  const value = atOnce(definition.indexes?.[name]?.(draft.state as never), what);
+  draft.checkDates();
+  return value === undefined ? "" : encodeIndexValue(value, what);
 }
 
 function collectionsIn(running: Running, rows: RowDraft, slips: RowSlips): object {
@@ -369,14 +410,21 @@ function atOnce(value: unknown, what: string): unknown {
 export function tooNew(stored: Stored | undefined, { name, version }: ObjectDefinition): string | undefined {
   if (stored === undefined || stored.version <= version) return undefined;
   const what = `${name} ${JSON.stringify(stored.key)}`;
-  return `version ${stored.version} wrote ${what}, and this host has version ${version}: deploy the newer code`;
+  const ways = [
+    `deploy version ${stored.version} again`,
+    `release this code as version ${stored.version + 1} with a migrate that converts back`,
+    "or replace the object from a backup with drumline object import --replace",
+  ];
+  return `version ${stored.version} wrote ${what}, and this host has version ${version}: ${ways.join(", ")}`;
 }
 
-/** Returns an error text if the shard's indexes are of a newer version, because this code could not keep them. */
+/** Returns an error text if the shard's indexes are of a newer version, and it is below feature level 4. */
 export function tooOld({ data }: ShardMachine, { name, version }: ObjectDefinition): string | undefined {
   const needed = data.indexes.get(name)?.version ?? 0;
   if (needed <= version) return undefined;
-  return `version ${needed} made the indexes of ${name}, and this host has version ${version}: deploy the newer code`;
+  const ways = `deploy version ${needed} again, release this code as version ${needed + 1}, or`;
+  const level = levelNeeded("going back", "indexVersions");
+  return `version ${needed} made the indexes of ${name}, and this host has version ${version}: ${ways} upgrade Drumline (${level})`;
 }
 
 /**

@@ -21,6 +21,7 @@ import { Mistake } from "../state/draft-part.js";
 import { bytesOfRow, latin1Of } from "../state/stored-object.js";
 import type { Method } from "./method.js";
 import type { RowDraft } from "./row-draft.js";
+import { hasMigrate, migratedRow } from "./row-migration.js";
 import type { RowSlips, UsedCollection } from "./row-slips.js";
 
 const LIST_OPTIONS = ["limit", "after", "before", "prefix", "reverse"];
@@ -61,8 +62,9 @@ class OpenCollection implements Collection {
   }
 
   get(key: unknown): unknown {
-    const row = this.#owner.rows.get(this.#name, encodeRowKey(key, `the key of ${this.#begin("get", false)}`));
-    return row === undefined ? undefined : decodeValue(bytesOfRow(row));
+    const encoded = encodeRowKey(key, `the key of ${this.#begin("get", false)}`);
+    const row = this.#owner.rows.get(this.#name, encoded);
+    return row === undefined ? undefined : this.#decoded(encoded, row);
   }
 
   list(options: unknown = {}): Row[] {
@@ -76,7 +78,7 @@ class OpenCollection implements Collection {
     return keys.map((key) => {
       const row = rows.get(this.#name, key) ?? "";
       bytes += row.length;
-      if (bytes <= LIMITS.objectListBytesMax) return { key: decodeRowKey(key), value: decodeValue(bytesOfRow(row)) };
+      if (bytes <= LIMITS.objectListBytesMax) return { key: decodeRowKey(key), value: this.#decoded(key, row) };
       throw new Mistake(`${what} reads more than ${LIMITS.objectListBytesMax} bytes: give a smaller limit`);
     });
   }
@@ -104,6 +106,15 @@ class OpenCollection implements Collection {
   clear(): void {
     this.#begin("clear", true);
     this.#owner.rows.clear(this.#name);
+  }
+
+  #decoded(key: string, row: string): unknown {
+    const { method, rows } = this.#owner;
+    const { definition } = method;
+    const value = decodeValue(bytesOfRow(row));
+    const from = hasMigrate(definition, this.#name) ? rows.versionOf(this.#name, key) : undefined;
+    if (from === undefined || from === definition.version) return value;
+    return decodeValue(migratedRow(definition, this.#name, { key: decodeRowKey(key), value, from }));
   }
 
   #used(): UsedCollection {

@@ -20,6 +20,8 @@ const UPKEEP_KINDS: readonly number[] = [
   EntryKind.Suspect,
   EntryKind.Repair,
   EntryKind.Sweep,
+  EntryKind.Declare,
+  EntryKind.Census,
   EntryKind.Fire,
   EntryKind.FireNamed,
   EntryKind.Forget,

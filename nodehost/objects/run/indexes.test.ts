@@ -217,8 +217,8 @@ test("replicas keep newer values than those of a fill, refuse older versions, an
   const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
   const apply = (cmd: Uint8Array) => machine.update([{ index: machine.index + 1, cmd }])[0]?.value;
   assert.deepEqual(ENTRIES.map(apply), new Array(ENTRIES.length).fill(0));
-  const state = machine.data.indexes.get("t") ?? assert.fail();
-  assert.deepEqual(machine.data.places(state, "i", {}, 9), ["snew\u0000a", "sold\u0000b"]);
+  const index = machine.data.indexesOf("t")[0] ?? assert.fail();
+  assert.deepEqual(machine.data.places(index, {}, 9), ["snew\u0000a", "sold\u0000b"]);
   const chunks: Uint8Array[] = [];
   const sink = { write: async (bytes: Uint8Array) => void chunks.push(bytes) };
   await machine.saveSnapshot(machine.prepareSnapshot(), sink, new AbortController().signal);

@@ -26,7 +26,12 @@ function draftOf(size: number) {
       return keys;
     },
   };
-  const refs = { collections: [{ name: "c", id: 1, born: 1, size, last: size }], entries: [], incarnation: 0 };
+  const refs = {
+    collections: [{ name: "c", id: 1, born: 1, size, last: size }],
+    entries: [],
+    incarnation: 0,
+    baseVersion: 0,
+  };
   const stored: Stored = { type: "t", key: "k", state: {}, revision: 1, version: 1, size: 0, refs, hash: undefined };
   return { draft: new RowDraft(data, stored), rows, work };
 }

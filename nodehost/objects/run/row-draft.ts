@@ -7,8 +7,9 @@ import { KeyGaps } from "../../../shared/codec/key-gaps.js";
 import { firstOf, merged, SortedKeys } from "../../../shared/codec/sorted-keys.js";
 import { justAfter, type KeyRange, lastAfter } from "../../../shared/objects/order.js";
 import type { CollectionChange } from "../state/data-changes.js";
+import { valueOfRow, versionOfRow } from "../state/row-version.js";
 import type { ShardData } from "../state/shard-data.js";
-import { collectionOf, type Stored } from "../state/stored-object.js";
+import { baseVersionOf, collectionOf, type Stored } from "../state/stored-object.js";
 
 /** Upper bounds of what a row and a collection take in an entry, besides the value and the characters of the key. */
 const ROW_BYTES = 8;
@@ -49,6 +50,11 @@ export class RowDraft {
     return this.#bytes;
   }
 
+  /** The object whose rows lie below the changes. */
+  get stored(): Stored | undefined {
+    return this.#stored;
+  }
+
   /** True if a tentative change is no deletion. */
   get hasSetRows(): boolean {
     return this.#hasSetRows;
@@ -62,7 +68,16 @@ export class RowDraft {
     const changed = this.#pending.get(name)?.rows.get(key);
     if (changed !== undefined) return changed || undefined;
     const { id } = this.head(name);
-    return id === undefined ? undefined : this.#data.row(id, key);
+    const row = id === undefined ? undefined : this.#data.row(id, key);
+    return row && valueOfRow(row);
+  }
+
+  /** The version that wrote a row that exists. Undefined if it is among the changes. */
+  versionOf(name: string, key: string): number | undefined {
+    const { id } = this.head(name);
+    if (id === undefined || this.#stored === undefined || this.#pending.get(name)?.rows.has(key) === true)
+      return undefined;
+    return versionOfRow(this.#data.row(id, key) ?? "", baseVersionOf(this.#stored));
   }
 
   keys(name: string, range: KeyRange, limit: number): string[] {

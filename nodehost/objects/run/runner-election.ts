@@ -14,6 +14,7 @@ import { errorText, isOpError, OpError } from "../../../shared/errors.js";
 import type { CallOptions } from "../../api/call-options.js";
 import { LEVEL_4, levelEntry, type Versions, versionsEntry } from "../state/entry.js";
 import { BackgroundJob } from "./background-job.js";
+import { versionsOf } from "./declarations.js";
 import { commit, OWN_REQUEST, type ReplicaPort, reachableLevel } from "./replica-port.js";
 
 const ROUND_MS = 1_000;
@@ -53,7 +54,7 @@ export class RunnerElection {
   }
 
   get #own(): Versions {
-    return new Map([...this.#replica.machine.definitions].map(([type, { version }]) => [type, version]));
+    return versionsOf(this.#replica.machine.definitions);
   }
 
   /** Call it after each change of the leader or of the shard's versions. */

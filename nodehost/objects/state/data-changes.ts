@@ -1,17 +1,23 @@
 /**
- * Changes of collections and indexes in the log: the data of an outcome (outcome.ts), and three kinds of entries.
+ * Changes of collections and indexes in the log: the data of an outcome (outcome.ts), and six kinds of entries.
  *
- *   data        u8 1 if the object first loses its collections; varint count, each a collection; indexed
+ *   data        u8 flags (1: the object first loses its collections, 2: indexed has versions); varint count, each a collection; indexed
  *   collection  text name, u8 1 if it first loses its rows, varint last key of append, text id of staged rows that it
  *               takes ("": none), varint number of their parts; rows
  *   rows        varint count, each a text key (order.ts) and the bytes of the value; no bytes delete the row
  *   indexed     varint version of the definition (0: it has no indexes); varint count, each a text name and a text
- *               value (order.ts; "": the object is not in this index)
+ *               value (order.ts; "": the object is not in this index); with flag 2 a varint version for each (0: it
+ *               is a plain function). Flag 2 needs level 4, as does a value of "!" and the reason why there is none
  *   fill        text type, varint version, varint count and texts of the names; varint id of the indexes (0: the entry
  *               only declares them), text first key of the page, text first key of the next page ("": none); varint
  *               count, each a text key, varint revision, text of the failure, varint count and texts of the values
  *   stage       varint time, text id, varint number of the part from 0; rows
  *   sweep       varint count, texts with the ids of staged rows to discard. It also removes a slice of the garbage
+ *   declare     text type, varint version; varint count, each a text name, varint version and varint checksum
+ *   indexPage   text type; varint count and texts of the starts of the indexes; u8 1 if the fill advances, and then
+ *               the first keys of this page and the next as in fill; varint count, each a text key, varint revision,
+ *               varint count and texts of the values
+ *   census      text type
  */
 import type { ValueReader, ValueWriter } from "../../../shared/objects/value.js";
 import { beginEntry, EntryKind } from "./entry.js";
@@ -34,6 +40,26 @@ export interface Declaration {
   readonly version: number;
   /** Sorted. */
   readonly names: readonly string[];
+  /** The version that each has of its own, or 0. Undefined if none has one, and below feature level 4. */
+  readonly versions?: readonly number[] | undefined;
+}
+
+/** A declaration with the checksums of the functions' texts. */
+export interface Declare extends Declaration {
+  readonly type: string;
+  readonly checksums: readonly number[];
+}
+
+/** In the place of an index value, before the reason why it could not be calculated. It sorts before all values. */
+export const LEFT_OUT = "!";
+
+export interface IndexPage {
+  readonly type: string;
+  /** The indexes that the values are for. */
+  readonly starts: readonly string[];
+  /** Absent if the page has objects that a fill has passed already. */
+  readonly step?: Pick<Fill, "from" | "next"> | undefined;
+  readonly objects: readonly Omit<FilledObject, "error">[];
 }
 
 /** The values of one object, in the order of `names`. */
@@ -71,21 +97,23 @@ export interface Stage {
   readonly rows: readonly RowChange[];
 }
 
+const Flag = { Reset: 1, Versions: 2 } as const;
 const NO_DATA: DataChanges = { isReset: false, collections: [], indexed: undefined };
 
 export function writeData(w: ValueWriter, { isReset, collections, indexed }: DataChanges = NO_DATA): void {
-  w.u8(Number(isReset)).varint(collections.length);
+  const { version = 0, names = [], values = [], versions } = indexed ?? {};
+  w.u8((isReset ? Flag.Reset : 0) | (versions === undefined ? 0 : Flag.Versions)).varint(collections.length);
   for (const { name, isCleared, last, staged, rows } of collections) {
     w.text(name).u8(Number(isCleared)).varint(last);
     writeRows(w.text(staged?.id ?? "").varint(staged?.parts ?? 0), rows);
   }
-  const { version = 0, names = [], values = [] } = indexed ?? {};
   w.varint(version).varint(names.length);
   for (const [at, name] of names.entries()) w.text(name).text(values[at] ?? "");
+  if (versions !== undefined) for (const own of versions) w.varint(own);
 }
 
 export function readData(r: ValueReader): DataChanges {
-  const isReset = r.u8() === 1;
+  const flags = r.u8();
   const collections = r.items(readCollection);
   const version = r.varint();
   const values: string[] = [];
@@ -94,7 +122,9 @@ export function readData(r: ValueReader): DataChanges {
     values.push(r.text());
     return name;
   });
-  return { isReset, collections, indexed: version === 0 ? undefined : { version, names, values } };
+  const versions = (flags & Flag.Versions) === 0 ? undefined : names.map(() => r.varint());
+  const indexed = version === 0 ? undefined : { version, names, versions, values };
+  return { isReset: (flags & Flag.Reset) !== 0, collections, indexed };
 }
 
 function readCollection(r: ValueReader): CollectionChange {
@@ -133,6 +163,45 @@ export function readFill(r: ValueReader): Fill {
   const head = { type: r.text(), version: r.varint(), names: readTexts(r), id: r.varint(), from: r.text() };
   const object = (): FilledObject => ({ key: r.text(), revision: r.varint(), error: r.text(), values: readTexts(r) });
   return { ...head, next: r.text(), objects: r.items(object) };
+}
+
+export function declareEntry({ type, version, names, versions, checksums }: Declare): Uint8Array {
+  const w = beginEntry(EntryKind.Declare).text(type).varint(version).varint(names.length);
+  for (const [at, name] of names.entries())
+    w.text(name)
+      .varint(versions?.[at] ?? 0)
+      .varint(checksums[at] ?? 0);
+  return w.finish();
+}
+
+export function readDeclare(r: ValueReader): Declare {
+  const [type, version] = [r.text(), r.varint()];
+  const indexes = r.items(() => ({ name: r.text(), own: r.varint(), checksum: r.varint() }));
+  const [names, versions] = [indexes.map(({ name }) => name), indexes.map(({ own }) => own)];
+  return { type, version, names, versions, checksums: indexes.map(({ checksum }) => checksum) };
+}
+
+export function indexPageEntry({ type, starts, step, objects }: IndexPage): Uint8Array {
+  const w = writeTexts(beginEntry(EntryKind.IndexPage).text(type), starts).u8(Number(step !== undefined));
+  if (step !== undefined) w.text(step.from).text(step.next);
+  w.varint(objects.length);
+  for (const { key, revision, values } of objects) writeTexts(w.text(key).varint(revision), values);
+  return w.finish();
+}
+
+export function readIndexPage(r: ValueReader): IndexPage {
+  const [type, starts] = [r.text(), readTexts(r)];
+  const step = r.u8() === 1 ? { from: r.text(), next: r.text() } : undefined;
+  return {
+    type,
+    starts,
+    step,
+    objects: r.items(() => ({ key: r.text(), revision: r.varint(), values: readTexts(r) })),
+  };
+}
+
+export function censusEntry(type: string): Uint8Array {
+  return beginEntry(EntryKind.Census).text(type).finish();
 }
 
 export function stageEntry({ timeMs, id, part, rows }: Stage): Uint8Array {

@@ -23,6 +23,9 @@
  *   effects    (17) attempts of effects that a replica claims, or that have ended
  *   fireNamed  (18) makes tasks of the timers that it names: expiry.ts. It needs level 4
  *   forget     (19) takes effects that were given up off their list: given-up.ts. It needs level 4
+ *   declare    (20) the indexes of a type: data-changes.ts, as are the next two. All three need level 4
+ *   indexPage  (21) the values of a page of objects in some of these indexes
+ *   census     (22) counts a page of objects by their versions
  *   alarms     (25) task outcomes, each also with the stamp of the alarm that it sets: outcome.ts. It needs level 4
  *   message    text type, text key, text command, bytes of the arguments
  */
@@ -58,6 +61,9 @@ export const EntryKind = {
   Effects: 17,
   FireNamed: 18,
   Forget: 19,
+  Declare: 20,
+  IndexPage: 21,
+  Census: 22,
   AlarmOutcomes: 25,
 } as const;
 

@@ -30,7 +30,7 @@ import {
   send,
   type TaskState,
 } from "./apply-tasks.js";
-import { readFill, readStage, readTexts } from "./data-changes.js";
+import { readDeclare, readFill, readIndexPage, readStage, readTexts } from "./data-changes.js";
 import { readChanges } from "./draft.js";
 import {
   EntryKind,
@@ -48,7 +48,7 @@ import { GivenUpEffects, writeGivenUp } from "./given-up.js";
 import { activeHold, type Holds, readHold, withHold } from "./holds.js";
 import { Outbox, readSent, readSentEnvelope, readSentFrame, type SentMessage, writeSent } from "./outbox.js";
 import { type AppliedOutcome, type ApplyOutcome, EntryReader, StateChange } from "./outcome.js";
-import { memoryTables, ShardData, type Tables } from "./shard-data.js";
+import { type DataListener, memoryTables, ShardData, type Tables } from "./shard-data.js";
 import {
   type Announcement,
   type MachineOptions,
@@ -129,7 +129,7 @@ export abstract class ShardMachine {
     return this.#holds;
   }
 
-  get data(): Omit<ShardData, "put" | "remove" | "fill" | "stage" | "sweep"> {
+  get data(): Omit<ShardData, "put" | "remove" | "fill" | "stage" | "sweep" | "keepVersions"> {
     return this.#data;
   }
 
@@ -164,6 +164,21 @@ export abstract class ShardMachine {
   /** The versions that the code of each replica has. */
   get announced(): ReadonlyMap<number, Announcement> {
     return this.#announced;
+  }
+
+  /** The versions that the code of the other replicas has. */
+  versionsOfOthers(): Versions[] {
+    return [...this.#announced].flatMap(([id, { versions }]) => (id === this.replicaId ? [] : [versions]));
+  }
+
+  /** The number of objects that the code of every replica refuses because a newer version wrote them, by type. */
+  newerObjects(): [type: string, count: number][] {
+    const others = this.versionsOfOthers();
+    return [...this.definitions].flatMap(([type, { version }]): [string, number][] => {
+      const highest = Math.max(version, ...others.map((versions) => versions.get(type) ?? 0));
+      const count = highest < (this.#written.get(type) ?? 0) ? this.#data.versionCounts.above(type, highest) : 0;
+      return count === 0 ? [] : [[type, count]];
+    });
   }
 
   /** Number of objects, by type. */
@@ -206,15 +221,26 @@ export abstract class ShardMachine {
       else if (kind === EntryKind.Fire) fire(this.#taskState(), r.varint());
       else if (kind === EntryKind.FireNamed) fireNamed(this.#taskState(), r);
       else if (kind === EntryKind.Effects) applyAttemptBatch(this.#taskState(), readAttemptBatch(r));
-      else if (kind === EntryKind.Fill) this.#data.fill(readFill(r));
-      else if (kind === EntryKind.Stage) this.#data.stage(readStage(r));
-      else if (kind === EntryKind.Sweep) this.#data.sweep(readTexts(r));
-      else return MALFORMED;
+      else return this.#applyData(kind, r);
       return ALL_APPLIED;
     } catch (error) {
       if (error instanceof MalformedError) return MALFORMED;
       throw error;
     }
+  }
+
+  #applyData(kind: number, r: ValueReader): Result {
+    const data = this.#data;
+    if (kind === EntryKind.Fill) data.fill(readFill(r));
+    else if (kind === EntryKind.Stage) data.stage(readStage(r));
+    else if (kind === EntryKind.Sweep) data.sweep(readTexts(r));
+    else if (kind === EntryKind.IndexPage) data.indexSets.fill(readIndexPage(r));
+    else if (kind === EntryKind.Census) data.versionCounts.count(r.text());
+    else if (kind === EntryKind.Declare) {
+      const declared = readDeclare(r);
+      data.indexSets.declare(declared.type, declared, declared.checksums);
+    } else return MALFORMED;
+    return ALL_APPLIED;
   }
 
   #applyOutcomes(entry: EntryReader): Result {
@@ -262,7 +288,9 @@ export abstract class ShardMachine {
 
   #applyLevel(level: number): void {
     const hadStamps = shardSupports(this.#level, "stamps");
+    const hadVersions = shardSupports(this.#level, "rowVersions");
     this.#raise(level);
+    if (!hadVersions && shardSupports(this.#level, "rowVersions")) this.#data.keepVersions(this.#written);
     if (hadStamps || !shardSupports(this.#level, "stamps") || this.#tasks.all.size === 0) return;
     this.#tasks.stampAll();
     this.listener?.onRestored();
@@ -342,14 +370,15 @@ export abstract class ShardMachine {
 
   readonly #shared = (type: string): string => this.definitions.get(type)?.name ?? type;
 
-  #dataIn(tables: Tables): ShardData {
-    return new ShardData(tables, {
+  #dataIn(tables: Tables, level = this.#level): ShardData {
+    const listener: DataListener = {
       onDeclared: (type, version) => this.#noteWritten(type, version),
       onMaintenanceDue: () => this.listener?.onMaintenanceDue(),
       onEnded: (incarnation) => {
         for (const { id } of this.#tasks.ownedBy(incarnation)) this.#tasks.remove(id);
       },
-    });
+    };
+    return new ShardData(tables, listener, shardSupports(level, "rowVersions"));
   }
 
   /** Throws DL_ERR_LOGDB_CORRUPT once a read has found a table damaged. */
@@ -416,7 +445,7 @@ export abstract class ShardMachine {
   }
 
   #restore(head: SnapshotHead, tables: Tables): void {
-    this.#data = this.#dataIn(tables);
+    this.#data = this.#dataIn(tables, head.level);
     this.#index = head.index;
     this.#answers.startAt(head.timeMs);
     this.#tasks.lastId = head.lastTaskId;

@@ -3,17 +3,18 @@
  *
  * The table of objects has one prefix for each type. The table of rows has these prefixes:
  *
- *   rows     number of a collection, row key → value
+ *   rows     number of a collection, row key → value, perhaps with its version (row-version.ts)
  *   entries  number of a type's indexes, one character for the position of the index, value, object key → nothing
- *   indexes  type → IndexState
+ *   indexes  type → IndexState, at feature level 3. From level 4 on, see index-sets.ts
  *   staged   id → Staged: rows that an import has sent ahead of their object
- *   garbage  number → the prefix in which the keys with this number wait to be removed
+ *   garbage  number, or start of an index → the prefix in which the keys with this beginning wait to be removed
  *   timers, due: timer-rows.ts
+ *   versions, census: version-counts.ts
  *   counters "ids" → the last number given out
  *
  * Invariants: a number is never used again, so rows that wait to be removed are invisible. While a type has indexes,
- * every object that changes gets its entries in the same step, and the others get theirs from the fill. An outcome that
- * names other indexes makes the fill begin again, and one of an older version does not fit.
+ * every object that changes gets its entries in the same step, and the others get theirs from the fill. At level 3 an
+ * outcome that names other indexes makes the fill of all begin again, and one of an older version does not fit.
  */
 import {
   decodeIndexValue,
@@ -21,14 +22,26 @@ import {
   type IndexValue,
   type KeyRange,
   lastAfter,
+  narrowed,
   startingWith,
   under,
 } from "../../../shared/objects/order.js";
 import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
 import { MemoryTable } from "../table/memory-table.js";
 import type { Table } from "../table/port.js";
-import type { CollectionChange, DataChanges, Declaration, Fill, RowChange, Stage } from "./data-changes.js";
 import {
+  type CollectionChange,
+  type DataChanges,
+  type Declaration,
+  type Fill,
+  LEFT_OUT,
+  type RowChange,
+  type Stage,
+} from "./data-changes.js";
+import { IndexSets, type StoredIndex, startOfIndex } from "./index-sets.js";
+import { withVersion } from "./row-version.js";
+import {
+  baseVersionOf,
   bytesOfRow,
   type CollectionHead,
   latin1Of,
@@ -38,10 +51,13 @@ import {
   type Stored,
 } from "./stored-object.js";
 import { TIMERS, TimerRows } from "./timer-rows.js";
+import { VersionCounts } from "./version-counts.js";
 
 /** These numbers decide what an entry does, so they must not change. */
 const SWEPT_ROWS = 2048;
 const ROWS_REMOVED_AT_ONCE = 16;
+/** The places of an index, without the objects that it leaves out. */
+const VALUES: KeyRange = { from: startingWith(LEFT_OUT).to };
 
 export interface Tables {
   readonly objects: Table<Stored>;
@@ -52,7 +68,7 @@ export function memoryTables(giveWay: () => Promise<void>): Tables {
   return { objects: new MemoryTable(objectKind(), giveWay), rows: new MemoryTable(ROW_KIND, giveWay) };
 }
 
-/** The indexes of one type. */
+/** The indexes of one type at feature level 3. */
 export interface IndexState extends Declaration {
   readonly id: number;
   /** The key at which the fill goes on; undefined once it is done. */
@@ -85,26 +101,64 @@ export interface DataListener {
 export class ShardData {
   readonly tables: Tables;
   readonly timers: TimerRows;
+  readonly indexSets: IndexSets;
+  readonly versionCounts: VersionCounts;
   readonly #objects: Table<Stored>;
   readonly #rows: Table<string>;
   readonly #listener: DataListener;
   /** The prefix `indexes`, decoded. */
   readonly #indexes = new Map<string, IndexState>();
+  /** The shard has reached feature level 4. */
+  #keepsVersions: boolean;
 
-  constructor(tables: Tables, listener: DataListener) {
+  constructor(tables: Tables, listener: DataListener, keepsVersions = false) {
+    this.#keepsVersions = keepsVersions;
     this.tables = tables;
     this.#objects = tables.objects;
     this.#rows = tables.rows;
     this.timers = new TimerRows(tables.rows);
     this.#listener = listener;
+    this.versionCounts = new VersionCounts(tables.objects, tables.rows);
+    this.indexSets = new IndexSets({
+      ...tables,
+      newId: () => this.#newId(),
+      discard: (start) => this.#addGarbage("entries", start),
+      setEntries: (stored, entries) => this.#setEntries(stored, entries),
+      onMaintenanceDue: () => listener.onMaintenanceDue(),
+    });
     for (const type of this.#rows.keys("indexes", {}, Number.POSITIVE_INFINITY)) {
       const state = this.#read<IndexState>("indexes", type);
       if (state !== undefined) this.#indexes.set(type, state);
     }
   }
 
+  /** Empty from feature level 4 on. */
   get indexes(): ReadonlyMap<string, IndexState> {
     return this.#indexes;
+  }
+
+  /** The indexes of a type, at any level. */
+  indexesOf(type: string): readonly StoredIndex[] {
+    const state = this.#indexes.get(type);
+    if (state === undefined) return this.indexSets.all.get(type)?.indexes ?? [];
+    const { id, version, next, filled, failed } = state;
+    const progress = { next, isReady: next === undefined, filled, failed };
+    return state.names.map((name, at) => {
+      return { name, version, isPlain: true, start: startOfIndex(id, at), checksum: 0, ...progress };
+    });
+  }
+
+  /** The shard reaches feature level 4. `written` has the highest version of each type that may have written an object. */
+  keepVersions(written: ReadonlyMap<string, number>): void {
+    this.#keepsVersions = true;
+    for (const [type, { version }] of [...this.#indexes].sort(([a], [b]) => (a < b ? -1 : 1))) {
+      this.indexSets.adopt(type, { version, indexes: this.indexesOf(type) });
+      this.#indexes.delete(type);
+      this.#rows.delete("indexes", type);
+    }
+    for (const type of this.#objects.counts().keys()) {
+      if ((written.get(type) ?? 0) > 1) this.versionCounts.beginCensus(type);
+    }
   }
 
   get hasGarbage(): boolean {
@@ -126,17 +180,15 @@ export class ShardData {
   }
 
   /** The places in an index: each is a value followed by an object's key. */
-  places({ id, names }: IndexState, name: string, range: KeyRange, limit: number): string[] {
-    return this.#keysUnder("entries", indexPrefix(id, names.indexOf(name)), range, limit);
+  places({ start }: StoredIndex, range: KeyRange, limit: number): string[] {
+    return this.#keysUnder("entries", start, narrowed(range, VALUES), limit);
   }
 
   /** The values that an object has in the indexes of its type, by name. */
   valuesOf({ type, refs }: Stored): Record<string, IndexValue> {
-    const { id = 0, names = [] } = this.#indexes.get(type) ?? {};
-    const values = names.flatMap((name, at) => {
-      const start = indexPrefix(id, at);
-      const entry = refs?.entries.find((one) => one.startsWith(start));
-      return entry === undefined ? [] : [[name, decodeIndexValue(entry.slice(start.length)).value]];
+    const values = this.indexesOf(type).flatMap(({ name, start }) => {
+      const value = refs?.entries.find((one) => one.startsWith(start))?.slice(start.length) ?? LEFT_OUT;
+      return value === LEFT_OUT ? [] : [[name, decodeIndexValue(value).value]];
     });
     return Object.fromEntries(values);
   }
@@ -159,11 +211,16 @@ export class ShardData {
   /** Stores the next revision of an object, and applies the changes of its rows. `after` has no `refs` yet. */
   put(before: Stored | undefined, after: Stored, data: DataChanges | undefined, needsIncarnation = false): void {
     const { type, key, version, revision } = after;
-    if (data === undefined && before?.refs === undefined && !needsIncarnation && !this.#indexes.has(type)) {
+    const isIndexed = this.#keepsVersions ? this.indexSets.all.has(type) : this.#indexes.has(type);
+    if (this.#keepsVersions && version !== before?.version)
+      this.versionCounts.move(after, before?.version ?? 0, version);
+    if (data === undefined && before?.refs === undefined && !needsIncarnation && !isIndexed) {
       this.#objects.set(type, key, after);
       return;
     }
-    this.#declare(type, data?.indexed ?? { version, names: [] });
+    const { values = [] } = data?.indexed ?? {};
+    if (this.#keepsVersions) this.indexSets.declare(type, data?.indexed ?? { version, names: [] });
+    else this.#declare(type, data?.indexed ?? { version, names: [] });
     let heads = before?.refs?.collections ?? [];
     let incarnation = before?.refs?.incarnation ?? 0;
     if (data?.isReset === true) {
@@ -172,25 +229,35 @@ export class ShardData {
       heads = [];
       incarnation = 0;
     }
+    const hasPast = this.#keepsVersions && before !== undefined && heads.length + incarnation > 0;
+    const base = hasPast ? baseVersionOf(before) : version;
     if (needsIncarnation && incarnation === 0) incarnation = this.#newId();
     for (const change of data?.collections ?? []) {
       const old = heads.find(({ name }) => name === change.name);
-      heads = [...heads.filter((head) => head !== old), this.#changed(old, change, revision)];
+      heads = [
+        ...heads.filter((head) => head !== old),
+        this.#changed(old, base === version ? change : stamped(change, version), revision),
+      ];
     }
-    const entries = this.#index(after, before?.refs?.entries ?? [], data?.indexed?.values ?? []);
-    this.#objects.set(type, key, withRefs(after, refsOf(heads, entries, incarnation)));
+    const old = before?.refs?.entries ?? [];
+    const entries = this.#keepsVersions ? this.indexSets.index(after, old, values) : this.#index(after, old, values);
+    this.#objects.set(type, key, withRefs(after, refsOf(heads, entries, incarnation, base === version ? 0 : base)));
   }
 
   remove(stored: Stored | undefined): void {
     if (stored === undefined) return;
     for (const head of stored.refs?.collections ?? []) this.#discard(head);
-    this.#index(stored, stored.refs?.entries ?? [], []);
+    if (this.#keepsVersions) {
+      this.indexSets.remove(stored);
+      this.versionCounts.move(stored, stored.version, 0);
+    } else this.#index(stored, stored.refs?.entries ?? [], []);
     this.#end(stored.refs?.incarnation ?? 0);
     this.#objects.delete(stored.type, stored.key);
   }
 
-  /** An object that has changed since the page was read has got its entries with that change. */
+  /** Only at level 3. An object that has changed since the page was read has got its entries with that change. */
   fill({ type, id, from, next, objects, ...declaration }: Fill): void {
+    if (this.#keepsVersions) return;
     if (id === 0) this.#declare(type, declaration);
     const state = this.#indexes.get(type);
     if (state?.id !== id || state.next !== from) return;
@@ -200,9 +267,7 @@ export class ShardData {
       if (stored?.revision !== object.revision) continue;
       if (object.error !== "") failed += 1;
       if (object.error !== "" && error === "") error = `${JSON.stringify(object.key)}: ${object.error}`;
-      const { collections = [], entries: old = [], incarnation = 0 } = stored.refs ?? {};
-      const refs = refsOf(collections, this.#index(stored, old, object.values), incarnation);
-      if (refs !== stored.refs) this.#objects.set(type, object.key, withRefs(stored, refs));
+      this.#setEntries(stored, this.#index(stored, stored.refs?.entries ?? [], object.values));
     }
     this.#setIndexes(type, { ...state, next: next || undefined, filled: state.filled + objects.length, failed, error });
   }
@@ -228,6 +293,12 @@ export class ShardData {
       if (left === 0) return;
       this.#rows.delete("garbage", start);
     }
+  }
+
+  #setEntries(stored: Stored, entries: readonly string[]): void {
+    const { collections = [], incarnation = 0, baseVersion = 0 } = stored.refs ?? {};
+    const refs = refsOf(collections, entries, incarnation, baseVersion);
+    if (refs !== stored.refs) this.#objects.set(stored.type, stored.key, withRefs(stored, refs));
   }
 
   #changed(old: CollectionHead | undefined, change: CollectionChange, index: number): CollectionHead {
@@ -256,18 +327,18 @@ export class ShardData {
 
   #discard({ id, size }: Rows): void {
     if (size <= ROWS_REMOVED_AT_ONCE) this.#removeRows("rows", encodeNumber(id), size);
-    else this.#addGarbage("rows", id);
+    else this.#addGarbage("rows", encodeNumber(id));
   }
 
   #end(incarnation: number): void {
     if (incarnation === 0) return;
     const isLarge = this.#removeRows(TIMERS, encodeNumber(incarnation), ROWS_REMOVED_AT_ONCE) === ROWS_REMOVED_AT_ONCE;
-    if (isLarge) this.#addGarbage(TIMERS, incarnation);
+    if (isLarge) this.#addGarbage(TIMERS, encodeNumber(incarnation));
     this.#listener.onEnded(incarnation);
   }
 
-  #addGarbage(prefix: "rows" | "entries" | typeof TIMERS, id: number): void {
-    this.#rows.set("garbage", encodeNumber(id), prefix);
+  #addGarbage(prefix: "rows" | "entries" | typeof TIMERS, start: string): void {
+    this.#rows.set("garbage", start, prefix);
     this.#listener.onMaintenanceDue();
   }
 
@@ -284,7 +355,7 @@ export class ShardData {
   /** Replaces the entries `old` of an object with those of its values, and returns them. */
   #index({ type, key }: Stored, old: readonly string[], values: readonly string[]): readonly string[] {
     const state = this.#indexes.get(type);
-    const entries = values.flatMap((value, at) => (value === "" || !state ? [] : indexPrefix(state.id, at) + value));
+    const entries = values.flatMap((value, at) => (value === "" || !state ? [] : startOfIndex(state.id, at) + value));
     for (const entry of old) if (!entries.includes(entry)) this.#rows.delete("entries", entry + key);
     for (const entry of entries) if (!old.includes(entry)) this.#rows.set("entries", entry + key, "");
     return entries;
@@ -294,7 +365,7 @@ export class ShardData {
     const old = this.#indexes.get(type);
     if (!replaces(declaration, old)) return;
     const { version, names } = declaration;
-    if (old !== undefined) this.#addGarbage("entries", old.id);
+    if (old !== undefined) this.#addGarbage("entries", encodeNumber(old.id));
     if (names.length === 0) {
       this.#indexes.delete(type);
       this.#rows.delete("indexes", type);
@@ -338,8 +409,8 @@ export function replaces({ version, names }: Declaration, old: Declaration | und
   return names.length !== old.names.length || names.some((name, at) => name !== old.names[at]);
 }
 
-function indexPrefix(id: number, position: number): string {
-  return encodeNumber(id) + String.fromCharCode(position & 0x7f);
+function stamped(change: CollectionChange, version: number): CollectionChange {
+  return { ...change, rows: change.rows.map(([key, value]) => [key, value && withVersion(value, version)]) };
 }
 
 /** No spread, which would give each copy a hidden class of its own in Node 20. */
@@ -351,6 +422,9 @@ function refsOf(
   collections: readonly CollectionHead[],
   entries: readonly string[],
   incarnation: number,
+  baseVersion: number,
 ): ObjectRefs | undefined {
-  return collections.length + entries.length + incarnation === 0 ? undefined : { collections, entries, incarnation };
+  return collections.length + entries.length + incarnation === 0
+    ? undefined
+    : { collections, entries, incarnation, baseVersion };
 }

@@ -4,7 +4,7 @@
  *   object  text type, text key, body
  *   body    varint revision, varint version, varint size, state; if it has refs: varint count, each a text name
  *           and varints id, born, size and last; varint count, each the text of an index entry; varint incarnation
- *           unless it is 0
+ *           unless it is 0 and nothing follows; varint base version unless it is 0
  */
 import { crc32 } from "node:zlib";
 import { mix32 } from "../../../shared/codec/mix.js";
@@ -37,6 +37,8 @@ export interface ObjectRefs {
    * and made again gets another number, so nothing reaches it that was meant for the earlier one.
    */
   readonly incarnation: number;
+  /** See `baseVersionOf`. It is 0 until the version of the object changes, from feature level 4 on. */
+  readonly baseVersion: number;
 }
 
 export interface CollectionHead {
@@ -51,9 +53,12 @@ export interface CollectionHead {
   readonly last: number;
 }
 
-/** The version that counts for its rows and work that were stored without one. */
+/**
+ * The version that counts for its rows and work that were stored without one. It is the version that the object had when
+ * it got the first of them, or when its shard reached feature level 4.
+ */
 export function baseVersionOf(stored: Stored): number {
-  return stored.version;
+  return stored.refs?.baseVersion || stored.version;
 }
 
 export function collectionOf(stored: Stored | undefined, name: string): CollectionHead | undefined {
@@ -73,6 +78,7 @@ function writeBody(w: ValueWriter, { revision, version, size, state, refs }: Sto
   }
   w.varint(refs.entries.length);
   for (const entry of refs.entries) w.text(entry);
+  if (refs.baseVersion !== 0) return w.varint(refs.incarnation).varint(refs.baseVersion);
   return refs.incarnation === 0 ? w : w.varint(refs.incarnation);
 }
 
@@ -89,7 +95,8 @@ function readBody(r: ValueReader, type: string, key: string): Stored {
 }
 
 function readRefs(r: ValueReader): ObjectRefs {
-  return { collections: r.items(readHead), entries: r.items(() => r.text()), incarnation: r.isAtEnd ? 0 : r.varint() };
+  const [collections, entries] = [r.items(readHead), r.items(() => r.text())];
+  return { collections, entries, incarnation: r.isAtEnd ? 0 : r.varint(), baseVersion: r.isAtEnd ? 0 : r.varint() };
 }
 
 function readHead(r: ValueReader): CollectionHead {

@@ -1,21 +1,18 @@
 /**
  * The background work on a shard's data, on the replica that runs commands: declares the indexes of its code, fills
- * them, and removes rows that nothing leads to. One small entry is under way at a time, so callers get their turn.
+ * them, counts the objects from before feature level 4 by version, and removes rows that nothing leads to. One small
+ * entry is under way at a time, so callers get their turn.
  *
  * The runner has the oldest code of the shard, so an index is declared only when all replicas have it.
  */
-import type { ObjectDefinition } from "../../../shared/objects/define.js";
-import { justAfter } from "../../../shared/objects/order.js";
 import { shardSupports } from "../../../shared/types/features.js";
-import { type Application, declarationOf, stateOf } from "../run/application.js";
+import type { Application } from "../run/application.js";
 import { BackgroundJob } from "../run/background-job.js";
 import { commit, type ReplicaPort, shardTime } from "../run/replica-port.js";
 import type { RunnerElection } from "../run/runner-election.js";
-import { type Fill, type FilledObject, fillEntry, sweepEntry } from "../state/data-changes.js";
-import { type IndexState, replaces } from "../state/shard-data.js";
+import { censusEntry, sweepEntry } from "../state/data-changes.js";
+import { IndexFiller } from "./index-filler.js";
 
-/** A page of a fill ends when it reaches one of these. */
-const PAGE = { objects: 512, chars: 64 * 1024, ms: 5 };
 /** The staged rows of a collection are discarded when its last part is this old. */
 export const STAGED_MS = 3_600_000;
 const STAGED_POLL_MS = 60_000;
@@ -25,7 +22,7 @@ const STAGED_PER_ENTRY = 1_000;
 export class Maintenance {
   readonly #replica: ReplicaPort;
   readonly #election: RunnerElection;
-  readonly #application: Application;
+  readonly #filler: IndexFiller;
   readonly job: BackgroundJob;
   /** Time of the next search for abandoned rows. */
   #searchMs = 0;
@@ -33,7 +30,7 @@ export class Maintenance {
   constructor(replica: ReplicaPort, election: RunnerElection, application: Application) {
     this.#replica = replica;
     this.#election = election;
-    this.#application = application;
+    this.#filler = new IndexFiller(replica, application);
     this.job = new BackgroundJob(replica, "indexes cannot be filled, or removed rows cannot be freed", () =>
       this.#step(),
     );
@@ -41,17 +38,23 @@ export class Maintenance {
 
   async #step(): Promise<number | undefined> {
     const { machine } = this.#replica;
-    if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner) return undefined;
+    if (!shardSupports(machine.level, "indexes") || !this.#election.isRunner) {
+      this.#filler.reset();
+      return undefined;
+    }
     this.#replica.checkReadable();
     // A full disk refuses the fill, which must not hold up the sweep.
     const isFull = this.#replica.disk?.lacksRoom() === true;
-    const fill = isFull ? undefined : this.#nextFill();
+    const fill = this.#filler.next(isFull);
     const { data } = machine;
     const abandoned = this.#abandoned();
     const sweeps = abandoned.length > 0 || data.hasGarbage;
-    if (fill !== undefined) await commit(this.#replica, fillEntry(fill));
+    const [uncounted] = data.versionCounts.uncounted;
+    if (fill?.entry !== undefined) await commit(this.#replica, fill.entry);
+    fill?.onDone?.();
+    if (uncounted !== undefined) await commit(this.#replica, censusEntry(uncounted));
     if (sweeps) await commit(this.#replica, sweepEntry(abandoned));
-    if (fill !== undefined || sweeps) return 0;
+    if (fill !== undefined || uncounted !== undefined || sweeps) return 0;
     if (isFull) return FULL_POLL_MS;
     return data.stagedIds(1).length > 0 ? STAGED_POLL_MS : undefined;
   }
@@ -65,36 +68,5 @@ export class Maintenance {
     const abandoned = data.stagedIds(STAGED_PER_ENTRY).filter((id) => (data.staged(id)?.timeMs ?? 0) < oldestMs);
     if (abandoned.length === 0) this.#searchMs = env.now() + STAGED_POLL_MS / 2;
     return abandoned;
-  }
-
-  #nextFill(): Fill | undefined {
-    const { definitions, data, written } = this.#replica.machine;
-    for (const [type, definition] of definitions) {
-      if (definition.version < (written.get(type) ?? 0)) continue;
-      const declaration = declarationOf(definition);
-      const state = data.indexes.get(type);
-      if (replaces(declaration, state)) return { type, ...declaration, id: 0, from: "", next: "", objects: [] };
-      if (state?.next !== undefined && state.version === definition.version) return this.#page(definition, state);
-    }
-    return undefined;
-  }
-
-  #page(definition: ObjectDefinition, { id, version, names, next: from = "" }: IndexState): Fill {
-    const { machine, env } = this.#replica;
-    const type = definition.name;
-    const keys = machine.data.tables.objects.keys(type, { from }, PAGE.objects);
-    const objects: FilledObject[] = [];
-    const endMs = env.now() + PAGE.ms;
-    let chars = 0;
-    for (const key of keys) {
-      const stored = machine.find(type, key);
-      const indexed = this.#application.indexed(definition, key, () => stateOf(stored, definition, machine.level));
-      const [error, values] = typeof indexed === "string" ? [indexed, []] : ["", indexed.values];
-      objects.push({ key, revision: stored?.revision ?? 0, error, values });
-      chars += values.reduce((sum, { length }) => sum + length, key.length + error.length);
-      if (chars >= PAGE.chars || env.now() > endMs) break;
-    }
-    const isLast = objects.length === keys.length && keys.length < PAGE.objects;
-    return { type, version, names, id, from, next: isLast ? "" : justAfter(objects.at(-1)?.key ?? ""), objects };
   }
 }

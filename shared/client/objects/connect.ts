@@ -33,6 +33,7 @@ import { Administration } from "./administration.js";
 import { CallIds } from "./call-ids.js";
 import { finders, follower } from "./data-calls.js";
 import { isListed } from "./exists.js";
+import { roundsWithin } from "./find-wait.js";
 import { namesOf } from "./idempotency-key.js";
 import { type Links, sendOperation } from "./inspect.js";
 import type { ObjectClient } from "./object-client.js";
@@ -212,7 +213,8 @@ export class KeyspaceClient extends Administration implements ObjectClient {
 
   async *#find(type: ObjectDefinition | string, index: string, options: unknown, onSlip: OnSlip) {
     const shards = finders(this.#route, await this.#shardIds());
-    yield* findIn(shards, { type: typeof type === "string" ? type : type.name, index }, options, onSlip);
+    const rounds = roundsWithin(this.#timeoutMs);
+    yield* findIn(shards, { type: typeof type === "string" ? type : type.name, index, rounds }, options, onSlip);
   }
 
   follow<Definition extends ObjectDefinition, Name extends CollectionName<Definition> = CollectionName<Definition>>(

@@ -76,7 +76,7 @@ export interface ObjectClient {
    * `type` is the definition, or its name.
    *
    * Each page of a shard is a linearizable read, so an object that changes meanwhile may be missing or come twice.
-   * Fails with DL_ERR_INDEX_NOT_READY while the index is being built.
+   * While the index is being filled it waits, and fails with DL_ERR_INDEX_NOT_READY after the client's `timeoutMs`.
    *
    * @example
    * ```ts

@@ -14,6 +14,7 @@ import {
 } from "../../objects/operations.js";
 import { encodeRowKey, type RowKey } from "../../objects/order.js";
 import { decodeValue, EXACT, encodeWith, isPlain } from "../../objects/value.js";
+import { levelNeeded } from "../../types/features.js";
 import type { ShardId } from "../../types/ids.js";
 import { checksumOf, Fingerprints } from "./fingerprints.js";
 import { isGiven, leftOver, nameOf, type Warn, wrongCount } from "./record-kinds.js";
@@ -38,10 +39,10 @@ export async function* recordsOf(
     yield part;
   }
   const separateRows = new Map<string, number>();
-  const { type, key } = encoded;
+  const { type, key, version } = encoded;
   for (const { name: collection, isLarge } of collections ?? []) {
     for (let after: RowKey | undefined; isLarge === true; ) {
-      const rows: readonly EncodedRow[] = await operate(shardId, "rows", { type, key, collection, after });
+      const rows: readonly EncodedRow[] = await operate(shardId, "rows", { type, key, collection, after, version });
       after = rows.at(-1)?.[0];
       if (after === undefined) break;
       separateRows.set(collection, (separateRows.get(collection) ?? 0) + rows.length);
@@ -59,8 +60,8 @@ export async function* recordsOf(
   };
 }
 
-function decodeRow([key, value]: EncodedRow): Row {
-  return { key, value: decodeValue(value) };
+function decodeRow([key, value, version]: EncodedRow): Row {
+  return { key, value: decodeValue(value), ...(version !== undefined && { version }) };
 }
 
 interface Target {
@@ -114,6 +115,8 @@ export class RowImport {
   readonly #held = new Set<Gathered>();
   #heldBytes = 0;
   readonly #acceptances = new Map<string, Acceptance>();
+  /** The versions of rows that a shard has accepted for a type. */
+  readonly #versions = new Set<string>();
 
   constructor(operate: Operate, writes: boolean, warn: Warn) {
     this.#operate = operate;
@@ -131,7 +134,7 @@ export class RowImport {
     const { refusal, isStorable } = await this.#acceptance(target, collection);
     if (!isStorable) throw refusal;
     const gathered = this.#gathered(target, collection, place);
-    this.#add(gathered, rows === null ? [] : rows);
+    await this.#add(gathered, rows === null ? [] : rows);
     if (gathered.bytes >= PAGE.bytes) await this.#stage(gathered);
     while (this.#heldBytes > HELD_BYTES_MAX) {
       const oldest: Gathered[] = [];
@@ -155,7 +158,7 @@ export class RowImport {
       const fields = optionsOf(given.get(name) ?? {}, `${name} of ${what}`, ["last", "rows"]);
       const last = countOf(fields["last"] ?? 0, `last of ${name} of ${what}`);
       const gathered = this.#gathered(target, name, place);
-      this.#add(gathered, fields["rows"] ?? []);
+      await this.#add(gathered, fields["rows"] ?? []);
       const { refusal, isStorable } = await this.#acceptance(target, name);
       const hasRows = gathered.keys.size > 0;
       // An export gives every collection its `last`. Without that, an unknown name is more likely misspelt than retired.
@@ -196,12 +199,13 @@ export class RowImport {
   }
 
   /** A row that an earlier record has with the same value loses nothing, and counts once. */
-  #add(gathered: Gathered, given: unknown): void {
+  async #add(gathered: Gathered, given: unknown): Promise<void> {
     const what = `${gathered.name} of ${nameOf(gathered)}`;
     for (const row of encodeRows(given, what)) {
-      const [key, value] = row;
+      const [key, value, version] = row;
+      if (version !== undefined) await this.#checkVersion(gathered, version);
       const name = `${typeof key} ${key}`;
-      const checksum = checksumOf(name, value);
+      const checksum = checksumOf(version === undefined ? name : `${version} ${name}`, value);
       const earlier = gathered.keys.add(name, [checksum, value.length]);
       if (earlier?.[0] === checksum && earlier[1] === value.length) continue;
       if (earlier !== undefined)
@@ -212,6 +216,16 @@ export class RowImport {
       gathered.bytes += sizeOfRow(row);
       this.#heldBytes += sizeOfRow(row) + ROW_BYTES;
     }
+  }
+
+  async #checkVersion({ shardId, type, name: collection }: Gathered, rowVersion: number): Promise<void> {
+    const kind = `${shardId} ${rowVersion} ${type}`;
+    if (this.#versions.has(kind)) return;
+    const nothing = { id: "", part: 0, rows: [], isRetired: true as const };
+    if ((await this.#operate(shardId, "stage", { type, collection, rowVersion, ...nothing })) !== true) {
+      throw new OpError("DL_ERR_VERSION", levelNeeded(`a row of ${collection} with a version`, "rowVersions"));
+    }
+    this.#versions.add(kind);
   }
 
   #take(gathered: Gathered): EncodedRow[] {
@@ -229,10 +243,13 @@ export class RowImport {
     const known = this.#acceptances.get(kind);
     if (known !== undefined) return known;
     const ask = (more: Pick<EncodedCollection, "isRetired">): Promise<OpError | undefined> =>
-      this.#operate(shardId, "stage", { type, collection, id: "", part: 0, rows: [], ...more }).catch((error) => {
-        if (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && error.reason === undefined) return error;
-        throw error;
-      });
+      this.#operate(shardId, "stage", { type, collection, id: "", part: 0, rows: [], ...more }).then(
+        () => undefined,
+        (error) => {
+          if (isOpError(error) && error.code === "DL_ERR_INVALID_ARGUMENT" && error.reason === undefined) return error;
+          throw error;
+        },
+      );
     const refusal = await ask({});
     const acceptance = { refusal, isStorable: refusal === undefined || (await ask({ isRetired: true })) === undefined };
     this.#acceptances.set(kind, acceptance);
@@ -283,13 +300,17 @@ function encodeRows(rows: unknown, what: string): EncodedRow[] {
   if (!Array.isArray(rows)) throw invalid(`the rows of ${what} must be a list, such as [{ key, value }, …]`);
   const keys = new Set<string>();
   return Array.from(rows, (row) => {
-    const { key, value } = optionsOf(row, `a row of ${what}`, ["key", "value"]);
+    const { key, value, version } = optionsOf(row, `a row of ${what}`, ["key", "value", "version"]);
     const encoded = encodeRowKey(key, `a key of ${what}`);
     const place = `row ${JSON.stringify(key)} of ${what}`;
     if (keys.size === keys.add(encoded).size) throw invalid(`${place} occurs twice`);
     if (value === undefined) throw invalid(`${place} has no value`);
     const bytes = encodeWith(value, place, EXACT);
-    if (bytes.length <= LIMITS.objectRowBytesMax) return [key as RowKey, bytes];
+    if (bytes.length <= LIMITS.objectRowBytesMax) {
+      return isGiven(version)
+        ? [key as RowKey, bytes, countOf(version, `the version of ${place}`)]
+        : [key as RowKey, bytes];
+    }
     throw new OpError(
       "DL_ERR_PAYLOAD_TOO_BIG",
       `${place} has ${bytes.length} bytes, at most ${LIMITS.objectRowBytesMax}`,

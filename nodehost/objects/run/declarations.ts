@@ -1,0 +1,54 @@
+/** What a definition tells its shard about its indexes, and which versions its replica announces. */
+import { crc32 } from "node:zlib";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { partsOfIndex } from "../../../shared/objects/index-definition.js";
+import { shardSupports } from "../../../shared/types/features.js";
+import type { Declaration } from "../state/data-changes.js";
+import type { Versions } from "../state/entry.js";
+import type { StoredIndex } from "../state/index-sets.js";
+import type { ShardMachine } from "../state/machine.js";
+
+/** No name of a type has this character. */
+const SEPARATOR = "/";
+
+/** Below feature level 4 every index counts as a plain function. */
+export function declarationOf({ version, indexes = {} }: ObjectDefinition, level: number): Declaration {
+  const sorted = Object.entries(indexes).sort(([a], [b]) => (a < b ? -1 : 1));
+  const versions = sorted.map(([, index]) => partsOfIndex(index).version);
+  const hasOwn = shardSupports(level, "indexVersions") && versions.some((own) => own > 0);
+  return { version, names: sorted.map(([name]) => name), versions: hasOwn ? versions : undefined };
+}
+
+/** Checksums of the texts of the index functions, without their white space. None is 0. */
+export function checksumsOf({ indexes = {} }: ObjectDefinition, { names }: Declaration): number[] {
+  const texts = new Map(Object.entries(indexes).map(([name, index]) => [name, String(partsOfIndex(index).value)]));
+  return names.map((name) => crc32(texts.get(name)?.replace(/\s+/g, "") ?? "") || 1);
+}
+
+/**
+ * The versions of the types, and those of indexes as "type/index". So the old code keeps running the commands during a
+ * rolling restart that changes only an index, and the shard changes over once.
+ */
+export function versionsOf(definitions: ShardMachine["definitions"]): Versions {
+  const versions = new Map<string, number>();
+  for (const [type, { version, indexes = {} }] of definitions) {
+    versions.set(type, version);
+    for (const [name, index] of Object.entries(indexes)) {
+      const own = partsOfIndex(index).version;
+      if (own > 0) versions.set(type + SEPARATOR + name, own);
+    }
+  }
+  return versions;
+}
+
+export function versionsOfTypes(versions: Versions): [type: string, version: number][] {
+  return [...versions].filter(([name]) => !name.includes(SEPARATOR));
+}
+
+/** False if no replica has the code of this index any more, so that it is about to be replaced. */
+export function isInUse(machine: ShardMachine, type: string, { name, version, isPlain }: StoredIndex): boolean {
+  return [versionsOf(machine.definitions), ...machine.versionsOfOthers()].some((versions) => {
+    const own = versions.get(type + SEPARATOR + name);
+    return isPlain === (own === undefined) && version === (own ?? versions.get(type));
+  });
+}

@@ -1,0 +1,46 @@
+/** Converts rows that an older version has written, with the `migrate` of their collection. Nothing is written back. */
+import { LIMITS } from "../../../shared/limits.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import type { RowKey } from "../../../shared/objects/order.js";
+import { isPromised } from "../../../shared/objects/schemas.js";
+import { ValueWriter } from "../../../shared/objects/value.js";
+import { levelNeeded } from "../../../shared/types/features.js";
+import { Mistake } from "../state/draft-part.js";
+import type { Stored } from "../state/stored-object.js";
+
+/** A decoded row, and the version that wrote it. */
+export interface OlderRow {
+  readonly key: RowKey;
+  readonly value: unknown;
+  readonly from: number;
+}
+
+export function hasMigrate({ collections }: ObjectDefinition, name: string): boolean {
+  return collections?.[name]?.migrate !== undefined;
+}
+
+/** The encoded value of a row in the form of the definition's version. Throws what the application throws. */
+export function migratedRow(definition: ObjectDefinition, name: string, { key, value, from }: OlderRow): Uint8Array {
+  const row = `row ${JSON.stringify(key)} of ${definition.name}.${name}`;
+  if (from > definition.version) {
+    throw new Mistake(
+      `version ${from} wrote ${row}, and this host has version ${definition.version}: deploy the newer code`,
+    );
+  }
+  const migrate = from < definition.version ? definition.collections?.[name]?.migrate : undefined;
+  const migrated: unknown = migrate === undefined ? value : migrate(value, from, key);
+  if (migrated === undefined) throw new Mistake(`migrate returned undefined for ${row}: return the value, or null`);
+  if (isPromised(migrated)) throw new Mistake(`migrate returned a promise for ${row}, but must be synchronous`);
+  const encoding = { exact: true, strict: true, draft: undefined };
+  return new ValueWriter(8 * LIMITS.objectRowBytesMax).begin(`the migrated ${row}`, encoding).value(migrated).finish();
+}
+
+/**
+ * Below feature level 4 rows count as the version of their object. So raising that would pass off old rows as converted.
+ * Throws if the object has such rows.
+ */
+export function checkKeepsRowVersions(stored: Stored | undefined, definition: ObjectDefinition): void {
+  if (stored === undefined || stored.version === definition.version) return;
+  const head = stored.refs?.collections.find(({ name, size }) => size > 0 && hasMigrate(definition, name));
+  if (head !== undefined) throw new Mistake(levelNeeded(`migrate of ${definition.name}.${head.name}`, "rowVersions"));
+}

@@ -1,0 +1,89 @@
+/**
+ * How many objects each version of a type has written last, from feature level 4 on. So older code can tell at once how
+ * many objects it must refuse. Part of the replicated state, in these prefixes of the table of rows (shard-data.ts):
+ *
+ *   versions  type, " ", version → the number in decimal digits. No code is older than version 1, which is not counted
+ *   census    type → the first key that is not counted yet, for objects from before level 4
+ *
+ * Invariant: a count covers exactly the objects before the key of the census, and all if the type has none.
+ */
+import { justAfter, startingWith } from "../../../shared/objects/order.js";
+import { decodeValue, encodeValue } from "../../../shared/objects/value.js";
+import type { Table } from "../table/port.js";
+import { bytesOfRow, latin1Of, type Stored } from "./stored-object.js";
+
+const VERSIONS = "versions";
+const CENSUS = "census";
+/** These numbers decide what an entry does, so they must not change. */
+const COUNTED = { objects: 512, bytes: 1024 * 1024 };
+
+export class VersionCounts {
+  readonly #objects: Table<Stored>;
+  readonly #rows: Table<string>;
+  /** The prefix `census`, decoded. */
+  readonly #uncounted = new Map<string, string>();
+
+  constructor(objects: Table<Stored>, rows: Table<string>) {
+    this.#objects = objects;
+    this.#rows = rows;
+    for (const type of rows.keys(CENSUS, {}, Number.POSITIVE_INFINITY)) {
+      this.#uncounted.set(type, String(decodeValue(bytesOfRow(rows.get(CENSUS, type) ?? ""))));
+    }
+  }
+
+  /** The types whose census is not done. */
+  get uncounted(): readonly string[] {
+    return [...this.#uncounted.keys()];
+  }
+
+  /** The number of objects that a version above this one has written. */
+  above(type: string, version: number): number {
+    const prefix = `${type} `;
+    const names = this.#rows.keys(VERSIONS, startingWith(prefix), Number.POSITIVE_INFINITY);
+    const newer = names.filter((name) => Number(name.slice(prefix.length)) > version);
+    return newer.reduce((sum, name) => sum + Number(this.#rows.get(VERSIONS, name)), 0);
+  }
+
+  /** An object has gone from one version to another. 0 stands for an object that does not exist. */
+  move({ type, key }: Stored, from: number, to: number): void {
+    const first = this.#uncounted.get(type);
+    if (first !== undefined && key >= first) return;
+    this.#add(type, from, -1);
+    this.#add(type, to, 1);
+  }
+
+  beginCensus(type: string): void {
+    this.#setUncounted(type, "");
+  }
+
+  /** Counts the next page of a census. */
+  count(type: string): void {
+    const from = this.#uncounted.get(type);
+    if (from === undefined) return;
+    const keys = this.#objects.keys(type, { from }, COUNTED.objects);
+    let bytes = 0;
+    for (const [at, key] of keys.entries()) {
+      const { version = 0, size = 0 } = this.#objects.get(type, key) ?? {};
+      this.#add(type, version, 1);
+      bytes += size;
+      if (bytes < COUNTED.bytes && at + 1 < COUNTED.objects) continue;
+      this.#setUncounted(type, justAfter(key));
+      return;
+    }
+    this.#uncounted.delete(type);
+    this.#rows.delete(CENSUS, type);
+  }
+
+  #setUncounted(type: string, key: string): void {
+    this.#uncounted.set(type, key);
+    this.#rows.set(CENSUS, type, latin1Of(encodeValue(key, CENSUS)));
+  }
+
+  #add(type: string, version: number, more: number): void {
+    if (version <= 1) return;
+    const name = `${type} ${version}`;
+    const count = Number(this.#rows.get(VERSIONS, name) ?? 0) + more;
+    if (count === 0) this.#rows.delete(VERSIONS, name);
+    else this.#rows.set(VERSIONS, name, String(count));
+  }
+}

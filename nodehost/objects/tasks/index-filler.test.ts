@@ -1,0 +1,303 @@
+/** Indexes through releases and rollbacks: what is filled again, what is left out, and what `find` sees meanwhile. */
+import assert from "node:assert/strict";
+import { type TestContext, test } from "node:test";
+import { OpError } from "../../../shared/errors.js";
+import { type FindRequest, findIn, type Rounds } from "../../../shared/objects/find.js";
+import { all } from "../../../test/kit/data-model.js";
+import { ObjectShards } from "../../../test/kit/object-shards.js";
+import { defineObject, encodeValue, type ObjectDefinition, objectApp } from "../../objects.js";
+import { checkStateMachine } from "../../testing.js";
+import { seededRandom } from "../../testkit/seeded-random.js";
+import { versionsOf } from "../run/declarations.js";
+import { censusEntry, declareEntry, indexPageEntry } from "../state/data-changes.js";
+import { levelEntry, versionsEntry } from "../state/entry.js";
+import { startOfIndex } from "../state/index-sets.js";
+import { indexStatusOf } from "../state/index-status.js";
+import { ObjectMachine } from "../state/machine.js";
+import { encodeEntry, StateChange } from "../state/outcome.js";
+
+interface State {
+  name: string;
+  team?: string;
+}
+type Index = ((state: State) => string | string[]) | { version: number; value: (state: State) => string | string[] };
+
+function userOf(version: number, indexes: Record<string, Index>): ObjectDefinition {
+  return defineObject("user", {
+    version,
+    initial: (): State => ({ name: "" }),
+    indexes,
+    commands: { put: ({ state }, fields: State) => void Object.assign(state, fields) },
+  });
+}
+
+const name = (state: State) => state.name;
+const lower = (state: State) => state.name.toLowerCase();
+const team = (state: State) => [state.team as string, state.name];
+
+async function shardsWith(definition: ObjectDefinition, count: number, level = 4): Promise<ObjectShards> {
+  const shards = new ObjectShards([definition]);
+  shards.level = level;
+  for (let from = 0; from < count; from += 250) {
+    const records = Array.from({ length: Math.min(250, count - from) }, (_, i) => {
+      return { type: "user", key: `k${from + i}`, state: encodeValue({ name: "Ann" }, "state") };
+    });
+    await shards.operate(1, "import", { records, replace: false });
+  }
+  await shards.world.run(100);
+  return shards;
+}
+
+/** Resolves to the number of entries that the release has cost. */
+async function release(shards: ObjectShards, definition: ObjectDefinition, shardId = 1): Promise<number> {
+  const before = shards.machine(shardId).index;
+  shards.definitions = [definition];
+  await shards.restart(shardId);
+  await shards.world.run(2_000);
+  return shards.machine(shardId).index - before;
+}
+
+function find(shards: ObjectShards, index: string, options = {}, more: { shardIds?: number[]; rounds?: Rounds } = {}) {
+  const { shardIds = [1], ...rest } = more;
+  const asks = shardIds.map((shardId) => (request: FindRequest) => shards.operate(shardId, "find", request));
+  return findIn(asks, { type: "user", index, ...rest }, options);
+}
+
+async function count(shards: ObjectShards, index: string, options = {}): Promise<number> {
+  return (await all(find(shards, index, options))).length;
+}
+
+function warningsOf(t: TestContext): string[] {
+  const warnings: string[] = [];
+  t.mock.method(process, "emitWarning", (text: string) => void warnings.push(text));
+  return warnings;
+}
+
+test("an index with the same version answers at once after a release and a rollback, and no object is visited", async () => {
+  let calls = 0;
+  const value = (state: State): string => {
+    calls += 1;
+    return state.name;
+  };
+  const shards = await shardsWith(userOf(1, { name: { version: 1, value } }), 1_500);
+  calls = 0;
+  for (const version of [2, 1, 3]) {
+    const before = shards.machine().index;
+    shards.definitions = [userOf(version, { name: { version: 1, value } })];
+    await shards.restart();
+    assert.equal(await count(shards, "name"), 1_500);
+    await shards.world.run(2_000);
+    assert.equal(shards.machine().index - before, 2, "one announcement and one declaration");
+  }
+  assert.equal(calls, 0);
+});
+
+test("a plain index is filled with each version, and find waits for it instead of giving old values", async () => {
+  const shards = await shardsWith(userOf(1, { name }), 1_500);
+  for (const [version, value, equals] of [
+    [2, lower, "ann"],
+    [1, name, "Ann"],
+  ] as const) {
+    shards.definitions = [userOf(version, { name: value })];
+    await shards.restart();
+    await assert.rejects(count(shards, "name", { equals }), { code: "DL_ERR_INDEX_NOT_READY" });
+    async function* rounds(): AsyncIterable<void> {
+      for (let round = 0; round < 1_000; round++) yield await shards.world.run(1);
+    }
+    assert.equal((await all(find(shards, "name", { equals }, { rounds }))).length, 1_500);
+  }
+  await shards.world.run(2_000);
+  assert.equal(shards.machine().data.rowCounts().entries, 1_500);
+});
+
+for (const level of [3, 4]) {
+  test(`a fill leaves a failing object out of that index alone (level ${level})`, async () => {
+    const shards = await shardsWith(userOf(1, { name }), 3, level);
+    await release(shards, userOf(2, { name, team }));
+    assert.deepEqual([await count(shards, "name"), await count(shards, "team")], [3, 0]);
+    const [{ failed, error } = assert.fail()] = indexStatusOf(shards.machine());
+    assert.match(`${failed} ${error}`, /^3 "k0": .*index user.team is undefined/);
+    await assert.rejects(shards.call("k0", "put", [{ name: "Bo" }]), /index user.team is undefined/);
+  });
+}
+
+test("the count of left-out objects falls with a command, a removal and corrected code, and their export imports", async () => {
+  const shards = await shardsWith(userOf(1, {}), 600);
+  await release(shards, userOf(1, { team: { version: 1, value: team } }));
+  const failed = () => indexStatusOf(shards.machine())[0]?.failed;
+  assert.equal(failed(), 600);
+  await shards.call("k0", "put", [{ team: "a" }]);
+  await shards.operate(1, "amend", { type: "user", key: "k1", action: "remove", dryRun: false });
+  assert.deepEqual([failed(), await count(shards, "team")], [598, 1]);
+  const records = (await shards.operate(1, "export", { type: "user", after: undefined, exact: true })).slice(0, 3);
+  const copies = records.map((record) => ({ ...record, key: `copy ${record.key}` }));
+  assert.equal(await shards.operate(1, "import", { records: copies, replace: false }), 3);
+  assert.deepEqual([failed(), await count(shards, "team")], [600, 2]);
+  assert.equal(
+    await release(shards, userOf(1, { team: { version: 1, value: team } })),
+    0,
+    "a retry in vain writes nothing",
+  );
+  await release(shards, userOf(1, { team: { version: 1, value: (state) => [state.team ?? "", state.name] } }));
+  assert.deepEqual([failed(), await count(shards, "team")], [0, 602]);
+});
+
+test("the old build serves all objects that the new one has not changed, and the shard counts the others", async () => {
+  const [old, next] = [userOf(1, { name }), userOf(2, { name: lower })];
+  const shards = await shardsWith(old, 5);
+  await release(shards, next);
+  for (const key of ["k0", "k1", "new"]) await shards.call(key, "put", [{ name: "Bo" }]);
+  shards.definitions = [old];
+  await shards.restart();
+  for (const key of ["k2", "other"]) await shards.call(key, "put", [{ name: "Cy" }]);
+  await assert.rejects(
+    shards.call("k0", "put", [{}]),
+    /version 2 wrote user "k0", and this host has version 1: deploy version 2 again, release this code as version 3/,
+  );
+  await shards.world.run(2_000);
+  assert.deepEqual((await shards.operate(1, "status", undefined)).newer, { user: 3 });
+  assert.deepEqual([shards.replica().figures()?.newer, await count(shards, "name")], [3, 4]);
+  await shards.operate(1, "amend", { type: "user", key: "new", action: "remove", dryRun: false });
+  assert.deepEqual(shards.machine().newerObjects(), [["user", 2]]);
+  await release(shards, userOf(3, { name }));
+  assert.deepEqual([(await shards.operate(1, "status", undefined)).newer, await count(shards, "name")], [undefined, 6]);
+});
+
+test("a shard of level 3 keeps its indexes at the upgrade, counts its objects, and can then go back", async () => {
+  const shards = await shardsWith(userOf(2, { name }), 1_200, 3);
+  await release(shards, userOf(1, { name }));
+  await assert.rejects(shards.call("new", "put", [{ name: "Bo" }]), /version 2 made the indexes .* feature level 4/);
+  await release(shards, userOf(2, { name }));
+  const [{ start } = assert.fail()] = shards.machine().data.indexesOf("user");
+  shards.level = 4;
+  await shards.world.when("the census has begun", () => shards.machine().data.versionCounts.above("user", 1) > 0);
+  assert.deepEqual(shards.machine().data.versionCounts.uncounted, ["user"]);
+  await Promise.all(["a", "z"].map((key) => shards.call(key, "put", [{ name: "Bo" }])));
+  assert.deepEqual([shards.machine().data.indexesOf("user")[0]?.start, await count(shards, "name")], [start, 1_202]);
+  await release(shards, userOf(1, { name }));
+  await shards.call("new", "put", [{ name: "Bo" }]);
+  assert.deepEqual(shards.machine().newerObjects(), [["user", 1_202]]);
+});
+
+test("objects that a fill of level 3 has left out are found again after the upgrade, while the index answers", async () => {
+  const shards = await shardsWith(userOf(1, {}), 3, 3);
+  await release(shards, userOf(2, { team }));
+  await shards.call("k0", "put", [{ team: "a" }]);
+  shards.level = 4;
+  await shards.world.when("the level rises", () => shards.machine().level === 4);
+  assert.equal(await count(shards, "team"), 1);
+  await shards.world.run(2_000);
+  assert.equal(indexStatusOf(shards.machine())[0]?.failed, 2);
+});
+
+test("a function whose text changes without its version warns once", async (t) => {
+  const shards = await shardsWith(userOf(1, { a: name, b: { version: 1, value: name } }), 1);
+  const warnings = warningsOf(t);
+  await release(shards, userOf(2, { a: lower, b: { version: 2, value: lower } }));
+  assert.equal(warnings.length, 0);
+  for (let i = 0; i < 2; i++) await release(shards, userOf(2, { a: name, b: { version: 2, value: name } }));
+  assert.deepEqual(
+    warnings.map((text) => text.split(":")[0]),
+    [
+      "the function of index user.a has changed, but not the version of user",
+      "the function of index user.b has changed, but not the version of the index",
+    ],
+  );
+});
+
+test("find mixes versions neither between shards nor between pages", async () => {
+  const shards = await shardsWith(userOf(1, { name }), 300);
+  await shards.call("2a", "put", [{ name: "Ann" }]);
+  const [pages, both] = [find(shards, "name"), { shardIds: [1, 2, 3] }];
+  await pages.next();
+  await release(shards, userOf(2, { name: lower }));
+  await assert.rejects(all(pages), /has changed from version 1 of user to version 2 of user during this find/);
+  await assert.rejects(all(find(shards, "name", {}, both)), {
+    code: "DL_ERR_INDEX_NOT_READY",
+    message: /some shards have the values of version 1 of user, and some those of version 2 of user/,
+  });
+  async function* rounds(): AsyncIterable<void> {
+    yield;
+    yield void (await release(shards, userOf(2, { name: lower }), 2));
+  }
+  assert.equal((await all(find(shards, "name", { equals: "ann" }, { ...both, rounds }))).length, 301);
+  const refuse = () => Promise.reject(new OpError("DL_ERR_NOT_AUTHORIZED"));
+  const never = { type: "user", index: "name", rounds: () => assert.fail("only an index is waited for") };
+  await assert.rejects(all(findIn([refuse], never)), { code: "DL_ERR_NOT_AUTHORIZED" });
+});
+
+test("an index stays as it is while another replica announces its older version", async () => {
+  const old = userOf(1, { name: { version: 1, value: name } });
+  const shards = await shardsWith(old, 3);
+  const cmd = versionsEntry(2, versionsOf(new Map([["user", old]])));
+  shards.machine().update([{ index: shards.machine().index + 1, cmd }]);
+  await release(shards, userOf(1, { name: { version: 2, value: lower } }));
+  assert.equal(await count(shards, "name", { equals: "Ann" }), 3);
+  assert.deepEqual((await shards.operate(1, "status", undefined)).versions, { 1: { user: 1 }, 2: { user: 1 } });
+  await shards.world.run(10_000);
+  assert.equal(await count(shards, "name", { equals: "ann" }), 3);
+});
+
+test("a full disk lets the old build declare its indexes, and the fill waits for room", async () => {
+  const shards = await shardsWith(userOf(1, { name, gone: lower }), 3);
+  shards.isDiskFull = true;
+  await release(shards, userOf(2, { name }));
+  assert.equal(shards.machine().data.rowCounts().entries, 0);
+  shards.isDiskFull = false;
+  await shards.world.run(2_000);
+  assert.equal(await count(shards, "name"), 3);
+});
+
+function outcome(key: string, revision: number, version: number, values?: string[]): Uint8Array {
+  const state = { stateChange: StateChange.Whole, size: 2, bytes: [encodeValue({}, "state")], alarmMs: undefined };
+  const collections = [
+    { name: "c", isCleared: false, last: 0, staged: undefined, rows: [[`s${version}`, "\u0001"] as const] },
+  ];
+  const data = { isReset: false, collections, indexed: values && { version, names: ["i"], versions: [7], values } };
+  return encodeEntry(1, [{ type: "t", key, revision, version, calls: [], tasks: [], sent: [], data, ...state }]);
+}
+
+const ENTRIES = [
+  levelEntry(3),
+  outcome("a", 0, 2),
+  outcome("b", 0, 2),
+  levelEntry(4),
+  declareEntry({ type: "t", version: 3, names: ["i"], versions: [7], checksums: [9] }),
+  outcome("a", 2, 3, ["snew\u0000"]),
+  indexPageEntry({
+    ...{ type: "t", starts: [startOfIndex(3, 0)], step: { from: "", next: "" } },
+    objects: [2, 3].map((revision, at) => ({ key: "ab"[at] ?? "", revision, values: ["!why"] })),
+  }),
+  censusEntry("t"),
+];
+
+/** The last four entries, and the hash of the state. What is stored must stay readable: change these only with a new level. */
+const GOLDEN = [
+  "01140174030101690709",
+  "010a01010174016102030000000002010163000000000102733301010301016905736e657700070202020d00",
+  "01150174010ac380080000000000000001000002016102010421776879016203010421776879",
+  "01160174",
+  "2:688f7659",
+];
+
+test("replicas keep newer values than those of a page, and write these bytes at level 4", async () => {
+  const machine = new ObjectMachine(1, new Map(), { giveWay: async () => {} });
+  for (const cmd of ENTRIES) assert.equal(machine.update([{ index: machine.index + 1, cmd }])[0]?.value, 0);
+  const [index = assert.fail()] = machine.data.indexesOf("t");
+  assert.deepEqual(machine.data.places(index, {}, 9), ["snew\u0000a"]);
+  assert.deepEqual(
+    [machine.data.indexSets.firstFailure(index), machine.data.versionCounts.above("t", 2)],
+    ['"b": why', 1],
+  );
+  const hex = ENTRIES.slice(4).map((bytes) => Buffer.from(bytes).toString("hex"));
+  assert.deepEqual([...hex, await machine.getHash()], GOLDEN);
+});
+
+test("damaged entries of level 4 never stop a replica, and leave a state that snapshots hold", async () => {
+  const random = seededRandom(1);
+  const damage = (cmd: Uint8Array) => cmd.map((byte, at) => (at > 1 && random.int(40) === 0 ? random.int(256) : byte));
+  for (let round = 0; round < 150; round++) {
+    const entries = ENTRIES.map((cmd, at) => (at === 0 || at === 3 ? cmd : damage(new Uint8Array(cmd))));
+    assert.deepEqual(await checkStateMachine(objectApp("t", []), entries), [], `round ${round}`);
+  }
+});

@@ -1,0 +1,152 @@
+/**
+ * Makes the entries that bring the indexes of a shard in line with the code of its runner: declarations and pages of
+ * values. A replica that becomes the runner also tries the objects that are left out once more, because it may have
+ * corrected code.
+ */
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { justAfter } from "../../../shared/objects/order.js";
+import { shardSupports } from "../../../shared/types/features.js";
+import { type Application, stateOf, tooNew } from "../run/application.js";
+import { checksumsOf, declarationOf } from "../run/declarations.js";
+import type { ReplicaPort } from "../run/replica-port.js";
+import { declareEntry, fillEntry, type IndexPage, indexPageEntry, LEFT_OUT } from "../state/data-changes.js";
+import { type IndexSet, isDeclared, isSameIndex, type StoredIndex } from "../state/index-sets.js";
+import { replaces } from "../state/shard-data.js";
+
+/** A page ends when it reaches one of these. */
+const PAGE = { objects: 512, chars: 64 * 1024, ms: 5 };
+
+/** One step of the work. It has no entry if it has found nothing to change. */
+export interface FillStep {
+  readonly entry: Uint8Array | undefined;
+  /** Call it when the entry is applied. */
+  readonly onDone?: () => void;
+}
+
+export class IndexFiller {
+  readonly #replica: ReplicaPort;
+  readonly #application: Application;
+  /** By the start of an index: the key at which the retry of its left-out objects goes on, or null if it is done. */
+  readonly #retries = new Map<string, string | null>();
+
+  constructor(replica: ReplicaPort, application: Application) {
+    this.#replica = replica;
+    this.#application = application;
+  }
+
+  /** Call it while another replica is the runner, whose code may leave out other objects. */
+  reset(): void {
+    this.#retries.clear();
+  }
+
+  /** Undefined if nothing is left to do. A full disk takes only declarations of level 4. */
+  next(isFull: boolean): FillStep | undefined {
+    const { definitions, level } = this.#replica.machine;
+    const first = (step: (definition: ObjectDefinition) => FillStep | undefined): FillStep | undefined => {
+      for (const definition of definitions.values()) {
+        const found = step(definition);
+        if (found !== undefined) return found;
+      }
+      return undefined;
+    };
+    if (!shardSupports(level, "indexVersions")) return isFull ? undefined : first((one) => this.#fillAll(one));
+    const declaration = first((one) => this.#declare(one));
+    if (declaration !== undefined || isFull) return declaration;
+    return first((one) => this.#fill(one)) ?? first((one) => this.#retry(one));
+  }
+
+  #declare(definition: ObjectDefinition): FillStep | undefined {
+    const { name: type, version } = definition;
+    const declaration = declarationOf(definition, this.#replica.machine.level);
+    const checksums = checksumsOf(definition, declaration);
+    const set = this.#setOf(definition);
+    const { indexes = [] } = set ?? {};
+    const isKnown = (set?.version ?? version) === version && indexes.every((one, at) => one.checksum === checksums[at]);
+    if (isKnown && isDeclared(declaration, set)) return undefined;
+    for (const index of indexes) {
+      const at = declaration.names.indexOf(index.name);
+      if (!isSameIndex(declaration, at, index) || [0, checksums[at]].includes(index.checksum)) continue;
+      const what = `${type}.${index.name}`;
+      const problem = `the function of index ${what} has changed, but not the version of ${index.isPlain ? type : "the index"}`;
+      const remedy = "if it returns other values now, raise that version, or find will mix old and new values";
+      this.#application.warnings.once(what, "index", `${problem}: ${remedy}`);
+    }
+    return { entry: declareEntry({ type, ...declaration, checksums }) };
+  }
+
+  /** Fills all indexes together that have come equally far. */
+  #fill(definition: ObjectDefinition): FillStep | undefined {
+    const { indexes = [] } = this.#setOf(definition) ?? {};
+    const from = indexes.find(({ next }) => next !== undefined)?.next;
+    if (from === undefined) return undefined;
+    const due = indexes.filter(({ next }) => next === from);
+    if (from === "") for (const { start } of due) this.#retries.set(start, null);
+    const keys = this.#replica.machine.data.tables.objects.keys(definition.name, { from }, PAGE.objects);
+    const { objects, next } = this.#page(definition, keys, due, true);
+    const starts = due.map(({ start }) => start);
+    return { entry: indexPageEntry({ type: definition.name, starts, step: { from, next }, objects }) };
+  }
+
+  #retry(definition: ObjectDefinition): FillStep | undefined {
+    const { indexes = [] } = this.#setOf(definition) ?? {};
+    const index = indexes.find(({ start, failed }) => failed > 0 && this.#retries.get(start) !== null);
+    if (index === undefined) return undefined;
+    const { start } = index;
+    const keys = this.#replica.machine.data.indexSets.leftOut(index, this.#retries.get(start) ?? "", PAGE.objects);
+    const page = this.#page(definition, keys, [index], false);
+    const objects = page.objects.filter(({ values }) => values[0]?.startsWith(LEFT_OUT) === false);
+    return {
+      entry: objects.length === 0 ? undefined : indexPageEntry({ type: definition.name, starts: [start], objects }),
+      onDone: () => this.#retries.set(start, page.next || null),
+    };
+  }
+
+  /** At feature level 3 the indexes of a type are declared and filled together, and never by an older version. */
+  #fillAll(definition: ObjectDefinition): FillStep | undefined {
+    const { data, written, level } = this.#replica.machine;
+    const { name: type, version } = definition;
+    if (version < (written.get(type) ?? 0)) return undefined;
+    const declared = { type, ...declarationOf(definition, level) };
+    const state = data.indexes.get(type);
+    if (replaces(declared, state)) return { entry: fillEntry({ ...declared, id: 0, from: "", next: "", objects: [] }) };
+    if (state?.next === undefined || state.version !== version) return undefined;
+    const keys = data.tables.objects.keys(type, { from: state.next }, PAGE.objects);
+    const page = this.#page(definition, keys, data.indexesOf(type), true);
+    const objects = page.objects.map(({ key, revision, values }) => {
+      const error = values.find((value) => value.startsWith(LEFT_OUT))?.slice(1) ?? "";
+      return { key, revision, error, values: values.map((value) => (value.startsWith(LEFT_OUT) ? "" : value)) };
+    });
+    return { entry: fillEntry({ ...declared, id: state.id, from: state.next, next: page.next, objects }) };
+  }
+
+  /** `next` is the first key of the next page, and empty if there is none. */
+  #page(
+    definition: ObjectDefinition,
+    keys: readonly string[],
+    indexes: readonly StoredIndex[],
+    reports: boolean,
+  ): Pick<IndexPage, "objects"> & { readonly next: string } {
+    const { machine, env } = this.#replica;
+    const names = indexes.map(({ name }) => name);
+    const objects: IndexPage["objects"][number][] = [];
+    const endMs = env.now() + PAGE.ms;
+    let chars = 0;
+    for (const key of keys) {
+      const stored = machine.find(definition.name, key);
+      const state = () => stateOf(stored, definition, machine.level);
+      const values =
+        tooNew(stored, definition) === undefined
+          ? this.#application.indexValues(definition, { key, state, reports }, names)
+          : names.map(() => `${LEFT_OUT}the newer version ${stored?.version} wrote it`);
+      objects.push({ key, revision: stored?.revision ?? 0, values });
+      chars += values.reduce((sum, { length }) => sum + length, key.length);
+      if (chars >= PAGE.chars || env.now() > endMs) break;
+    }
+    const isLast = objects.length === keys.length && keys.length < PAGE.objects;
+    return { objects, next: isLast ? "" : justAfter(objects.at(-1)?.key ?? "") };
+  }
+
+  #setOf({ name }: ObjectDefinition): IndexSet | undefined {
+    return this.#replica.machine.data.indexSets.all.get(name);
+  }
+}

@@ -1,0 +1,17 @@
+/** Paces a `find` that waits for an index. */
+import { backoffMs } from "../../codec/backoff.js";
+import type { Rounds } from "../../objects/find.js";
+
+const FIRST_MS = 10;
+const MAX_MS = 500;
+
+/** Each wait ends `timeoutMs` after its beginning. */
+export function roundsWithin(timeoutMs: number): Rounds {
+  return async function* () {
+    const endMs = performance.now() + timeoutMs;
+    for (let round = 0; performance.now() < endMs; round++) {
+      const pauseMs = Math.min(backoffMs(FIRST_MS, MAX_MS, round), Math.max(0, endMs - performance.now()));
+      yield await new Promise<void>((resolve) => setTimeout(resolve, pauseMs));
+    }
+  };
+}
