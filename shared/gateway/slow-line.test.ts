@@ -7,18 +7,19 @@ import { collection, defineObject, type PageLimits } from "../../nodehost/object
 import { collect, pageOf, RawPage, socketsOf, userOf, webServer } from "../../test/kit/pages.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
+import { Sender } from "./sender.js";
 
 const banned = new Set<string>();
 const Room = defineObject("room", {
   initial: () => ({ count: 0 }),
   collections: { messages: collection<string, number>({ follow: true }) },
-  args: { add: [Number], say: [String] },
+  args: { add: [Number], say: [String], text: [Number] },
   authorize: (_, key) => !banned.has(key),
   commands: {
     add: ({ state }, length: number) => `${++state.count}`.padEnd(length),
     say: ({ collections }, text: string) => collections.messages.append(text),
   },
-  queries: { count: ({ state }) => state.count },
+  queries: { count: ({ state }) => state.count, text: (_, length: number) => "x".repeat(length) },
 });
 type Room = typeof Room;
 
@@ -86,16 +87,18 @@ test("answers of more than unreadBytes arrive on one connection, and their comma
   assert.deepEqual([line.sockets, stats().cutOff.unreadBytes], [1, 0]);
 });
 
-test("a command whose answer was dropped, and cannot be fetched again, does not claim that it never ran", async (t) => {
+test("a dropped answer is fetched again, and a failure of that does not claim that the call never ran", async (t) => {
   const { page, line, release } = await serve(t, { unreadBytes: 1 });
+  const answerBytes = t.mock.getter(Sender.prototype, "answerBytes");
   const first = page.object<Room>("room", "ahead").add(60_000);
   await eventually("the line is full", () => line.bytes > 32_000);
-  const second = page.object<Room>("room", "dropped").add(60_000);
-  await eventually("it has run", async () => (await countOf("dropped")) === 1);
-  banned.add("dropped");
+  const command = page.object<Room>("room", "command").add(60_000);
+  const query = page.object<Room>("room", "query").text(60_000);
+  await eventually("each large answer has asked for room", () => answerBytes.mock.callCount() === 3);
+  banned.add("command").add("query");
   release();
-  await assert.rejects(second, { code: "DL_ERR_NOT_AUTHORIZED", outcome: "unknown" });
-  assert.equal((await first).length, 60_000);
+  await assert.rejects(query, { code: "DL_ERR_NOT_AUTHORIZED", outcome: "unknown" });
+  assert.deepEqual([await first, await command], ["1".padEnd(60_000), "1".padEnd(60_000)]);
 });
 
 test("a program that asks for parts and reads none piles up neither answers nor failures", async (t) => {
