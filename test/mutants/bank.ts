@@ -4,6 +4,7 @@ import { LOG } from "./bank-log.js";
 import { MASTERS } from "./bank-masters.js";
 import { EXACTLY_ONCE } from "./bank-once.js";
 import { RAFT } from "./bank-raft.js";
+import { RIGHTS } from "./bank-rights.js";
 import type { Mutant } from "./mutant.js";
 
-export const MUTANTS: readonly Mutant[] = [...RAFT, ...LOG, ...MASTERS, ...EXACTLY_ONCE, ...OUTSIDE_WORLD];
+export const MUTANTS: readonly Mutant[] = [...RAFT, ...LOG, ...MASTERS, ...EXACTLY_ONCE, ...OUTSIDE_WORLD, ...RIGHTS];

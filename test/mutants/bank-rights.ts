@@ -1,0 +1,48 @@
+/** Planted bugs that give a caller what `authorize` refuses. */
+import type { Mutant } from "./mutant.js";
+
+const ON_HOSTS = { unseen: "no simulated type has rights in its state", tests: ["nodehost/objects/rights.test.ts"] };
+const WITH_PAGES = { unseen: "no simulation has pages", tests: ["shared/gateway/rights.test.ts"] };
+
+export const RIGHTS: readonly Mutant[] = [
+  {
+    id: "stranger-runs-command",
+    file: "nodehost/objects/guarded-command.ts",
+    find: "if (allows(subject))",
+    replace: "if (allows(subject) || true)",
+    invariant: "a command runs although the state refuses its caller",
+    ...ON_HOSTS,
+  },
+  {
+    id: "stranger-gets-answer",
+    file: "nodehost/objects/object-replica.ts",
+    find: "if (!isDecided) this.#demand(",
+    replace: "if (false) this.#demand(",
+    invariant: "a query or watch answers although the state refuses its caller",
+    ...ON_HOSTS,
+  },
+  {
+    id: "verdict-without-state-counts",
+    file: "nodehost/objects/rights.ts",
+    find: "this.#probes !== probes",
+    replace: "this.#probes !== probes && verdict !== true",
+    invariant: "an authorize that catches the error of the probe allows a stranger",
+    ...ON_HOSTS,
+  },
+  {
+    id: "removed-reader-stays-in-feed",
+    file: "shared/gateway/feeds.ts",
+    find: "new Set(refused)",
+    replace: "new Set()",
+    invariant: "a removed member gets the rows of a shared stream",
+    ...WITH_PAGES,
+  },
+  {
+    id: "old-web-server-shares-stream",
+    file: "nodehost/objects/follow-reads.ts",
+    find: "this.#request.namesReaders !== true",
+    replace: "false",
+    invariant: "a web server of version 0.3 sends the rows of one member to a removed one",
+    ...WITH_PAGES,
+  },
+];
