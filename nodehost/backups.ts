@@ -16,4 +16,6 @@ export {
   readStoredWork,
   type StoredWork,
 } from "./objects/admin/backup.js";
+export type { Finding } from "./objects/admin/findings.js";
+export { Rehearsal, type RehearsalReport } from "./objects/admin/rehearsal.js";
 export { readChunks, SnapshotReader } from "./rsm/index.js";

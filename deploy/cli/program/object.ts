@@ -1,6 +1,7 @@
 /** Definitions of the verbs of `object`. Other files implement them, and are loaded only when needed. */
 import type { Command } from "commander";
 import type { Run } from "../common/call.js";
+import type { CheckFlags } from "../object/check.js";
 import type { ErrorFlags } from "../object/errors.js";
 import type { RepairFlags } from "../object/repair.js";
 import type { TransferFlags } from "../object/transfer.js";
@@ -8,9 +9,10 @@ import type { TransferFlags } from "../object/transfer.js";
 export function addObjectVerbs(program: Command, run: Run): void {
   const object = program
     .command("object")
-    .description("inspect, call, export, import and repair the objects of a keyspace");
+    .description("inspect, call, export, import and repair the objects of a keyspace, and check a release");
   addInspectVerbs(object, run);
   addTransferVerbs(object, run);
+  addCheckVerb(object, run);
   addRepairVerbs(object, run);
 }
 
@@ -73,6 +75,23 @@ function addTransferVerbs(object: Command, run: Run): void {
     .action((name: string, file: string, flags: TransferFlags) =>
       run(async (call) => (await loadTransfer()).importObjects(call, name, file, flags))(),
     );
+}
+
+function addCheckVerb(object: Command, run: Run): void {
+  object
+    .command("check <module>")
+    .description("run the migrations, index functions and schemas of a module on a backup, and name what would fail")
+    .requiredOption("--from <backup>", "the backup; a directory of this machine needs no deployment")
+    .option("--keyspace <name>", "the keyspace to check (default: the only one, or those of the module's app)")
+    .option("--force", "use a backup that is not complete")
+    .action(async (module: string, flags: CheckFlags) => {
+      try {
+        await run(async (call) => (await import("../object/check.js")).checkRelease(call, module, flags))();
+      } finally {
+        // A connection or timer of the module would keep the process alive.
+        setImmediate(() => process.stdout.write("", () => process.exit())).unref();
+      }
+    });
 }
 
 function addRepairVerbs(object: Command, run: Run): void {

@@ -264,7 +264,8 @@ function objectsOf(payload: Chunks): AsyncIterable<readonly Stored[]> {
   });
 }
 
-function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unknown> {
+/** Parts without a reader are skipped. */
+export function readParts(payload: Chunks, parts: Partial<SnapshotParts>): Promise<unknown> {
   return readSnapshot(payload, new AbortController().signal, {
     object: (r) => readObject(r, String),
     row: readRow,

@@ -251,9 +251,8 @@ export class CommandBatch implements Subject {
       if (reason !== undefined) return failure(reason);
       size = encodeWith(next, "state", EXACT).length;
     }
-    if (size > LIMITS.objectStateBytesMax) {
-      return failure(`${this.#type}: the state would have ${size} bytes, at most ${LIMITS.objectStateBytesMax}`);
-    }
+    const tooLarge = stateTooLarge(this.#type, size);
+    if (tooLarge !== undefined) return failure(tooLarge);
     const isWhole = isNew || this.#stateChange === StateChange.Whole;
     if (rowBytes > 0) {
       const bytes = rowBytes + (isWhole ? size : (changes?.length ?? 0)) + sentBytes + answer.value.length;
@@ -270,6 +269,12 @@ export class CommandBatch implements Subject {
     this.#bytes += changes?.length ?? 0;
     return undefined;
   }
+}
+
+/** Returns an error text if a state of this size cannot be stored. */
+export function stateTooLarge(type: string, bytes: number): string | undefined {
+  if (bytes <= LIMITS.objectStateBytesMax) return undefined;
+  return `${type}: the state would have ${bytes} bytes, at most ${LIMITS.objectStateBytesMax}`;
 }
 
 /** Upper bound of their size in an entry. */
@@ -330,16 +335,18 @@ function runMethod(task: Task, batch: CommandBatch, { application, crashGuard }:
   const methods = definition && application.methods(definition);
   const method = (kind === TaskKind.Result ? methods?.results : methods?.named)?.get(task.name);
   if (method === undefined) {
-    // `done` and `failed` are optional. And an effect that the module has lost must not fail again once it is dropped.
-    const isUnwanted =
-      kind === TaskKind.Result &&
-      (isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectOf(task)));
-    return answered(isUnwanted ? NO_ANSWER : failure(`the module has no ${methodOf(task)}`));
+    return answered(isUnwantedResult(task, definition) ? NO_ANSWER : failure(`the module has no ${methodOf(task)}`));
   }
   const reason = crashGuard.blockReason(task) ?? tooOld(batch.machine, method.definition);
   if (reason !== undefined) return answered(failure(reason));
   crashGuard.begin(task);
   return application.run(method, task, batch);
+}
+
+/** `done` and `failed` are optional. And an effect that the module has lost must not fail again once it is dropped. */
+export function isUnwantedResult(task: Task, definition: ObjectDefinition | undefined): boolean {
+  if (task.kind !== TaskKind.Result) return false;
+  return isDropped(task.completion) || Object.hasOwn(definition?.effects ?? {}, effectOf(task));
 }
 
 function isDropped({ kind, code }: Completion): boolean {

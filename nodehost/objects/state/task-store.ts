@@ -215,9 +215,7 @@ export class TaskStore {
 
   /** Adds one task of a snapshot. */
   restore(r: ValueReader): void {
-    const message = readMessage(r);
-    const progress = { id: r.varint(), dueMs: r.varint(), failures: r.varint(), error: r.text() };
-    this.#put(taskOf(r.isAtEnd ? plainMessage(message) : readExtension(r, message), progress));
+    this.#put(readTask(r));
   }
 
   #put(task: Task): void {
@@ -362,4 +360,11 @@ export function readTaskResult(r: ValueReader): TaskResult {
 export function writeTask(w: ValueWriter, task: Task): ValueWriter {
   writeMessage(w, task).varint(task.id).varint(task.dueMs).varint(task.failures).text(task.error);
   return writeExtension(w, task);
+}
+
+/** The task must be the rest of the input. */
+export function readTask(r: ValueReader): Task {
+  const message = readMessage(r);
+  const progress = { id: r.varint(), dueMs: r.varint(), failures: r.varint(), error: r.text() };
+  return taskOf(r.isAtEnd ? plainMessage(message) : readExtension(r, message), progress);
 }

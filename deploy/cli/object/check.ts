@@ -1,0 +1,126 @@
+/** `object check`: tries a module on all that a backup holds, without masters or hosts. */
+import { Console } from "node:console";
+import { tmpdir } from "node:os";
+import type { MasterView } from "../../../master/db/index.js";
+import { type Finding, Rehearsal, type RehearsalReport } from "../../../nodehost/backups.js";
+import { isObjectApp, type ObjectDefinition } from "../../../nodehost/objects.js";
+import { invalid } from "../../../shared/codec/arguments.js";
+import { OpError } from "../../../shared/errors.js";
+import { appWith } from "../../../shared/types/storage.js";
+import { keyspaceIn, StoredBackup } from "../backup/stored.js";
+import type { Call } from "../common/call.js";
+import { escaped } from "../common/escape.js";
+import { EXIT } from "../common/failure.js";
+import type { Output } from "../common/output.js";
+import { Waiting } from "../common/waiting.js";
+import { loadApps } from "../process/apps.js";
+
+export interface CheckFlags {
+  readonly from: string;
+  readonly keyspace?: string;
+  readonly force?: boolean;
+}
+
+/** Resolves to the exit code. The module runs in this process, which it must not make look successful. */
+export async function checkRelease(call: Call, module: string, flags: CheckFlags): Promise<number> {
+  const onEarlyExit = (): void => {
+    call.output.note(escaped(`drumline: ${module} has ended the process, or never finishes loading`));
+    process.exitCode = EXIT.failed;
+  };
+  // Stdout is for the result.
+  globalThis.console = new Console(process.stderr);
+  process.once("exit", onEarlyExit);
+  try {
+    return await rehearse(call, module, flags);
+  } finally {
+    process.off("exit", onEarlyExit);
+  }
+}
+
+async function rehearse(call: Call, module: string, flags: CheckFlags): Promise<number> {
+  const { output } = call;
+  const backup = await StoredBackup.open(call, flags.from);
+  backup.demandComplete(call, flags.force === true);
+  const masters = await backup.masters();
+  const { app, definitions } = await loadDefinitions(module);
+  const names = flags.keyspace === undefined ? keyspacesFor(app, masters) : [flags.keyspace];
+  const keyspaces = names.map((name) => keyspaceIn(backup, masters, name));
+  let failures = 0;
+  for (const { name: keyspace, shardIds } of keyspaces) {
+    const waiting = new Waiting(output);
+    let place = "";
+    const rehearsal = new Rehearsal(definitions, {
+      now: () => performance.now(),
+      onProgress: (checked) => waiting.progress(`${place}: ${countsText(checked)} checked`),
+    });
+    for (const [at, shardId] of shardIds.entries()) {
+      if (!rehearsal.report.isComplete) break;
+      place = `keyspace ${keyspace}, shard ${at + 1} of ${shardIds.length}`;
+      await backup.verify(shardId);
+      if (!(await backup.holdsObjects(shardId))) throw invalid(`keyspace ${keyspace} of the backup holds no objects`);
+      await backup.checked(shardId, () => rehearsal.shard(() => backup.snapshot(shardId).payload()));
+    }
+    const { report } = rehearsal;
+    if (output.json) output.object({ keyspace, ...report });
+    else printReport(output, keyspace, report);
+    failures += report.failures;
+  }
+  return failures === 0 ? EXIT.ok : EXIT.failed;
+}
+
+/** Loads the module as a host does. Only the state machine of an app knows its definitions. */
+async function loadDefinitions(module: string) {
+  const [app] = await loadApps([module]);
+  if (app === undefined || !isObjectApp(app)) throw new OpError("DL_ERR_APP_INVALID", `${module} exports no objects`);
+  // A machine on disk touches its directory only when it is opened.
+  const machine = await Reflect.apply(app.create, app, [1, 1, { dataDir: tmpdir() }]);
+  const definitions: ReadonlyMap<string, ObjectDefinition> = machine.definitions;
+  return { app: app.name, definitions };
+}
+
+/** The keyspaces of the module's app. The file of a new release often has another name, so the only keyspace will do. */
+function keyspacesFor(app: string, { keyspaces }: MasterView): string[] {
+  const ordinary = [...keyspaces.values()].filter(({ isCopy }) => isCopy !== true);
+  const chosen = ordinary.length === 1 ? ordinary : ordinary.filter(({ spec }) => appWith(spec.app, "memory") === app);
+  if (chosen.length > 0) return chosen.map(({ name }) => name).sort();
+  const names = [...keyspaces.values()].map(({ name }) => name).sort();
+  if (names.length === 0) throw new OpError("DL_ERR_KEYSPACE_NOT_FOUND", "the backup has no keyspace");
+  throw invalid(`the backup has no keyspace of app ${app}: give --keyspace with one of ${names.join(", ")}`);
+}
+
+const CAUSES: Readonly<Record<Finding["cause"], string>> = {
+  missing: "the module lacks the name",
+  newer: "stored by a newer version",
+  migrate: "migrate fails",
+  index: "the index function fails",
+  arguments: "the schemas refuse the arguments",
+  hangs: "a function does not return",
+};
+
+function printReport(output: Output, keyspace: string, report: RehearsalReport): void {
+  const { checked, migrated, failures, warnings, unlisted } = report;
+  for (const { severity, kind, type, name, cause, count, examples } of report.findings) {
+    const word = output.paint(severity === "failure" ? "red" : "yellow", `${severity}:`);
+    output.line(`${word} ${escaped(`${counted(count, kind)} of ${type}${name && `.${name}`}: ${CAUSES[cause]}`)}`);
+    for (const { key, item, error, at } of examples) {
+      const place = `${type} ${JSON.stringify(key)}${item === undefined ? "" : `, ${kind} ${JSON.stringify(item)}`}`;
+      output.line(`  ${escaped(`${place}: ${error}`)}`);
+      if (at !== undefined) output.line(`    ${escaped(at)}`);
+    }
+    if (count > examples.length) output.line(`  and ${count - examples.length} more`);
+  }
+  if (unlisted > 0) output.line(`${unlisted} more are not listed`);
+  const converted = `${counted(migrated.objects, "object")} and ${counted(migrated.rows, "row")}`;
+  output.line(escaped(`keyspace ${keyspace}: checked ${countsText(checked)}; migrate ran for ${converted}`));
+  const verdict = failures === 0 ? "no failures" : counted(failures, "failure");
+  const rest = report.isComplete ? "" : "; the check has stopped at the function that does not return";
+  output.line(`${verdict}${warnings === 0 ? "" : `, ${counted(warnings, "warning")}`}${rest}`);
+}
+
+function countsText({ objects, rows, work }: RehearsalReport["checked"]): string {
+  return `${counted(objects, "object")}, ${counted(rows, "row")} and ${counted(work, "waiting task")}`;
+}
+
+function counted(count: number, noun: string): string {
+  return `${count} ${count === 1 ? noun : `${noun.replace(/y$/, "ie")}s`}`;
+}

@@ -1,0 +1,75 @@
+/** The result of a rehearsal (rehearsal.ts). Its size is bounded, however much fails. */
+import { cut } from "../../../shared/codec/thrown.js";
+import type { RowKey } from "../../../shared/objects/order.js";
+
+const FINDINGS_MAX = 100;
+const EXAMPLES_MAX = 3;
+const TEXT_CHARS_MAX = 500;
+
+export type StoredKind = "object" | "row" | "alarm" | "timer" | "message" | "reply" | "effect" | "result";
+
+/** `missing`: the module lacks the name. `newer`: a newer version has stored it. `hangs`: it has not returned. */
+export type Cause = "missing" | "newer" | "migrate" | "index" | "arguments" | "hangs";
+
+/** One stored thing. */
+export interface Place {
+  readonly kind: StoredKind;
+  readonly type: string;
+  /** The index, collection, command or effect; "" for an object as such, and for an alarm. */
+  readonly name: string;
+  /** The key of its object. */
+  readonly key: string;
+  /** The key of a row, the name of a timer, or the id of an effect. */
+  readonly item?: RowKey;
+}
+
+export interface Problem {
+  readonly cause: Cause;
+  /** Hosts would not fail on it. */
+  readonly isWarning?: true;
+  readonly error: string;
+  /** The frame of the application that has thrown. */
+  readonly at?: string;
+}
+
+/** The problems that have the same kind, type, name and cause. */
+export interface Finding extends Pick<Place, "kind" | "type" | "name"> {
+  readonly severity: "failure" | "warning";
+  readonly cause: Cause;
+  count: number;
+  readonly examples: (Pick<Place, "key" | "item"> & Pick<Problem, "error" | "at">)[];
+}
+
+export class Findings {
+  readonly #findings = new Map<string, Finding>();
+  failures = 0;
+  warnings = 0;
+  /** Problems that belong to none of the listed findings. */
+  unlisted = 0;
+
+  add({ kind, type, name, key, item }: Place, { cause, isWarning, error, at }: Problem): void {
+    if (isWarning) this.warnings += 1;
+    else this.failures += 1;
+    const id = JSON.stringify([type, kind, name, cause]);
+    let finding = this.#findings.get(id);
+    if (finding === undefined) {
+      // A function that hangs ends the rehearsal, so it must be named.
+      if (this.#findings.size >= FINDINGS_MAX && cause !== "hangs") {
+        this.unlisted += 1;
+        return;
+      }
+      finding = { severity: isWarning ? "warning" : "failure", kind, type, name, cause, count: 0, examples: [] };
+      this.#findings.set(id, finding);
+    }
+    finding.count += 1;
+    if (finding.examples.length === EXAMPLES_MAX) return;
+    const place = { key, ...(item !== undefined && { item }) };
+    finding.examples.push({ ...place, error: cut(error, TEXT_CHARS_MAX), ...(at && { at: cut(at, TEXT_CHARS_MAX) }) });
+  }
+
+  /** Failures first, then by type, kind and name. */
+  list(): readonly Finding[] {
+    const ordered = [...this.#findings].map(([id, finding]) => ({ order: finding.severity + id, finding }));
+    return ordered.sort((a, b) => (a.order < b.order ? -1 : 1)).map(({ finding }) => finding);
+  }
+}

@@ -1,0 +1,177 @@
+/**
+ * Rehearses a release: streams the snapshots of object shards through the trials of a module (trials.ts), without a host.
+ *
+ * Invariant: memory does not grow with the data. A snapshot has its rows and timers after all objects, and names their
+ * owners only by number. So one pass remembers as many owners as fit into a budget, and a larger shard takes more passes.
+ */
+import { createContext, Script } from "node:vm";
+import { LIMITS } from "../../../shared/limits.js";
+import type { ObjectDefinition } from "../../../shared/objects/define.js";
+import { decodeNumber, decodeRowKey, NUMBER_CHARS } from "../../../shared/objects/order.js";
+import { readSentFrame } from "../state/outbox.js";
+import { readRow } from "../state/snapshot.js";
+import { baseVersionOf, readObject, type Stored } from "../state/stored-object.js";
+import { EXPIRY_LABEL, TaskKind } from "../state/task.js";
+import { readTask } from "../state/task-store.js";
+import { readTimer, TIMERS } from "../state/timer-rows.js";
+import { readParts } from "./backup.js";
+import type { Finding } from "./findings.js";
+import { type RowOwner, Trials } from "./trials.js";
+
+/** Memory for the owners of one pass, and that of one owner besides its texts. */
+const OWNERS_BYTES = 64 * 1024 * 1024;
+const OWNER_BYTES = 200;
+/** Starting the guard against endless loops costs a thread, so trials share one for this long. */
+const SLICE_MS = 100;
+const NOT_STORED = { id: 0, dueMs: 0, failures: 0, error: "" };
+
+export interface RehearsalReport {
+  /** `work` counts alarms, timers, messages, replies, effects and their results. */
+  readonly checked: Readonly<Trials["checked"]>;
+  readonly migrated: Readonly<Trials["migrated"]>;
+  readonly failures: number;
+  readonly warnings: number;
+  /** False if a function that hangs has ended the rehearsal. */
+  readonly isComplete: boolean;
+  readonly findings: readonly Finding[];
+  /** Failures and warnings beyond the limit of findings. */
+  readonly unlisted: number;
+}
+
+export interface RehearsalOptions {
+  /** Real time in milliseconds, from any origin. */
+  readonly now: () => number;
+  /** Called after each piece of a snapshot. */
+  readonly onProgress?: (checked: RehearsalReport["checked"]) => void;
+  readonly ownersBytes?: number;
+  /** Time after which a function counts as hanging. */
+  readonly limitMs?: number;
+}
+
+/** The objects whose rows and timers one pass reads. */
+class Owners {
+  readonly collections = new Map<number, RowOwner>();
+  readonly incarnations = new Set<number>();
+  /** Position of the first object that did not fit; undefined while all did. */
+  next: number | undefined;
+  readonly #first: number;
+  #position = -1;
+  #bytesLeft: number;
+
+  constructor(first: number, bytes: number) {
+    this.#first = first;
+    this.#bytesLeft = bytes;
+  }
+
+  offer(stored: Stored): void {
+    this.#position += 1;
+    const { type, key, refs } = stored;
+    if (this.#position < this.#first || refs === undefined) return;
+    const heads = refs.collections.filter(({ size }) => size > 0);
+    if (heads.length === 0 && refs.incarnation === 0) return;
+    if (this.#bytesLeft <= 0) {
+      this.next ??= this.#position;
+      return;
+    }
+    this.incarnations.add(refs.incarnation);
+    for (const { id, name } of heads) this.collections.set(id, { type, key, name, baseVersion: baseVersionOf(stored) });
+    this.#bytesLeft -= OWNER_BYTES / 4 + heads.length * (OWNER_BYTES + 2 * key.length);
+  }
+}
+
+export class Rehearsal {
+  readonly #trials: Trials;
+  readonly #options: RehearsalOptions;
+  readonly #guard = { script: new Script("slice()"), context: createContext({}) };
+  /** The trials of the piece that was read last. */
+  #waiting: (() => void)[] = [];
+  #hangs = false;
+
+  constructor(definitions: ReadonlyMap<string, ObjectDefinition>, options: RehearsalOptions) {
+    this.#trials = new Trials(definitions);
+    this.#options = options;
+  }
+
+  get report(): RehearsalReport {
+    const { checked, migrated, findings } = this.#trials;
+    const { failures, warnings, unlisted } = findings;
+    return { checked, migrated, failures, warnings, isComplete: !this.#hangs, findings: findings.list(), unlisted };
+  }
+
+  /** Tries everything in one shard, unless a function has hung. Throws MalformedError. */
+  async shard(payload: () => AsyncIterable<Uint8Array>): Promise<void> {
+    for (let first: number | undefined = 0; first !== undefined && !this.#hangs; ) {
+      const owners: Owners = new Owners(first, this.#options.ownersBytes ?? OWNERS_BYTES);
+      try {
+        await this.#pass(payload(), owners, first === 0);
+      } catch (error) {
+        if (!this.#hangs) throw error;
+      }
+      first = owners.next;
+    }
+  }
+
+  async #pass(payload: AsyncIterable<Uint8Array>, owners: Owners, isFirst: boolean): Promise<void> {
+    const trials = this.#trials;
+    await readParts(this.#paced(payload), {
+      object: (r) => {
+        const stored = readObject(r, String);
+        owners.offer(stored);
+        if (isFirst) this.#waiting.push(() => trials.object(stored));
+      },
+      task: (r) => {
+        const task = readTask(r);
+        if (isFirst) this.#waiting.push(() => trials.task(task));
+      },
+      sent: (r) => {
+        const message = readSentFrame(r);
+        if (isFirst) this.#waiting.push(() => trials.task({ ...message, ...NOT_STORED }));
+      },
+      row: (r) => this.#row(readRow(r), owners),
+    });
+  }
+
+  /** Rows and timers without an owner belong to another pass, or wait to be freed. */
+  #row({ prefix, key, value }: ReturnType<typeof readRow>, owners: Owners): void {
+    const owner = prefix === "rows" ? owners.collections.get(decodeNumber(key, 0)) : undefined;
+    if (owner !== undefined) {
+      this.#waiting.push(() => this.#trials.row(owner, decodeRowKey(key.slice(NUMBER_CHARS)), value));
+    } else if (prefix === TIMERS && owners.incarnations.has(decodeNumber(key, 0))) {
+      const timer = readTimer(key, value);
+      const kind = timer.label === EXPIRY_LABEL ? TaskKind.Expiry : TaskKind.Timer;
+      this.#waiting.push(() => this.#trials.task({ ...NOT_STORED, ...timer, kind }));
+    }
+  }
+
+  async *#paced(payload: AsyncIterable<Uint8Array>): AsyncIterable<Uint8Array> {
+    for await (const chunk of payload) {
+      yield chunk;
+      this.#runWaiting();
+      this.#options.onProgress?.(this.#trials.checked);
+    }
+  }
+
+  /** A host would end its process in a function that does not return. Only `node:vm` can interrupt one. */
+  #runWaiting(): void {
+    const { now, limitMs = LIMITS.objectCommandMs } = this.#options;
+    const { script, context } = this.#guard;
+    const waiting = this.#waiting;
+    this.#waiting = [];
+    let at = 0;
+    context["slice"] = (): void => {
+      const endMs = now() + SLICE_MS;
+      do waiting[at++]?.();
+      while (at < waiting.length && now() < endMs);
+    };
+    try {
+      while (at < waiting.length) script.runInContext(context, { timeout: limitMs + SLICE_MS });
+    } catch (error) {
+      const { current, findings } = this.#trials;
+      if (Object(error).code === "ERR_SCRIPT_EXECUTION_TIMEOUT" && current !== undefined) {
+        this.#hangs = true;
+        findings.add(current, { cause: "hangs", error: `it has not returned for ${limitMs} ms, which ends a host` });
+      }
+      throw error;
+    }
+  }
+}
