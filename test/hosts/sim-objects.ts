@@ -44,7 +44,14 @@ export interface SimObjectsOptions {
 }
 
 /** A function is called at each start of a host, so that the code of an effect can know its process. */
-type Module = ObjectDefinition | ((process: { readonly env: Env; isStopping(): boolean }) => ObjectDefinition);
+type Module = ObjectDefinition | ((process: Process) => ObjectDefinition);
+
+interface Process {
+  readonly env: Env;
+  /** Of its host. */
+  readonly number: number;
+  isStopping(): boolean;
+}
 
 export function shardOf(key: string): number {
   return 1 + (slotOf(key) % SHARDS.length);
@@ -165,7 +172,7 @@ export class SimObjects {
   async #start(number: number, module: Module): Promise<void> {
     const host = this.cluster.host(number);
     const env = envOf(host);
-    const definition = "commands" in module ? module : module({ env, isStopping: () => this.#stopping.has(host) });
+    const definition = "commands" in module ? module : module({ env, number, isStopping: () => this.#stopping.has(host) });
     const app = this.#appOf(definition, number, env);
     this.#type = definition.name;
     objectCalls(host, {

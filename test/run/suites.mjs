@@ -89,6 +89,7 @@ const SIMULATORS = [
   "test/drafts/drafts.test.ts",
   "test/hosts/hosts.test.ts",
   "test/hosts/idle-shards.test.ts",
+  "test/hosts/releases.test.ts",
   "test/hosts/seeds.test.ts",
   "test/io/io-faults.long.test.ts",
   "test/sim/sim.test.ts",

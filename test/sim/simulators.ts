@@ -1,11 +1,12 @@
 /**
- * `npm run sim -- [core|hosts|objects|system] …`: the command line of all simulators. The first word chooses one; without it,
+ * `npm run sim -- [core|hosts|objects|releases|system] …`: the command line of all simulators. The first word chooses one; without it,
  * `core` runs.
  */
 const SIMULATORS: Readonly<Record<string, () => Promise<unknown>>> = {
   core: () => import("./main.js"),
   hosts: () => import("../hosts/main.js"),
   objects: () => import("../hosts/objects-main.js"),
+  releases: () => import("../hosts/releases-main.js"),
   system: () => import("../system-sim/main.js"),
 };
 

@@ -1,0 +1,111 @@
+/**
+ * An application in three versions, each of which counts money in a smaller unit. It knows only the public interface of
+ * objects. A payment reaches a till by one of all ways in which work is stored, and becomes a row there.
+ */
+import { type Asked, collection, defineObject, type Reply } from "../../nodehost/objects.js";
+import { type Env, pause } from "../../shared/env/env.js";
+
+export const LAST_VERSION = 3;
+export const WAYS = ["call", "timer", "message", "ask", "effect", "bill"] as const;
+export type Way = (typeof WAYS)[number];
+
+/** The number of a version's units in one unit of version 1. */
+export function factorOf(version: number): number {
+  return 10 ** (version - 1);
+}
+
+export interface Payment {
+  readonly token: number;
+  readonly amount: number;
+}
+
+/** Something that has run, whether or not it was committed. */
+export interface Meeting {
+  readonly key: string;
+  /** Versions of the code, and of the work, row or state that it has got. */
+  readonly version: number;
+  readonly from: number;
+  readonly what: "work" | "row" | "state";
+}
+
+const Other = defineObject("till", {
+  initial: () => ({}),
+  commands: { book(_, _payment: Payment) {}, echo: (_, payment: Payment) => payment },
+});
+
+export class Tills {
+  readonly meetings: Meeting[] = [];
+  /** What the provider has been asked to charge, in the unit of version 1. */
+  readonly charges: (Payment & { readonly id: string })[] = [];
+
+  definitionOf(version: number, { random, timers }: Pick<Env, "random" | "timers">) {
+    const converted = ({ token, amount }: Payment, from: number, key: string, what: Meeting["what"] = "work") => {
+      this.meetings.push({ key, version, from, what });
+      return { token, amount: (amount * factorOf(version)) / factorOf(from) };
+    };
+    const book = (context: Booking, payment: Payment): void => {
+      const { token, amount } = converted(payment, context.from, context.key);
+      context.collections.payments.append({ token, amount });
+      context.state.total += amount;
+    };
+    const migrate = (old: { total: number }, from: number, { key }: { key: string }) => ({
+      total: converted({ token: 0, amount: old.total }, from, key, "state").amount,
+    });
+    const migrateRow = (row: Payment, from: number) => converted(row, from, "", "row");
+    return defineObject("till", {
+      version,
+      initial: () => ({ total: 0 }),
+      ...(version > 1 && { migrate }),
+      collections: { payments: collection<Payment>(version > 1 ? { migrate: migrateRow } : {}) },
+      indexes: {
+        unchanged: { version: 1, value: (state) => state.total / factorOf(version) },
+        changed: { version, value: (state) => state.total },
+      },
+      commands: {
+        pay(context, way: Way, { token, amount }: Payment, target: string, afterMs: number) {
+          const payment = { token, amount: amount * factorOf(version) };
+          if (way === "call") book(context, payment);
+          else if (way === "message") context.send(Other, target, "book", payment);
+          else if (way === "ask") context.ask("replied", Other, target, "echo", payment);
+          else if (way === "effect") context.start("charge", payment);
+          else if (way === "timer") context.schedule(`${token}`, context.now + afterMs, "book", payment);
+          else context.schedule(`${token}`, context.now + afterMs, "bill", payment);
+        },
+        book,
+        bill({ start, from, key }, payment: Payment) {
+          start("charge", converted(payment, from, key));
+        },
+        echo: (_, payment: Payment) => payment,
+        replied(context, _reply: Reply<Payment>, { args: [payment] }: Asked<[Payment]>) {
+          book(context, payment);
+        },
+      },
+      effects: {
+        charge: {
+          run: async ({ id, from, key }, payment: Payment) => {
+            const { token, amount } = converted(payment, from, key);
+            this.charges.push({ id, token, amount: amount / factorOf(version) });
+            await pause(timers, random.int(2_000));
+            if (random.int(3) === 0) throw new Error("the provider is down");
+          },
+          done(context, _, payment) {
+            book(context, payment);
+          },
+        },
+      },
+      queries: {
+        books: ({ state, collections }) => ({
+          total: state.total,
+          payments: collections.payments.list({ limit: 10_000 }).map(({ value }) => value),
+        }),
+      },
+    });
+  }
+}
+
+interface Booking {
+  readonly state: { total: number };
+  readonly collections: { readonly payments: { append(payment: Payment): number } };
+  readonly key: string;
+  readonly from: number;
+}
