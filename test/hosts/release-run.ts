@@ -49,6 +49,8 @@ export async function releaseRun(options: ReleaseRunOptions): Promise<ClusterRun
   const problems: string[] = [];
   try {
     await world.when("level 4", () => objects.machines().every(({ level }) => level >= 4));
+    // No later command touches it, so only a fill can bring it into a changed index.
+    await world.until(objects.call("till at rest", "pay", ["call", { token: 0, amount: 1 }, "", 0]));
     const calls = Array.from({ length: CLIENTS }, () => run.callUntilEnd());
     await world.until(Promise.all([run.release(releases, faults), ...calls]), 600_000);
     await world.run(TIMER_MS);

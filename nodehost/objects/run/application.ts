@@ -26,7 +26,7 @@ import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
 import { collectionsOf } from "./collections.js";
-import { contextOf, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, within } from "./context.js";
+import { contextOf, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, warnOfUnstampedWork, within } from "./context.js";
 import { declarationOf } from "./declarations.js";
 import { EffectHost, type EffectHostOptions } from "./effect-host.js";
 import { detailsOf, ERROR_CHARS_MAX, Failures, reasonOf, textOf } from "./failures.js";
@@ -195,6 +195,7 @@ export class Application {
       if (rows !== undefined && !shardSupports(level, "rowVersions") && writesState(result)) {
         checkKeepsRowVersions(rows.stored, method.definition);
       }
+      if (!shardSupports(level, "stamps") && writesState(result)) warnOfUnstampedWork(running);
       if (indexes !== undefined && shardSupports(subject.machine.level, "indexes") && writesState(result)) {
         const next = result.changes === undefined ? state : applyChanges(state, result.changes);
         result.indexed = this.#indexedOf(method.definition, next, level);

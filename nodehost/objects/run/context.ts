@@ -92,6 +92,14 @@ function stampOf(running: Running, type: string, ...name: readonly string[]): St
   return { version: definitions.get(type)?.version ?? 0, seed: name.length === 0 ? "" : idsOf(running).next(...name) };
 }
 
+/** Below feature level 4 waiting work counts as the version of its object, which this command raises. */
+export function warnOfUnstampedWork({ method: { type, definition }, subject: { stored }, warnings }: Running): void {
+  if (!stored?.refs?.incarnation || stored.version === definition.version) return;
+  const problem = `objects of ${type} get version ${definition.version} before feature level 4`;
+  const effect = `so timers, effects and replies that version ${stored.version} has stored get from = ${definition.version}`;
+  warnings.once(type, "from", `${problem}, ${effect}: finish the upgrade of Drumline before you raise a version`);
+}
+
 function changesOf({ method, subject, draft }: Running, writer: ValueWriter): Uint8Array | undefined {
   return draft.changes(writer, method.ofState, subject.machine.level);
 }

@@ -94,6 +94,16 @@ test("work of 0.3 counts as the version that its object had at the upgrade", asy
   );
 });
 
+test("a version that rises before feature level 4 warns that waiting work loses its own", async (t) => {
+  const emitWarning = t.mock.method(process, "emitWarning", () => {});
+  const { shards, deploy, begin } = tills(3);
+  await begin();
+  await deploy(2);
+  for (let i = 0; i < 2; i++) await shards.call("a", "touch");
+  const warnings = emitWarning.mock.calls.map((call) => String(call.arguments[0]));
+  assert.equal(warnings.filter((text) => /get version 2 before feature level 4/.test(text)).length, 1);
+});
+
 test("after a rollback, newer work is listed, is not tried again, and runs when its version is back", async () => {
   const { shards, deploy, begin, take } = tills();
   await deploy(2);
