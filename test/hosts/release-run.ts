@@ -50,7 +50,7 @@ export async function releaseRun(options: ReleaseRunOptions): Promise<ClusterRun
   try {
     await world.when("level 4", () => objects.machines().every(({ level }) => level >= 4));
     // No later command touches it, so only a fill can bring it into a changed index.
-    await world.until(objects.call("till at rest", "pay", ["call", { token: 0, amount: 1 }, "", 0]));
+    await world.until(objects.call("till at rest", "pay", ["call", { token: 0, amount: 1 }, {}]));
     const calls = Array.from({ length: CLIENTS }, () => run.callUntilEnd());
     await world.until(Promise.all([run.release(releases, faults), ...calls]), 600_000);
     await world.run(TIMER_MS);
@@ -119,7 +119,9 @@ class Releases {
       const payment = { token: ++this.#tokens, amount: 1 + random.int(9) };
       const since = this.deployed.length;
       try {
-        returnedBy(await objects.call(key, "pay", [way, payment, target, random.int(TIMER_MS)], random.int(3)));
+        returnedBy(
+          await objects.call(key, "pay", [way, payment, { target, afterMs: random.int(TIMER_MS) }], random.int(3)),
+        );
         const till = way === "message" ? target : key;
         this.#expected.set(till, [...(this.#expected.get(till) ?? []), payment]);
       } catch (error) {

@@ -172,7 +172,8 @@ export class SimObjects {
   async #start(number: number, module: Module): Promise<void> {
     const host = this.cluster.host(number);
     const env = envOf(host);
-    const definition = "commands" in module ? module : module({ env, number, isStopping: () => this.#stopping.has(host) });
+    const definition =
+      "commands" in module ? module : module({ env, number, isStopping: () => this.#stopping.has(host) });
     const app = this.#appOf(definition, number, env);
     this.#type = definition.name;
     objectCalls(host, {

@@ -62,7 +62,7 @@ export class Tills {
         changed: { version, value: (state) => state.total },
       },
       commands: {
-        pay(context, way: Way, { token, amount }: Payment, target: string, afterMs: number) {
+        pay(context, way: Way, { token, amount }: Payment, { target, afterMs }: { target: string; afterMs: number }) {
           const payment = { token, amount: amount * factorOf(version) };
           if (way === "call") book(context, payment);
           else if (way === "message") context.send(Other, target, "book", payment);

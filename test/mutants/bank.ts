@@ -3,9 +3,17 @@ import { OUTSIDE_WORLD } from "./bank-effects.js";
 import { LOG } from "./bank-log.js";
 import { MASTERS } from "./bank-masters.js";
 import { EXACTLY_ONCE } from "./bank-once.js";
-import { RELEASES } from "./bank-releases.js";
 import { RAFT } from "./bank-raft.js";
+import { RELEASES } from "./bank-releases.js";
 import { RIGHTS } from "./bank-rights.js";
 import type { Mutant } from "./mutant.js";
 
-export const MUTANTS: readonly Mutant[] = [...RAFT, ...LOG, ...MASTERS, ...EXACTLY_ONCE, ...OUTSIDE_WORLD, ...RELEASES, ...RIGHTS];
+export const MUTANTS: readonly Mutant[] = [
+  ...RAFT,
+  ...LOG,
+  ...MASTERS,
+  ...EXACTLY_ONCE,
+  ...OUTSIDE_WORLD,
+  ...RELEASES,
+  ...RIGHTS,
+];

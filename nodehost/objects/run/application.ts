@@ -26,7 +26,15 @@ import type { ShardMachine } from "../state/machine.js";
 import { type Answer, AnswerKind } from "../state/outcome.js";
 import type { Stored } from "../state/stored-object.js";
 import { collectionsOf } from "./collections.js";
-import { contextOf, encoded, finalChanges, type Running, WRITTEN_BYTES_MAX, warnOfUnstampedWork, within } from "./context.js";
+import {
+  contextOf,
+  encoded,
+  finalChanges,
+  type Running,
+  WRITTEN_BYTES_MAX,
+  warnOfUnstampedWork,
+  within,
+} from "./context.js";
 import { declarationOf } from "./declarations.js";
 import { EffectHost, type EffectHostOptions } from "./effect-host.js";
 import { detailsOf, ERROR_CHARS_MAX, Failures, reasonOf, textOf } from "./failures.js";
