@@ -1,5 +1,5 @@
 /** The types of a definition, of what its functions get, and of its handles. `defineObject` is in define.ts. */
-import type { CollectionDefinition, CollectionsOf, ReadonlyCollectionsOf } from "./collection.js";
+import type { CollectionDefinition, CollectionsOf, OlderValue, ReadonlyCollectionsOf } from "./collection.js";
 import type { IndexInput } from "./order.js";
 import type { ArgumentSchema, ArgumentsOf, WithOptional } from "./schemas.js";
 
@@ -243,8 +243,8 @@ export interface Hooks<State, Collections = unknown> {
   alarm?(context: CommandContext<State, NoInfer<Collections>>): void;
   /** Version of the state's schema, from 1. Raise it when older code could not work with the new states. Default 1. */
   readonly version?: number;
-  /** Upgrades a state that the older version `from` has written, and returns the new one. */
-  migrate?(state: never, from: number): NoInfer<State>;
+  /** Upgrades a state that the older version `from` has written, and returns the new one. Hosts always pass `object`. */
+  migrate?(state: OlderValue, from: number, object?: { readonly key: string }): NoInfer<State>;
   /**
    * Returns true if the caller may call this command or query, or follow the collection of this name. `keys`, `find` and
    * `exists` ask with key "" and name "keys". Hosts always pass `context`.
@@ -289,8 +289,8 @@ export interface ObjectDefinition<
   /** Ordered tables of each object: `{ messages: collection<Message>() }`. */
   readonly collections?: Collections & CollectionDefinitions;
   /**
-   * Secondary indexes for `find`: functions from the state to a value, or to `undefined`. After a change, raise
-   * `version`.
+   * Secondary indexes for `find`: functions from the state to a value, or to `undefined`. `defineObject` also
+   * takes `{ version, value }`, and keeps such an index for as long as its own version stays the same.
    */
   readonly indexes?: Indexes & IndexFunctions<never>;
   /**
