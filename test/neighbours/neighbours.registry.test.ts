@@ -14,6 +14,8 @@ import { ROOT } from "../tidy/scan.js";
 
 const QUIET = ["--ignore-scripts", "--no-audit", "--no-fund", "--prefer-offline"];
 const SOURCE = join(ROOT, "test", "neighbours");
+/** Two are parts of the others, and a build of Next takes too long to repeat. */
+const NOT_FOR_EACH_NODE = ["kit.mjs", "counter.mjs", "next.mjs"];
 
 const project = await tempDir();
 for (const name of ["package.json", "package-lock.json", "programs"])
@@ -26,11 +28,19 @@ const { otherNode } = await import(pathToFileURL(join(ROOT, "test", "run", "run.
 const other = process.versions.node.startsWith("24.") ? "20" : "24";
 const nodes = { [process.versions.node.split(".")[0] ?? ""]: process.execPath, [other]: await otherNode(other) };
 
-for (const program of readdirSync(join(SOURCE, "programs")).filter((name) => name !== "kit.mjs")) {
+for (const program of readdirSync(join(SOURCE, "programs")).filter((name) => !NOT_FOR_EACH_NODE.includes(name))) {
   for (const [version, node] of Object.entries(nodes)) {
     test(`beside ${program.replace(".mjs", "")}, on Node ${version}`, { timeout: 2 * HANG_MS }, async () => {
       const { code, stdout, stderr } = await run(node, [join(project, "programs", program)], await tempDir());
       assert.deepEqual([code, stdout], [0, "passed\n"], stderr);
     });
   }
+}
+
+for (const uses of ["connect", "open"]) {
+  test(`Next builds and runs an application that uses ${uses}`, { timeout: 4 * HANG_MS }, async () => {
+    const program = join(project, "programs", "next.mjs");
+    const { code, stdout, stderr } = await run(process.execPath, [program, uses], await tempDir());
+    assert.deepEqual([code, stdout], [0, "passed\n"], stderr);
+  });
 }

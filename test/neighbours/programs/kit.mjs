@@ -6,10 +6,15 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 const HANG_MS = 60_000;
 
-setTimeout(() => {
+const hanging = setTimeout(() => {
   process.stderr.write("the program hangs\n");
   process.exit(2);
 }, HANG_MS).unref();
+
+/** Call it after a long synchronous step, whose time should not count. */
+export function restartTimeLimit() {
+  hanging.refresh();
+}
 
 /** Resolves to the first value of `read` that is truthy. */
 export async function eventually(read) {
