@@ -151,7 +151,7 @@ export const ERROR_CODES = {
   ),
   DL_ERR_APP_INVALID: rejected(
     "the app module does not have the required form",
-    "export objects made by defineObject, or app: { name, kind, create }",
+    "make sure that the module loads, and exports objects made by defineObject, or app: { name, kind, create }",
   ),
   DL_ERR_DIRECTORY_LOCKED: rejected("another process uses this directory", "stop it, or use another directory"),
   DL_ERR_DEPLOYMENT_MISMATCH: rejected(

@@ -13,6 +13,7 @@ import type { Browser, Page } from "playwright-core";
 import { childEnvironment } from "../../deploy/cli/local/child-process.js";
 import { OpenCommand } from "../e2e/kit-terminal.js";
 import { openBrowser, skipWithoutChromium } from "../kit/browser.js";
+import { skipWithoutNatsServer } from "../kit/bus/nats-server.js";
 import { tempDir } from "../kit/temp.js";
 import { HANG_MS } from "../kit/wait.js";
 import { read } from "../tidy/scan.js";
@@ -21,7 +22,10 @@ import { printedBy, untilPrinted } from "./reader.js";
 
 const NETWORK = `127.${randomInt(1, 255)}.${randomInt(1, 255)}.`;
 const TUTORIAL = read("docs/start/tutorial.md").replaceAll("127.0.0.", NETWORK);
-const skip = process.platform === "linux" ? skipWithoutChromium() : "needs the loopback network of Linux";
+const skip =
+  process.platform === "linux"
+    ? skipWithoutChromium() || skipWithoutNatsServer()
+    : "needs the loopback network of Linux";
 
 /** The terminals of a reader. */
 class Shell {

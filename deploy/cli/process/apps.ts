@@ -1,7 +1,7 @@
 /** Loads the apps of a NodeHost process: built-in ones by name, others by the path of their module. */
 
-import { existsSync } from "node:fs";
-import { parse, resolve } from "node:path";
+import { existsSync, readFileSync } from "node:fs";
+import { dirname, parse, resolve } from "node:path";
 import { setImmediate as yieldToLoop } from "node:timers/promises";
 import { pathToFileURL } from "node:url";
 import { appFromModule, builtinApps } from "../../../nodehost/apps/index.js";
@@ -12,7 +12,7 @@ import { HOLDS_OBJECTS } from "../../../shared/objects/port.js";
 import { CREATE_ON_DISK } from "../../../shared/types/storage.js";
 import { AS_MAIN, MAIN } from "../../server/names.js";
 import { withOnError } from "./module-errors.js";
-import { isTypeScript } from "./project-files.js";
+import { isTypeScript, nearestFile } from "./project-files.js";
 import { isOwnFrame } from "./stray-errors.js";
 
 const APP_NAME = /^[A-Za-z0-9][A-Za-z0-9._-]{0,63}$/;
@@ -51,7 +51,8 @@ async function appOfFile(word: string, builtin: readonly string[], name?: string
   try {
     namespace = await importModule(path);
   } catch (error) {
-    throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${whyNotLoaded(error)}`, { cause: error });
+    const why = `${whyNotLoaded(error)}${commonJsAdvice(path, error)}`;
+    throw new OpError("DL_ERR_APP_INVALID", `${word} cannot be loaded: ${why}`, { cause: error });
   }
   const exported = exportsOf(namespace);
   // A module with objects among its named exports may use the member `app` of its default export for something else.
@@ -93,6 +94,14 @@ function whyNotLoaded(error: unknown): string {
   const frames = lines.filter((line) => !isOwnFrame(line) && !line.includes("/node_modules/"));
   const [, place] = /^\s+at (?:.*? \()?((?:file:\/\/)?\/.*:\d+:\d+)\)?$/m.exec(frames.join("\n")) ?? [];
   return place === undefined ? errorText(error) : `${errorText(error)} (${place})`;
+}
+
+/** `npm init` writes "type": "commonjs", under which `import` in a .js file is a syntax error. */
+function commonJsAdvice(path: string, error: unknown): string {
+  if (!(error instanceof SyntaxError) || !path.endsWith(".js")) return "";
+  const manifest = nearestFile(dirname(path), "package.json");
+  if (manifest === undefined || !/"type"\s*:\s*"commonjs"/.test(readFileSync(manifest, "utf8"))) return "";
+  return `; ${manifest} makes the file CommonJS, so if it is an ES module, name it .mjs or run: npm pkg set type=module`;
 }
 
 /**

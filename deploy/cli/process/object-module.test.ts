@@ -22,3 +22,15 @@ test("an app of objects that another copy made runs on the host's own state mach
   assert.ok(machine instanceof ObjectMachine);
   assert.deepEqual([machine.replicaId, [...machine.definitions.keys()]], [2, ["account"]]);
 });
+
+test("an ES module in a CommonJS project is refused with the remedy, and other failures without it", async () => {
+  const folder = await tempDir();
+  await writeFile(join(folder, "package.json"), '{ "type": "commonjs" }');
+  const failureOf = async (name: string, source: string): Promise<string> => {
+    await writeFile(join(folder, name), source);
+    return await loadApps([join(folder, name)]).then(() => "loaded", String);
+  };
+  assert.match(await failureOf("compiled.js", 'import "node:fs";'), /cannot be loaded: .*npm pkg set type=module/);
+  assert.match(await failureOf("throws.js", 'throw new Error("no luck");'), /cannot be loaded: no luck(?!.*CommonJS)/);
+  assert.match(await failureOf("broken.mjs", "export const"), /cannot be loaded: (?!.*CommonJS)/);
+});
