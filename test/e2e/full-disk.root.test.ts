@@ -13,8 +13,8 @@ const PROGRAM = fileURLToPath(new URL("./full-disk-program.js", import.meta.url)
 const DISK_MIB = 48;
 const OPTIONS = { skip: noSmallDisk };
 
-async function deploymentOf(t: TestContext, storage: ObjectStorage) {
-  const disk = await SmallDisk.mount(t, "tmpfs", DISK_MIB);
+async function deploymentOf(t: TestContext, storage: ObjectStorage, diskMiB = DISK_MIB) {
+  const disk = await SmallDisk.mount(t, "tmpfs", diskMiB);
   /** Starts the process, and resolves to the results of its steps. */
   const live = async (...steps: string[]): Promise<unknown[]> => {
     const args = ["--max-old-space-size=256", PROGRAM, join(disk.path, "data"), storage, ...steps];
@@ -40,6 +40,24 @@ test("it fills its disk, is killed, deletes rows, and has the space back after a
   assert.ok(freeShare() > 0.7, `${freeShare()} of the disk is free`);
   assert.doesNotMatch(printed.join(""), /No space left|\bat .*lmdb/);
 });
+
+test(
+  "a provider that hangs gets `start` refused, and that process gets out of a full disk, too",
+  OPTIONS,
+  async (t) => {
+    const { live, freeShare } = await deploymentOf(t, "disk", 2 * DISK_MIB);
+    const [flooded, filled] = await live("flood", "fill", "kill");
+    const { refusal, effects } = flooded as { refusal: string; effects: number };
+    assert.match(refusal, /start: too many effects .* for the heap of this host/);
+    assert.ok(effects > 100_000, `${effects} effects`);
+    const { code, rows } = filled as { code: string; rows: number };
+    assert.equal(code, "DL_ERR_DISK_FULL");
+    assert.ok(freeShare() < 0.2 && rows > 10_000, `${rows} rows, ${freeShare()} of the disk is free`);
+    assert.deepEqual(await live("effects", "rows", "delete", "effects", "rows"), [effects, rows, "deleted", 0, 20]);
+    assert.deepEqual(await live("rows", "add"), [20, "added"]);
+    assert.ok(freeShare() > 0.7, `${freeShare()} of the disk is free`);
+  },
+);
 
 test("it starts, reads and deletes although another program has taken every free byte", OPTIONS, async (t) => {
   const { disk, live } = await deploymentOf(t, "memory");
