@@ -1,9 +1,14 @@
 /** Tests `open` with `reuse`. */
 import assert from "node:assert/strict";
+import { once } from "node:events";
 import { symlinkSync } from "node:fs";
+import { createServer } from "node:http";
+import type { AddressInfo } from "node:net";
 import { join } from "node:path";
 import { type TestContext, test } from "node:test";
-import { defineObject, type ObjectDefinition } from "../../nodehost/objects.js";
+import { WebSocket } from "ws";
+import { collection, defineObject, type ObjectDefinition } from "../../nodehost/objects.js";
+import { connect } from "../../shared/browser/index.js";
 import { silentLogger } from "../../shared/env/env.js";
 import { tempDir } from "../../test/kit/temp.js";
 import { eventually, HANG_MS } from "../../test/kit/wait.js";
@@ -159,4 +164,42 @@ test("a caller that waits for a failing start opens the directory itself", async
   const Job = jobOf("new");
   assert.equal(await (await reopen([Job])).object(Job, "a").read(), "new");
   await failing;
+});
+
+test("a page gets no row that the new authorize refuses, although the state is the same", async (t) => {
+  const reopen = opener(t, await tempDir());
+  const roomOf = (isPrivate: boolean) =>
+    defineObject("room", {
+      initial: () => ({ members: [] as string[] }),
+      collections: { messages: collection<string>({ follow: true }) },
+      args: { join: [String], say: [String] },
+      authorize: (caller, _key, _name, { state }) => state.members.includes(caller ?? "") || !isPrivate,
+      commands: {
+        join: ({ state }, name: string) => state.members.push(name),
+        say: ({ collections }, text: string) => collections.messages.append(text),
+      },
+    });
+  const Room = roomOf(false);
+  const drumline = await reopen([Room]);
+  const server = createServer().listen(0, "127.0.0.1");
+  await once(server, "listening");
+  t.after(() => server.close());
+  drumline.attach(server, { path: "/objects", types: [Room], authenticate: ({ url = "" }) => url.split("=")[1] });
+  const [ann, bob] = ["ann", "bob"].map((name) => {
+    const page = connect(`ws://127.0.0.1:${(server.address() as AddressInfo).port}/objects?user=${name}`, {
+      WebSocket,
+    });
+    t.after(() => page.close());
+    return page.follow<typeof Room>("room", "a", "messages");
+  });
+  const room = drumline.object(Room, "a", { caller: "ann" });
+  await room.join("ann");
+  await room.say("public");
+  assert.deepEqual([(await ann?.next())?.value?.value, (await bob?.next())?.value?.value], ["public", "public"]);
+  await room.say("shared");
+  assert.deepEqual([(await ann?.next())?.value?.value, (await bob?.next())?.value?.value], ["shared", "shared"]);
+  await reopen([roomOf(true)]);
+  await room.say("secret");
+  assert.equal((await ann?.next())?.value?.value, "secret");
+  await assert.rejects(async () => await bob?.next(), { code: "DL_ERR_NOT_AUTHORIZED" });
 });

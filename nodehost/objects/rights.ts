@@ -39,7 +39,7 @@ export class Rights {
   readonly #application: Application;
   /** Types whose `authorize` has read the state without declaring a fourth parameter, as a wrapper does. */
   readonly #readers = new Set<ObjectDefinition>();
-  readonly #stamps = new WeakMap<object, string>();
+  readonly #stamps = new WeakMap<object, { readonly definition: ObjectDefinition; readonly stamp: string }>();
   /** Stands for the state while there is none. */
   readonly #probe: AuthorizeContext<Tree>;
   #probes = 0;
@@ -83,13 +83,16 @@ export class Rights {
   }
 
   /**
-   * Names the state of an object, so that a yes can be kept until that changes. A command that changes only rows keeps
-   * the stamp. It is random, so it tells nothing about the state, and no other replica or process has the same.
+   * Names the state of an object and the code that judges it, so that a yes can be kept until one of them changes. A
+   * command that changes only rows keeps the stamp. It is random, so it tells nothing about the state, and no other
+   * replica or process has the same.
    */
   stampOf(definition: ObjectDefinition, stored: Stored | undefined): string {
     const state = stored?.state ?? definition;
-    const stamp = this.#stamps.get(state) ?? this.#application.random.uuid();
-    this.#stamps.set(state, stamp);
+    const known = this.#stamps.get(state);
+    if (known?.definition === definition) return known.stamp;
+    const stamp = this.#application.random.uuid();
+    this.#stamps.set(state, { definition, stamp });
     return stamp;
   }
 
