@@ -1,14 +1,14 @@
 /** The state machines of an `objectApp`. */
 import type { ObjectDefinition } from "../../shared/objects/define.js";
+import type { ConcurrentStateMachine, OnDiskStateMachine } from "../rsm/state-machine.js";
 import { oneAtATime } from "./disk-port.js";
-import type { DiskObjectMachine } from "./state/disk-machine.js";
 import { ObjectMachine } from "./state/machine.js";
 import { SlotCache } from "./table/slot-cache.js";
 
-/** Makes the state machines of one app. */
+/** Makes the state machines of one app. Their classes would lead the package's types to those of lmdb, which do not compile. */
 export interface Machines {
-  inMemory(replicaId: number): ObjectMachine;
-  onDisk(replicaId: number, directory: string): Promise<DiskObjectMachine>;
+  inMemory(replicaId: number): ConcurrentStateMachine;
+  onDisk(replicaId: number, directory: string): Promise<OnDiskStateMachine>;
 }
 
 export function machinesOf(

@@ -25,7 +25,19 @@ test("npm installs the packed package into an empty folder, and its command runs
   assert.equal(installed.code, 0, installed.stderr);
   await tryPackage(folder);
   await checkObjectTypes(folder);
+  await checkLibraryTypes(folder);
 });
+
+/** Without `skipLibCheck`, a project also compiles the types of every package that ours lead to. */
+async function checkLibraryTypes(folder: string): Promise<void> {
+  const entries = ["", "/client", "/kv", "/objects", "/objects/testing", "/server", "/testing"];
+  writeFileSync(path.join(folder, "all.mts"), entries.map((entry) => `import "drumline${entry}";\n`).join(""));
+  const compilerOptions = { strict: true, noEmit: true, module: "nodenext", types: ["node"] };
+  writeFileSync(path.join(folder, "all.json"), JSON.stringify({ compilerOptions, files: ["all.mts"] }));
+  const compiler = path.join(ROOT, "node_modules/typescript-native/bin/tsc");
+  const { code, stdout } = await run(process.execPath, [compiler, "-p", "all.json"], folder);
+  assert.deepEqual([code, stdout], [0, ""]);
+}
 
 const CLIENT = `import { connect } from "drumline/objects";
 import type { Account } from "./account.mjs";
