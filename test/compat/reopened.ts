@@ -168,3 +168,15 @@ export async function importAll(
     await importSnapshot({ from, dataDir: join(top, to.directory), replicaId, members });
   }
 }
+
+/** What a release has exported, with what today's export adds: work without a stamp has the version of its object. */
+export function recordsOf({ records }: { readonly records: string }): objects.ObjectRecord[] {
+  return (objects.decodeValue(Buffer.from(records, "base64")) as objects.ObjectRecord[]).map((record) => {
+    const { version = 1, timers, wakeAt } = record;
+    return {
+      ...record,
+      ...(timers && { timers: timers.map((timer) => ({ ...timer, version })) }),
+      ...(wakeAt !== undefined && { wakeVersion: version, wakeSeed: `${wakeAt} ` }),
+    };
+  });
+}

@@ -62,6 +62,7 @@ const NOT_QUICK = [
   "nodehost/objects/http/",
   "nodehost/objects/run/backpressure.test.ts",
   "nodehost/objects/run/crash-guard.test.ts",
+  "nodehost/objects/run/heap-budgets.test.ts",
   "nodehost/objects/tasks/shard-clock.test.ts",
   "nodehost/raft/log/exhaustive.test.ts",
   "nodehost/raft/worlds.test.ts",

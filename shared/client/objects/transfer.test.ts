@@ -144,7 +144,7 @@ test("null is a missing field, an ignored field warns once, and the number of wa
   ]);
   const [{ collections, timers } = {}] = await dump();
   assert.deepEqual(collections, { messages: { last: 1, rows: [{ key: 1, value: null }] } });
-  assert.deepEqual([timers, warnings], [[{ ...timer, args: [] }], []]);
+  assert.deepEqual([timers, warnings], [[{ ...timer, args: [], version: 1 }], []]);
   const noisy = { ...rowsOf("b", [1, 1]), version: 1, wakeAt: 5, timers: [timer] };
   await load([noisy, noisy, room("b", { wakeat: 1 })]);
   assert.deepEqual(
