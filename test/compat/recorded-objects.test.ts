@@ -26,10 +26,14 @@ import { oldBuild } from "./old-build.js";
 import { readRecording, releases } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES, raftOf } from "./places.js";
 import type { RecordedObjects, RecordedPayment } from "./recording.js";
-import { DIRECTORIES, importAll, open, type Reopened, recordsOf } from "./reopened.js";
+import { DIRECTORIES, importAll, open, type Reopened, withoutStamps } from "./reopened.js";
 
 const TWO_HOURS_MS = 2 * 3_600_000;
 const PATIENT = { timeoutMs: HANG_MS };
+
+function recordsOf({ records }: RecordedObjects): ObjectRecord[] {
+  return decodeValue(Buffer.from(records, "base64")) as ObjectRecord[];
+}
 
 function byName(records: Iterable<ObjectRecord>): Map<string, ObjectRecord> {
   return new Map([...records].map((record) => [`${record.type} ${record.key}`, record]));
@@ -37,7 +41,7 @@ function byName(records: Iterable<ObjectRecord>): Map<string, ObjectRecord> {
 
 async function exportOf(drumline: ObjectClient): Promise<Map<string, ObjectRecord>> {
   const records: ObjectRecord[] = [];
-  for await (const record of drumline.export()) records.push(record);
+  for await (const record of drumline.export()) records.push(withoutStamps(record));
   return byName(records);
 }
 
@@ -138,7 +142,7 @@ for (const release of releases()) {
     await awaitOpenWork(later, { messages: 0, alarms: 0 });
     Object(expected.get(`till ${closed}`)?.state).isClosed = false;
     book(expected, failing);
-    for (const { wakeAt: _, wakeVersion: _version, wakeSeed: _seed, ...record } of reminded) {
+    for (const { wakeAt: _, ...record } of reminded) {
       expected.set(`wallet ${record.key}`, { ...record, state: { balance: FUNDS, rings: 1 } });
     }
     assert.deepEqual(await exportOf(later), expected);

@@ -5,7 +5,7 @@
 import assert from "node:assert/strict";
 import { join } from "node:path";
 import { test } from "node:test";
-import { connect, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
+import { connect, decodeValue, type ObjectClient, type ObjectRecord } from "../../nodehost/objects.js";
 import { all } from "../kit/data-model.js";
 import { eventually, HANG_MS } from "../kit/wait.js";
 import { ROOT } from "../tidy/scan.js";
@@ -14,7 +14,7 @@ import { OFFICE, type Office } from "./office-app.js";
 import { readRecording, releases } from "./pack.js";
 import { apiOf, HOSTS, MASTERS, NEEDS_PLACES } from "./places.js";
 import type { RecordedOffice, RecordedOffices } from "./recording.js";
-import { DIRECTORIES, open, recordsOf } from "./reopened.js";
+import { DIRECTORIES, open, withoutStamps } from "./reopened.js";
 
 type Desk = Office["Desk"];
 
@@ -26,8 +26,9 @@ function byName(records: readonly ObjectRecord[]): Map<string, ObjectRecord> {
   return new Map(records.map((record) => [`${record.type} ${record.key}`, record]));
 }
 
-async function checkRecords(drumline: ObjectClient, recorded: { readonly records: string }): Promise<void> {
-  assert.deepEqual(byName(await all(drumline.export())), byName(recordsOf(recorded)));
+async function checkRecords(drumline: ObjectClient, { records }: { readonly records: string }): Promise<void> {
+  const recorded = decodeValue(Buffer.from(records, "base64")) as ObjectRecord[];
+  assert.deepEqual(byName((await all(drumline.export())).map(withoutStamps)), byName(recorded));
 }
 
 async function checkData(drumline: ObjectClient, recorded: RecordedOffice): Promise<void> {

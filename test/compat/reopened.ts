@@ -1,5 +1,6 @@
 /** Opens recorded directories with the present build, at the addresses where they were written. */
 
+import assert from "node:assert/strict";
 import { join } from "node:path";
 import type { TestContext } from "node:test";
 import { type AdminService, startAdminService } from "../../master/api/index.js";
@@ -169,14 +170,17 @@ export async function importAll(
   }
 }
 
-/** What a release has exported, with what today's export adds: work without a stamp has the version of its object. */
-export function recordsOf({ records }: { readonly records: string }): objects.ObjectRecord[] {
-  return (objects.decodeValue(Buffer.from(records, "base64")) as objects.ObjectRecord[]).map((record) => {
-    const { version = 1, timers, wakeAt } = record;
-    return {
-      ...record,
-      ...(timers && { timers: timers.map((timer) => ({ ...timer, version })) }),
-      ...(wakeAt !== undefined && { wakeVersion: version, wakeSeed: `${wakeAt} ` }),
-    };
+/**
+ * A record without the versions and seeds of its work, which no release before 0.4 has exported. Where today's export
+ * has them, they must be those that a record without them means.
+ */
+export function withoutStamps({ wakeVersion, wakeSeed, ...record }: objects.ObjectRecord): objects.ObjectRecord {
+  if (wakeVersion !== undefined) assert.equal(wakeVersion, record.version);
+  if (wakeSeed !== undefined) assert.equal(wakeSeed, `${record.wakeAt} `);
+  const timers = record.timers?.map(({ version, seed, ...timer }) => {
+    if (version !== undefined) assert.equal(version, record.version);
+    if (seed !== undefined) assert.equal(seed, `${timer.time} ${timer.name}`);
+    return timer;
   });
+  return { ...record, ...(timers && { timers }) };
 }
