@@ -223,7 +223,9 @@ export class TestObjects extends Administration implements ObjectClient {
     const { idempotencyKey, signal } = checkObjectOptions(others);
     return handleOf(nameOf(definition), key, {
       call: async (call) => {
-        await this.#ready(signal);
+        // One more await would let the calls of effects overtake this one.
+        await this.#started;
+        this.#checkOpen(signal);
         return await this.#settling({
           ...call,
           shardId: SHARD,
@@ -239,13 +241,13 @@ export class TestObjects extends Administration implements ObjectClient {
   /** Rejects if no call may begin. */
   async #ready(signal?: AbortSignal): Promise<void> {
     await this.#started;
-    this.#checkOpen();
-    if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
+    this.#checkOpen(signal);
   }
 
-  #checkOpen(): void {
+  #checkOpen(signal?: AbortSignal): void {
     if (this.#closing.signal.aborted)
       throw new OpError("DL_ERR_CLOSED", "the client is closed", { outcome: "rejected" });
+    if (signal?.aborted === true) throw new OpError("DL_ERR_ABORTED");
   }
 
   /** Makes a call, and waits for the work that it causes. */
