@@ -47,11 +47,13 @@ export class Administration {
     this.#parts = parts;
   }
 
+  /** Resolves to what is stored of one object, and to its waiting work. */
   async inspect(type: string, key: string): Promise<ObjectInspection> {
     checkKey(key);
     return await inspectObject(this.#operate, await this.#parts.shardOf(key), { type, key });
   }
 
+  /** Resolves to the tasks that fail, and the calls that have failed lately. */
   async errors(selection: TaskSelection = {}): Promise<FailureReport> {
     this.#check.names(selection, { type: true, key: true, name: true });
     const { type, key, name } = selection;
@@ -60,6 +62,7 @@ export class Administration {
     return await findFailures(this.#parts.links(), this.#operate, shardIds, { type, key, name });
   }
 
+  /** Yields all objects, or those of one type. */
   async *export(type?: string): AsyncGenerator<ObjectRecord> {
     for (const shardId of await this.#parts.shardIds()) yield* exportShard(this.#operate, shardId, type);
   }
@@ -89,10 +92,12 @@ export class Administration {
     );
   }
 
+  /** Runs failing tasks again now, and resolves to their number. */
   async retry(selection: TaskSelection = {}, options?: { readonly dryRun?: boolean }): Promise<number> {
     return (await this.#amend(selection, "retry", options)).tasks;
   }
 
+  /** Discards failing tasks, and resolves to their number. */
   async drop(
     selection: TaskSelection & { readonly type: string },
     options?: { readonly waiting?: boolean; readonly givenUp?: boolean; readonly dryRun?: boolean },
@@ -105,6 +110,7 @@ export class Administration {
     return (await this.#amend(selection, others.waiting === true ? "dropAll" : "drop", others)).tasks;
   }
 
+  /** Removes one object, or all of a type, without running their code. */
   async remove(
     target: { readonly type: string; readonly key: string } | { readonly type: string; readonly all: true },
     options?: { readonly dryRun?: boolean },
