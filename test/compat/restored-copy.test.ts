@@ -10,6 +10,7 @@ import { eventually, HANG_MS } from "../kit/wait.js";
 import { BANK, type Bank, defineBank } from "./bank-app.js";
 import { oldBuild } from "./old-build.js";
 import { readRecording, releases, unpack } from "./pack.js";
+import { withoutStamps } from "./reopened.js";
 
 for (const release of releases()) {
   const { objects: recorded, offices } = readRecording(release);
@@ -22,7 +23,8 @@ for (const release of releases()) {
     const below = (directory: string): string => join(directory, readdirSync(directory)[0] ?? "");
     const from = below(below(join(top, "backup")));
     const records = objects.decodeValue(Buffer.from(recorded.records, "base64")) as objects.ObjectRecord[];
-    const byName = (all: readonly objects.ObjectRecord[]) => new Map(all.map((r) => [`${r.type} ${r.key}`, r]));
+    const byName = (all: readonly objects.ObjectRecord[]) =>
+      new Map(all.map((r) => [`${r.type} ${r.key}`, withoutStamps(r)]));
     await b.ok("backup", "verify", from);
     const { out } = await runCaptured("object", "export", recorded.keyspace, "--from", from, "--force");
     const lines = out.trimEnd().split("\n");
@@ -35,7 +37,7 @@ for (const release of releases()) {
     // Backups hold the messages between shards from 0.3 on.
     assert.equal(/not saved at one moment/.test(said), offices === undefined, said);
     const copy = await b.connect("old");
-    assert.deepEqual(await objectsOf(copy), byName(records));
+    assert.deepEqual(byName([...(await objectsOf(copy)).values()] as objects.ObjectRecord[]), byName(records));
     await b.ok("keyspace", "resume", "old", "--yes");
     const till = copy.object<Bank["Till"]>("till", recorded.waiting[0]?.till ?? "a till");
     const { total } = await till.takings();
