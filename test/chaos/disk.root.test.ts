@@ -137,16 +137,15 @@ test("P44: a full disk refuses writes, serves reads, and resumes when there is s
   timeout: 90_000,
 }, async (t) => {
   const cleanup = new Cleanup(t);
-  const dir = await tempDir();
-  const disk = join(dir, "disk");
+  const disk = join(await tempDir(), "disk");
   mkdirSync(disk);
   command("mount", "-t", "tmpfs", "-o", "size=40m", "drumline-chaos", disk);
   cleanup.add(() => command("umount", "--lazy", disk));
-  // Leaves space for the log's first segment of 8 MiB, but not for the second one of 16 MiB.
   const ballast = join(disk, "ballast");
   writeFileSync(ballast, new Uint8Array(24 * MIB));
   const hosts = new ChaosHosts(cleanup, {
-    ...{ count: 1, dir, rttMs: RTT_MS, walDir: join(disk, "wal"), snapshotEntries: 0 },
+    // The snapshots are on the same disk. Otherwise the log would shrink into them, and never fill it.
+    ...{ count: 1, dir: disk, rttMs: RTT_MS, walDir: join(disk, "wal"), snapshotEntries: 0 },
     ...{ raftAddress: () => ANYWHERE, apiAddress: () => ANYWHERE },
   });
   await hosts.start();
