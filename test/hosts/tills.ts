@@ -8,6 +8,8 @@ import { type Env, pause } from "../../shared/env/env.js";
 export const LAST_VERSION = 3;
 export const WAYS = ["call", "timer", "message", "ask", "effect", "bill"] as const;
 export type Way = (typeof WAYS)[number];
+/** Of one payment. The wait after more failures would outlast the run. */
+const FAILURES_MAX = 2;
 
 /** The number of a version's units in one unit of version 1. */
 export function factorOf(version: number): number {
@@ -86,7 +88,8 @@ export class Tills {
             const { token, amount } = converted(payment, from, key);
             this.charges.push({ id, token, amount: amount / factorOf(version) });
             await pause(timers, random.int(2_000));
-            if (random.int(3) === 0) throw new Error("the provider is down");
+            const attempts = this.charges.filter((charge) => charge.token === token).length;
+            if (random.int(3) === 0 && attempts <= FAILURES_MAX) throw new Error("the provider is down");
           },
           done(context, _, payment) {
             book(context, payment);
