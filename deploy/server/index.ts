@@ -1,7 +1,6 @@
 /** `import { open } from "drumline/server"`: a whole deployment inside the application's own process. */
 import { warn } from "../../nodehost/api/warn.js";
 import { appOf, definitionsByName } from "../../nodehost/objects/app.js";
-import * as machineCode from "../../nodehost/objects/machines.js";
 import { connect, type ObjectClient } from "../../shared/client/objects/index.js";
 import { inEmptyContext } from "../../shared/env/empty-context.js";
 import type { ErrorHandler } from "../../shared/env/error-tracker.js";
@@ -81,7 +80,7 @@ async function openDeployment(
   const { showErrors = isPrivate || process.env["NODE_ENV"] === "development" } = options;
   const single = await startSingle({
     settings,
-    apps: [appOf(MAIN, definitions, {}, async () => machineCode)],
+    apps: [appOf(MAIN, definitions)],
     calls: { showErrors, effectsFinishMs, onError, ...(commandLimitMs === undefined ? {} : { commandLimitMs }) },
     needsObjects: true,
     shards,

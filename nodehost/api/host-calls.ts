@@ -200,6 +200,7 @@ export abstract class HostCalls {
     config: ReplicaConfig,
     options?: CallOptions,
   ): Promise<void> {
+    this.prepareApp(app);
     return this.#start({ initialMembers, join, config, ...appMachine(app, config) }, options);
   }
 
@@ -211,8 +212,12 @@ export abstract class HostCalls {
     options?: CallOptions,
   ): Promise<void> {
     const recorded = recordedStart(this.parts.logDb, { shardId, replicaId }, apps);
+    this.prepareApp(apps.get(recorded.app));
     await this.#start({ initialMembers: new Map(), join: false, ...recorded }, options);
   }
+
+  /** Called before the app creates a state machine. @internal */
+  protected abstract prepareApp(app: App | undefined): void;
 
   /**
    * Stops a replica. Resolves when nothing of it runs any more; its open requests settle as `terminated`. Rejects with

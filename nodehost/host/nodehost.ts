@@ -12,8 +12,11 @@ import { CLOSE_TIMEOUT_MS, type NodeHostOptions, timeoutOf } from "../api/option
 import type { Parts } from "../api/parts.js";
 import { Readiness } from "../api/readiness.js";
 import { noLongerThan } from "../api/waiting.js";
+import { lendMachineCode } from "../objects/app.js";
 import { objectCalls } from "../objects/host.js";
 import { serveObjects } from "../objects/http/gateway.js";
+import * as machineCode from "../objects/machines.js";
+import type { App } from "../rsm/state-machine.js";
 import { openParts } from "./compose.js";
 import { type Services, startServices } from "./services.js";
 
@@ -95,6 +98,11 @@ export class NodeHost extends HostCalls implements AsyncDisposable {
   /** The code behind `objectCalls` and `serveObjects`, which `drumline/objects` does not load. @internal */
   get objectCode(): { readonly objectCalls: typeof objectCalls; readonly serveObjects: typeof serveObjects } {
     return { objectCalls, serveObjects };
+  }
+
+  /** @internal */
+  protected prepareApp(app: App | undefined): void {
+    lendMachineCode(app, machineCode);
   }
 
   /** Reports to the masters now, and not only when the interval has passed. @internal */

@@ -8,6 +8,8 @@ import { CREATE_ON_DISK, checkStorage, type ObjectStorage } from "../../shared/t
 import type { App, OnDiskStateMachineFactory } from "../rsm/state-machine.js";
 import type * as MachineCode from "./machines.js";
 
+const TAKE_CODE = Symbol("takeCode");
+
 /** Storage, cache and scheduling of an `objectApp`. */
 export interface ObjectAppOptions {
   /** For shards that are started with `startApp`. Masters follow the storage of the keyspace. Default "memory". */
@@ -20,7 +22,7 @@ export interface ObjectAppOptions {
 
 /** Returns the app of shards that hold objects of these types. Start it on a NodeHost like any other app. */
 export function objectApp(name: string, definitions: readonly ObjectDefinition[], options: ObjectAppOptions = {}): App {
-  return appOf(name, definitionsByName(name, definitions), options, loadMachineCode);
+  return appOf(name, definitionsByName(name, definitions), options);
 }
 
 /** Throws DL_ERR_APP_INVALID. */
@@ -37,11 +39,14 @@ export function definitionsByName(
 export function appOf(
   name: string,
   definitions: ReadonlyMap<string, ObjectDefinition>,
-  { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes }: ObjectAppOptions,
-  load: () => Promise<Pick<typeof MachineCode, "machinesOf">>,
+  { giveWay = nextTurn, storage, cacheBytes = LIMITS.objectCacheBytes }: ObjectAppOptions = {},
 ): App {
   const options = { giveWay, cacheBytes: countOf(cacheBytes, "cacheBytes") };
+  let load = loadMachineCode;
   let loading: Promise<MachineCode.Machines> | undefined;
+  const takeCode = (code: typeof MachineCode): void => {
+    load = async () => code;
+  };
   const machines = (): Promise<MachineCode.Machines> => {
     loading ??= load().then(({ machinesOf }) => machinesOf(definitions, options));
     return loading;
@@ -52,7 +57,13 @@ export function appOf(
     checkStorage(storage) === "disk"
       ? { name, kind: "onDisk", create: onDisk }
       : { name, kind: "concurrent", create: async (_, replicaId) => (await machines()).inMemory(replicaId) };
-  return Object.assign(app, { [HOLDS_OBJECTS]: true, [CREATE_ON_DISK]: Object.assign(onDisk, { cacheBytes }) });
+  const createOnDisk = Object.assign(onDisk, { cacheBytes });
+  return Object.assign(app, { [HOLDS_OBJECTS]: true, [CREATE_ON_DISK]: createOnDisk, [TAKE_CODE]: takeCode });
+}
+
+/** A host calls it before it starts an app. In a bundle, an app of objects could not load this code by itself. */
+export function lendMachineCode(app: App | undefined, code: typeof MachineCode): void {
+  Object(app)[TAKE_CODE]?.(code);
 }
 
 /** True if `objectApp` made the app. @internal */

@@ -134,7 +134,12 @@ export const LAYERS: readonly Layer[] = [
   { folder: "nodehost/grpc/", may: API, packages: [...GRPC, ...PROTOBUF] },
   {
     folder: "nodehost/host/",
-    may: [...API, "nodehost/agent/", "nodehost/grpc/", "nodehost/objects/host.ts", "nodehost/objects/http/gateway.ts"],
+    may: [
+      ...API,
+      "nodehost/agent/",
+      "nodehost/grpc/",
+      ...["app", "host", "http/gateway", "machines"].map((name) => `nodehost/objects/${name}.ts`),
+    ],
     packages: [],
   },
   { folder: "nodehost/tools/", may: API, packages: NODE },
@@ -176,14 +181,7 @@ export const LAYERS: readonly Layer[] = [
   {
     // A whole deployment in one process.
     folder: "deploy/server/",
-    may: [
-      "shared/",
-      ...NODEHOST_EXPORTS,
-      ...HOST_HELPERS,
-      "nodehost/objects/app.ts",
-      "nodehost/objects/machines.ts",
-      "master/",
-    ],
+    may: ["shared/", ...NODEHOST_EXPORTS, ...HOST_HELPERS, "nodehost/objects/app.ts", "master/"],
     packages: [...NODE, "prom-client"],
   },
   {
