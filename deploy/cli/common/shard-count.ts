@@ -1,0 +1,14 @@
+/** The value of `--shards` for a keyspace. */
+import { OpError } from "../../../shared/errors.js";
+import { SHARDS_MAX } from "../../server/names.js";
+
+/** Undefined if the flag is not given. Throws DL_ERR_INVALID_ARGUMENT. */
+export function shardsOfFlag(flag: unknown): number | "auto" | undefined {
+  if (flag === undefined || flag === "auto") return flag;
+  const count = Number(flag);
+  if (/^\d+$/.test(String(flag)) && count >= 1 && count <= SHARDS_MAX) return count;
+  throw new OpError(
+    "DL_ERR_INVALID_ARGUMENT",
+    `shards is ${JSON.stringify(flag)}, expected 1 to ${SHARDS_MAX} or auto`,
+  );
+}

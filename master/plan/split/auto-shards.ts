@@ -1,0 +1,154 @@
+/**
+ * The policy of `--shards auto`: which shard of a keyspace should be split now, and why.
+ *
+ * Shards are never merged, so it must come to rest, and must not act on what passes:
+ * - It looks at the number of hosts and at sizes, never at load. The load may be that of one key, which no split divides.
+ * - A host counts only when it has been up for `calmMs`.
+ * - A shard that is large because of a few objects is left alone. Otherwise it would be halved down to one slot.
+ *
+ * It keeps no memory, so a new leading master decides the same.
+ */
+import { bytesText } from "../../../shared/codec/size-text.js";
+import type { ShardId } from "../../../shared/types/ids.js";
+import { storageOf } from "../../../shared/types/storage.js";
+import { type HostRecord, type KeyspaceRecord, type ShardSpec, slotsOf } from "../../db/index.js";
+import type { HostState } from "../../detect/index.js";
+import { PlanContext } from "../context.js";
+import { whyUnfit } from "../placement/placement.js";
+import { fits } from "../placement/placement-rules.js";
+import type { PlanView } from "../types.js";
+import { expectedPauseMs, PAUSE_MS_MAX } from "./pause.js";
+
+/** Reported sizes lag by up to a quarter, so a shard is split before it has 64 MiB. */
+export const AUTO_SPLIT_BYTES = 50_000_000;
+const SHARDS_MAX = 1_024;
+/** In these states the replicas of a host take part, or an operator keeps it out of use on purpose. */
+const NO_OUTAGE: ReadonlySet<HostState> = new Set(["Up", "Maintenance", "Failing"]);
+
+export type AutoSplit =
+  | { readonly shardId: ShardId; readonly reason: string }
+  /** A split is due and is not made. The text says both, and names the keyspace. */
+  | { readonly waiting: string };
+
+interface Part {
+  readonly shardId: ShardId;
+  readonly slots: number;
+  /** Undefined while no leader reports it. */
+  readonly sizeBytes: number | undefined;
+}
+
+interface Wish {
+  readonly part: Part;
+  readonly reason: string;
+  /** Why this shard is not split; undefined if it may be. */
+  readonly obstacle: string | undefined;
+}
+
+/** The number of shards with which a keyspace begins: one for each host that can lead one. */
+export function firstShardCount(view: PlanView, spec: ShardSpec): number {
+  const hosts = hostsFor(new PlanContext(view, view.detector.effectiveMs, 0), spec);
+  return Math.min(SHARDS_MAX, Math.max(1, hosts.length));
+}
+
+/** Undefined if the keyspace has the shards that it needs. Ask only while none of its shards is being split. */
+export function autoSplit(ctx: PlanContext, keyspace: KeyspaceRecord): AutoSplit | undefined {
+  if (keyspace.isCopy === true || keyspace.ranges.some(({ shardId }) => shardId === 0)) return undefined;
+  const parts = slotsOf(keyspace).map(([shardId, { firstSlot, lastSlot }]) => {
+    const sizeBytes = ctx.view.image.leaderOf(shardId, ctx.fresh)?.info.load?.sizeBytes;
+    return { shardId, slots: lastSlot - firstSlot + 1, sizeBytes };
+  });
+  const wishes = [...forSize(ctx, keyspace, parts), ...forHosts(ctx, keyspace, parts)];
+  const wish = wishes.find(({ obstacle }) => obstacle === undefined) ?? wishes[0];
+  if (wish === undefined) return undefined;
+  const isFull = parts.length >= SHARDS_MAX;
+  const obstacle = isFull ? `a keyspace has at most ${SHARDS_MAX} shards` : (wish.obstacle ?? whyNotNow(ctx));
+  if (obstacle === undefined) return { shardId: wish.part.shardId, reason: wish.reason };
+  return { waiting: `keyspace ${keyspace.name} is not split although ${wish.reason}: ${obstacle}` };
+}
+
+/** The shards that are too large, the largest first. */
+function forSize(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Part[]): Wish[] {
+  const large = parts.filter(({ sizeBytes = 0 }) => sizeBytes >= AUTO_SPLIT_BYTES);
+  if (large.length === 0) return [];
+  large.sort((a, b) => (b.sizeBytes ?? 0) - (a.sizeBytes ?? 0));
+  const byDensity = [...parts].sort((a, b) => densityOf(a) - densityOf(b));
+  return large.map((part) => {
+    const reason = `shard ${part.shardId} has grown to ${bytesText(part.sizeBytes ?? 0)}`;
+    return { part, reason, obstacle: whyNotForSize(part, byDensity) ?? whyNotThis(ctx, keyspace, part) };
+  });
+}
+
+function densityOf({ sizeBytes = 0, slots }: Part): number {
+  return sizeBytes / slots;
+}
+
+/**
+ * Keys spread evenly over the slots, so the median of the other shards tells how much of this one a split would
+ * divide.
+ */
+function whyNotForSize(part: Part, byDensity: readonly Part[]): string | undefined {
+  const others = byDensity.filter((other) => other !== part);
+  const usual = others[(others.length - 1) >> 1];
+  if (usual === undefined || densityOf(usual) * part.slots >= AUTO_SPLIT_BYTES / 2) return undefined;
+  const unknown = others.find(({ sizeBytes }) => sizeBytes === undefined);
+  if (unknown !== undefined) return `the size of shard ${unknown.shardId} is not known yet`;
+  return "the other shards are far smaller, so it holds a few large objects, which a split does not divide";
+}
+
+/** The shards with the most slots, if there are more hosts than shards. */
+function forHosts(ctx: PlanContext, keyspace: KeyspaceRecord, parts: readonly Part[]): Wish[] {
+  const hosts = hostsFor(ctx, keyspace.spec);
+  if (hosts.length <= parts.length) return [];
+  const { calmMs } = ctx.view.config;
+  const lasting = hosts.filter(({ hostId }) => {
+    const host = ctx.host(hostId);
+    return host?.state === "Up" && ctx.nowMs - host.sinceMs >= calmMs;
+  });
+  const early = lasting.length > parts.length ? undefined : `a host counts when it has been up for ${calmMs / 1_000} s`;
+  const closed = ctx.view.wallClockMs < ctx.view.balanceUntilMs ? undefined : "balancing waits for its window";
+  const reason = `there are ${hosts.length} hosts for ${parts.length} ${parts.length === 1 ? "shard" : "shards"}`;
+  // Ranges of equal size differ by one slot.
+  const widest = Math.max(...parts.map(({ slots }) => slots)) - 1;
+  return parts
+    .filter(({ slots }) => slots >= widest)
+    .map((part) => ({ part, reason, obstacle: whyNotThis(ctx, keyspace, part) ?? early ?? closed }));
+}
+
+/** Hosts that report, are in use, and may lead a shard with this spec. */
+function hostsFor(ctx: PlanContext, spec: ShardSpec): HostRecord[] {
+  const { leader = [] } = ctx.rules(spec);
+  const able = ctx.hosts.filter((host) => {
+    if (!host.admitted || ctx.steadyDataSet(host.hostId) === undefined || !host.apps.includes(spec.app)) return false;
+    return whyUnfit(ctx, host, { spec, role: "voter", staying: [] }) === undefined;
+  });
+  const preferred = able.filter((host) => fits(host, leader));
+  return preferred.length > 0 ? preferred : able;
+}
+
+function whyNotThis(
+  ctx: PlanContext,
+  { spec }: KeyspaceRecord,
+  { shardId, slots, sizeBytes }: Part,
+): string | undefined {
+  if (slots < 2) return `shard ${shardId} has only one slot`;
+  const shard = ctx.view.db.shards.get(shardId);
+  const hold = shard === undefined ? "" : ctx.holdOf(shard);
+  if (hold !== "") return `shard ${shardId} is ${hold}`;
+  if (sizeBytes === undefined) return `the size of shard ${shardId} is not known yet`;
+  const pauseMs = expectedPauseMs(sizeBytes, storageOf(spec.app));
+  if (pauseMs <= PAUSE_MS_MAX) return undefined;
+  const order = `drumline shard split ${shardId} --allow-pause`;
+  return `shard ${shardId} would pause for about ${Math.ceil(pauseMs / 1_000)} s; to accept that, run ${order}`;
+}
+
+function whyNotNow(ctx: PlanContext): string | undefined {
+  const { db, detector } = ctx.view;
+  if (db.scheduler.paused) return "the scheduler is paused";
+  if (!ctx.mayPlan || detector.mode !== "normal") return ctx.restraints[0] ?? "hosts are missing";
+  for (const { hostId, removed } of ctx.hosts) {
+    const state = ctx.host(hostId)?.state ?? "Unknown";
+    if (!removed && (db.placedCounts.get(hostId) ?? 0) > 0 && !NO_OUTAGE.has(state))
+      return `host ${hostId} is ${state}`;
+  }
+  return ctx.repairsOpen > 0 ? "repairs come first" : undefined;
+}
